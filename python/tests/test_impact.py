@@ -441,9 +441,17 @@ def test_the_promotion_of_a_model_without_inputs_warns(server):
     with pytest.warns(lineate.DataWarning, match=warning):
         p.store.promote(model, "live")
     assert warning in p.program.run("model", "promote", "blind@v1", "other").stderr
+    assert warning in p.page("node", name="model:blind/blind@v1")
+    weights = p.program.write("weights.bin", "0")
+    with p.store.run("tune", code="1") as run:
+        run.base_model(weights, name="base")
+        tuned = run.model("tuned")
+    with pytest.warns(lineate.DataWarning, match=warning):
+        p.store.promote(tuned, "live")
     assert "among its recorded inputs" in p.program.run("withdraw", p.load("pay", paid(3, 30, 1)), "--plan").stdout
     p.run("seeing", "view:pay")
     assert warning not in p.program.run("model", "promote", "seeing@v1", "other").stderr
+    assert warning not in p.page("node", name="model:blind/seeing@v1")
     assert p.withdrawal(load) == (set(), {"seeing"})
 
     gate = "{test: s@v1, label: y, expect: [auc >= 0.7]}"
@@ -693,7 +701,8 @@ def test_held_and_filled_rows_are_followed(server):
     held = p.load("pay", paid(1, 2, 500), paid(2, 2, 1))
     assert p.recall(held) == (set(), {"early", "unfilled"})
     p.train("s", "newer")
-    assert p.recall("view:pay_held") == (set(), {"early", "unfilled", "newer"})
+    for rows in (held, "view:pay", "view:pay_held"):
+        assert p.recall(rows) == (set(), {"early", "unfilled", "newer"}), rows
     p.store.apply(f"project: held\nviews: [{PLAIN % ('pay', rule % 1000)}]", quiet=True, yes=True)
     p.store.fill("pay", from_view="pay_held")
     p.store.fill("trial", from_view="pay")
@@ -701,6 +710,88 @@ def test_held_and_filled_rows_are_followed(server):
     p.train("filled")
     assert p.withdrawal(held) == ({"s", "filled", "newer"}, set())
     assert p.users("pay_held", "amount") == {"early", "unfilled", "newer", "s", "filled"}
+
+
+def test_held_rows_may_affect_all_readers_until_they_are_dealt_with(server):
+    rule = ", rules: [{name: small, check: amount < %d, else: hold}]"
+    p = Project(server, "waits", [PLAIN % ("pay", rule % 100)], {"s": "[pay.amount]"})
+    loads = [p.load("pay", paid(card, 1, 1), paid(card, 2, 500)) for card in (1, 2, 3)]
+    future = p.load("pay", paid(1, 3, 1), paid(1, 25, 500))
+    p.train("s", id=[1, 2, 3])
+    assert p.recall(future) == (set(), set()), "no label can see the held row"
+    p.run("asked", p.store.sql("SELECT amount FROM pay__history"))
+    for load in loads:
+        assert p.recall(load) == (set(), {"s", "asked"})
+
+    p.store.push("pay_held", {"id": 1, "ts": day(2), "__deleted": True})
+    p.store.push("pay", paid(2, 2, 50))
+    assert [p.recall(load)[1] for load in loads] == [set(), set(), {"s", "asked"}]
+
+    p.store.apply(f"project: waits\nviews: [{PLAIN % ('pay', rule % 1000)}]", quiet=True, yes=True)
+    p.store.fill("pay", from_view="pay_held")
+    p.train("s", "after", id=[1, 2, 3])
+    assert p.recall(loads[2]) == (set(), {"s", "asked"})
+    assert "after" not in set().union(*p.recall("view:pay"))
+
+
+def test_a_held_row_waits_again_when_its_correction_is_withdrawn(server):
+    rule = ", rules: [{name: small, check: amount < 100, else: hold}]"
+    p = Project(server, "again_held", [PLAIN % ("pay", rule)], {"s": "[pay.amount]"})
+    load, correction = p.load("pay", paid(1, 1, 1), paid(1, 2, 500)), p.load("pay", paid(1, 2, 50))
+    p.train("s", "corrected")
+    p.store.fill("pay", from_view="pay_held")
+    assert p.recall(load) == (set(), set()), "the release has no rows"
+    since = datetime.now(UTC).isoformat()
+    p.store.withdraw(correction, yes=True)
+    p.train("s")
+    assert p.recall("view:pay", "--since", since) == ({"corrected"}, {"s"})
+
+
+def test_a_fill_that_has_held_rows_has_not_missed_their_release(server):
+    view = PLAIN % ("pay", ", rules: [{name: small, check: amount < %d, else: hold}]")
+    p = Project(server, "retyped", [view % 100], {"old": "[pay.amount]"})
+    load = p.load("pay", paid(1, 1, 1), paid(2, 2, 70))
+    for limit, source in ((60, None), (100, "pay_held")):
+        wider, services = (view % limit).replace("int64", "float64"), "[{name: s, features: [pay.amount]}]"
+        p.store.apply(f"project: retyped\nviews: [{wider}]\nservices: {services}", quiet=True, yes=True)
+        p.store.fill("pay", from_view=source)
+    p.train("s", id=[1, 2])
+    assert p.recall(load) == p.recall("view:pay") == (set(), set())
+
+
+def test_rows_that_a_fill_has_held_and_refreshes_that_miss_held_rows_are_followed(server):
+    rule = ", rules: [{name: small, check: amount < %d, else: hold}]"
+    views = [PLAIN % ("pay", rule % 1000), PLAIN % ("trial", rule % 100), TOTAL]
+    p = Project(server, "further", views, {"filled": "[trial.amount]", "most": "[total.most]"})
+    load = p.load("pay", paid(1, 1, 500), paid(2, 1, 1))
+    p.store.fill("trial", from_view="pay")
+    p.train("filled")
+    assert p.recall(load) == (set(), {"filled"})
+    p.store.push("trial_held", {"id": 1, "ts": day(1), "__deleted": True})
+    assert p.recall(load) == (set(), set())
+
+    p.store.refresh("total", at=day(1))
+    p.train("most")
+    p.store.refresh("total", at=day(10))
+    assert "most" in p.recall(p.load("pay", paid(1, 2, 5_000), paid(9, 30, 1)))[1]
+
+
+def test_a_load_names_the_live_models_of_its_held_rows(server):
+    rule = ", rules: [{name: small, check: amount < 100, else: hold}]"
+    p = Project(server, "odd", [PLAIN % ("pay", rule)], {"s": "[pay.amount]"})
+    p.load("pay", paid(1, 1, 5), paid(1, 2, 500))
+    p.train("s")
+    p.run("outliers", p.store.sql("SELECT amount FROM pay_held__history"))
+    for amounts, models in (([6], {"s"}), ([7, 700], {"s", "outliers"}), ([800], {"outliers"})):
+        lines = "".join(f"{amount},2024-01-03T00:00:00Z,{amount}\n" for amount in amounts)
+        rows = p.program.write("odd.csv", f"id,ts,amount\n{lines}")
+        for plan in (["--plan"], []):
+            live = p.program.json("ingest", "pay", rows, *plan)["live_models"]
+            assert names(one["model"] for one in live) == models, (amounts, plan)
+    assert p.recall("view:pay_held") == (set(), {"s", "outliers"})
+    values = p.program.write("values.csv", "id,ts,amount\n6,2024-01-03T00:00:00Z,600\n")
+    filled = p.program.json("fill", "pay", "--values", values)
+    assert "outliers" in names(one["model"] for one in filled["live_models"])
 
 
 def test_a_trace_from_a_load_follows_all_loads_of_its_command(server):

@@ -206,12 +206,32 @@ impl HeldRows {
     /// A segment is damaged.
     #[doc(hidden)]
     pub fn decide(&self, buckets: Range<u16>) -> Result<Vec<Decision>> {
+        Ok(self.decided(buckets)?.0)
+    }
+
+    /// The ranks of the rows in some buckets that a release can still bring into the view.
+    ///
+    /// # Errors
+    /// A segment is damaged.
+    #[doc(hidden)]
+    pub fn releasable(&self, buckets: Range<u16>) -> Result<Vec<Rank>> {
+        let (decisions, rows) = self.decided(buckets)?;
+        Ok(decisions
+            .iter()
+            .zip(rows)
+            .filter(|(it, _)| it.fate < Fate::Replaced)
+            .map(|(_, row)| row.rank)
+            .collect())
+    }
+
+    /// The decisions, and the rows that they are about. Those of other histories follow these.
+    fn decided(&self, buckets: Range<u16>) -> Result<(Vec<Decision>, Vec<Row>)> {
         let (own, others) = self.of_held.split_first().expect("invariant: `open` adds its history first");
         let (mut rows, mut wanted) = (Vec::new(), EventTimes::new());
         self.read_held(own, &buckets, &mut rows, &mut wanted)?;
         let own_rows = rows.len();
         if own_rows == 0 {
-            return Ok(Vec::new());
+            return Ok((Vec::new(), rows));
         }
         // The other histories can have tombstones for these rows, and originals of released ones.
         others.iter().try_for_each(|history| self.read_held(history, &buckets, &mut rows, &mut wanted))?;
@@ -231,7 +251,7 @@ impl HeldRows {
                 }
             }
         }
-        Ok(decisions)
+        Ok((decisions, rows))
     }
 
     /// Passes on some columns of the rows that are still held, as [`ViewRows::read`] does.

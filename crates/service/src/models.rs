@@ -171,9 +171,9 @@ pub async fn promote(app: &App, request: PromoteModelRequest) -> Result<Promotio
     };
     let Promoted { model, version, record, previous } =
         promote_despite(app, requester, request, despite.as_deref()).await?;
-    let node = app.node().clone();
+    let app = app.clone();
     // The alias has moved, so the request must not fail any more.
-    let lacks_inputs = blocking(move || Ok(gate::lacks_inputs(&node, record))).await.unwrap_or(false);
+    let lacks_inputs = blocking(move || Ok(lacks_inputs(&app, record))).await.unwrap_or(false);
     Ok(Promotion {
         lacks_inputs,
         alias: alias.to_string(),
@@ -181,6 +181,12 @@ pub async fn promote(app: &App, request: PromoteModelRequest) -> Result<Promotio
         model: format!("{model}@v{version}"),
         model_record: record.to_string(),
     })
+}
+
+/// Whether rows were withdrawn, and a version records no inputs by which to rule them out. Blocks.
+#[doc(hidden)]
+pub fn lacks_inputs(app: &App, model: Hash) -> bool {
+    gate::lacks_inputs(app.node(), model)
 }
 
 /// Records a new version of a model.

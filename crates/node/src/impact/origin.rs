@@ -6,6 +6,7 @@ use std::{
 };
 
 use lineate_state::{
+    catalog::watches::holds_rows_of,
     command::WithdrawnRows,
     meta::{Meta, Withdrawal},
 };
@@ -182,7 +183,15 @@ fn earlier_readers(
             queried.chain(load.filled_from.map(|from| from.view)).filter_map(|view| catalog.view_by_id(view));
         let up_to = read_up_to(meta, *id, load);
         let missed = earliest.range(TimestampUs(up_to.0.saturating_add(1))..).next();
+        // A release is the same if more rows are held after it, and a fill that holds rows has not missed their release.
+        let (from, to) =
+            (load.filled_from.and_then(|from| catalog.view_by_id(from.view)), catalog.view_by_id(load.view));
+        let holds_for =
+            |held: &ViewDefinition, view: &ViewDefinition| holds_rows_of(held) == Some(view.name.as_str());
+        let moves_held_rows =
+            from.zip(to).is_some_and(|(from, to)| holds_for(from, to) || holds_for(to, from));
         !histories.contains(&load.history)
+            && !moves_held_rows
             && meta.completed_refresh(*id).is_none()
             && up_to < before
             && load.refreshed_for.is_none_or(|at| missed.is_some_and(|(_, event)| *event <= at))

@@ -6,7 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_ledger::record::Kind;
-use lineate_node::impact::{self, Impact, Origin};
+use lineate_node::{
+    api::{Notice, NoticeKind},
+    impact::{self, Impact, Origin},
+};
 use lineate_proto::v1::LiveModel;
 use lineate_state::meta::{DatasetState, Meta, ModelState};
 use lineate_types::{Hash, HistoryId, Name, VersionedName, ViewDefinition};
@@ -28,6 +31,21 @@ pub(super) struct Readers {
     pub(super) incomplete: Option<String>,
 }
 
+/// Which rows a load has.
+#[derive(Clone, Copy)]
+pub(super) struct Written {
+    /// Rows in the view.
+    own: bool,
+    /// Rows that a rule holds. A query can read them.
+    held: bool,
+}
+
+impl Written {
+    pub(super) fn of(rows: u64, notices: &[Notice]) -> Self {
+        Self { own: rows > 0, held: notices.iter().any(|notice| notice.kind == NoticeKind::Held) }
+    }
+}
+
 /// Where the rows of a load go.
 struct Target {
     named: ViewDefinition,
@@ -38,13 +56,21 @@ struct Target {
 }
 
 /// The readers of the rows that are written to a view. Never fails, because the rows may be committed already.
-pub(super) async fn of_view(app: &App, project: Option<Name>, view: VersionedName) -> Readers {
+pub(super) async fn of_view(
+    app: &App,
+    project: Option<Name>,
+    view: VersionedName,
+    written: Written,
+) -> Readers {
+    if !written.own && !written.held {
+        return Readers::default();
+    }
     let app = app.clone();
-    let found = blocking(move || Ok(find(&app, project.as_ref(), &view))).await;
+    let found = blocking(move || Ok(find(&app, project.as_ref(), &view, written))).await;
     found.ok().flatten().unwrap_or_default()
 }
 
-fn find(app: &App, project: Option<&Name>, wanted: &VersionedName) -> Option<Readers> {
+fn find(app: &App, project: Option<&Name>, wanted: &VersionedName, written: Written) -> Option<Readers> {
     let shared = app.node().meta();
     let live: Vec<ModelState> =
         shared.read().models().filter(|model| !model.aliases.is_empty()).cloned().collect();
@@ -62,6 +88,12 @@ fn find(app: &App, project: Option<&Name>, wanted: &VersionedName) -> Option<Rea
         false => Impact::default(),
     };
     let reached: BTreeSet<Hash> = impact.of_kind(Kind::Model).iter().map(|one| one.node.id).collect();
+    let held: Vec<ViewDefinition> =
+        shared.read().catalog().held_versions(named).into_iter().cloned().collect();
+    let of_held = held
+        .last()
+        .filter(|_| written.held)
+        .map(|view| impact::downstream(shared, Origin::View { view, feature: None }));
     let reader = app.for_reading().ok()?;
     let (mut readers, mut of_others, mut is_hidden) = (Readers::default(), Vec::new(), false);
     for (model, (mut views, versions)) in live.iter().zip(joined) {
@@ -69,11 +101,21 @@ fn find(app: &App, project: Option<&Name>, wanted: &VersionedName) -> Option<Rea
         if is_hidden && !is_readable {
             continue;
         }
-        if views.is_empty() {
-            if !reached.contains(&model.record) || !target.is_behind(app, model) {
-                continue;
-            }
+        if !written.own {
+            views.clear();
+        } else if views.is_empty() && reached.contains(&model.record) && target.is_behind(app, model) {
             views.insert(named.to_string());
+        }
+        // The walk down also reaches the readers of the view, which only get these rows if they are released.
+        if let Some((newest, impact)) = held.last().zip(of_held.as_ref())
+            && views.is_empty()
+            && impact.may_affect(&model.record)
+            && depends_on(app, model, &held.iter().map(|view| view.history).collect())
+        {
+            views.insert(newest.to_string());
+        }
+        if views.is_empty() {
+            continue;
         }
         if !is_readable {
             is_hidden = true;
@@ -88,7 +130,9 @@ fn find(app: &App, project: Option<&Name>, wanted: &VersionedName) -> Option<Rea
         readers.models.push(LiveModel { model: title, aliases, views: views.into_iter().collect() });
     }
     let found = readers.models.len();
-    let mut gaps = Vec::from_iter(impact.incomplete().map(|doubt| doubt.to_string()));
+    let mut gaps = Vec::from_iter(
+        impact.incomplete().or(of_held.and_then(|held| held.incomplete())).map(|doubt| doubt.to_string()),
+    );
     gaps.extend((found > LISTED).then(|| format!("only the first {LISTED} of {found} are listed")));
     gaps.extend(is_hidden.then(|| lineage::HIDDEN.to_owned()));
     readers.models.truncate(LISTED);
@@ -135,14 +179,16 @@ impl Target {
 
     /// Whether a model that depends on the view may depend on a version that gets the rows.
     fn is_behind(&self, app: &App, model: &ModelState) -> bool {
-        if self.is_whole_view {
-            return true;
-        }
-        let inputs = impact::upstream(app.node().meta(), model.record);
-        let meta = app.node().meta().read();
-        let mut views = inputs.views().keys().filter_map(|id| meta.catalog().view_by_id(*id));
-        inputs.incomplete().is_some() || views.any(|view| self.histories.contains(&view.history))
+        self.is_whole_view || depends_on(app, model, &self.histories)
     }
+}
+
+/// Whether the lineage of a model may have one of some histories.
+fn depends_on(app: &App, model: &ModelState, histories: &BTreeSet<HistoryId>) -> bool {
+    let inputs = impact::upstream(app.node().meta(), model.record);
+    let meta = app.node().meta().read();
+    let mut views = inputs.views().keys().filter_map(|id| meta.catalog().view_by_id(*id));
+    inputs.incomplete().is_some() || views.any(|view| histories.contains(&view.history))
 }
 
 /// Warns that naming a version does not keep its rows from the models that read other ones.

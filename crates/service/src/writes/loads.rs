@@ -9,7 +9,7 @@ use lineate_proto::v1::{
 use lineate_types::{NameError, VersionedName};
 
 use super::{
-    live_models::{self, Readers},
+    live_models::{self, Readers, Written},
     withdrawals,
 };
 use crate::{
@@ -62,10 +62,8 @@ pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> 
             };
             let already_withdrawn = !is_replacing && !report.repeated;
             let withdrawal = withdrawal.map(|done| v1::WithdrawalReport { already_withdrawn, ..done });
-            let Readers { models, warnings, .. } = match report.rows {
-                0 => Readers::default(),
-                _ => live_models::of_view(&worker, project, view).await,
-            };
+            let Readers { models, warnings, .. } =
+                live_models::of_view(&worker, project, view, Written::of(report.rows, &report.notices)).await;
             Ok(v1::LoadReport { live_models: models, warnings, withdrawal, ..message(&worker, report) })
         },
         |progress| IngestEvent { event: Some(Event::Progress(progress)) },
@@ -101,11 +99,11 @@ pub fn plan(app: &App, request: IngestRequest) -> Result<Events<IngestPlanEvent>
         |progress| async move {
             let (project, view) = (request.project.clone(), request.view.clone());
             let planned = worker.node().writes().plan_ingest(worker.principal(), request, progress).await?;
-            let Readers { models, warnings, .. } = match planned.iter().all(|planned| planned.rows == 0) {
-                true => Readers::default(),
-                false => live_models::of_view(&worker, project, view).await,
-            };
-            let notices = notices(planned.first().map(|planned| planned.notices.clone()).unwrap_or_default());
+            let noticed = planned.first().map(|planned| planned.notices.clone()).unwrap_or_default();
+            let written = Written::of(planned.iter().map(|planned| planned.rows).sum(), &noticed);
+            let Readers { models, warnings, .. } =
+                live_models::of_view(&worker, project, view, written).await;
+            let notices = notices(noticed);
             let views = planned.into_iter().map(planned_message).collect();
             Ok(IngestPlan { views, notices, live_models: models, warnings })
         },
@@ -128,10 +126,8 @@ pub fn fill_values(app: &App, request: FillValuesRequest) -> Result<Events<FillV
             worker.metrics().rows_written(filled.rows);
             // With its version, because earlier histories do not get these rows.
             let view = filled.view.parse().unwrap_or(VersionedName { name, version: None });
-            let Readers { models: live_models, incomplete, .. } = match filled.load {
-                None => Readers::default(),
-                Some(_) => live_models::of_view(&worker, project, view).await,
-            };
+            let Readers { models: live_models, incomplete, .. } =
+                live_models::of_view(&worker, project, view, Written::of(filled.rows, &filled.notices)).await;
             let incomplete = incomplete.map(|message| v1::Notice { message, ..v1::Notice::default() });
             Ok(FillValuesReport {
                 view: filled.view,

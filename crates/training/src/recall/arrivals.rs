@@ -1,6 +1,10 @@
 //! When rows arrived, and how far back in event time they reach. A row changes no label and no refresh from before its event time.
 
-use std::{collections::BTreeMap, mem, ops::Bound};
+use std::{
+    collections::BTreeMap,
+    mem,
+    ops::{Bound, RangeInclusive},
+};
 
 use lineate_types::TimestampUs;
 
@@ -37,9 +41,10 @@ impl Arrivals {
         Self(self.after(time).filter(|(commit_time, _)| !other.0.contains_key(commit_time)).collect())
     }
 
-    /// The same rows, if they arrive after all that has happened.
-    pub(super) fn in_the_future(&self) -> Self {
-        Self(self.0.values().min().map(|event_time| (TimestampUs::MAX, *event_time)).into_iter().collect())
+    /// The commit times that the rows can have; `None` if there are no rows.
+    pub(super) fn commits(&self) -> Option<RangeInclusive<TimestampUs>> {
+        let first = if self.0.len() < COMMITS / 2 { *self.0.keys().next()? } else { TimestampUs::MIN };
+        Some(first..=self.last()?)
     }
 
     /// The greatest commit time; `None` if there are no rows.

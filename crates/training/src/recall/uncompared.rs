@@ -10,19 +10,25 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
     sync::Arc,
 };
 
 use lineate_ledger::{Record, record::Kind};
 use lineate_node::{
     Cancellation, Node, WantedRows,
+    api::Freshness,
     impact::{self, Doubt, Impact, Origin},
 };
 use lineate_state::{catalog::watches::holds_rows_of, meta::DatasetState};
-use lineate_types::{Hash, HistoryId, TimestampUs, VersionedName, ViewDefinition};
+use lineate_types::{Hash, HistoryId, TimestampUs, VersionedName, ViewDefinition, limits};
+use tokio::runtime::Handle;
 
 use super::{Corrections, arrivals::Arrivals, late_rows::Changes};
 use crate::{Result, join::times_of, spine::StoredSpine};
+
+/// The commit time of a release that is still to come.
+const RELEASE: TimestampUs = TimestampUs::MAX;
 
 /// What corrections may change, beside what [`recall`](super::recall) has compared.
 #[doc(hidden)]
@@ -50,6 +56,8 @@ struct FurtherRows {
 struct Search {
     node: Node,
     corrections: Corrections,
+    /// A commit time up to which all rows can be read.
+    now: TimestampUs,
     cancellation: Cancellation,
     further: Vec<FurtherRows>,
     found: Uncompared,
@@ -73,6 +81,7 @@ pub async fn uncompared(
             node.reads().open_rows(Arc::new(view.clone()), period.1, WantedRows::EVERYTHING, Arc::default());
         opened.push((view, opening.await?));
     }
+    let now = node.lookups().lookup_time(None, Freshness::default()).await?.read_point();
     let reader = node.clone();
     let find = move |cancellation: Cancellation| -> Result<Uncompared> {
         let (mut rows, mut uncovered) = (Vec::new(), Vec::new());
@@ -86,6 +95,7 @@ pub async fn uncompared(
         let search = Search {
             node: reader,
             corrections,
+            now,
             cancellation,
             further: Vec::new(),
             found: Uncompared::default(),
@@ -105,6 +115,13 @@ fn histories(node: &Node, corrections: &Corrections) -> Vec<ViewDefinition> {
     newest.into_values().cloned().collect()
 }
 
+fn held_for(view: &ViewDefinition) -> String {
+    format!(
+        "some rows of these writes are held, and count once they are released into {}/{}",
+        view.project, view.name
+    )
+}
+
 fn is_corrected(view: &ViewDefinition, corrections: &Corrections) -> bool {
     view.project == corrections.project
         && (view.name == corrections.view || holds_rows_of(view) == Some(corrections.view.as_str()))
@@ -118,10 +135,16 @@ impl Search {
         records: &[Hash],
         changed: &[Hash],
     ) -> Result<Uncompared> {
-        self.follow_withdrawn(rows)?;
-        self.follow(rows, records)?;
+        let mut open = Vec::new();
+        // The withdrawal of a correction or a release lets earlier held rows wait again.
+        if self.follow_withdrawn(rows)?
+            && let Some(held) = rows.iter().find(|one| holds_rows_of(&one.view).is_some())
+        {
+            open.extend(self.still_held(&held.view, &(TimestampUs::MIN..=self.corrections.up_to))?);
+        }
+        self.follow(rows, records, open)?;
         self.follow_uncovered(uncovered)?;
-        self.add_waiting(rows);
+        self.add_unfilled(rows);
         self.add_removed(rows)?;
         let datasets: Vec<DatasetState> = self.node.meta().read().datasets().cloned().collect();
         for dataset in &datasets {
@@ -142,11 +165,11 @@ impl Search {
         Ok(self.found)
     }
 
-    /// Names what was computed from the rows that were withdrawn in the period.
-    fn follow_withdrawn(&mut self, rows: &[RowsOfView]) -> Result<()> {
+    /// Names what was computed from the rows that were withdrawn in the period. Returns whether there are any.
+    fn follow_withdrawn(&mut self, rows: &[RowsOfView]) -> Result<bool> {
         let (node, Corrections { project, view, after, up_to }) =
             (self.node.clone(), self.corrections.clone());
-        let withdrawals = {
+        let withdrawals: Vec<_> = {
             let meta = node.meta().read();
             let in_period = meta.withdrawals().iter().filter(|one| after < one.at && one.at <= up_to);
             let of_view =
@@ -156,12 +179,13 @@ impl Search {
         let reason = format!(
             "it depends on a refresh, fill, query or run that read {project}/{view} with rows that were withdrawn since"
         );
+        let has_any = !withdrawals.is_empty();
         for made in impact::computed_from_withdrawn(node.meta(), withdrawals) {
             self.cancellation.check()?;
             self.found.incomplete = self.found.incomplete.or(made.incomplete());
             self.name_all(&made, &BTreeSet::new(), &reason);
         }
-        Ok(())
+        Ok(has_any)
     }
 
     /// Names what has missed the rows that count in the place of withdrawn ones.
@@ -177,39 +201,91 @@ impl Search {
         self.add_removed(rows)
     }
 
-    /// Names what has missed the rows, and then what has missed a load that depends on them. Each load is followed once.
-    fn follow(&mut self, rows: &[RowsOfView], records: &[Hash]) -> Result<()> {
-        let (mut seen, mut open) = (BTreeSet::new(), Vec::new());
+    /// Names what has missed the rows, and then what has missed a load that depends on them, or a release that is still to come. Each load
+    /// is followed once. `open` has further rows to follow.
+    fn follow(&mut self, rows: &[RowsOfView], records: &[Hash], mut open: Vec<RowsOfView>) -> Result<()> {
+        let mut seen = BTreeSet::new();
         let by_name: BTreeMap<_, _> = rows.iter().map(|one| (&one.view.name, &one.view)).collect();
         for view in by_name.into_values() {
             let versions = rows.iter().filter(|one| one.view.name == view.name);
             let arrivals = Arrivals::union(versions.map(|one| &one.arrivals));
-            if arrivals.last().is_none() {
-                continue;
-            }
-            let origin = if records.is_empty() {
-                Origin::View { view, feature: None }
-            } else {
-                Origin::Records(records)
+            let Some(commits) = arrivals.commits() else { continue };
+            let made = match records {
+                [] => self.walk(Origin::View { view, feature: None })?,
+                _ => self.walk(Origin::Records(
+                    &[records, &self.fills_from_held(view, *commits.start())].concat(),
+                ))?,
             };
-            let made = self.walk(origin)?;
             open.extend(self.loads_of(&made, self.corrections.after, &mut seen));
-            // A release does not change if more rows are held after it.
-            if holds_rows_of(view).is_none() {
-                open.push(RowsOfView { view: view.clone(), arrivals });
-            }
+            open.push(RowsOfView { view: view.clone(), arrivals });
         }
         while let Some(RowsOfView { view, arrivals }) = open.pop() {
-            let Some(up_to) = arrivals.last() else { continue };
-            let (project, name, earliest) = (&view.project, &view.name, &arrivals.earliest());
-            let missed = self.walk(Origin::LateRows { project, view: name, up_to, earliest })?;
-            let reason = format!(
-                "it depends on a refresh, fill, query or run that read {project}/{name} without these rows"
-            );
+            let Some(commits) = arrivals.commits() else { continue };
+            let (project, name, up_to) = (&view.project, &view.name, *commits.end());
+            let missed =
+                self.walk(Origin::LateRows { project, view: name, up_to, earliest: &arrivals.earliest() })?;
+            let reason = match up_to {
+                RELEASE => held_for(&view),
+                _ => format!(
+                    "it depends on a refresh, fill, query or run that read {project}/{name} without these rows"
+                ),
+            };
             self.name_all(&missed, &BTreeSet::new(), &reason);
             open.extend(self.loads_of(&missed, TimestampUs::MIN, &mut seen));
+            open.extend(self.still_held(&view, &commits)?);
         }
         Ok(())
+    }
+
+    /// If a view has held rows, the records of its releases and fills after a time. A seal does not lead to those of the rows that were
+    /// held beside its own.
+    fn fills_from_held(&self, view: &ViewDefinition, after: TimestampUs) -> Vec<Hash> {
+        let meta = self.node.meta().read();
+        let is_held = |from: &ViewDefinition| {
+            holds_rows_of(from).is_some() && (&from.project, &from.name) == (&view.project, &view.name)
+        };
+        let fills = meta.loads().map(|(_, load)| load).filter(|load| {
+            load.commit_time > after
+                && load.filled_from.and_then(|from| meta.catalog().view_by_id(from.view)).is_some_and(is_held)
+        });
+        fills.map(|load| load.record).collect()
+    }
+
+    /// If a view has held rows, notes and returns those from some commits that can still be released, as rows of the view that gets them.
+    fn still_held(
+        &mut self,
+        held: &ViewDefinition,
+        commits: &RangeInclusive<TimestampUs>,
+    ) -> Result<Option<RowsOfView>> {
+        let Some(name) = holds_rows_of(held) else { return Ok(None) };
+        let versions = |name: &str| -> BTreeMap<HistoryId, ViewDefinition> {
+            let meta = self.node.meta().read();
+            let named = meta
+                .catalog()
+                .views()
+                .filter(|view| view.project == held.project && view.name.as_str() == name);
+            named.map(|view| (view.history, view.clone())).collect()
+        };
+        let (sources, targets) = (versions(held.name.as_str()), versions(name));
+        let Some(view) = targets.values().max_by_key(|view| view.version).cloned() else { return Ok(None) };
+        let mut arrivals = Arrivals::default();
+        for source in sources.into_values().filter(|source| source.keys == view.keys) {
+            let stored =
+                Handle::current().block_on(self.node.reads().open_held(source, view.clone(), self.now))?;
+            for buckets in stored.steps(0..limits::BUCKETS)? {
+                self.cancellation.check()?;
+                for rank in
+                    stored.releasable(buckets)?.iter().filter(|rank| commits.contains(&rank.commit_time))
+                {
+                    arrivals.add(RELEASE, rank.event_time);
+                }
+            }
+        }
+        let further = |history| FurtherRows { history, arrivals: arrivals.clone(), reason: held_for(&view) };
+        self.further.extend(targets.into_keys().map(further));
+        let waiting = [RowsOfView { view, arrivals }];
+        self.add_removed(&waiting)?;
+        Ok(waiting.into_iter().next())
     }
 
     /// Notes and returns the rows of the reached loads that were committed after a time, count, and are not among the corrections.
@@ -225,7 +301,12 @@ impl Search {
             let Some(view) = meta.catalog().view_by_id(load.view) else { continue };
             let is_compared =
                 is_corrected(view, &self.corrections) && load.commit_time <= self.corrections.up_to;
-            let counts = meta.withdrawn_at(load).is_none() && meta.completed_refresh(id).is_none();
+            let source = load.filled_from.and_then(|from| meta.catalog().view_by_id(from.view));
+            let is_empty_release =
+                load.rows == 0 && source.and_then(holds_rows_of) == Some(view.name.as_str());
+            let counts = meta.withdrawn_at(load).is_none()
+                && meta.completed_refresh(id).is_none()
+                && !is_empty_release;
             if counts && !is_compared && load.commit_time > after && seen.insert(load.record) {
                 let empty = || RowsOfView { view: view.clone(), arrivals: Arrivals::default() };
                 let rows = found.entry(load.history).or_insert_with(empty);
@@ -235,37 +316,18 @@ impl Search {
         for RowsOfView { view, arrivals } in found.values() {
             let (project, name) = (&view.project, &view.name);
             let reason = format!(
-                "a later load of {project}/{name} depends on these rows; compare it with `lineate recall view:{project}/{name}`"
+                "a later load of {project}/{name}, such as a refresh, fill or release, depends on these writes; compare it with `lineate recall view:{project}/{name}`"
             );
             self.further.push(FurtherRows { history: view.history, arrivals: arrivals.clone(), reason });
         }
         found.into_values().collect()
     }
 
-    /// Notes the rows that were held, and those that only the source of a fill has got.
-    fn add_waiting(&mut self, rows: &[RowsOfView]) {
+    /// Notes the rows that only the source of a fill has got.
+    fn add_unfilled(&mut self, rows: &[RowsOfView]) {
         let meta = self.node.meta().read();
         let catalog = meta.catalog();
-        for RowsOfView { view, arrivals } in rows {
-            if let Some(name) = holds_rows_of(view) {
-                let reason = format!(
-                    "some of these rows were held in {}/{}, and count once they are released",
-                    view.project, view.name
-                );
-                // For a question about the held rows themselves, their release can come after every training set.
-                let is_asked_about = view.name == self.corrections.view;
-                let arrivals = if is_asked_about { arrivals.in_the_future() } else { arrivals.clone() };
-                let versions =
-                    catalog.views().filter(|one| one.project == view.project && one.name.as_str() == name);
-                for history in versions.map(|one| one.history).collect::<BTreeSet<_>>() {
-                    self.further.push(FurtherRows {
-                        history,
-                        arrivals: arrivals.clone(),
-                        reason: reason.clone(),
-                    });
-                }
-                continue;
-            }
+        for RowsOfView { view, arrivals } in rows.iter().filter(|one| holds_rows_of(&one.view).is_none()) {
             for target in rows {
                 let loads =
                     meta.loads().map(|(_, load)| load).filter(|load| load.history == target.view.history);

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     failure::{Failure, Result},
-    html::{Block, Cell, Deferred, Facts, Form, Page, Section, Table, Tone, links, words},
+    html::{Block, Cell, Deferred, Facts, Form, Notice, Page, Section, Table, Tone, links, words},
     pages::{
         lineage,
         parts::{self, Subject},
@@ -46,6 +46,9 @@ pub(super) fn page(visit: &Visit, subject: &Subject, detail: &Detail, watched: &
         .page(newest, parts::aliases(&own.aliases).and(parts::standing(own)))
         .action("Lineage", links::lineage(&subject.title))
         .notices(detail.withdrawal())
+        .notices(models::lacks_inputs(app, own.record).then(|| {
+            Notice::warning("This version records no inputs, so withdrawn rows cannot be ruled out.")
+        }))
         .notices(watched.notices());
     for (name, value) in model.metrics.iter().take(FIGURES) {
         let before = other_model.as_ref().and_then(|other| Some((other.version, other.metrics.get(name)?)));
