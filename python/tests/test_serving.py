@@ -328,6 +328,14 @@ def test_a_name_means_the_version_that_it_meant_at_the_lookup(shop):
     for name, version in [("replaced@production", first), ("replaced", first), (second, second)]:
         assert shop.post("/v1/predictions", receipt=by_model["receipt"], outputs=[0.5], model=name)["model"] == version
 
+    shop.store.remove("model:replaced@production", yes=True)
+    assert log_rows("replaced@production", after) == second
+    at = {"entities": [{"user_id": 7}], "receipt": True, "at": before["as_of"]}
+    by_model = shop.post("/v1/lookup/model:replaced@production", **at)
+    shop.model("replaced", "people")
+    for name in ("replaced@production", "shop/replaced@production"):
+        assert shop.post("/v1/predictions", receipt=by_model["receipt"], outputs=[0.5], model=name)["model"] == first
+
 
 def test_a_log_keeps_what_its_owner_has_defined(shop):
     shop.model("owned", "people")

@@ -45,6 +45,9 @@ pub(crate) struct Receipt {
     /// An Arrow stream with the features.
     #[prost(bytes = "bytes", tag = "7")]
     pub(crate) features: Bytes,
+    /// The alias by which the lookup named the model, or nothing.
+    #[prost(string, tag = "8")]
+    pub(crate) alias: String,
 }
 
 impl Receipt {

@@ -82,7 +82,7 @@ impl TableLookup {
         request::check_strict(&planned.plan, entities.schema_ref())?;
         let keys = planned.plan.keys_of(&entities)?;
         let model = planned.model.as_ref().map(|model| model.title.clone());
-        let (service, at) = (planned.service(), planned.time.past());
+        let (service, at, alias) = (planned.service(), planned.time.past(), planned.alias.clone());
         let reply = request::answer(app, planned, keys, 0).await.map_err(|error| match error {
             Error::Busy(_) => Error::Invalid("the answer is too large; send fewer entities".into()),
             other => other,
@@ -93,6 +93,7 @@ impl TableLookup {
         if with_receipt {
             let receipt = Receipt {
                 model: table.model.clone().unwrap_or_default(),
+                alias: alias.map(|alias| alias.to_string()).unwrap_or_default(),
                 service,
                 as_of_us: table.reply.as_of_us,
                 at_us: at.map(|at| at.0),

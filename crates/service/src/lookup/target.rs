@@ -19,7 +19,7 @@ use lineate_node::{Error as NodeError, LookupPlan, Moment};
 use lineate_proto::{Reference, SCHEMA_MODEL, SCHEMA_SERVICE, v1::GetFeaturesRequest};
 use lineate_segment::ipc::encode_schema;
 use lineate_state::meta::Meta;
-use lineate_types::{Hash, NodeKind, NodeRef, VersionedName};
+use lineate_types::{Hash, Name, NodeKind, NodeRef, VersionedName};
 
 use crate::{App, Error, Result, app::served_models::ServedModel, blocking, messages::parse, trace};
 
@@ -39,6 +39,8 @@ pub(super) struct Planned {
     pub(super) time: Moment,
     /// `None` if the lookup named a service.
     pub(super) model: Option<Arc<ServedModel>>,
+    /// The alias by which it named the model.
+    pub(super) alias: Option<Name>,
 }
 
 impl Target {
@@ -55,7 +57,7 @@ impl Target {
         let wanted = match self {
             Self::Service(Reference { project, name }) => {
                 let (plan, time) = super::plan_at(app, project, &name, time)?;
-                return Ok(Planned { plan, time, model: None });
+                return Ok(Planned { plan, time, model: None, alias: None });
             }
             Self::Model(wanted) => wanted,
         };
@@ -125,7 +127,8 @@ async fn of_model(app: &App, wanted: &NodeRef, at: At, time: Moment) -> Result<P
         }
     };
     let (plan, time) = super::plan_at(app, Some(model.project.clone()), &model.service, time)?;
-    Ok(Planned { plan, time, model: Some(model) })
+    let alias = if let NodeRef::Alias { alias, .. } = wanted { Some(alias.clone()) } else { None };
+    Ok(Planned { plan, time, model: Some(model), alias })
 }
 
 fn version_at(meta: &Meta, wanted: &NodeRef, at: At) -> Result<Node> {

@@ -74,9 +74,10 @@ pub async fn log_receipt(app: &App, request: LogPredictionsRequest) -> Result<Lo
 pub async fn log_rows(app: &App, request: LogPredictionRowsRequest) -> Result<LogPredictionsReply> {
     let LogPredictionRowsRequest { model, service, predictions, values, output_type, retention, position } =
         request;
-    let (current, output) = (Destination::of(app, &model, &retention)?, parse_type(&output_type)?);
+    app.for_writing()?.check_node(&parse_model(&model)?)?;
+    let output = parse_type(&output_type)?;
     if predictions.is_empty() && values.is_empty() {
-        return current.define(app, output).await;
+        return Destination::of(app, &model, &retention)?.define(app, output).await;
     }
     let position = position.as_ref().map(parse::position).transpose()?;
     // The batches may be compressed.
@@ -141,15 +142,25 @@ fn unpack(app: &App, request: LogPredictionsRequest) -> Result<Unpacked> {
 /// The version that a name means for the predictions of a lookup. A lookup by model has settled that for the bare name, and for the alias
 /// that it has used, also if it was for a past time.
 fn model_of_lookup(app: &App, model: &str, receipt: &Receipt) -> Result<String> {
-    let meant = model_at(app, model, [receipt.as_of_us])?;
-    let name_of =
-        |version: &str| version.trim_start_matches("model:").split_once('@').map(|(name, _)| name.to_owned());
-    if receipt.model.is_empty() || name_of(&meant) != name_of(&receipt.model) {
-        return Ok(meant);
+    let (project, name, alias) = match parse_model(model)? {
+        NodeRef::Alias { project, model, alias } => (project, model, Some(alias)),
+        NodeRef::Named { project, name, .. } if name.version.is_none() => (project, name.name, None),
+        _ => return Ok(model.to_owned()),
+    };
+    let project = project.or_else(|| app.node().meta().read().catalog().default_project().cloned());
+    if project.is_some_and(|project| receipt.model.starts_with(&format!("{project}/{name}@"))) {
+        let is_named_alike = alias.is_none_or(|alias| alias.as_str() == receipt.alias);
+        if is_named_alike
+            || model_at(app, model, receipt.at_us)?.trim_start_matches("model:") == receipt.model
+        {
+            return Ok(receipt.model.clone());
+        }
     }
-    let then = model_at(app, model, receipt.at_us)?;
-    let is_looked_up = !model.contains('@') || then.trim_start_matches("model:") == receipt.model;
-    Ok(if is_looked_up { receipt.model.clone() } else { meant })
+    model_at(app, model, [receipt.as_of_us])
+}
+
+fn parse_model(model: &str) -> Result<NodeRef> {
+    parse::node(&format!("model:{}", model.strip_prefix("model:").unwrap_or(model)))
 }
 
 /// The version that an alias or a bare name meant when the lookups read the store, so that a promotion before the predictions are logged
@@ -158,7 +169,7 @@ fn model_of_lookup(app: &App, model: &str, receipt: &Receipt) -> Result<String> 
 /// # Errors
 /// It meant several versions, or the caller may not write in the project of the model.
 fn model_at(app: &App, model: &str, read_times_us: impl IntoIterator<Item = i64>) -> Result<String> {
-    let wanted = parse::node(&format!("model:{}", model.strip_prefix("model:").unwrap_or(model)))?;
+    let wanted = parse_model(model)?;
     if matches!(&wanted, NodeRef::Named { name, .. } if name.version.is_some()) {
         return Ok(model.to_owned());
     }
