@@ -51,3 +51,17 @@ def test_loads_status_probe_and_console_say_that_the_rows_do_not_fit(tmp_path):
         assert warning in client.run("cluster", "status", "--format", "text").stdout
         assert "do not fit into" in page(server, "/operations")
         assert warnings_of_load("unserved", range(5_000)) == []
+
+
+def test_the_load_that_fills_the_memory_warns_although_it_would_fit_alone(tmp_path):
+    with serving(tmp_path, LINEATE_CACHE_BYTES="128KiB") as server:
+        client = Lineate(tmp_path, ("--addr", server.address))
+        client.json("apply", client.write("shop.yaml", SHOP), "--yes")
+
+        def warns(day, keys):
+            client.write("rows.csv", "id,ts,spent\n" + "".join(f"{key},2024-01-0{day}T00:00:00Z,1\n" for key in keys))
+            return any("cache_bytes" in one["message"] for one in client.json("ingest", "users", "rows.csv")["notices"])
+
+        assert not warns(1, range(400))
+        assert not warns(2, range(400)), "the same keys need no more room"
+        assert warns(3, range(400, 1_000))

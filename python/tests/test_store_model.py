@@ -38,7 +38,7 @@ def test_the_store_equals_its_model():
         reached = sum((run.effects for run in done), Counter())
         wanted = [(name, effect) for name, kind in OPERATIONS.items() for effect in kind.effects]
         assert [effect for effect in wanted if not reached[effect]] == [], "choose `SEEDS` that reach these effects"
-        assert len({run.setup.cache_bytes for run in done}) > 1, "choose `SEEDS` with a large and with a tiny cache"
+        assert {run.lacked_rows for run in done} == {False, True}, "choose `SEEDS` with a large and with a tiny cache"
 
 
 def test_a_planted_mistake_is_found_and_shrunk(monkeypatch):

@@ -45,6 +45,8 @@ class Run:
     operations: list[Numbered]
     effects: Counter
     error: Exception | None = None
+    lacked_rows: bool = False
+    """Whether rows did not fit into the cache in the end."""
 
     @property
     def steps(self) -> int:
@@ -159,6 +161,7 @@ def _run(setup: Setup, operations: Callable[[Session], Iterable[Numbered]]) -> R
                     run.effects.update((type(operation).__name__, effect) for effect in operation.run(session))
                     session.model.moments.append(comparisons.present_lookups(session))
                     session.operation = number + 1
+                run.lacked_rows = session.server.client.json("cluster", "status")["memory_warning"] is not None
             finally:
                 session.stop()
         except Exception as error:

@@ -1,12 +1,17 @@
 //! Says when the rows that services read do not fit into memory.
 
+use std::time::Duration;
+
 use lineate_segment::segment::{SegmentCommit, SegmentInfo};
 use lineate_types::{BucketRange, BucketRanges, HistoryId, TimestampUs};
+use tokio::time::timeout;
 
 use super::Online;
 use crate::table::Table;
 
 const MIB: f64 = 1024.0 * 1024.0;
+/// How long the report of a load waits to learn whether its rows fit.
+const MERGE_WAIT: Duration = Duration::from_secs(10);
 
 impl Online {
     /// What to tell an operator if keys that have not expired were left out of the hot table. Internal.
@@ -24,20 +29,31 @@ impl Online {
         self.hot().tables().iter().all(|table| is_filled(table) && !table.lacks_live_keys(now))
     }
 
-    /// Like [`Self::memory_warning`], for the writer of a load, if services read its rows. They are not merged yet, so their size is
-    /// estimated. Internal.
+    /// Like [`Self::memory_warning`], for the writer of a load, if services read its rows. Their size is estimated. If it depends on their
+    /// keys whether they fit, this waits some seconds for them to be merged. Internal.
     #[doc(hidden)]
-    pub fn memory_warning_of_load(&self, commit_time: TimestampUs) -> Option<String> {
-        let (now, mut is_served, mut bytes) = (self.present().at, false, 0);
+    pub async fn memory_warning_of_load(&self, commit_time: TimestampUs) -> Option<String> {
+        let (advice, now, ranges) = (self.advice()?, self.present().at, self.nodes.filled_ranges());
+        let (mut changed, mut loaded, mut held) = (Vec::new(), 0, 0);
         for table in self.hot().tables() {
             let segments = self.segments_of_load(table.read_history(), commit_time);
-            if !segments.is_empty() && table.lacks_live_keys(now) {
-                return self.advice();
-            }
-            is_served |= !segments.is_empty();
-            bytes += estimated_bytes(&table, &segments, self.nodes.filled_ranges(), now);
+            loaded += estimated_bytes(&table, &segments, ranges, now);
+            held += table.bytes() as u64;
+            changed.extend((!segments.is_empty()).then_some(table));
         }
-        self.advice().filter(|_| is_served && bytes > self.hot().usable_bytes() as u64)
+        let usable = self.hot().usable_bytes() as u64;
+        let lacks_keys = || changed.iter().any(|table| table.lacks_live_keys(self.present().at));
+        if loaded <= usable && loaded + held > usable {
+            let is_merged =
+                || changed.iter().all(|table| table.coverage(|coverage| !coverage.needs_work(ranges)));
+            // This is sent whenever the tables have no more work.
+            let mut worked = self.caches.is_filled.subscribe();
+            let waiting = async { while !lacks_keys() && !is_merged() && worked.changed().await.is_ok() {} };
+            if timeout(MERGE_WAIT, waiting).await.is_err() {
+                tracing::debug!("a load is reported before it is known whether its rows fit into memory");
+            }
+        }
+        (loaded > usable || lacks_keys()).then_some(advice)
     }
 
     fn segments_of_load(&self, history: HistoryId, commit_time: TimestampUs) -> Vec<SegmentInfo> {
@@ -58,15 +74,11 @@ impl Online {
     }
 }
 
-/// The memory that a table needs for its live rows, once it has some ranges of some segments.
+/// The memory that a table needs for the live rows in some ranges of some segments.
 fn estimated_bytes(table: &Table, segments: &[SegmentInfo], ranges: BucketRanges, now: TimestampUs) -> u64 {
-    let (oldest, held) = match table {
-        Table::Rows(history) => {
-            let oldest = history.read().expired_before(now);
-            // With a TTL, what it has may give way.
-            (oldest, if oldest == TimestampUs::MIN { table.bytes() } else { 0 })
-        }
-        Table::Events(events) => (now.saturating_sub(events.plan.windows().longest()), table.bytes()),
+    let oldest = match table {
+        Table::Rows(history) => history.read().expired_before(now),
+        Table::Events(events) => now.saturating_sub(events.plan.windows().longest()),
     };
     let of_range = |range: BucketRange| {
         let shares = segments.iter().map(|info| (info, live_rows(info, range, oldest)));
@@ -79,8 +91,7 @@ fn estimated_bytes(table: &Table, segments: &[SegmentInfo], ranges: BucketRanges
             Table::Events(events) => shares.map(|(_, rows)| rows).sum::<u64>() * events.bytes_of(1) as u64,
         }
     };
-    let loaded: u64 = BucketRange::all().filter(|range| ranges.contains(*range)).map(of_range).sum();
-    loaded.max(held as u64)
+    BucketRange::all().filter(|range| ranges.contains(*range)).map(of_range).sum()
 }
 
 /// The rows of a segment in a range from an event time on, if they are spread evenly over its times.

@@ -107,7 +107,7 @@ impl<'a> WritesHandle<'a> {
         };
         let mut report = self.node.tasks().work(load).await?;
         if !report.already_loaded {
-            let warning = self.node.inner.online.memory_warning_of_load(report.commit_time);
+            let warning = self.node.inner.online.memory_warning_of_load(report.commit_time).await;
             report.notices.extend(warning.map(|message| Notice {
                 kind: NoticeKind::Unknown,
                 file: String::new(),
