@@ -27,7 +27,7 @@ from ._http import LOOKUP, HttpLookups
 from ._local import local_path
 from ._progress import Progress, shown
 from ._silence import EMPTY, KEEP_ALIVE, SilenceWatch, non_empty
-from ._spread import Spread
+from ._spread import Holders, Spread
 from .errors import InvalidError, LineateError, TimedOutError, UnavailableError, closed, from_rpc, lost_connection
 
 DEFAULT_ADDRESS = "127.0.0.1:7401"
@@ -291,7 +291,7 @@ class Connection:
         """The number of the node that leads; 0 if it is unknown."""
         self._searched_s = -_SEARCH_PAUSE_S
         self._seen = _Seen()
-        self._spread = Spread(len(self.addresses))
+        self._spread, self._holders = Spread(len(self.addresses)), Holders(len(self.addresses))
         self._open()
 
     @property
@@ -430,6 +430,8 @@ class Connection:
         self._seen.advance(reply.read_point_us)
         if reply.HasField("nodes"):
             self._numbers[retry.node], self._leading = reply.nodes.answering, reply.nodes.leading
+            if reply.nodes.holding:
+                self._holders.note_lack(retry.node, _entity(request), reply.nodes.range)
         return reply
 
     def _read_spread(self, method: str, request: Any, retry: Retry) -> Any:
@@ -440,7 +442,8 @@ class Connection:
         if self._spread.is_busy:
             self._search_if_due()
         patience_s = self._spread.patience_s(retry.left_s or 0.0)
-        node = self._spread.enter(retry.node, self._numbers if patience_s else ())
+        lacking = self._holders.lacking(_entity(request)) if self._holders.ranges else ()
+        node = self._spread.enter(retry.node, self._numbers if patience_s else (), lacking)
         if node != retry.node:
             try:
                 reply = self.call(method, request, timeout_s=patience_s, node=node)
@@ -552,6 +555,11 @@ class Connection:
         if self.addresses != [address]:
             self.addresses = [address]
             self._open()
+
+
+def _entity(request: Any) -> int:
+    """Tells the entities of lookups apart."""
+    return hash((request.service, request.arrow_ipc, request.columns.SerializeToString()))
 
 
 def _read(path: str) -> bytes:

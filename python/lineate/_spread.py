@@ -3,8 +3,8 @@
 A lookup goes to the leader if no other one is in flight. Otherwise it goes to the node with the fewest. The Rust client
 has the same rule, in `spread.rs`.
 
-Deliberately absent: its preference for a node that holds the only entity. That needs the BLAKE3 hash of the key, which
-the standard library lacks. A node that lacks a key asks one that has it.
+Both prefer nodes that hold the only entity of a lookup. The Rust client computes its range of buckets. That needs
+BLAKE3, which the standard library lacks, so this one remembers the ranges that nodes have told it.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from __future__ import annotations
 import math
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from . import _fork
 
@@ -21,6 +21,32 @@ _PATIENCE_S = 0.05
 _SLOWER = 4
 _SLOWEST_COUNTS_S = 1.0
 """How long the slowest answer of the leader counts."""
+_LACKS_S = 10.0
+"""How long a node counts as lacking a range. Ranges move when the members change."""
+_ENTITIES = 65_536
+"""The most entities whose ranges are remembered."""
+
+
+class Holders:
+    """Which nodes lack which entities. An entity is any hash of it. There is no lock: a wrong hint is harmless."""
+
+    def __init__(self, addresses: int) -> None:
+        self._addresses = addresses
+        self.ranges: dict[int, int] = {}
+        """The range of each entity that a node has lacked."""
+        self._lacks_until_s: dict[tuple[int, int], float] = {}
+
+    def note_lack(self, node: int, entity: int, bucket_range: int) -> None:
+        """Notes that a node had to ask another one for an entity."""
+        if len(self.ranges) >= _ENTITIES:
+            self.ranges.clear()
+        self.ranges[entity] = bucket_range
+        self._lacks_until_s[node, bucket_range] = time.monotonic() + _LACKS_S
+
+    def lacking(self, entity: int) -> list[int]:
+        """The nodes that are known to lack an entity."""
+        found, now_s = self.ranges.get(entity, -1), time.monotonic()
+        return [node for node in range(self._addresses) if self._lacks_until_s.get((node, found), 0.0) > now_s]
 
 
 class Spread:
@@ -49,13 +75,15 @@ class Spread:
         slower_s = self._slowest[0] * _SLOWER
         return min(_PATIENCE_S + slower_s, timeout_s / 2) if slower_s < timeout_s else None
 
-    def enter(self, leader: int, numbers: Sequence[int] = ()) -> int:
-        """Chooses the leader, or one of the nodes with a number. The lookup counts there until `leave`."""
+    def enter(self, leader: int, numbers: Sequence[int] = (), lacking: Collection[int] = ()) -> int:
+        """Chooses the leader, or one of the nodes with a number, if possible not one that is `lacking`. The lookup
+        counts there until `leave`."""
         with self._lock:
             node = leader
             if numbers and self.is_busy:
                 in_turn = (place % self._addresses for place in range(self._turn, self._turn + self._addresses))
-                node = min((one for one in in_turn if one == leader or numbers[one]), key=self._in_flight.__getitem__)
+                known = (one for one in in_turn if one == leader or numbers[one])
+                node = min(known, key=lambda one: (one in lacking, self._in_flight[one]))
                 self._turn = node + 1
             self._in_flight[node] += 1
             return node

@@ -110,3 +110,33 @@ def test_the_leader_answers_what_another_node_does_not(monkeypatch, error, is_av
         connection.look_up(_wire.GetFeaturesRequest())
     assert asked == [(1, True), (0, False), *([] if is_avoided else [(1, True)]), (0, False)]
     assert (connection.current, connection._spread._in_flight) == (0, [1, 0])
+
+
+def test_lookups_of_one_entity_go_to_the_nodes_that_hold_it(monkeypatch):
+    connection, asked = Connection(",".join(f"127.0.0.1:{port}" for port in range(1, 6)), Access()), []
+    connection._numbers, connection._leading = [1, 2, 3, 4, 5], 1
+    holders = {7: {2, 3, 4}, 8: {0, 1, 2}}
+
+    def call(method, request, *, node, timeout_s):
+        (key,) = request.columns.columns[0].integers.values
+        asked.append(node)
+        hint = {} if node in holders[key] else {"holding": 3, "range": key}
+        return _wire.GetFeaturesReply(nodes={"answering": node + 1, "leading": 1} | hint)
+
+    def nodes_asked_for(key):
+        asked.clear()
+        for _ in range(12):
+            columns = {"columns": [{"name": "k", "integers": {"values": [key]}}]}
+            connection.look_up(_wire.GetFeaturesRequest(service="s", columns=columns))
+        return set(asked)
+
+    monkeypatch.setattr(connection, "call", call)
+    assert nodes_asked_for(7) == {0}, "lone lookups go to the leader"
+    for node in range(5):
+        connection._spread.enter(node)
+    for key, nodes in holders.items():
+        assert nodes_asked_for(key) > nodes
+        assert nodes_asked_for(key) == nodes
+    now_s = time.monotonic()
+    monkeypatch.setattr("lineate._spread.time.monotonic", lambda: now_s + 11)
+    assert nodes_asked_for(7) == set(range(5)), "ranges can move"
