@@ -14,6 +14,16 @@ os.environ["DO_NOT_TRACK"] = "true"
 os.environ["OMP_WAIT_POLICY"] = "passive"
 os.environ["OPENBLAS_NUM_THREADS"] = "1"
 
+SLOWEST = {
+    "test_flights_example",
+    "test_manual",
+    "test_other_languages",
+    "test_package_feast",
+    "test_random_expressions",
+    "test_store_model",
+    "test_tampering",
+}
+
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection():
@@ -24,6 +34,11 @@ def pytest_collection():
     finally:
         gc.freeze()
         gc.enable()
+
+
+def pytest_collection_modifyitems(items):
+    """The slowest files go first, so that no process is left alone with one of them in the end."""
+    items.sort(key=lambda item: item.path.stem not in SLOWEST)
 
 
 def pytest_unconfigure():

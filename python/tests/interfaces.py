@@ -8,6 +8,7 @@ import http.client
 import importlib
 import inspect
 import re
+import socket
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -78,12 +79,15 @@ def routes(server: Server, released: set[str]) -> Iterator[str]:
             paths.update(f"/api/2.0/mlflow/{call}" for call in [*calls, "logged-models/{id}"])
     for path in paths:
         for method in METHODS:
-            connection = http.client.HTTPConnection(server.address, timeout=60)
             # Without a key, a call of MLflow about tags is refused before its method is looked at.
-            connection.request(method, re.sub(r"\{.*?\}", UNKNOWN, path), b'{"key": "k"}')
-            answer = connection.getresponse()
-            body = answer.read()
-            connection.close()
+            target, sent = re.sub(r"\{.*?\}", UNKNOWN, path), '{"key": "k"}'
+            head = f"{method} {target} HTTP/1.1\r\nhost: {server.address}\r\ncontent-length: {len(sent)}"
+            with socket.create_connection(server.address.rsplit(":", 1), timeout=60) as connection:
+                # In one piece, since a body that arrives after its refusal resets the connection.
+                connection.sendall(f"{head}\r\n\r\n{sent}".encode())
+                with http.client.HTTPResponse(connection, method=method) as answer:
+                    answer.begin()
+                    body = answer.read()
             if answer.status != 405 and b"page not found" not in body and b"ENDPOINT_NOT_FOUND" not in body:
                 yield f"{method} {path}"
 

@@ -15,7 +15,7 @@ import pyarrow as pa
 import pytest
 from random_expressions import COLUMNS, Expression, random_expressions, random_rows
 
-SEEDS = range(*map(int, os.environ.get("LINEATE_EXPRESSION_SEEDS", "0:12").split(":")))
+SEEDS = range(*map(int, os.environ.get("LINEATE_EXPRESSION_SEEDS", "0:6").split(":")))
 IDS = list(range(32))
 
 

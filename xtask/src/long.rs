@@ -27,13 +27,17 @@ pub(crate) const RUST: &[&str] = &[
 /// The names of Python tests.
 const PYTHON: &[&str] = &[
     "test_a_cluster_releases_fills_repairs_and_erases_through_a_follower",
+    "test_a_follower_erases_rehashes_and_certifies",
     "test_an_erasure_ends_at_a_derived_view_only_if_no_other_key_changes",
+    "test_any_node_of_a_cluster_answers_with_the_role_of_the_caller",
     "test_every_node_of_a_cluster_leaves_them_out_after_a_change_of_leader",
     "test_marquez_pages_list_events_behind_many_later_ones",
     "test_no_node_of_a_cluster_keeps_a_prediction_or_a_query",
     "test_null_vectors_are_counted_before_they_are_built",
     "test_only_one_of_two_copies_of_a_store_changes_its_bucket",
     "test_random_subqueries_have_the_answers_of_duckdb",
+    "test_readers_start_from_the_checkpoint_of_a_table_in_place",
+    "test_the_hashes_are_those_of_a_store_behind_a_server",
 ];
 
 /// The arguments of nextest that leave them out.

@@ -115,7 +115,7 @@ pub fn test(root: &Path, arguments: &[String]) -> Result<process::Finished, Erro
         pytest.env("LINEATE_FIRST_BUILD", first_build);
     }
     let workers = thread::available_parallelism().map_or(1, |cores| cores.get().min(MOST_WORKERS));
-    let beside = ["--dist", "loadfile", "--numprocesses", &workers.to_string()];
+    let beside = ["--dist", "loadfile", "--no-loadscope-reorder", "--numprocesses", &workers.to_string()];
     process::show(
         pytest.args(["-m", "pytest", "python", "-rs", "--durations=20"]).args(beside).args(arguments),
     )
