@@ -17,7 +17,7 @@ use lineate_types::{BucketRange, BucketRanges, PeerId, TimestampUs, Withdrawals,
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::Online;
+use super::{Online, low_priority::with_low_priority};
 use crate::{
     moment::Moment,
     row::{PackedRow, RowHeader},
@@ -49,6 +49,8 @@ pub(super) struct Filling<'a> {
     pub(super) ranges: BucketRanges,
     /// The clock of the last change.
     pub(super) clock: u64,
+    /// Whether lookups go first. If the table lacks keys, they need the processor for their misses, and renew the active keys themselves.
+    yields: bool,
     /// If set, the keys with rows in these spans are read anew. Otherwise rows are merged.
     withdrawn: Option<&'a Withdrawals>,
     /// From when on the merged rows determine the winners.
@@ -167,6 +169,7 @@ impl Online {
             table,
             ranges,
             clock: last.clock,
+            yields: table.lacks_keys() && !table.coverage(|coverage| coverage.is_new()),
             withdrawn: None,
             valid_from: Cell::new(TimestampUs::MIN),
             floors: Cell::new(None),
@@ -440,7 +443,7 @@ impl Online {
                 if filling.stop.is_cancelled() {
                     return Ok(());
                 }
-                let keys = source.keys_in(buckets.clone())?;
+                let keys = filling.decode(|| Ok(source.keys_in(buckets.clone())?))?;
                 // There may be more keys than asked for.
                 let asked =
                     keys.keys().first_of_bucket(buckets.start)..keys.keys().first_of_bucket(buckets.end);
@@ -490,10 +493,12 @@ impl Online {
                 // In the order of events, a later winner can be an earlier row of its source.
                 live.sort_unstable_by_key(|row| row.row);
                 let rows: Vec<u32> = live.iter().map(|row| row.row).collect();
-                let batch = source.gather(&rows, layout.schema())?;
-                let columns: Vec<Option<&ArrayRef>> = batch.columns().iter().map(Some).collect();
-                let headers: Vec<_> = live.iter().enumerate().map(|(at, row)| (at, row.header)).collect();
-                let packed = layout.pack(&columns, &headers)?;
+                let packed = filling.decode(|| {
+                    let batch = source.gather(&rows, layout.schema())?;
+                    let columns: Vec<Option<&ArrayRef>> = batch.columns().iter().map(Some).collect();
+                    let headers: Vec<_> = live.iter().enumerate().map(|(at, row)| (at, row.header)).collect();
+                    layout.pack(&columns, &headers)
+                })?;
                 let hashed = packed.into_iter().zip(live.iter().map(|row| row.hash));
                 self.hot().add_rows(history, hashed, Some(filling.clock), now.at);
             }
@@ -541,6 +546,11 @@ impl Online {
 }
 
 impl Filling<'_> {
+    /// Runs work that takes no lock.
+    fn decode<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+        if self.yields { with_low_priority(work)? } else { work() }
+    }
+
     /// Notes that rows are left out which can have won before a time.
     fn answers_from(&self, time: TimestampUs) {
         self.valid_from.set(self.valid_from.get().max(time));

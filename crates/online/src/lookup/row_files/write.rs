@@ -1,6 +1,6 @@
 //! Chooses the rows of a file from its sources, some buckets at a time.
 
-use std::{error::Error, ops::Range, sync::Arc, thread};
+use std::{error::Error, ops::Range, sync::Arc};
 
 use lineate_segment::{
     Rank,
@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{SPARE_BYTES, Wanted};
 use crate::{
-    lookup::{Online, events::rows_from, fill::bucket_steps},
+    lookup::{Online, events::rows_from, fill::bucket_steps, low_priority::with_low_priority},
     moment::Moment,
     row_files::{Basis, FileRow, FileWriter, RowFiles},
     skyline::{FOREVER, Skyline},
@@ -139,25 +139,12 @@ impl Online {
             };
             for buckets in bucket_steps(buckets.clone(), rows + base.as_ref().map_or(0, |base| base.weight()))
             {
-                with_low_priority(|| write_step(buckets))?;
+                with_low_priority(|| write_step(buckets))??;
                 check_sources()?;
             }
             Ok(())
         })
     }
-}
-
-/// Runs work on a thread that lookups and pushes preempt. It must not lock the state or a table.
-fn with_low_priority(work: impl FnOnce() -> Result<()> + Send) -> Result<()> {
-    thread::scope(|scope| {
-        let working = thread::Builder::new().name("row-file".into()).spawn_scoped(scope, || {
-            if let Err(error) = lineate_os::lower_thread_priority() {
-                tracing::debug!(%error, "failed to lower the priority of a thread");
-            }
-            work()
-        });
-        working?.join().map_err(|_| "the thread that wrote it has panicked")?
-    })
 }
 
 /// `go_on` is asked before some bytes are written.
