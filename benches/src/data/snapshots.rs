@@ -18,14 +18,25 @@ use crate::Result;
 
 /// The view, and its service.
 pub(crate) const VIEW: &str = "cards";
+/// The length of the text that cards can have as one more feature.
+pub(crate) const TEXT_BYTES: usize = 36;
+const TEXT: &str = "token";
 const FEATURES: u64 = 20;
 /// A card has the same values for so many days.
 const UNCHANGED_DAYS: u64 = 20;
 
 pub(crate) fn write_definitions(directory: &Path) -> Result<PathBuf> {
+    write_definitions_with(directory, None)
+}
+
+pub(crate) fn write_definitions_with_text(directory: &Path) -> Result<PathBuf> {
+    write_definitions_with(directory, Some(format!("{{name: {TEXT}, type: string}}")))
+}
+
+fn write_definitions_with(directory: &Path, last_feature: Option<String>) -> Result<PathBuf> {
     let feature =
         |number| format!("{{name: f{number}, type: {}}}", if number % 3 == 0 { "int64" } else { "float64" });
-    let features = (0..FEATURES).map(feature).collect::<Vec<_>>().join(", ");
+    let features = (0..FEATURES).map(feature).chain(last_feature).collect::<Vec<_>>().join(", ");
     let view = format!("{{name: {VIEW}, entity: card, event_time: at, features: [{features}]}}");
     events::write_definitions(directory, &events::definitions(&[view], &[events::service(VIEW, &[VIEW])]))
 }
@@ -33,11 +44,23 @@ pub(crate) fn write_definitions(directory: &Path) -> Result<PathBuf> {
 /// Writes the snapshot of a day in place of the one before.
 pub(crate) fn write(directory: &Path, cards: u64, day: u64) -> Result<Log> {
     let path = directory.join("snapshot.parquet");
-    file::write(&path, chunks(cards).map(|cards| batch(cards, day)))?;
+    file::write(&path, chunks(cards).map(|cards| Ok(RecordBatch::try_from_iter(columns(cards, day))?)))?;
     Ok(Log { view: VIEW.into(), path })
 }
 
-fn batch(cards: Range<u64>, day: u64) -> Result<RecordBatch> {
+/// Writes one snapshot in which each card also has a text of its own.
+pub(crate) fn write_with_text(directory: &Path, cards: u64) -> Result<Log> {
+    let path = directory.join("snapshot-with-text.parquet");
+    file::write(&path, chunks(cards).map(batch_with_text))?;
+    Ok(Log { view: VIEW.into(), path })
+}
+
+fn batch_with_text(cards: Range<u64>) -> Result<RecordBatch> {
+    let text = texts(cards.clone().map(|card| format!("{card:0TEXT_BYTES$}")));
+    Ok(RecordBatch::try_from_iter(columns(cards, 0).into_iter().chain([(TEXT.to_owned(), text)]))?)
+}
+
+fn columns(cards: Range<u64>, day: u64) -> Vec<(String, ArrayRef)> {
     let at = times(cards.clone().map(|_| START_US + day as i64 * 24 * HOUR_US));
     let mut columns = vec![("card_id".to_owned(), texts(cards.clone().map(card_id))), ("at".to_owned(), at)];
     for feature in 0..FEATURES {
@@ -51,5 +74,5 @@ fn batch(cards: Range<u64>, day: u64) -> Result<RecordBatch> {
         };
         columns.push((format!("f{feature}"), values));
     }
-    Ok(RecordBatch::try_from_iter(columns)?)
+    columns
 }

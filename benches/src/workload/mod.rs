@@ -11,6 +11,7 @@ mod lookup;
 mod measure;
 mod memory;
 mod misses;
+mod overhead;
 mod push;
 mod python_package;
 mod replication;
@@ -93,6 +94,8 @@ pub enum Workload {
     Day,
     /// Keys that are not in memory beside those that are, and a start after 30 daily snapshots.
     Misses,
+    /// `apply` beside thousands of views, and the memory of rows beside what the cache counts.
+    Overhead,
     /// W1 while 5,000 rows a second are pushed.
     W6,
     /// Loading the histories of W1, beside DuckDB, which sorts them.
@@ -161,7 +164,7 @@ pub enum Workload {
 
 impl Workload {
     /// Those of the smoke test. The others do the same with other numbers, or take long without optimisation.
-    pub const SMOKE: [Self; 23] = [
+    pub const SMOKE: [Self; 24] = [
         Self::W1,
         Self::Variants,
         Self::Wide,
@@ -169,6 +172,7 @@ impl Workload {
         Self::Replication,
         Self::Day,
         Self::Misses,
+        Self::Overhead,
         Self::W6,
         Self::Loads,
         Self::DataFrame,
@@ -218,6 +222,7 @@ impl Workload {
             Self::Replication => replication::run(bench).await,
             Self::Day => day::run(bench).await,
             Self::Misses => misses::run(bench).await,
+            Self::Overhead => overhead::run(bench).await,
             Self::W6 => training_beside_pushes::run(bench).await,
             Self::Loads => history_loads::run(bench).await,
             Self::Variants => variants::run(bench).await,

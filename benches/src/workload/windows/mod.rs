@@ -33,7 +33,7 @@ pub(super) async fn run_online(bench: &Bench) -> Result<Section> {
     Ok(section)
 }
 
-fn is_measured(bench: &Bench) -> bool {
+pub(super) fn is_measured(bench: &Bench) -> bool {
     bench.scale.histories >= SMALLEST_MEASURED_SCALE
 }
 

@@ -1,0 +1,179 @@
+"""Compares the processor time that two builds of `lineate` take for lookups from memory.
+
+    python3 benches/two_builds.py OLD NEW
+
+Both serve the same rows, and take short turns, so that changes in the speed of the machine affect them alike. It needs
+Linux, `redis-benchmark` and `h2load`.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import json
+import random
+import socket
+import statistics
+import subprocess
+import tempfile
+import time
+import urllib.request
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+KEYS = 100_000
+FEATURES = [f"f{number}" for number in range(20)]
+LOOKUP = "/lineate.v1.Online/GetFeatures"
+PATIENCE_S = 60
+
+
+@dataclass(frozen=True)
+class Server:
+    """A running build."""
+
+    process: int
+    port: int
+    resp_port: int
+
+    def seconds(self) -> float:
+        """The processor time of all its threads. Linux derives the number of this clock from that of the process."""
+        return time.clock_gettime(~self.process << 3 | 2)
+
+    def metrics(self, prefix: str) -> float:
+        """The sum of the metrics whose lines begin with a prefix."""
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with opener.open(f"http://127.0.0.1:{self.port}/metrics") as page:
+            lines = page.read().decode().splitlines()
+        return sum(float(line.split()[-1]) for line in lines if line.startswith(prefix))
+
+
+def key(number: int) -> str:
+    """The form in which `redis-benchmark` writes random numbers."""
+    return f"{number:012}"
+
+
+def write_data(directory: Path) -> None:
+    """Half of the features are integers, and half are floats with all digits."""
+    types, chance = ["int64", "float64"] * (len(FEATURES) // 2), random.Random(1)
+    features = [{"name": name, "type": kind} for name, kind in zip(FEATURES, types, strict=True)]
+    definitions = {
+        "project": "bench",
+        "entities": [{"name": "card", "keys": [{"name": "id", "type": "string"}]}],
+        "views": [{"name": "v", "entity": "card", "event_time": "at", "features": features}],
+        "services": [{"name": "s", "features": ["v.*"]}],
+    }
+    (directory / "definitions.yaml").write_text(json.dumps(definitions))
+    with (directory / "rows.ndjson").open("w") as file:
+        for number in range(KEYS):
+            values = (chance.randrange(10**6) if kind == "int64" else chance.random() for kind in types)
+            row = {"id": key(number), "at": "2024-01-01T00:00:00Z", **dict(zip(FEATURES, values, strict=True))}
+            print(json.dumps(row), file=file)
+
+
+def free_port() -> int:
+    """A port on loopback."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return int(listener.getsockname()[1])
+
+
+@contextlib.contextmanager
+def serving(program: Path, directory: Path, store: str) -> Iterator[Server]:
+    """Loads a store, and serves it with all rows in memory."""
+    command = [str(program.resolve()), "--data-dir", store]
+    for words in (["apply", "definitions.yaml"], ["ingest", "v", "rows.ndjson"]):
+        subprocess.run([*command, *words], cwd=directory, check=True, capture_output=True)
+    port, resp_port = free_port(), free_port()
+    ports = ["--listen", f"127.0.0.1:{port}", "--resp", f"127.0.0.1:{resp_port}"]
+    quiet = subprocess.DEVNULL
+    with subprocess.Popen([*command, "serve", *ports], cwd=directory, stdout=quiet, stderr=quiet) as process:
+        try:
+            server, deadline = Server(process.pid, port, resp_port), time.monotonic() + PATIENCE_S
+            while True:
+                with contextlib.suppress(OSError):
+                    if server.metrics("lineate_cache_entries") == KEYS:
+                        break
+                if time.monotonic() > deadline:
+                    raise SystemExit(f"{program} does not get all keys into memory")
+                time.sleep(0.1)
+            yield server
+        finally:
+            process.terminate()
+
+
+def hmget(lookups: int, pipeline: int) -> Callable[[Server], int]:
+    """Asks for all features of random keys. `redis-benchmark` fails at the first error."""
+
+    def ask(server: Server) -> int:
+        load = f"redis-benchmark -p {server.resp_port} -n {lookups} -P {pipeline} -r {KEYS} HMGET s:__rand_int__"
+        subprocess.run([*load.split(), *(f"v__{name}" for name in FEATURES)], check=True, capture_output=True)
+        return lookups
+
+    return ask
+
+
+def field(number: int, content: bytes) -> bytes:
+    """A field of protobuf with less than 16 KiB."""
+    high, low = divmod(len(content), 128)
+    return bytes([number << 3 | 2, *([low | 128, high] if high else [low])]) + content
+
+
+def get_features(lookups: int, keys: int, directory: Path) -> Callable[[Server], int]:
+    """Repeats one request over gRPC."""
+    texts = b"".join(field(1, key(number).encode()) for number in random.Random(2).sample(range(KEYS), keys))
+    message = field(1, b"s") + field(3, field(1, field(1, b"id") + field(2, texts)))
+    request = directory / f"request-{keys}"
+    request.write_bytes(b"\0" + len(message).to_bytes(4) + message)
+    answered = f'lineate_requests_total{{method="{LOOKUP}",code="Ok"}}'
+
+    def ask(server: Server) -> int:
+        before = server.metrics(answered)
+        load = f"h2load -n {lookups} -c 16 -H content-type:application/grpc -H te:trailers"
+        url = f"http://127.0.0.1:{server.port}{LOOKUP}"
+        subprocess.run([*load.split(), "-d", str(request), url], check=True, capture_output=True)
+        if server.metrics(answered) - before != lookups:
+            raise SystemExit("some lookups over gRPC have failed")
+        return lookups
+
+    return ask
+
+
+def compare(name: str, ask: Callable[[Server], int], servers: list[Server], pairs: int) -> None:
+    """Prints a row of the table. The first pair warms up, and the builds take turns in going first."""
+    micros: dict[Server, list[float]] = {server: [] for server in servers}
+    for pair in range(pairs + 1):
+        for server in servers if pair % 2 else reversed(servers):
+            before = server.seconds()
+            lookups = ask(server)
+            micros[server].append(1e6 * (server.seconds() - before) / lookups)
+    old, new = (micros[server][1:] for server in servers)
+    low, middle, high = statistics.quantiles([after / before for before, after in zip(old, new, strict=True)])
+    times = f"{statistics.median(old):.3g} | {statistics.median(new):.3g}"
+    print(f"| {name} | {times} | {middle:.2f}x ({low:.2f} to {high:.2f}) |", flush=True)
+
+
+def main() -> None:
+    """Prints a table in Markdown."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("programs", type=Path, nargs=2, metavar="LINEATE", help="the old build, and the new one")
+    parser.add_argument("--pairs", type=int, default=31, help="the turns of each build")
+    arguments = parser.parse_args()
+    with tempfile.TemporaryDirectory() as name, contextlib.ExitStack() as running:
+        directory = Path(name)
+        write_data(directory)
+        stores = zip(arguments.programs, ("old", "new"), strict=True)
+        servers = [running.enter_context(serving(program, directory, store)) for program, store in stores]
+        print("| lookup | old, us | new, us | ratio (quartiles) |\n|---|---:|---:|---:|")
+        for title, ask in {
+            "`HMGET`": hmget(16_000, 1),
+            "`HMGET`, 16 at a time": hmget(80_000, 16),
+            "gRPC, 1 key": get_features(4_800, 1, directory),
+            "gRPC, 100 keys": get_features(1_600, 100, directory),
+        }.items():
+            compare(title, ask, servers, arguments.pairs)
+        if any(server.metrics("lineate_cache_misses_total") for server in servers):
+            raise SystemExit("some keys were not in memory")
+
+
+if __name__ == "__main__":
+    main()
