@@ -546,7 +546,7 @@ impl Online {
 }
 
 impl Filling<'_> {
-    /// Runs work that takes no lock.
+    /// Runs work that locks neither the state nor a table.
     fn decode<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         if self.yields { with_low_priority(work)? } else { work() }
     }
