@@ -3,7 +3,7 @@
     python3 benches/two_builds.py OLD NEW
 
 Both serve the same rows, and take short turns, so that changes in the speed of the machine affect them alike. It needs
-Linux, `redis-benchmark` and `h2load`.
+Linux, `redis-benchmark`, `redis-cli` and `h2load`.
 """
 
 from __future__ import annotations
@@ -77,6 +77,14 @@ def free_port() -> int:
         return int(listener.getsockname()[1])
 
 
+def check_values(server: Server) -> None:
+    """An unknown key is answered sooner, and the programs that send the load do not read the answers."""
+    words = ["redis-cli", "-p", str(server.resp_port), "HMGET", f"s:{key(1)}", *(f"v__{name}" for name in FEATURES)]
+    values = subprocess.run(words, check=True, capture_output=True, text=True).stdout.split()
+    if len([float(value) for value in values]) != len(FEATURES):
+        raise SystemExit("a lookup lacks values")
+
+
 @contextlib.contextmanager
 def serving(program: Path, directory: Path, store: str) -> Iterator[Server]:
     """Loads a store, and serves it with all rows in memory."""
@@ -96,6 +104,7 @@ def serving(program: Path, directory: Path, store: str) -> Iterator[Server]:
                 if time.monotonic() > deadline:
                     raise SystemExit(f"{program} does not get all keys into memory")
                 time.sleep(0.1)
+            check_values(server)
             yield server
         finally:
             process.terminate()
