@@ -3,13 +3,15 @@
 FROM rust:1.95-slim-trixie AS build
 # Without it, the components that rust-toolchain.toml lists for development would be installed.
 ENV RUSTUP_TOOLCHAIN=1.95.0
+# For the client of Kafka, and the OpenSSL that is compiled into it.
+RUN apt-get update && apt-get install --yes --no-install-recommends g++ make perl
 WORKDIR /src
 COPY . .
 # For `lineate --version`, since the checkout is copied without `.git`.
 ARG BUILD_COMMIT
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    cargo build --release --locked --package lineate && cp target/release/lineate /usr/local/bin/
+    cargo build --release --locked --package lineate --features vendored-openssl && cp target/release/lineate /usr/local/bin/
 
 FROM debian:trixie-slim
 # Object stores and the addresses of alerts are verified with the roots of the system, and this image has none.

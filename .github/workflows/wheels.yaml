@@ -29,7 +29,9 @@ jobs:
           working-directory: python
           target: ${{ matrix.target }}
           manylinux: "2_28"
-          args: --release --compression-level 9 --out dist ${{ matrix.linker }}
+          # OpenSSL is configured with modules of Perl that the image lacks.
+          before-script-linux: dnf install --assumeyes perl-core
+          args: --release --features vendored-openssl --compression-level 9 --out dist ${{ matrix.linker }}
       - uses: actions/upload-artifact@v4
         with:
           name: wheel-${{ matrix.system }}

@@ -240,6 +240,7 @@ def test_stored_rows_that_were_changed_after_an_erasure_are_not_certified(place)
     assert "load:shop/l1: its rows do not match their hash" in refusal(place, "later")
 
 
+@pytest.mark.long
 def test_a_hash_of_remaining_rows_is_only_erased_by_its_word(place):
     fill(place)
     erase(place, 30)
@@ -253,6 +254,7 @@ def test_a_hash_of_remaining_rows_is_only_erased_by_its_word(place):
     assert "an operator recorded a hash" in load and stream.endswith(VERIFIED)
 
 
+@pytest.mark.long
 def test_an_operator_records_the_hash_that_an_earlier_release_left_out(place):
     with tarfile.open(ROOT / "crates/lineate/tests/fixtures/format-4.tar.gz") as archive:
         archive.extractall(place.directory, filter="data")
@@ -275,6 +277,7 @@ def test_an_operator_records_the_hash_that_an_earlier_release_left_out(place):
     place.verified()
 
 
+@pytest.mark.long
 def test_a_restore_erases_the_replaced_hash_and_records_another(tmp_path):
     with serving(tmp_path) as server:
         store, restored = server.client, Lineate(tmp_path, ("--data-dir", "restored"))
@@ -302,6 +305,7 @@ def test_a_repeated_erasure_names_what_is_left_again(place):
     assert erase(place, 30) == left
 
 
+@pytest.mark.long
 def test_a_follower_erases_rehashes_and_certifies(tmp_path):
     with running_cluster(tmp_path) as started:
         cluster = Cluster(tmp_path, started)

@@ -111,6 +111,7 @@ def revoke_one_project(cluster: Cluster) -> None:
         node.refused(*lookup, kind="permission_denied")
 
 
+@pytest.mark.long
 def test_a_cluster_releases_fills_repairs_and_erases_through_a_follower(tmp_path):
     with running_cluster(tmp_path) as started:
         cluster = Cluster(tmp_path, started)

@@ -92,7 +92,9 @@ def visit(browser, world):
     assert faults == []
 
 
-both_ways = pytest.mark.parametrize("script", [True, False], ids=["script", "no_script"])
+both_ways = pytest.mark.parametrize(
+    "script", [True, pytest.param(False, marks=pytest.mark.long)], ids=["script", "no_script"]
+)
 
 
 def card(page, title):
@@ -240,6 +242,7 @@ def test_should_this_version_be_live(visit, world, script):
     world.admin.json("remove", f"model:churn@{alias}", "--yes")
 
 
+@pytest.mark.long
 def test_keyboard_is_enough_to_search_and_to_follow_lineage(visit):
     page = visit()
     page.keyboard.press("/")
@@ -268,6 +271,7 @@ def test_keyboard_is_enough_to_search_and_to_follow_lineage(visit):
     expect(card(page, "Result").locator("td")).to_have_text("42")
 
 
+@pytest.mark.long
 def test_keyboard_reaches_and_sends_the_forms(visit):
     def send(page, field, text):
         for _ in range(80):
@@ -282,6 +286,7 @@ def test_keyboard_reaches_and_sends_the_forms(visit):
     expect(card(send(visit("node?name=view:orders"), "note", "typed"), "Approvals")).to_contain_text("typed")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("scheme", "width"), [("light", 1400), ("dark", 375)])
 def test_every_page_passes_axe_and_fits_its_screen(visit, world, scheme, width):
     page = visit(color_scheme=scheme, viewport={"width": width, "height": 900})

@@ -123,7 +123,7 @@ def test_reader_of_one_project_sees_no_check_of_another(visit: Visit) -> None:
     assert [page.goto(path).status for path in ["check?project=shop&name=none", "check"]] == [404, 400]
 
 
-@pytest.mark.parametrize(("scheme", "width"), [("light", 1400), ("dark", 375)])
+@pytest.mark.parametrize(("scheme", "width"), [("light", 1400), pytest.param("dark", 375, marks=pytest.mark.long)])
 def test_pages_pass_axe_and_fit_their_screen(visit: Visit, scheme: str, width: int) -> None:
     page = visit(color_scheme=scheme, viewport={"width": width, "height": 900})
     for path in PAGES:
@@ -146,6 +146,7 @@ def test_commands_on_the_pages_of_checks_run_them(world: SimpleNamespace) -> Non
             assert "failed" in str(eval(python, {"store": store})), python
 
 
+@pytest.mark.long
 def test_every_link_leads_a_reader_to_a_page(visit: Visit) -> None:
     page, addresses = visit(caller="ann"), set()
     for path in PAGES:

@@ -8,6 +8,8 @@ from pathlib import Path
 import pytest
 from program import DEADLINE_S, environment
 
+pytestmark = pytest.mark.long
+
 PACKAGES = Path(sys.prefix, "dbt")
 PROJECT = {
     "dbt_project.yml": "name: sums\nversion: '1.0'\nprofile: sums\n",

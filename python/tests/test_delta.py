@@ -166,6 +166,7 @@ def test_a_table_in_place_has_the_rows_of_a_copy_in_the_files_of_the_store(linke
     linked.verified()
 
 
+@pytest.mark.long
 def test_readers_start_from_the_checkpoint_of_a_table_in_place(place: Lineate):
     place.json("apply", place.write("weather.yaml", DEFINITIONS))
     row = {"origin": "A", "event_timestamp": "2024-01-01T00:00:00Z", "temp": 1.0}

@@ -292,6 +292,7 @@ def test_an_erasure_says_if_another_version_of_an_event_counts_again(place, iden
     assert bool(shops_in(place, "pay__events") - before) == returns
 
 
+@pytest.mark.long
 def test_no_node_of_a_cluster_keeps_a_prediction_or_a_query(tmp_path):
     with clustered(tmp_path) as addresses, lineate.connect(",".join(addresses)) as store:
         client = Lineate(tmp_path, ("--addr", ",".join(addresses)))

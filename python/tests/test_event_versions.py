@@ -85,7 +85,7 @@ def random_payment(chance: random.Random, identity: str) -> dict:
     )
 
 
-@pytest.mark.parametrize("identity", ["[pid]", "[]", "row"])
+@pytest.mark.parametrize("identity", ["[pid]", pytest.param("[]", marks=pytest.mark.long), "row"])
 def test_all_routes_agree_with_the_oracle(place, identity):
     chance, loads, times = random.Random(3), [], [DAY + hours * HOUR for hours in range(4)]
     defined = place.write("p.yaml", PAY.replace("[pid]", identity))

@@ -327,6 +327,7 @@ MEASURE = """<script>new MutationObserver(() => {
 }).observe(document.body, { attributeFilter: ['data-ready'] });</script>"""
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("width", [375, 1280])
 def test_the_graph_fits_the_page(collected, tmp_path, width):
     # The window of a browser cannot be as narrow as a phone, but a frame can.

@@ -194,7 +194,7 @@ def prepare(program: Lineate) -> None:
     program.json("dataset", "create", "late", "--service", "delays", "--spine", "labels.csv", "--time", "happened")
 
 
-@pytest.fixture(scope="module", params=["server", "cluster"])
+@pytest.fixture(scope="module", params=["server", pytest.param("cluster", marks=pytest.mark.long)])
 def flights(tmp_path_factory, request):
     """A driver's connection to a server over this store, or to one of three."""
     directory = tmp_path_factory.mktemp("flights")
@@ -349,6 +349,7 @@ def with_subqueries(chosen: random.Random, depth: int) -> str:
     return f"({value} {chosen.choice(['IN', 'NOT IN'])} (SELECT {item} FROM {table} AS u WHERE {rows}))"
 
 
+@pytest.mark.long
 def test_random_subqueries_have_the_answers_of_duckdb(cursor):
     for number in range(int(os.environ.get("LINEATE_SQL_ROUNDS", "100"))):
         statement = f"SELECT i FROM {PAIRS} WHERE {with_subqueries(random.Random(number), number % 3)}"

@@ -14,6 +14,8 @@ from oracle.compare import compare
 from oracle.tables import Load
 from oracle.training_set import training_set
 
+pytestmark = pytest.mark.long
+
 ROOT = Path(__file__).parents[2]
 DATA = Path(os.environ.get("LINEATE_FLIGHTS", ROOT / ".venv/flights"))
 DEFINITIONS = ROOT / "examples/flights/flights.yaml"

@@ -17,6 +17,8 @@ from wire import Wire
 
 from oracle.compare import compare
 
+pytestmark = pytest.mark.long
+
 EXAMPLE = ROOT / "examples/flights"
 KEYS = ("tailnum", "origin", "dest", "carrier")
 LABELS = 336_776

@@ -510,6 +510,7 @@ ACROSS_KEYS = [
 ]
 
 
+@pytest.mark.long
 def test_an_erasure_ends_at_a_derived_view_only_if_no_other_key_changes(server):
     queries = {f"q{number}": sql for number, sql in enumerate(KEEPING_APART + ACROSS_KEYS)}
     views = [f"{{name: {name}, entity: card, sql: {json.dumps(sql)}}}" for name, sql in queries.items()]

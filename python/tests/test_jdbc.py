@@ -14,6 +14,8 @@ import pytest
 import stock
 from program import DEADLINE_S, ROOT, Lineate, clustered, serving
 
+pytestmark = pytest.mark.long
+
 OPTIONS = re.search(r"jdbc:arrow-flight-sql://127.0.0.1:7401(\?\w+=\w+)", (ROOT / "docs/tools.md").read_text())[1]
 FEATURES = {"day": "date", "wait": "duration", "price": "decimal(12,2)", "small": "int32", "large": "uint64"}
 DEFINITIONS = {

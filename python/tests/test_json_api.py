@@ -198,6 +198,7 @@ def test_every_refusal_is_json_that_says_what_to_do(server, path, body, status, 
     assert said is None or said in answer.json["message"], answer
 
 
+@pytest.mark.long
 def test_any_node_of_a_cluster_answers_with_the_role_of_the_caller(tmp_path):
     with clustered(tmp_path) as addresses:
         cluster = Lineate(tmp_path, ("--addr", ",".join(addresses)))

@@ -157,7 +157,7 @@ def served(place: Lineate, bucket: Bucket) -> Iterator[Server]:
     assert [path for path in files if bucket.secret.encode() in path.read_bytes()] == []
 
 
-@pytest.mark.parametrize("store", [s3, azure])
+@pytest.mark.parametrize("store", [s3, pytest.param(azure, marks=pytest.mark.long)])
 def test_files_move_to_a_bucket_until_their_rows_are_erased(place, store):
     with store() as bucket:
         with served(place, bucket) as server:
@@ -192,6 +192,7 @@ def test_files_move_to_a_bucket_until_their_rows_are_erased(place, store):
 
 
 # Not s3s-fs: it checks the condition of a write and writes without a lock, so two claims at the same time can both win.
+@pytest.mark.long
 @pytest.mark.parametrize("store", [s3, azure])
 def test_only_one_of_two_copies_of_a_store_changes_its_bucket(place, store):
     load(place, place)

@@ -532,6 +532,7 @@ def test_marquez_pages_follow_late_and_erased_events(tmp_path):
         assert shown() == (["weigh"], 1, 1)
 
 
+@pytest.mark.long
 def test_marquez_pages_list_events_behind_many_later_ones(tmp_path):
     stock.prepare(Lineate(tmp_path))
     runs = [str(uuid.uuid4()) for _ in range(16)]

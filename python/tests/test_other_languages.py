@@ -92,6 +92,7 @@ def follow(trained, tmp_path):
         yield follow
 
 
+@pytest.mark.long
 def test_go(follow, tmp_path):
     go = installed.go(ROOT / "examples/go")
     if not go:
@@ -104,6 +105,7 @@ def test_go(follow, tmp_path):
     assert example.output('"$(go env GOROOT)/bin/gofmt" -l *.go && go vet .') == ""
 
 
+@pytest.mark.long
 def test_java(follow):
     """`pom.xml` makes every warning of the compiler an error."""
     if not (shutil.which("javac") and shutil.which("mvn")):
@@ -111,6 +113,7 @@ def test_java(follow):
     follow("Java", MAVEN_OPTS=f"{environment().get('MAVEN_OPTS', '')} -XX:TieredStopAtLevel=1")
 
 
+@pytest.mark.long
 def test_typescript(follow):
     if not shutil.which("npm"):
         pytest.skip("skip[no-npm]: the example needs Node and npm")

@@ -19,6 +19,7 @@ from lineate._connection import Access
 from lineate.feast import sources, views
 
 
+@pytest.mark.long
 def test_feast_repositories_work_on_a_store_and_become_definitions():
     """Runs everything in `with_feast` in one process, because it takes seconds to import Feast."""
     ended = feast_packages.run("-m", "pytest", "tests/with_feast", "-o", "filterwarnings=", "--durations=5")

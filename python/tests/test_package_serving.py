@@ -272,6 +272,7 @@ def test_predictions_of_every_type_are_logged(store, monkeypatch):
     assert app.infer(keys) == {"outputs": [{"datatype": "FP64", "data": [1.0]}]}
 
 
+@pytest.mark.long
 def test_the_example_with_fastapi_serves_the_example_model(tmp_path, monkeypatch):
     examples = ROOT / "examples/python"
     check_example(sys.executable, "scikit_learn", tmp_path)

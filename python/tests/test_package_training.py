@@ -50,7 +50,13 @@ def test_batches_need_little_memory(made):
     assert rows == ROWS and most < made.to_arrow().nbytes / 2
 
 
-@pytest.mark.parametrize("columns", [None, ["v__share"], ["row"], ["v__maybe", "weight", "k", "v__share", "price"]])
+@pytest.mark.parametrize(
+    "columns",
+    [
+        *(pytest.param(columns, marks=pytest.mark.long) for columns in (None, ["v__share"], ["row"])),
+        ["v__maybe", "weight", "k", "v__share", "price"],
+    ],
+)
 def test_a_large_data_frame_equals_that_of_pyarrow_without_a_copy_in_arrow(shared, made, columns, monkeypatch):
     numbers = np.arange(ROWS)
     labels = {"price": pa.array(numbers / 2, mask=numbers % 7 == 0), "k": numbers % 3, "weight": numbers / 4}

@@ -61,6 +61,7 @@ def wheel(tmp_path_factory) -> Path:
     return path
 
 
+@pytest.mark.long
 def test_the_wheel_holds_the_package_the_program_and_nothing_else(wheel):
     names = {Path(name).parts[0] for name in zipfile.ZipFile(wheel).namelist()}
     assert {name.partition("-")[0] for name in names} == {"lineate"}
@@ -69,6 +70,7 @@ def test_the_wheel_holds_the_package_the_program_and_nothing_else(wheel):
     assert "lineate/py.typed" in zipfile.ZipFile(wheel).namelist()
 
 
+@pytest.mark.long
 def test_a_program_that_is_built_already_is_not_compiled_again(wheel, tmp_path):
     build = [sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "--no-build-isolation", "--no-index"]
     variables = environment(LINEATE_BIN=str(binary()), PATH=str(tmp_path))  # There is no cargo.
@@ -100,6 +102,7 @@ def _needs(wheel: zipfile.ZipFile) -> set[str]:
     return {line.replace(" ", "") for line in wheel.read(metadata).decode().splitlines() if line.startswith(fields)}
 
 
+@pytest.mark.long
 def test_an_empty_environment_does_the_whole_job(wheel, tmp_path):
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", "environment"], cwd=tmp_path, check=True)
     python = tmp_path / "environment/bin/python"

@@ -118,7 +118,7 @@ def differences(routes: Routes, key: str) -> Iterator[str]:
 
 
 @pytest.mark.filterwarnings("ignore::lineate.DataWarning")
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", [*SEEDS[:2], *(pytest.param(seed, marks=pytest.mark.long) for seed in SEEDS[2:])])
 def test_all_routes_agree_with_each_other_and_with_duckdb(shared, seed):
     chosen = random.Random(seed)
     rows = random_rows(chosen, len(IDS))

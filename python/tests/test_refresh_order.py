@@ -39,7 +39,7 @@ def last_load(store) -> str:
     return row["record"]
 
 
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.long)])
 def test_each_answer_is_the_result_of_the_refresh_that_counts(shared, tmp_path, seed):
     seeded, program, name = random.Random(seed), on_command_line(shared, tmp_path), f"any{seed}"
     view = derived(name, f"SELECT card_id, amount FROM of_{name} WHERE amount > 0")

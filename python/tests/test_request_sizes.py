@@ -144,6 +144,7 @@ def test_symlinks_do_not_repeat_a_long_name(capped):
     assert post(capped, "/api/v1/lineage", event)[0] == 201
 
 
+@pytest.mark.long
 def test_null_vectors_are_counted_before_they_are_built(capped):
     assert "unpacked batch" in post(capped, "/v1/push/vectors", [ROW] * 20_000)[1]
     assert "even if they are null" in post(capped, "/v1/push/lists", ROW | {"x": [None] * 20_000})[1]
@@ -197,6 +198,7 @@ def test_the_compressed_batches_of_one_push_are_counted_together(capped, has_dic
         list(channel.stream_stream("/lineate.v1.Store/Push")(iter(packed_push(100, x)), timeout=DEADLINE_S))
 
 
+@pytest.mark.long
 def test_pushes_that_wait_for_memory_count_their_rows(limited):
     """Messages above 1 MiB are decoded on many threads at once."""
     messages = packed_push(1, pa.array([secrets.token_hex(20_000) + "x" * 950_000 for _ in range(60)]))
@@ -232,6 +234,7 @@ def stalled(server, path, sent):
     return connection
 
 
+@pytest.mark.long
 def test_messages_that_arrive_share_the_memory_and_leave_room_for_others(capped):
     """Together they have more than the cap."""
     methods = [PUSH, LOOKUP, "/lineate.v1.Store/Upload", *(FLIGHT + it for it in ("DoPut", "DoExchange", "DoGet"))]
@@ -246,6 +249,7 @@ def test_messages_that_arrive_share_the_memory_and_leave_room_for_others(capped)
         capped.client.json("ingest", "v", capped.client.write("chunks.csv", "id,t,x\n" + rows))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("limited", ["new"], indirect=True)
 def test_a_stream_does_not_keep_the_memory_of_its_last_message(capped):
     messages, requests = large_push(), queue.SimpleQueue()

@@ -195,6 +195,7 @@ def swap(copies: Copies, part: str, source: str) -> None:
         write(path, other.read_bytes())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("part", "source", "expected"),
     [
@@ -317,6 +318,7 @@ def all_blobs(store: Path) -> dict[Path, str]:
     return {path: kind for kind in KINDS for path in blobs(store, kind)}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_blob_under_a_stopped_server(copies, kind):
     """Each blob of a kind is damaged, and each way is tried."""
@@ -374,6 +376,7 @@ RUNNING = {
 """For each file: what `verify` calls it, the damage that it must find, and the damage that can be harmless."""
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("file", "only"),
     [
@@ -409,6 +412,7 @@ def test_a_file_under_a_running_server(copies, file, only, tmp_path):
         assert copies.verify() == "" and copies.continues()
 
 
+@pytest.mark.long
 def test_the_file_that_says_which_node_of_a_cluster_it_is(tmp_path):
     def of_another_cluster(path: Path) -> None:
         lines = path.read_text().splitlines(keepends=True)

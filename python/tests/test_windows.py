@@ -73,7 +73,7 @@ def test_a_key_whose_source_is_null_expired_or_absent_is_absent(bank):
 
 
 @each_service
-@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.parametrize("mode", [MODES[0], *(pytest.param(mode, marks=pytest.mark.long) for mode in MODES[1:])])
 def test_lookups_at_other_times(bank, service, mode):
     labels = pa.Table.from_pylist([entity | {TIME: at} for at in bank.times() for entity in ENTITIES.to_pylist()])
     found = [bank.store.get(service, entities(service), at=at, mode=mode).to_arrow() for at in bank.times()]

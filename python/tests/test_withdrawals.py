@@ -116,6 +116,7 @@ def live(store, draw, steps):
     return left, past
 
 
+@pytest.mark.long
 def test_reads_are_as_if_withdrawn_rows_had_never_come(tmp_path):
     labels = [{"id": key, "event_timestamp": day(number)} for key in KEYS for number in range(7)]
     Lineate(tmp_path).json("apply", "-", stdin=DEFINITIONS)
@@ -142,6 +143,7 @@ def test_reads_are_as_if_withdrawn_rows_had_never_come(tmp_path):
             server.client.verified()
 
 
+@pytest.mark.long
 def test_every_node_of_a_cluster_leaves_them_out_after_a_change_of_leader(tmp_path):
     with clustered(tmp_path) as addresses:
         program = Lineate(tmp_path, ["--addr", addresses[-1]])
@@ -155,7 +157,7 @@ def test_every_node_of_a_cluster_leaves_them_out_after_a_change_of_leader(tmp_pa
                 check(store, left, past[-4:])
 
 
-@pytest.mark.parametrize("replaces", [False, True])
+@pytest.mark.parametrize("replaces", [pytest.param(False, marks=pytest.mark.long), True])
 def test_a_kill_leaves_all_or_nothing(tmp_path, replaces):
     """The kills close in on the moment of the commit. The first comes after the command, and the second before it."""
     embedded = Lineate(tmp_path)

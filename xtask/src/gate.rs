@@ -1,6 +1,6 @@
 //! The gate: its steps in order, and the table at its end.
 //!
-//! A new step is a row of [`STEPS`], and has a place in [`QUICK`] or [`REST`]. Cheap steps come first, so that most failures are told within
+//! A new step is a row of [`STEPS`], and has a place in [`QUICK`], [`REST`] or [`LONG`]. Cheap steps come first, so that most failures are told within
 //! seconds.
 
 use std::{
@@ -67,15 +67,21 @@ pub const QUICK: &[Stage<'static>] = &[&[&["fmt", "tidy", "layers", "test-quick"
 
 /// The other tests of CI. What waits for downloads or elections runs beside what keeps the cores busy.
 pub const REST: &[Stage<'static>] = &[
-    &[&["demo", "build"], &[INSTALL, "unify", "deny", "lint", "site"]],
-    &[&["python"], &["test-rest", "bench"]],
+    &[&["demo"], &["build-tools", "unify"]],
+    &[&["build"], &["packages", "deny", "lint", "site"]],
+    // The benchmarks keep only one core busy, so they must not be left alone in the end.
+    &[&["bench", "python"], &["test-rest"]],
 ];
+
+/// The tests that take too long for CI.
+pub const LONG: &[Stage<'static>] =
+    &[&[&["build-tools"]], &[&["build"], &["packages"]], &[&["test-long", "python-long", "bench-long"]]];
 
 /// What `.ci/run` checks while it compiles, and `cargo xtask ci` afterwards.
 pub const LINTS: &[Stage<'static>] = &[&[&["clippy", "doc"]]];
 
-/// The step that changes the machine. It only runs if it is asked for.
-pub const INSTALL: &str = "packages";
+/// The steps that change the machine. They only run if they are asked for.
+pub const INSTALL: [&str; 2] = ["build-tools", "packages"];
 
 /// The arguments of cargo in the first command of the README.
 const FIRST_COMMAND: &str = "run --locked --profile quick --no-default-features -p lineate -- demo";
@@ -105,6 +111,11 @@ pub const STEPS: &[Step] = &[
     Step { name: "doc", about: "the documentation builds without a warning", run: doc },
     Step { name: "demo", about: "the first command of the README works", run: demo },
     Step {
+        name: "build-tools",
+        about: "installs the system packages that the whole build needs, where it may",
+        run: build_tools,
+    },
+    Step {
         name: "packages",
         about: "installs the system packages that tests need, where it may",
         run: packages_step,
@@ -133,9 +144,28 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "python",
         about: "the Python tests, except the long ones, in .venv (needs python3)",
-        run: python_step,
+        run: |context| python_tests(context, &long::PYTHON_WITHOUT),
     },
-    Step { name: "bench", about: "every benchmark works, tried once and tiny", run: bench },
+    Step {
+        name: "bench",
+        about: "the main benchmarks work, tried once and tiny",
+        run: |context| bench(context, &long::BENCH_WITHOUT),
+    },
+    Step {
+        name: "test-long",
+        about: "the Rust tests that xtask/src/long.rs names",
+        run: |context| tests_of(context, &[Tier::Long]),
+    },
+    Step {
+        name: "python-long",
+        about: "the Python tests with the mark `long`",
+        run: |context| python_tests(context, &long::PYTHON),
+    },
+    Step {
+        name: "bench-long",
+        about: "almost every benchmark works, tried once and tiny",
+        run: |context| bench(context, &[]),
+    },
 ];
 
 /// The step of this name.
@@ -207,12 +237,12 @@ fn judge(outcome: Outcome, listed: &BTreeMap<String, bool>, is_ci: bool) -> Outc
 }
 
 fn summarize(steps: &[&Step], ended: &[(&str, Outcome, Duration)], took: Duration) -> bool {
-    println!("\n{:<10} {:<8} {:>8}", "step", "result", "seconds");
+    println!("\n{:<11} {:<8} {:>8}", "step", "result", "seconds");
     for (name, outcome, took) in ended {
-        println!("{name:<10} {:<8} {:>8.1}", outcome.word(), took.as_secs_f64());
+        println!("{name:<11} {:<8} {:>8.1}", outcome.word(), took.as_secs_f64());
     }
     for step in steps.iter().filter(|step| ended.iter().all(|(name, ..)| *name != step.name)) {
-        println!("{:<10} {:<8}", step.name, "not run");
+        println!("{:<11} {:<8}", step.name, "not run");
     }
     for (name, outcome, _) in ended {
         match outcome {
@@ -314,8 +344,17 @@ fn demo(context: &Context) -> Result<Outcome, Error> {
     copied.map(|_| outcome).map_err(|source| Error::File { path, source })
 }
 
+fn build_tools(context: &Context) -> Result<Outcome, Error> {
+    for name in packages::install(&context.root, packages::FOR_THE_BUILD) {
+        println!("missing: {name}; the build probably fails without it (docs/install.md)");
+    }
+    Ok(found(0))
+}
+
 fn packages_step(context: &Context) -> Result<Outcome, Error> {
-    packages::install(&context.root);
+    for name in packages::install(&context.root, packages::FOR_TESTS) {
+        println!("missing: {name}; tests that need it are skipped");
+    }
     if python::exists(&context.root) {
         python::prepare(&context.root)?;
     }
@@ -390,24 +429,30 @@ fn site(context: &Context) -> Result<Outcome, Error> {
     Ok(Outcome::Passed { skips: Vec::new() })
 }
 
-fn python_step(context: &Context) -> Result<Outcome, Error> {
+fn python_tests(context: &Context, usual: &[&str]) -> Result<Outcome, Error> {
     if !python::exists(&context.root) {
         let reason = "skip[no-python3]: no python3 of 3.11 or later with the venv module".to_owned();
         return Ok(Outcome::Skipped { reason });
     }
     python::prepare(&context.root)?;
-    let without_long = long::python_without();
-    let arguments = if context.arguments.is_empty() { &without_long[..] } else { &context.arguments };
-    let finished = python::test(&context.root, arguments)?;
+    let finished = python::test(&context.root, &arguments_or(context, usual))?;
     Ok(Outcome::Passed { skips: finished.skips })
 }
 
-fn bench(context: &Context) -> Result<Outcome, Error> {
+fn bench(context: &Context, usual: &[&str]) -> Result<Outcome, Error> {
     let programs = programs::build(&context.root)?;
     let mut smoke = process::in_directory(&context.root, programs.join("lineate-bench"));
-    smoke.arg("smoke").arg("--lineate").arg(programs.join("lineate")).args(&context.arguments);
+    smoke.arg("smoke").arg("--lineate").arg(programs.join("lineate")).args(arguments_or(context, usual));
     let finished = process::show(&mut smoke)?;
     Ok(Outcome::Passed { skips: finished.skips })
+}
+
+/// Arguments on the command line replace the usual ones, so they can select anything.
+fn arguments_or(context: &Context, usual: &[&str]) -> Vec<String> {
+    match context.arguments.is_empty() {
+        true => usual.iter().map(|word| (*word).to_owned()).collect(),
+        false => context.arguments.clone(),
+    }
 }
 
 fn cargo(context: &Context, arguments: &[&str]) -> Result<Outcome, Error> {
@@ -474,11 +519,16 @@ mod tests {
     #[test]
     fn ci_runs_each_step_once() {
         let mut planned = [QUICK, REST, LINTS].concat().concat().concat();
-        planned.extend(["advisories", "test"]);
+        planned.extend(["advisories", "test", "test-long", "python-long", "bench-long"]);
         let mut names: Vec<_> = STEPS.iter().map(|step| step.name).collect();
         planned.sort_unstable();
         names.sort_unstable();
         assert_eq!(planned, names);
+    }
+
+    #[test]
+    fn long_names_only_steps_that_exist() {
+        assert_eq!(steps_of(LONG).len(), LONG.concat().concat().len());
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! Where to look: [`gate`] holds the steps in order, [`layers`] the table of who may import whom, [`tidy`] the
 //! rules for text, manifests and docs, [`packages`] what is installed for tests, [`python`] the virtual environment of
 //! the Python tests, [`lint`] the checks of Python and JavaScript, [`explore`] property tests with new seeds, [`fuzz`] long runs of the
-//! fuzz targets, [`long`] and [`heavy`] the tests beside the gate, [`wheel`] the package for `pip install`.
+//! fuzz targets, `long` and [`heavy`] the tests beside the gate, [`wheel`] the package for `pip install`.
 //!
 //! Invariants:
 //! - a step has exactly three ends: passed, failed, skipped; a skip carries an id listed in `docs/testing.md`;
@@ -18,7 +18,7 @@ pub mod gate;
 pub mod heavy;
 pub mod layers;
 pub mod lint;
-pub mod long;
+mod long;
 pub mod packages;
 pub mod picture;
 pub mod process;

@@ -10,15 +10,15 @@ use std::{
 use xtask::{
     explore, fuzz,
     gate::{self, Context, STEPS, Stage, Step},
-    heavy, long, picture, programs, python, screenshot, tidy, tree, wheel,
+    heavy, picture, programs, python, screenshot, tidy, tree, wheel,
 };
 
 /// What `quick` says at its end.
 const LEFT_OUT: &str = "\
 This left out:
-  SQL, Python, benchmarks, slow property tests, and most tests of commands and clusters   cargo xtask rest --install
+  SQL, connectors, Python, benchmarks, and most tests of commands and clusters            cargo xtask rest --install
   clippy and rustdoc                                                                      cargo xtask clippy doc
-  the slowest faults in clusters                                                          cargo xtask long
+  the slowest tests of clusters, SQL, the console and other tools                         cargo xtask long --install
   Spark and other large tools                                                             cargo xtask heavy -k 'not chronon'";
 
 fn main() -> ExitCode {
@@ -31,7 +31,6 @@ fn main() -> ExitCode {
         Some(("explore", rest)) => return run_explore(rest),
         Some(("fuzz", rest)) => return run_fuzz(rest),
         Some(("heavy", rest)) => return exit_code(heavy::run(&tree::root(), rest)),
-        Some(("long", [])) => return exit_code(long::run(&tree::root())),
         Some(("wheel", rest)) => return pack(rest),
         _ => {}
     }
@@ -160,6 +159,10 @@ impl Request {
                 "ci" => stages.extend([gate::QUICK, gate::REST, gate::LINTS].concat()),
                 "quick" => stages.extend(gate::QUICK),
                 "rest" => stages.extend(gate::REST),
+                "long" => {
+                    stages.extend(gate::LONG);
+                    keep_going = true;
+                }
                 "--install" => install = true,
                 "--keep-going" => keep_going = true,
                 "--nextest" => context.nextest = true,
@@ -172,11 +175,11 @@ impl Request {
         }
         match (!stages.is_empty(), steps.is_empty()) {
             (true, false) => {
-                return Err("`ci`, `quick` and `rest` choose their steps; name no step beside them".into());
+                return Err("`ci`, `quick`, `rest` and `long` choose their steps; name no other".into());
             }
             (true, true) => {
                 steps = gate::steps_of(&stages);
-                steps.retain(|step| install || step.name != gate::INSTALL);
+                steps.retain(|step| install || !gate::INSTALL.contains(&step.name));
             }
             (false, true) => return Ok(Self::Help),
             (false, false) => {}
@@ -200,7 +203,7 @@ The tasks of this repository.
   cargo xtask rest [--install]                  the other tests of CI: SQL, the command line, real clusters, Python
   cargo xtask ci [--install]                    the whole gate: both of these, then clippy and rustdoc
   cargo xtask STEP...  [-- ARGUMENTS]           some steps; ARGUMENTS go to the program of a single step
-  cargo xtask long                              the tests that take too long for the gate, chiefly of clusters
+  cargo xtask long [--install]                  the tests that take too long for the gate; it goes on after a failure
   cargo xtask heavy [-k WORD]                   run the examples for other tools; compare figures with theirs; replay real data
   cargo xtask cluster up --nodes 3 --dir DIR    a cluster in the background, to break; see `cluster --help`
   cargo xtask explore [ROUNDS]                  the property tests with new seeds; the gate has a fixed one
@@ -216,7 +219,7 @@ Rules of `tidy`:
 {rules}
 Options:
   --keep-going  run the steps after a failed one too
-  --install     install the system packages that tests need (as root on Debian); without them, these tests are skipped
+  --install     install the system packages that the build and the tests need (as root on Debian)
   --quick       pack the first build, without SQL and optimisation
   --nextest     run the step `test` with cargo-nextest; skips of tests are then not listed
 

@@ -1,19 +1,27 @@
-//! The system packages that tests need: servers and tools of others, to test and measure against.
+//! The system packages that the whole build needs, and those of the tests: servers and tools of others, to test and measure against.
 //!
-//! [`install`] never fails. A test whose program is missing reports a skip, and `docs/testing.md` says where that is allowed.
+//! Installing never fails. A test whose program is missing reports a skip, and `docs/testing.md` says where that is allowed.
 
 use std::path::{Path, PathBuf};
 
 use crate::{Error, process, programs, python};
 
 /// A Debian package, and a command that works where it is installed.
-struct Package {
+pub(crate) struct Package {
     name: &'static str,
     program: &'static str,
     arguments: &'static [&'static str],
 }
 
-const PACKAGES: &[Package] = &[
+/// What the client of Kafka is compiled with. It is C, but its `configure` fails without a compiler of C++.
+pub(crate) const FOR_THE_BUILD: &[Package] = &[
+    Package { name: "g++", program: "c++", arguments: &["--version"] },
+    Package { name: "libssl-dev", program: "pkg-config", arguments: &["--exists", "openssl"] },
+    Package { name: "make", program: "make", arguments: &["--version"] },
+    Package { name: "pkg-config", program: "pkg-config", arguments: &["--version"] },
+];
+
+pub(crate) const FOR_TESTS: &[Package] = &[
     Package { name: "chromium", program: "chromium", arguments: &["--version"] },
     Package { name: "curl", program: "curl", arguments: &["--version"] },
     Package { name: "default-jdk-headless", program: "javac", arguments: &["--version"] },
@@ -46,12 +54,12 @@ const HAS_NODE_REDIS: &str = "NODE_PATH=/usr/share/nodejs node -e \"require('red
 /// Succeeds if packages can be installed: for root on Debian and its relatives.
 const MAY_INSTALL: &str = "test \"$(id -u)\" = 0 && apt-get --version";
 
-/// Installs missing packages if possible, and tells what is still missing.
-pub fn install(root: &Path) {
-    let missing = missing(root);
+/// Installs missing packages if possible, and returns the names of those that are still missing.
+pub(crate) fn install(root: &Path, packages: &[Package]) -> Vec<&'static str> {
+    let missing = missing(root, packages);
     if missing.is_empty() {
         println!("all of them are there");
-        return;
+        return missing;
     }
     if process::works(root, "sh", &["-c", MAY_INSTALL]) {
         for arguments in
@@ -65,9 +73,7 @@ pub fn install(root: &Path) {
             }
         }
     }
-    for name in self::missing(root) {
-        println!("missing: {name}; tests that need it are skipped");
-    }
+    self::missing(root, packages)
 }
 
 /// Returns `cargo-deny`. If it is not on the `PATH`, it is installed in the target directory: from conda-forge if micromamba is there,
@@ -101,7 +107,7 @@ pub(crate) fn cargo_deny(root: &Path) -> Result<PathBuf, Error> {
 const INSTALL: &[&str] =
     &["install", "--quiet", "--yes", "--no-install-recommends", "-o", "Dpkg::Options::=--force-unsafe-io"];
 
-fn missing(root: &Path) -> Vec<&'static str> {
-    let missing = PACKAGES.iter().filter(|package| !process::works(root, package.program, package.arguments));
+fn missing(root: &Path, packages: &[Package]) -> Vec<&'static str> {
+    let missing = packages.iter().filter(|package| !process::works(root, package.program, package.arguments));
     missing.map(|package| package.name).collect()
 }

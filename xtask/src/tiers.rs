@@ -15,7 +15,7 @@ pub(crate) enum Tier {
 
 /// The packages whose tests `quick` does not compile.
 pub(crate) const REST_PACKAGES: &[&str] =
-    &["lineate-bench", "lineate-harness", "lineate-jepsen", "lineate-query", "xtask"];
+    &["lineate-bench", "lineate-connectors", "lineate-harness", "lineate-jepsen", "lineate-query", "xtask"];
 
 /// Tests by their package and the start of their name. The first row that matches counts, and a test without a row is quick.
 const ROWS: &[(&str, &str, Tier)] = &[
@@ -32,17 +32,13 @@ const ROWS: &[(&str, &str, Tier)] = &[
     // The other tests of the program get the build with SQL.
     ("lineate", "", Tier::Rest),
     // These move hundreds of thousands of rows.
-    ("lineate-server", "broken_downloads::", Tier::Rest),
     ("lineate-server", "open_ended::", Tier::Rest),
     // The slowest property tests, and clusters in one process.
-    ("lineate-aggregate", "tree::many_rows_", Tier::Rest),
     ("lineate-intake", "hostile::", Tier::Rest),
-    ("lineate-node", "cluster::", Tier::Rest),
     ("lineate-node", "placement::", Tier::Rest),
     ("lineate-node", "remote_joins::", Tier::Rest),
     ("lineate-node", "windows_in_clusters::", Tier::Rest),
     ("lineate-segment", "open_runs::rows_of_a_key_are_ranked_", Tier::Rest),
-    ("lineate-state", "inputs::collections_of_a_long_stream_", Tier::Rest),
     ("lineate-training", "windows::lookups_", Tier::Rest),
     // These need root, or files from elsewhere.
     ("lineate-aggregate", "chronon::", Tier::Rest),

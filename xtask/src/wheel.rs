@@ -13,7 +13,8 @@ const MERGE_FUNCTIONS: [&str; 2] = ["--", "-Clink-arg=-Wl,--icf=all"];
 /// # Errors
 /// The tools for Python cannot be installed, or the program does not build.
 pub fn build(root: &Path, directory: &Path) -> Result<(), Error> {
-    let mut arguments = vec!["--release", "--compression-level", "9"];
+    // Other machines have another OpenSSL, or none.
+    let mut arguments = vec!["--release", "--features", "vendored-openssl", "--compression-level", "9"];
     if cfg!(all(target_arch = "x86_64", target_os = "linux", target_env = "gnu")) {
         arguments.extend(MERGE_FUNCTIONS);
     }
