@@ -156,7 +156,9 @@ impl LabelSearch {
     fn foreign_keys(&self, view: &ViewDefinition) -> Vec<(ForeignKey, WantedEntity)> {
         let with_keys = |key: &ForeignKey| {
             let (project, entity) = key.entity();
-            Some((key.clone(), self.wanted.of_entity(project, entity)?))
+            let wanted = self.wanted.of_entity(project, entity)?;
+            let key = key.narrowed_to(wanted.listed());
+            Some((key, wanted))
         };
         self.node.erasures().row_eraser().foreign_keys(view).iter().filter_map(with_keys).collect()
     }

@@ -32,7 +32,7 @@ pub(super) fn foreign_keys(
 }
 
 /// The key of a view, as columns of another one. They have the same stored names there, and can be null.
-fn key_of(view: &ViewDefinition) -> ForeignKey {
+pub(super) fn key_of(view: &ViewDefinition) -> ForeignKey {
     let column = |KeyColumn { name, key_type }: &KeyColumn| {
         (Arc::new(arrow_field(name.as_str(), &key_type.data_type(), true)), *key_type)
     };
@@ -41,5 +41,6 @@ fn key_of(view: &ViewDefinition) -> ForeignKey {
         entity: view.entity.clone(),
         columns: view.keys.iter().map(column).collect(),
         condition: None,
+        search: None,
     }
 }

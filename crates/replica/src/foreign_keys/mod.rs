@@ -2,11 +2,12 @@
 //!
 //! The name of a column is never evidence. Foreign keys follow from the catalog alone, so all nodes find the same ones, and nothing
 //! about them is stored, except that a restore is told of later ones ([`SecondKey`]). Only logs of predictions have some, and events that are
-//! aggregated by other entities, also while rules hold them.
+//! aggregated by other entities, also while rules hold them. The rejected messages of a source are searched for all keys of their view.
 
 mod event_copies;
 mod held_rows;
 mod prediction_logs;
+mod rejected_messages;
 mod second_keys;
 
 use std::{
@@ -24,8 +25,10 @@ use lineate_state::catalog::Catalog;
 use lineate_types::{HistoryId, KeyType, Name, ViewDefinition};
 use parking_lot::Mutex;
 
+use self::rejected_messages::MessageSearch;
 pub use self::{
     prediction_logs::{LogLayout, PredictionLog},
+    rejected_messages::ERASED_MESSAGE,
     second_keys::SecondKey,
 };
 
@@ -40,6 +43,8 @@ pub struct ForeignKey {
     pub(crate) columns: Vec<(FieldRef, KeyType)>,
     /// In which rows they do. `None` means all.
     pub(crate) condition: Option<Condition>,
+    /// For rejected messages, which can have the key anywhere in their texts. Then there are no `columns`.
+    pub(crate) search: Option<MessageSearch>,
 }
 
 /// Selects the rows that have one of some texts in a column.
@@ -52,6 +57,10 @@ pub(crate) struct Condition {
 }
 
 impl ForeignKey {
+    /// Stands for every key of the entity, in a message that cannot be searched. No encoded key is empty. Internal.
+    #[doc(hidden)]
+    pub const ANY: &[u8] = &[];
+
     /// The project and the name of the entity.
     pub fn entity(&self) -> (&Name, &Name) {
         (&self.project, &self.entity)
@@ -60,7 +69,25 @@ impl ForeignKey {
     /// The columns that [`Self::visit`] reads.
     pub fn fields(&self) -> impl Iterator<Item = &FieldRef> {
         let condition = self.condition.iter().map(|condition| &condition.column);
-        self.columns.iter().map(|(field, _)| field).chain(condition)
+        let searched = self.search.iter().flat_map(MessageSearch::fields);
+        self.columns.iter().map(|(field, _)| field).chain(condition).chain(searched)
+    }
+
+    /// Whether it is searched for in rejected messages. These can be large, and each can have many keys. Internal.
+    #[doc(hidden)]
+    pub fn is_in_messages(&self) -> bool {
+        self.search.is_some()
+    }
+
+    /// Returns the same key, for a caller that only wants some encoded keys, if it knows them. Messages are then searched faster, and fewer
+    /// are beyond the limits. Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn narrowed_to<'k>(&self, keys: Option<impl Iterator<Item = &'k [u8]>>) -> Self {
+        match self.search.as_ref().zip(keys) {
+            Some((search, keys)) => Self { search: Some(search.narrowed_to(keys)), ..self.clone() },
+            None => self.clone(),
+        }
     }
 
     /// Returns the same key in a table with copies of some columns. `copy_of` returns the name that a stored column has there. `None` if
@@ -68,6 +95,9 @@ impl ForeignKey {
     pub fn in_copy(&self, copy_of: impl Fn(&str) -> Option<String>) -> Option<Self> {
         let copy =
             |field: &FieldRef| Some(Arc::new(field.as_ref().clone().with_name(copy_of(field.name())?)));
+        if let Some(search) = &self.search {
+            return Some(Self { search: Some(search.in_copy(copy)?), ..self.clone() });
+        }
         let columns = self.columns.iter().map(|(field, key_type)| Some((copy(field)?, *key_type)));
         let columns = columns.collect::<Option<_>>()?;
         let condition = match &self.condition {
@@ -83,6 +113,8 @@ impl ForeignKey {
 
     /// Calls `visit` with the number and the encoded key of each row that has one. No row has one if a column is missing.
     ///
+    /// For a rejected message, it is called with each key that the message may have. That is one empty key if it may have any.
+    ///
     /// # Errors
     /// A column cannot be converted to the type of its key.
     pub fn visit(
@@ -90,6 +122,9 @@ impl ForeignKey {
         rows: &RecordBatch,
         mut visit: impl FnMut(usize, &[u8]),
     ) -> lineate_segment::Result<()> {
+        if let Some(search) = &self.search {
+            return search.visit(rows, visit);
+        }
         let mut columns = Vec::with_capacity(self.columns.len());
         for (field, key_type) in &self.columns {
             let Some(column) = read_as(rows, field, *key_type)? else { return Ok(()) };
@@ -175,7 +210,8 @@ impl ForeignKeyCache {
             let log = view.copy().map_or(view.history, |copy| copy.of);
             let of_events = event_copies::foreign_keys(catalog, view, second_keys);
             let of_held = held_rows::foreign_keys(catalog, view.history, second_keys);
-            [prediction_logs::foreign_keys(catalog, log), of_events, of_held].concat().into()
+            let of_rejected = rejected_messages::foreign_keys(catalog, view.history, second_keys);
+            [prediction_logs::foreign_keys(catalog, log), of_events, of_held, of_rejected].concat().into()
         };
         histories.entry(view.history).or_insert_with(find).clone()
     }

@@ -183,7 +183,7 @@ impl<'a> LoggedService<'a> {
             });
             let Some(columns) = parts.collect::<Option<Vec<(FieldRef, KeyType)>>>() else { continue };
             let (project, entity) = (view.project.clone(), view.entity.clone());
-            let key = ForeignKey { project, entity, columns, condition: None };
+            let key = ForeignKey { project, entity, columns, condition: None, search: None };
             if !key.columns.is_empty() && !keys.contains(&key) {
                 keys.push(key);
             }

@@ -85,6 +85,7 @@ impl SecondKey {
             entity: self.entity.1.clone(),
             columns: self.columns.iter().map(column).collect::<Option<_>>()?,
             condition: None,
+            search: None,
         })
     }
 

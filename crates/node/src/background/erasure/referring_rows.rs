@@ -22,6 +22,8 @@ use crate::{Result, background::WantedKeys};
 
 /// The number of rows whose foreign keys are read at a time.
 const ROWS_AT_ONCE: usize = 16_384;
+/// The same for rejected messages, each of which can be as large as a row may be.
+const MESSAGES_AT_ONCE: usize = 256;
 
 /// Ranks of rows, by the view's own key.
 pub(super) type RanksByKey = BTreeMap<Vec<u8>, BTreeSet<Rank>>;
@@ -43,8 +45,11 @@ pub struct ReferringRows {
 impl WantedReferences {
     pub(super) fn of(replica: &Replica, view: &ViewDefinition, wanted: &WantedKeys) -> Self {
         let keys = replica.foreign_keys(view);
-        let with_rows =
-            |key: &ForeignKey| Some((key.clone(), wanted.of_entity(&key.project, &key.entity)?.0));
+        let with_rows = |key: &ForeignKey| {
+            let entity = wanted.of_entity(&key.project, &key.entity)?;
+            let key = key.narrowed_to(entity.listed());
+            Some((key, entity.0))
+        };
         Self(keys.iter().filter_map(with_rows).collect())
     }
 
@@ -85,8 +90,10 @@ impl WantedReferences {
         let fields: BTreeMap<&String, &FieldRef> = fields.map(|field| (field.name(), field)).collect();
         let schema = Arc::new(Schema::new(fields.into_values().cloned().collect::<Vec<_>>()));
         let rows = u32::try_from(rows).expect("invariant: the row numbers of a run fit in 32 bits");
-        for first in (0..rows).step_by(ROWS_AT_ONCE) {
-            let numbers: Vec<u32> = (first..rows).take(ROWS_AT_ONCE).collect();
+        let has_messages = self.0.iter().any(|(key, _)| key.is_in_messages());
+        let at_once = if has_messages { MESSAGES_AT_ONCE } else { ROWS_AT_ONCE };
+        for first in (0..rows).step_by(at_once) {
+            let numbers: Vec<u32> = (first..rows).take(at_once).collect();
             let batch = run.gather(&numbers, &schema)?;
             for (foreign_key, wanted) in self.0.iter() {
                 foreign_key.visit(&batch, |row, key| {

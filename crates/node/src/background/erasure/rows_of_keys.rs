@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use lineate_replica::{ErasedEntities, Replica};
+use lineate_replica::{ErasedEntities, ForeignKey, Replica};
 use lineate_segment::{
     Rank,
     run::{HashedKey, KeyRef, RowSource, RunKeys},
@@ -155,6 +155,8 @@ impl RowsToErase {
 
     pub(super) fn get(&self, key: &[u8]) -> Option<ErasedKey> {
         match self {
+            // All keys of a request are erased up to the same time.
+            Self::Listed(keys) if key == ForeignKey::ANY => keys.values().next().copied(),
             Self::Listed(keys) => keys.get(key).copied(),
             Self::Tagged(erased, erasure) => erased.in_erasure(*erasure, key),
         }

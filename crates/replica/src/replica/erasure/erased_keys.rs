@@ -4,7 +4,7 @@
 //! keys, if anything was ever erased, and leaves those rows out. Its command says which erasures it knew, and is refused if there are
 //! others.
 
-use std::sync::Arc;
+use std::{cell::LazyCell, sync::Arc};
 
 use arrow::{
     array::{AsArray, BooleanArray, RecordBatch},
@@ -16,7 +16,7 @@ use lineate_segment::{
     run::EncodedKeys,
     schema::{COMMIT_TIME_COLUMN, ViewSchema},
 };
-use lineate_state::rows::{ErasedKey, KeyTags, RowErasures};
+use lineate_state::rows::{ErasedKey, KeyTags, RowErasure, RowErasures};
 use lineate_types::{Name, TimestampUs, ViewDefinition};
 
 use crate::{
@@ -108,7 +108,12 @@ impl ErasedKeys {
 impl ErasedEntities {
     /// Returns which rows of a key one erasure covers. `None` if none.
     pub fn in_erasure(&self, erasure: u64, key: &[u8]) -> Option<ErasedKey> {
-        self.erasures.get(erasure)?.key(&self.tags.as_ref()?.of(key))
+        let (erasure, tags) = (self.erasures.get(erasure)?, self.tags.as_ref()?);
+        // A tag does not say which entity it is of, so every erasure counts. Each of its keys covers all rows from before it.
+        if key == ForeignKey::ANY {
+            return erasure.key(erasure.keys.keys().find(|tag| **tag != RowErasure::NO_KEY)?);
+        }
+        erasure.key(&tags.of(key))
     }
 
     /// The erasures that had a key. Internal.
@@ -197,12 +202,32 @@ impl ErasedEntities {
         marks: &mut [bool],
         covers: impl Fn(&ErasedKey, usize) -> bool,
     ) -> lineate_segment::Result<()> {
-        self.foreign_keys.iter().try_for_each(|(foreign_key, tags)| {
+        let of_any_key = LazyCell::new(|| self.of_any_key());
+        let may_be_erased = |row: usize| of_any_key.is_some_and(|erased| covers(&erased, row));
+        for (foreign_key, tags) in &self.foreign_keys {
+            // Searching is slow, and most messages are newer than all erasures.
+            if foreign_key.is_in_messages() && !(0..rows.num_rows()).any(may_be_erased) {
+                continue;
+            }
             foreign_key.visit(rows, |row, key| {
-                if let Some((mark, erased)) = marks.get_mut(row).zip(self.erasures.key(&tags.of(key))) {
-                    *mark &= !covers(erased, row);
+                let is_erased = match key == ForeignKey::ANY {
+                    true => may_be_erased(row),
+                    false => self.erasures.key(&tags.of(key)).is_some_and(|erased| covers(erased, row)),
+                };
+                if let Some(mark) = marks.get_mut(row) {
+                    *mark &= !is_erased;
                 }
-            })
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Returns which rows are erased of at least one key, of any entity. Reads all tags.
+    fn of_any_key(&self) -> Option<ErasedKey> {
+        let keys = self.erasures.keys().filter(|(tag, _)| **tag != RowErasure::NO_KEY);
+        keys.map(|(_, erased)| *erased).reduce(|one, other| ErasedKey {
+            until: one.until.max(other.until),
+            began: one.began.max(other.began),
         })
     }
 }
