@@ -130,6 +130,22 @@ impl DatasetEvidence {
         self.dataset.snapshot
     }
 
+    /// The views behind the training set whose sources went on after a gap, each with the commit time at which that was accepted. Oldest
+    /// first. Internal.
+    #[doc(hidden)]
+    pub fn accepted_gaps(&self) -> Vec<(String, TimestampUs)> {
+        let gaps = self.contents.records.values().filter_map(|(record, at)| match record {
+            Record::Assertion(said) if said.predicate.as_str() == Assertion::SOURCE_GAP => {
+                let View { project, name, .. } = self.contents.view(&said.about).ok()?;
+                Some((format!("{project}/{name}"), *at))
+            }
+            _ => None,
+        });
+        let mut gaps: Vec<(String, TimestampUs)> = gaps.collect();
+        gaps.sort_by_key(|(_, at)| *at);
+        gaps
+    }
+
     /// The column in which each feature of a view of the training set's project is stored. A renamed feature keeps its column.
     ///
     /// # Errors

@@ -7,6 +7,7 @@ shows it; without one, the script prints the key that signed. It shares no code 
 """
 
 import base64
+import datetime
 import hashlib
 import pathlib
 import sys
@@ -21,7 +22,7 @@ SEALED = "lineate 2026 sealed text v1"
 HANDOVER = b"lineate 2026 signing key v1\0"
 # The fields in which a record of each kind names those that it was made from (docs/formats/record.md).
 MADE_FROM = {
-    "source": [4], "view": [5], "service": [4], "load": [1, 2, 9], "seal": [1, 2], "dataset": [3, 4, 5, 9, 15], "collection": [1],
+    "source": [4], "view": [5], "service": [4], "load": [1, 2, 9], "seal": [1, 2, 8], "dataset": [3, 4, 5, 9, 15], "collection": [1],
     "run": [5], "run_event": [1, 2, 4], "model": [3], "evaluation": [1, 3], "promotion": [2],
 }
 
@@ -80,6 +81,22 @@ def check_complete(subject: bytes, entries: list) -> None:
         seen |= found
 
 
+def accepted_gaps(entries: list, items: list) -> list[str]:
+    """A line for each time that the source of a view went on although rows were lost or read again."""
+    records = {fields[3]: cbor2.loads(record)[2] for fields, _, record in entries if fields[2] in ("view", "assertion")}
+    gaps = [fields for fields, _, _ in entries if fields[2] == "assertion" and records[fields[3]][2] == "source_gap"]
+    sealed = [pair for item in items for pair in item[2]] if gaps else []
+    texts = {blake3.blake3(salt + text, derive_key_context=SEALED).digest(): text for salt, text in sealed}
+    lines = []
+    for fields in gaps:
+        gap = records[fields[3]]
+        view, text = records.get(gap[1], {}).get(1, "a view"), texts.get(gap.get(3))
+        time = datetime.datetime(1970, 1, 1) + datetime.timedelta(microseconds=fields[4])
+        what = "" if text is None else f": {text.decode(errors='replace')!r}"
+        lines.append(f"{view} may lack or repeat rows, because a gap in its source was accepted at {time:%Y-%m-%dT%H:%M:%S.%fZ}{what}")
+    return lines
+
+
 def keys_of(entries: list) -> list[dict]:
     """The keys that sign this ledger, oldest first: that of entry 0, if it has one, and those that follow on it."""
     keys, last = [], None
@@ -129,7 +146,8 @@ def check(data: bytes, trusted: str | None = None) -> str:
     check_complete(evidence[1], entries)
     signer = signed_by(keys_of(entries), evidence[2], trusted)
     head = f"{size}:{base64.b64decode(root).hex()}"
-    return f"{len(entries)} records are unchanged, in the ledger {head}\n" + (f"signed by {signer}" if signer else "not signed")
+    lines = [f"{len(entries)} records are unchanged, in the ledger {head}", f"signed by {signer}" if signer else "not signed"]
+    return "\n".join(lines + accepted_gaps(entries, evidence[3]))
 
 
 def main() -> int:

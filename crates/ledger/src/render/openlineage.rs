@@ -20,6 +20,8 @@ const VERSION_FACET: &str = "https://openlineage.io/spec/facets/1-0-1/DatasetVer
 const TRACE_FACET: &str = "https://lineate.dev/ns/openlineage.json#/$defs/TraceFacet";
 /// The namespace of everything that has no name in another system.
 const NAMESPACE: &str = "lineate";
+/// How the texts of the sources of seals begin.
+const STREAMED: [&str; 2] = ["topic ", "retried messages of "];
 
 /// The details of a run or event that are not in the graph.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -175,6 +177,11 @@ pub fn openlineage_name(node: &Node, location: Option<&str>) -> (String, String)
     let Some(location) = location.filter(|_| node.kind == Some(Kind::Source)) else {
         return (NAMESPACE.to_owned(), without_version(node));
     };
+    // The source of a seal has no address, and its offsets are a version of its data.
+    if node.rows.is_none() && STREAMED.iter().any(|start| location.starts_with(start)) {
+        let origin = location.split_once(": offsets ").map_or(location, |(origin, _)| origin);
+        return (NAMESPACE.to_owned(), origin.to_owned());
+    }
     let authority = location.find("://").map(|at| at + "://".len());
     let is_file = node.rows.is_some() && authority.is_none();
     let from = authority.unwrap_or_default();

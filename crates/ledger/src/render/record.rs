@@ -207,7 +207,7 @@ fn load_fields(load: &Load, context: RecordContext<'_>) -> Value {
 fn seal_fields(seal: &Seal, context: RecordContext<'_>) -> Value {
     let agents =
         seal.agents.iter().map(|(agent, rows)| json!({"agent": (context.text)(*agent), "rows": rows}));
-    json!({
+    let mut fields = json!({
         "view": (context.node)(seal.view),
         "earlier_views": seal.earlier_views.iter().map(|view| (context.node)(*view)).collect::<Vec<_>>(),
         "rows": seal.rows,
@@ -215,7 +215,11 @@ fn seal_fields(seal: &Seal, context: RecordContext<'_>) -> Value {
         "last_commit": seal.last_commit.to_string(),
         "hashes": (context.text)(seal.hashes),
         "agents": agents.collect::<Vec<_>>(),
-    })
+    });
+    if let Some((fields, sources)) = fields.as_object_mut().zip(seal.sources.as_ref()) {
+        fields.insert("sources".to_owned(), sources.iter().copied().map(context.node).collect());
+    }
+    fields
 }
 
 fn source_fields(source: &Source, context: RecordContext<'_>) -> Value {

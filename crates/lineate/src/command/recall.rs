@@ -31,7 +31,7 @@ view, a fill, held rows, a query or a run is named as possibly affected.";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
-    /// load:lN, or view:[PROJECT/]NAME for all of its rows
+    /// load:lN, b3:HEX of a seal or of its offsets, or view:[PROJECT/]NAME for all of its rows
     #[arg(value_name = "NODE")]
     node: String,
     /// Only rows of the view that arrived after this time

@@ -3,7 +3,7 @@
 //! `dependencies` lists the edges of a record, `columns` maps features across an edge, `origin` finds the first records, and `walk`
 //! decides what each edge passes on. `withdrawn` combines the walks of all withdrawals, and `searched` says where that of an erasure ends.
 //! The ledger's `Walker` pages through a trace or a comparison, and asks `walk` at each record where to go on. `reads` says when the
-//! records of one side of a comparison have read their inputs.
+//! records of one side of a comparison have read their inputs. `streamed` finds the seals that the offsets of a topic stand for.
 //!
 //! Invariants:
 //! - edges are matched without a wildcard, so a new kind does not compile until it has a rule in both directions;
@@ -16,6 +16,7 @@ mod dependencies;
 mod origin;
 mod reads;
 mod searched;
+mod streamed;
 mod walk;
 mod withdrawn;
 
@@ -33,6 +34,7 @@ pub use dependencies::{Dependencies, load_of};
 pub use origin::Origin;
 pub use reads::{Period, Read, Reads};
 pub use searched::views_keeping_keys_apart;
+pub use streamed::{StreamedRows, streamed_from};
 use walk::Walk;
 pub use withdrawn::{WithdrawalImpact, WithdrawnInput, computed_from_withdrawn, withdrawals_behind};
 
@@ -139,8 +141,11 @@ pub fn downstream_of_each(meta: &Shared<Meta>, records: Vec<Hash>) -> impl Itera
 }
 
 /// The other loads that stand for the rows of a load, and at which its withdrawal starts too: those of the same command, with held rows or
-/// for other versions of the view, and a refresh and its copy.
+/// for other versions of the view, and a refresh and its copy. For the offsets of a topic, the other seals with rows of the same writes.
 pub fn loads_beside(meta: &Meta, record: Hash) -> Vec<Hash> {
+    if let Ok(Some(streamed)) = streamed_from(meta, record) {
+        return streamed.others;
+    }
     let Some((id, _)) = load_of(meta, record) else { return Vec::new() };
     let id = meta.load_or_copy(id);
     let of_command = meta.loads_with(id).into_iter().flatten().map(|(_, load)| load);

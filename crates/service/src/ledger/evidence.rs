@@ -12,7 +12,7 @@ use lineate_ledger::{
     Commitment, Entry, Record, SealedText,
     graph::{At, Direction, WalkOptions, WalkPage, Walker},
     merkle::{NodeIndex, Nodes, TreeHash, prove_set},
-    record::{Kind, Role},
+    record::{Assertion, Kind, Role},
     render::{self, RenderContext},
 };
 use lineate_proto::v1::{CollectRequest, EvidencePart, Progress, progress::Unit};
@@ -127,7 +127,8 @@ impl Collection {
     fn select(&self, report: &mut Report<'_>) -> Result<BTreeSet<u64>> {
         let mut selected = self.ancestors(report)?;
         let descriptions: Vec<u64> = selected.iter().flat_map(|seq| self.descriptions(*seq)).collect();
-        selected.extend(descriptions);
+        let gaps: Vec<u64> = selected.iter().flat_map(|seq| self.later_gaps(*seq, &selected)).collect();
+        selected.extend(descriptions.into_iter().chain(gaps));
         let size = self.signed.checkpoint.size;
         let of_kind = |kind: Kind| -> Vec<u64> {
             let meta = self.app.node().meta().read();
@@ -225,6 +226,30 @@ impl Collection {
                 found.extend(named.filter_map(|named| ledger.entry(&named.target)).map(|named| named.seq));
                 found.push(entry.seq);
             }
+        }
+        found
+    }
+
+    /// For a view, the accepted gaps that are recorded about its later versions, and these versions. A source feeds all versions, but its
+    /// gap names only one. Stops at a version that is among the `ancestors`, since that is asked itself.
+    fn later_gaps(&self, seq: u64, ancestors: &BTreeSet<u64>) -> Vec<u64> {
+        let meta = self.app.node().meta().read();
+        let (ledger, size) = (meta.ledger(), self.signed.checkpoint.size);
+        let graph = ledger.graph();
+        let next_version = |view: &Entry| {
+            let mut users = graph.relations(view.record, Direction::Down, size);
+            let next = users.find(|user| user.role == Role::WasRevisionOf && !user.is_learned)?;
+            ledger.entry(&next.far).filter(|next| !ancestors.contains(&next.seq))
+        };
+        let is_gap = |entry: &Entry| {
+            let predicate = graph.node(entry.record).and_then(|node| node.detail);
+            entry.seq < size && predicate.as_deref() == Some(Assertion::SOURCE_GAP)
+        };
+        let first = ledger.entry_at(seq).filter(|entry| entry.kind == Kind::View);
+        let mut found = Vec::new();
+        for version in std::iter::successors(first, next_version).skip(1) {
+            let gaps = graph.assertions_about(&version.record).filter(is_gap);
+            found.extend(gaps.flat_map(|gap| [version.seq, gap.seq]));
         }
         found
     }

@@ -12,14 +12,14 @@ use lineate_ledger::{
 };
 use lineate_node::{
     api::{Freshness, OnProgress},
-    impact::{self, Impact},
+    impact::{self, Impact, StreamedRows},
 };
 use lineate_proto::v1::{
     RecallEvent, RecallReply, RecallRequest,
     recall_event::Event,
     recall_reply::{ChangedColumn, ChangedDataset, PossibleChange},
 };
-use lineate_state::{LoadId, meta::DatasetState};
+use lineate_state::{LoadId, catalog::sources::rejects_of, meta::DatasetState};
 use lineate_training::{Corrections, Recall, Uncompared};
 use lineate_types::{Hash, TimestampUs, VersionedName};
 
@@ -65,14 +65,17 @@ async fn compare(app: &App, request: RecallRequest, progress: OnProgress) -> Res
     let view = format!("{}/{}", corrections.project, corrections.view);
     let recall = lineate_training::recall(app.node(), corrections.clone(), datasets, progress).await?;
     let changed = recall.changed.iter().map(|changed| changed.dataset.record).collect();
-    let named = records.last().copied();
-    let uncompared = lineate_training::uncompared(app.node(), corrections, records, changed).await?;
+    let uncompared =
+        lineate_training::uncompared(app.node(), corrections.clone(), records.clone(), changed).await?;
     let app = app.clone();
     blocking(move || {
         let mut answer = reply(&app, view, recall, uncompared);
-        let doubt_about =
-            |record: Hash| doubt_if_withdrawn(&app, record).or_else(|| doubt_about_seal(&app, record));
-        if let Some(doubt) = named.and_then(doubt_about) {
+        let doubt = records
+            .last()
+            .and_then(|named| doubt_if_withdrawn(&app, *named))
+            .or_else(|| records.iter().rev().find_map(|record| doubt_about_seal(&app, *record)))
+            .or_else(|| doubt_if_rejected(&app, &corrections));
+        if let Some(doubt) = doubt {
             let others = Some(answer.incomplete).filter(|others| !others.is_empty());
             answer.incomplete =
                 others.map_or_else(|| doubt.clone(), |others| format!("{doubt}; also, {others}"));
@@ -109,6 +112,15 @@ fn doubt_about_seal(app: &App, record: Hash) -> Option<String> {
     })
 }
 
+/// No training set reads rejected messages, but a retry makes rows of them, and no record says which.
+fn doubt_if_rejected(app: &App, Corrections { project, view, .. }: &Corrections) -> Option<String> {
+    let meta = app.node().meta().read();
+    let original = meta.catalog().view_versions(project, view).into_iter().find_map(rejects_of)?;
+    Some(format!(
+        "these are rejected messages; once they are retried, `lineate recall view:{project}/{original}` compares their rows"
+    ))
+}
+
 /// The rows that a request is about, and their records unless it names a view; the named one is last. `now` is a time up to which all
 /// rows can be read.
 fn corrections(app: &App, request: &RecallRequest, now: TimestampUs) -> Result<(Corrections, Vec<Hash>)> {
@@ -119,6 +131,13 @@ fn corrections(app: &App, request: &RecallRequest, now: TimestampUs) -> Result<(
     let ledger = meta.ledger();
     let node = meta.resolve(&wanted)?;
     let before = |time: TimestampUs| TimestampUs(time.0 - 1);
+    if since.is_none()
+        && let Some(streamed) = impact::streamed_from(&meta, node.id)?
+    {
+        let StreamedRows { project, view, first, last, seal, others } = streamed;
+        let corrections = Corrections { project, view, after: before(first), up_to: last };
+        return Ok((corrections, [others, vec![seal]].concat()));
+    }
     let (view, after, up_to, records) = match ledger.record(&node.id)? {
         Some(Record::View(_)) => {
             let after = since.map_or(TimestampUs::MIN, |since| clock_corrections.commit_time_at(since));

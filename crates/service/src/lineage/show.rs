@@ -157,6 +157,7 @@ fn related(meta: &Meta, node: &graph::Node, record: Option<&Record>) -> Vec<Hash
     let run_and_events = |last: Hash| meta.run_and_events(last).into_iter().rev();
     let mut related: Vec<Hash> = match record {
         Some(Record::Load(load)) => load.sources.clone(),
+        Some(Record::Seal(seal)) => seal.sources.clone().unwrap_or_default(),
         Some(Record::Model(model)) => {
             let run: Vec<Hash> = run_and_events(model.run).collect();
             let inputs = run.iter().flat_map(|id| ledger.graph().edges(*id, Direction::Up, At::Newest));
@@ -170,7 +171,9 @@ fn related(meta: &Meta, node: &graph::Node, record: Option<&Record>) -> Vec<Hash
             let made = records.iter().flat_map(|id| naming(*id, Role::WasGeneratedBy));
             records.iter().skip(1).copied().chain(made).collect()
         }
-        Some(Record::Source(_)) => later(Kind::Load, Role::WasDerivedFrom).collect(),
+        Some(Record::Source(_)) => {
+            later(Kind::Load, Role::WasDerivedFrom).chain(later(Kind::Seal, Role::WasDerivedFrom)).collect()
+        }
         _ => Vec::new(),
     };
     // A long run must not push approvals out of the answer.

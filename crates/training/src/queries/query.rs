@@ -215,6 +215,8 @@ fn is_statement(tokens: Tokens<'_>) -> bool {
     let has = |word| tokens.iter().any(|token| is_word_of(token, word));
     match tokens.as_slice() {
         [_] | [_, Token::Symbol('/' | '\\' | '.'), ..] => false,
+        // The record of a source, `table public.accounts of crm`.
+        [table, _, Token::Symbol('.'), _, of, ..] if is_word_of(table, "table") && is_word_of(of, "of") => false,
         [.., Token::Symbol('.'), last] if is_word_of(last, EXTENSIONS) => has("select") && has("from"),
         // The end of `values 2.csv`.
         [.., Token::Number(last)] => {
@@ -400,6 +402,7 @@ mod tests {
             "with/17",
             "values (17).csv",
             "table 17.csv",
+            "table public.accounts of crm by updated_at",
             "select-17.csv.gz",
             "list",
         ] {

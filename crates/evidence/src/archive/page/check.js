@@ -35,7 +35,7 @@ function check(bytes) {
 
 // The fields in which a record of each kind names those that it was made from (docs/formats/record.md).
 const MADE_FROM = {
-  source: [4], view: [5], service: [4], load: [1, 2, 9], seal: [1, 2], dataset: [3, 4, 5, 9, 15], collection: [1],
+  source: [4], view: [5], service: [4], load: [1, 2, 9], seal: [1, 2, 8], dataset: [3, 4, 5, 9, 15], collection: [1],
   run: [5], run_event: [1, 2, 4], model: [3], evaluation: [1, 3], promotion: [2],
 };
 

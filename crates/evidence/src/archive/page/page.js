@@ -281,6 +281,13 @@ class Summary {
     const links = (some) => separated(some.map((view) => this.link(view)));
     const endings = ancestors.flatMap((record) => (page.about.get(record.number) ?? []).filter(isEnding).map((ending) => [record, ending]));
     const ending = ([record, said]) => element('p', [this.link(record), ' has a ', page.saying(said)], { class: 'open' });
+    // A source feeds all versions of its view, so its gap can be about a later one.
+    const assertions = this.evidence.ofKinds(['assertion']).map((number) => this.evidence.record(number));
+    const gaps = assertions.filter((record) => fieldsOf(record).says === 'source_gap');
+    const gap = (record) => {
+      const view = this.evidence.named(fieldsOf(record).about);
+      return element('p', [view ? this.link(view) : 'A view', ' may lack or repeat rows, after an accepted ', page.saying(record)], { class: 'open' });
+    };
     const { service, labels } = fieldsOf(subject);
     const direct = subject.kind === 'dataset' ? this.ofDataset(service, labels) : this.ofRun();
     const otherwise = subject.kind === 'model' ? answer('Its run reported no inputs', 'open') : answer(counted(ancestors.length, 'other record'));
@@ -291,6 +298,7 @@ class Summary {
         ['rows from', separated(['load', 'seal', 'source'].flatMap(amount))],
       ]),
       endings.length ? shortened(endings, ending) : undefined,
+      gaps.length ? shortened(gaps, gap) : undefined,
     ];
   }
 

@@ -8,7 +8,7 @@ const FIELDS = {
   view: ['project', 'name', 'version', 'definition', 'entity', 'previous version', 'computed from'],
   service: ['project', 'name', 'version', 'definition', 'views'],
   load: ['project', 'view', 'files', 'number', 'rows', 'deleted rows', 'hashes', 'loaded', 'by', 'run'],
-  seal: ['project', 'view', 'earlier views', 'first write', 'last write', 'rows', 'written by', 'hashes'],
+  seal: ['project', 'view', 'earlier views', 'first write', 'last write', 'rows', 'written by', 'hashes', 'sources'],
   dataset: [
     'project', 'name', 'version', 'service', 'views', ['labels', ['file', 'columns', 'time column', 'split', 'further files']],
     'mode', 'snapshot', 'contract', 'made from', 'rows', ['columns', ['name', 'type']], ['files', ['bytes', 'rows']],
@@ -65,7 +65,7 @@ function titled(record, evidence) {
     case 'run': return `run:${project}/${fields.job}`;
     case 'source': {
       const path = evidence.text(fields.path);
-      return path ? new TextDecoder().decode(path) : 'file';
+      return path ? new TextDecoder().decode(path) : fields.file ? 'file' : 'source';
     }
     case 'run_event': return `event: ${fields.state ?? 'reported'}`;
     case 'promotion': return `alias ${fields.alias}`;

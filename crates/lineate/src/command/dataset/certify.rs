@@ -19,7 +19,7 @@ use lineate_evidence::{
     archive::{EVIDENCE, LEAK_SCRIPTS, WINDOWS_SCRIPT},
     certificate::{DatasetEvidence, Obstacle, RowTally},
 };
-use lineate_types::{ErrorKind, HasKind};
+use lineate_types::{ErrorKind, HasKind, TimestampUs};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -142,6 +142,7 @@ pub(crate) async fn run(
         not_recomputed,
         was_clock_ahead,
         were_rows_hashed,
+        gaps: evidence.accepted_gaps(),
         elapsed,
     };
     output.report(&report)?;
@@ -293,6 +294,8 @@ struct Certified {
     was_clock_ahead: bool,
     /// Whether the server has compared the rows of the views with their hashes.
     were_rows_hashed: bool,
+    /// The views whose sources went on after a gap, and when that was accepted.
+    gaps: Vec<(String, TimestampUs)>,
     elapsed: Duration,
 }
 
@@ -323,6 +326,9 @@ impl Report for Certified {
         if !self.were_rows_hashed {
             page.note("this server is too old to compare the rows with their hashes, so only the script does: run it");
         }
+        for (view, time) in &self.gaps {
+            page.note(&format!("{view} may lack or repeat rows, because a gap in its source was accepted at {time}"));
+        }
         if self.was_clock_ahead {
             page.note("it lacks the corrections of the store's clock, and reports values as wrong that depend on them");
         }
@@ -330,6 +336,7 @@ impl Report for Certified {
 
     fn json(&self) -> Value {
         let Self { dataset, directory, rows, views, corrected, not_recomputed, was_clock_ahead, .. } = self;
+        let gaps = self.gaps.iter().map(|(view, time)| json!({"view": view, "accepted_at": time.to_string()}));
         json!({
             "dataset": dataset,
             "directory": directory.display().to_string(),
@@ -340,6 +347,7 @@ impl Report for Certified {
             "not_recomputed_columns": not_recomputed,
             "corrected_clock": was_clock_ahead,
             "rows_hashed": self.were_rows_hashed,
+            "accepted_gaps": gaps.collect::<Vec<Value>>(),
         })
     }
 }
@@ -360,6 +368,7 @@ mod tests {
                 not_recomputed: Vec::new(),
                 was_clock_ahead: false,
                 were_rows_hashed,
+                gaps: Vec::new(),
                 elapsed: Duration::ZERO,
             };
             let mut page = Page::default();

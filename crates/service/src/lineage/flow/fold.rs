@@ -38,9 +38,10 @@ fn trainings(walked: &Walked<'_>) -> BTreeSet<Hash> {
     to_models.map(|(run, _)| shown(walked, *run)).collect()
 }
 
-/// Gives the newest of many similar records to each of them: files of a view, runs of a job, and later versions that are not live.
+/// Gives the newest of many similar records to each of them: sources of a view, runs of a job, and later versions that are not live.
 fn groups(walked: &Walked<'_>) -> Vec<(Hash, Hash)> {
-    let loads = walked.edges.iter().filter(|(_, load)| walked.kind(load) == Some(Kind::Load));
+    let has_rows = |id: &Hash| matches!(walked.kind(id), Some(Kind::Load | Kind::Seal));
+    let loads = walked.edges.iter().filter(|(_, load)| has_rows(load));
     let view_of: BTreeMap<Hash, Hash> = loads.map(|(file, load)| (*file, shown(walked, *load))).collect();
     let live: BTreeSet<&Hash> =
         walked.live.iter().flat_map(|(model, live)| live.datasets.iter().chain([model])).collect();

@@ -84,7 +84,7 @@ impl<'a> Walked<'a> {
         sources.map(|copy| copy.id).filter(|copy| *copy != self.start.id).collect()
     }
 
-    /// The other loads of its command, if the start is a load.
+    /// The other loads of its command, if the start is a load. For the offsets of a topic, the other seals of the same writes.
     fn loads_beside_start(&self) -> Vec<Hash> {
         let meta = self.app.node().meta().read();
         let mut loads = impact::loads_beside(&meta, self.start.id);

@@ -34,7 +34,7 @@ pub struct Text {
 
 impl Meta {
     /// Returns the texts of a node. These are the texts to which its record commits, for a model also those of its run,
-    /// for a run those of its events, for a load or training set those of its input files, and all assertions about any
+    /// for a run those of its events, for a load, seal or training set those of its sources, and all assertions about any
     /// version of a view or service.
     /// An agent has only its name.
     ///
@@ -57,6 +57,7 @@ impl Meta {
                     |id: &Hash| self.ledger.entry(id).is_some_and(|entry| entry.kind == Kind::Source);
                 files.filter(is_file).collect()
             }
+            Record::Seal(seal) => seal.sources.clone().unwrap_or_default(),
             Record::Dataset(dataset) => dataset.spine.sources().collect(),
             Record::Model(model) => self.run_and_events(model.run),
             Record::Run(_) => {
