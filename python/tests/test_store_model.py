@@ -16,6 +16,7 @@ import pytest
 from store_model import claims, runs
 from store_model.model import Model
 from store_model.operations import OPERATIONS
+from store_model.watched_files import OF_SOURCES, CopyFile, Pause, Resume, RetryFiles, WriteFile
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
@@ -36,7 +37,7 @@ def test_the_store_equals_its_model():
     else:
         done = [passed(seed) for seed in SEEDS]
         reached = sum((run.effects for run in done), Counter())
-        wanted = [(name, effect) for name, kind in OPERATIONS.items() for effect in kind.effects]
+        wanted = effects_of(kind for kind in OPERATIONS.values() if kind not in OF_SOURCES)
         assert [effect for effect in wanted if not reached[effect]] == [], "choose `SEEDS` that reach these effects"
         assert {run.lacked_rows for run in done} == {False, True}, "choose `SEEDS` with a large and with a tiny cache"
 
@@ -126,6 +127,71 @@ def test_the_claim_about_diff_meets_each_outcome():
     assert run.error is None
     outcomes = [effect for name, effect in run.effects if name == "Diff"]
     assert outcomes == ["joined again", "same values", "other values", "another name", "not compared"]
+
+
+def test_watched_files_equal_the_model():
+    shape = {"has_created": True, "has_extra": False}
+    setup = runs.Setup(shape, shape | {"identity": "id"}, "pay", "256MiB", {"view": "pay", "known": "source"})
+    rules = OPERATIONS["ChangeRules"]
+    compare = OPERATIONS["Compare"](0, ["tables", "exports", "held_rows", "rejected_files"])
+
+    def rows(*amounts):
+        return [{"card": card, "time": -2, "pid": "a", "amount": amount} for card, amount in enumerate(amounts, 1)]
+
+    operations = [
+        WriteFile("b", rows(5, 6), -1),
+        OPERATIONS["Backup"](),
+        OPERATIONS["Withdraw"](0, "pay"),
+        rules("pay", 70, 90),
+        WriteFile("a", rows(7, 80), -4, has_created=False),
+        Pause(),
+        WriteFile("b", rows(8, 9), "now"),
+        WriteFile("c", rows(10, 95), 0),
+        WriteFile("d", rows(11), 0, is_broken=True),
+        WriteFile("e", rows(12, 13), -1),
+        OPERATIONS["ChangeSchema"]("pay", "widened"),
+        Resume(),
+        OPERATIONS["Erase"]("card", 1),
+        OPERATIONS["Restart"](True),
+        compare,
+        rules("pay", 70, 1000),
+        RetryFiles(),
+        WriteFile("d", rows(14, 15), 0),
+        CopyFile("x/d.parquet"),
+        compare,
+        OPERATIONS["Restore"](),
+        compare,
+        Resume(),
+        compare,
+        OPERATIONS["Verify"](),
+    ]
+
+    run = runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
+
+    assert run.error is None
+    assert [effect for effect in effects_of(OF_SOURCES) if not run.effects[effect]] == []
+
+
+@pytest.mark.long
+def test_an_overwritten_file_of_events_equals_the_model():
+    shape = {"has_created": True, "has_extra": False}
+    setup = runs.Setup(shape, shape | {"identity": "row"}, "pay", "256MiB", {"view": "pay", "known": "arrival"})
+    row = {"card": 1, "time": -2, "amount": 5}
+    operations = [
+        WriteFile("a", [row], -1, has_created=False),
+        WriteFile("a", [row, row], 0),
+        RetryFiles(),
+        OPERATIONS["Compare"](0, ["lookups", "tables", "rejected_files"]),
+    ]
+
+    run = runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
+
+    assert run.error is None
+    assert run.effects["WriteFile", "would count twice"] == run.effects["RetryFiles", "would count twice"] == 1
+
+
+def effects_of(kinds) -> list[tuple[str, str]]:
+    return [(kind.__name__, effect) for kind in kinds for effect in kind.effects]
 
 
 def try_new_seeds(minutes: float) -> None:

@@ -4,7 +4,7 @@
 - `model`: what writes do. `answers`: what reads return. Both follow the manual, and import nothing of Lineate.
 - `session`: the server and its model. `operations`: what is done to both. `comparisons`: what is asked of both.
 - `experiments`: what other rows would have changed. `claims`: what the server must name, refuse and certify.
-- `serving`: lookups by model, and the log of predictions.
+- `serving`: lookups by model, and the log of predictions. `watched_files`: the operations on a source.
 - `runs`: drawing, replaying and shrinking sequences.
 
 The server tells the model only what cannot be predicted: commit times, and the names of versions and records.

@@ -124,6 +124,14 @@ def held_rows(session: Session, random: Random) -> None:
         expect_table("held rows", view.name, found, shown(view, held, as_history=True))
 
 
+def rejected_files(session: Session, random: Random) -> None:
+    if watch := session.model.watch:
+        found = _query(session, f"SELECT place FROM {watch.view}_rejected")
+        expect_table("rejected files", watch.view, found, [{"place": path} for path in watch.rejected])
+        states = [source.state for source in session.store.sources()]
+        expect("source", "its state", states, ["paused" if watch.is_paused else "following"])
+
+
 def earlier_training_set(session: Session, random: Random) -> None:
     if session.model.training_sets:
         stored_training_set(session, random.choice(session.model.training_sets))
@@ -182,7 +190,17 @@ def joins_in_sql(session: Session, random: Random) -> None:
     expect_rows("training set in SQL", statement, found, answers.joined(service, labels, "default", answers.NEWEST))
 
 
-COMPARISONS = (lookups, tables, exports, held_rows, all_entities, joins_in_sql, earlier_training_set, training_sets)
+COMPARISONS = (
+    lookups,
+    tables,
+    exports,
+    held_rows,
+    rejected_files,
+    all_entities,
+    joins_in_sql,
+    earlier_training_set,
+    training_sets,
+)
 """Training sets come last because they seal pushed rows, which the others should also read unsealed."""
 
 

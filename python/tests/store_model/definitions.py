@@ -68,11 +68,21 @@ def queries(shapes: dict[str, Shape], profile_table: str) -> dict[str, str]:
     }
 
 
-def document(shapes: dict[str, Shape], before: dict[str, Shape], rules: dict[str, Rules], profile_table: str) -> dict:
-    """The definition file that changes the shapes `before` to `shapes`."""
+def document(
+    shapes: dict[str, Shape],
+    before: dict[str, Shape],
+    rules: dict[str, Rules],
+    profile_table: str,
+    source: dict | None,
+) -> dict:
+    """The definition file that changes the shapes `before` to `shapes`. `source` is that of the `Setup`."""
     sql = queries(shapes, profile_table)
     keys = ("card", "shop") if shapes["pay"].shop_name == "shop" else ("card",)
     views = [_written(name, shapes[name], before[name], rules[name]) for name in WRITTEN]
+    if source:
+        known = {"known": source["known"]} if source.get("known") else {}
+        watched = {"connection": "lake", "files": "x/*.parquet", "every": "1s"} | known
+        views[WRITTEN.index(source["view"])]["source"] = watched
     views += [_windows(key, shapes["pay"].amount_name) for key in keys]
     views.append({"name": "profile", "entity": "card", "sql": sql["profile"]})
     views.append({"name": "grade", "entity": "card", "sql": sql["grade"], "ttl": f"{GRADE_TTL_DAYS}d"})

@@ -179,11 +179,40 @@ class Reading:
         return {self.view.name}
 
 
+@dataclass(frozen=True)
+class WatchedFile:
+    """What an operation has written to a path. No other operation writes the same bytes."""
+
+    path: str
+    operation: int
+    modified: int
+    rows: list[Row]
+    is_broken: bool
+
+
+@dataclass(eq=False)
+class Watch:
+    """The source of a view, and what it knows about files."""
+
+    view: str
+    known: str | None = None
+    is_paused: bool = False
+    read: dict[str, int] = field(default_factory=dict)
+    """For each path, the operation whose file was read last."""
+    loaded: dict[str, int | None] = field(default_factory=dict)
+    """The paths that were ever loaded, each with its commit time if that happened once."""
+    rejected: set[str] = field(default_factory=set)
+
+    def completed(self, row: Row, file: WatchedFile) -> Row:
+        """A row with the created time that it gets."""
+        return replace(row, created=row.created or file.modified) if self.known == "source" else row
+
+
 class Model:
     """A whole store. A copy of it is a backup."""
 
-    def __init__(self, profile_table: str) -> None:
-        self.profile_table = profile_table
+    def __init__(self, profile_table: str, watch: Watch | None = None) -> None:
+        self.profile_table, self.watch = profile_table, watch
         self.versions: dict[str, list[View]] = {name: [] for name in (*WRITTEN, *INPUTS)}
         self.services: dict[str, Service] = {}
         self.rules = dict.fromkeys(WRITTEN, Rules())
@@ -319,6 +348,24 @@ class Model:
             history.withdrawals.append((write.commit, commit))
         for row in write.rows():
             row.withdrawn = commit
+
+    # Watched files.
+
+    def refusal_of(self, file: WatchedFile) -> str | None:
+        """Why a file is rejected as a whole, if it is."""
+        name = self.watch.view
+        if self.view(name).shape.identity == "row" and file.path in self.watch.loaded:
+            return "would count twice"
+        verdicts = {self.verdict(name, row) for row in file.rows}
+        return "rejected" if file.is_broken or verdicts & {"ambiguous", "rejected"} else None
+
+    def read_file(self, file: WatchedFile) -> bool:
+        """Notes that the source has read a file. Returns whether its rows are to be written."""
+        self.watch.read[file.path] = file.operation
+        self.watch.rejected.discard(file.path)
+        if self.refusal_of(file):
+            self.watch.rejected.add(file.path)
+        return file.path not in self.watch.rejected
 
     # Held rows.
 

@@ -441,7 +441,7 @@ class Backup:
 
 @operation(3, "restored")
 class Restore:
-    """Goes on with a new store from the last backup. Only erasures are repeated."""
+    """Goes on with a new store from the last backup. Only erasures are repeated, and a source is paused."""
 
     @classmethod
     def draw(cls, session, random):
@@ -456,6 +456,8 @@ class Restore:
                 restored.erase(*erasure)
                 # They are repeated as one erasure, whose records do not say which key a row had.
                 restored.taken = dict.fromkeys(restored.taken, set().union(*restored.taken.values()))
+            if restored.watch:
+                restored.watch.is_paused = True
             session.model, session.backup = restored, None
             session.stop()
             session.start()

@@ -10,7 +10,7 @@ from pathlib import Path
 from random import Random
 
 from . import comparisons
-from .definitions import Shape
+from .definitions import WRITTEN, Shape
 from .operations import (
     OPERATIONS,
     Certify,
@@ -27,6 +27,7 @@ from .operations import (
 )
 from .session import Session, Setup
 from .upgrades import Upgrade
+from .watched_files import OF_SOURCES
 
 Numbered = tuple[int, object]
 """An operation, and the number by which later ones refer to it."""
@@ -35,6 +36,8 @@ AFTER_COMPARING = (JoinGrades, Train, TrainOnView, Promote, Certify, Upgrade)
 """The operations of every step that change no rows. Those before the comparison meet unsealed rows."""
 AT_THE_END = (Diff,) * 8 + (Rehash,) * 2
 """Those that look back over a whole run."""
+SOURCES_FROM = 1000
+"""Half of the seeds from this one on have a source. Those of CI are below it, since each wait for a source is slow."""
 
 
 @dataclass
@@ -70,7 +73,12 @@ def explore(seed: int, steps: int) -> Run:
     pay["shop_name"] = random.choice(["shop", "shop", "seller"])
     table = random.choice(["pay__events", "pay__events", "pay__history", "pay"])
     setup = Setup(limits, pay, table, cache_bytes=random.choice(["256MiB", "256MiB", "4KiB"]))
-    return _run(setup, lambda session: enumerate(_draw(session, random, Random(f"claims {seed}"), steps)))
+    of_claims, of_source = Random(f"claims {seed}"), Random(f"source {seed}")
+    if seed >= SOURCES_FROM and of_source.random() < 0.5:
+        view = of_source.choice(WRITTEN)
+        has_created = getattr(setup, view)["has_created"]
+        setup.source = {"view": view, "known": of_source.choice(["arrival", "source"]) if has_created else None}
+    return _run(setup, lambda session: enumerate(_draw(session, random, of_claims, of_source, steps)))
 
 
 def replay(text: str) -> Run:
@@ -123,13 +131,15 @@ def _parts(items: list) -> Iterator[list]:
         yield from (items[start : start + size] for start in range(0, len(items), size))
 
 
-def _draw(session: Session, random: Random, of_claims: Random, steps: int) -> Iterator[object]:
+def _draw(session: Session, random: Random, of_claims: Random, of_source: Random, steps: int) -> Iterator[object]:
     """A step can have several operations: its comparison seals all rows, and operations must meet unsealed ones.
 
     Each seed favours other kinds, so that rare combinations are frequent in some runs. Operations that change no rows
-    are drawn with `of_claims`, so that a new one leaves the writes of each seed as they are.
+    are drawn with `of_claims`, so that a new one leaves the writes of each seed as they are. Those of a source are
+    drawn with `of_source`.
     """
-    kinds = [kind for kind in OPERATIONS.values() if kind not in BEFORE_COMPARING + AFTER_COMPARING + AT_THE_END]
+    apart = BEFORE_COMPARING + AFTER_COMPARING + AT_THE_END + OF_SOURCES
+    kinds = [kind for kind in OPERATIONS.values() if kind not in apart]
     weights = [kind.weight * random.choice([1, 1, 3]) for kind in kinds]
     longest_step = random.choice([1, 3, 6, 6])
     yield Load.draw(session, random)
@@ -138,6 +148,9 @@ def _draw(session: Session, random: Random, of_claims: Random, steps: int) -> It
             while not (drawn := random.choices(kinds, weights)[0].draw(session, random)):
                 pass
             yield drawn
+            while session.model.watch and of_source.random() < 0.4:
+                (kind,) = of_source.choices(OF_SOURCES, [kind.weight for kind in OF_SOURCES])
+                yield from filter(None, [kind.draw(session, of_source)])
         yield from filter(None, (kind.draw(session, of_claims) for kind in BEFORE_COMPARING))
         yield Compare.draw(session, random)
         yield from filter(None, (kind.draw(session, of_claims) for kind in AFTER_COMPARING))
@@ -159,7 +172,8 @@ def _run(setup: Setup, operations: Callable[[Session], Iterable[Numbered]]) -> R
                     run.operations.append((number, operation))
                     session.operation = number
                     run.effects.update((type(operation).__name__, effect) for effect in operation.run(session))
-                    session.model.moments.append(comparisons.present_lookups(session))
+                    session.settled = comparisons.present_lookups(session)
+                    session.model.moments.append(session.settled)
                     session.operation = number + 1
                 run.lacked_rows = session.server.client.json("cluster", "status")["memory_warning"] is not None
             finally:

@@ -12,7 +12,7 @@ from lineate._times import to_us
 from program import serving
 
 from .definitions import DAY_US, Shape, document
-from .model import History, Model, Row, Write
+from .model import History, Model, Row, Watch, WatchedFile, Write
 
 TIMESTAMP = pa.timestamp("us", "UTC")
 Time = int | str
@@ -28,6 +28,8 @@ class Setup:
     pay: dict
     profile_table: str
     cache_bytes: str
+    source: dict | None = None
+    """The `view` that watches files, and its `known`."""
 
 
 class Session:
@@ -35,9 +37,14 @@ class Session:
 
     def __init__(self, directory: Path, setup: Setup) -> None:
         self.directory, self.setup = directory, setup
-        self.model = Model(setup.profile_table)
+        self.model = Model(setup.profile_table, setup.source and Watch(**setup.source))
         self.backup: Model | None = None
         self.data_dir = "store"
+        self.lake = directory / "lake"
+        self.files: dict[str, WatchedFile] = {}
+        """What is in `lake`. A restore does not change that."""
+        self.settled = 0
+        """A time after all commits of earlier operations."""
         self.operation = 0
         """The number of the running operation. It stays the same when others are left out."""
         self.report = None
@@ -48,7 +55,13 @@ class Session:
 
     def start(self) -> None:
         """Starts a server for `data_dir`, and connects to it."""
-        server = serving(self.directory, self.data_dir, LINEATE_CACHE_BYTES=self.setup.cache_bytes)
+        variables = {"LINEATE_CACHE_BYTES": self.setup.cache_bytes}
+        if self.setup.source:
+            (self.lake / "x").mkdir(parents=True, exist_ok=True)
+            lake = {"name": "lake", "projects": ["bank"], "url": self.lake.as_uri()}
+            (self.directory / "server.yaml").write_text(json.dumps({"connections": [lake]}))
+            variables["LINEATE_CONFIG"] = "server.yaml"
+        server = serving(self.directory, self.data_dir, **variables)
         self.server = self._running.enter_context(server)
         self.store = self._running.enter_context(lineate.connect(self.server.address))
         connection = self.store._client.connection
@@ -67,7 +80,8 @@ class Session:
     def define(self, shapes: dict[str, Shape], before: dict[str, Shape]) -> None:
         """Applies definitions to the server and the model."""
         path = self.directory / "bank.yaml"
-        path.write_text(json.dumps(document(shapes, before, self.model.rules, self.model.profile_table)))
+        definitions = document(shapes, before, self.model.rules, self.model.profile_table, self.setup.source)
+        path.write_text(json.dumps(definitions))
         self.store.apply(path, yes=True, quiet=True)
         references = [name.removeprefix("bank/") for name in self.store.views() + self.store.services()]
         self.model.define(shapes, {reference.partition("@")[0]: reference for reference in references})

@@ -21,7 +21,8 @@ class Upgrade:
 
     def run(self, session: Session) -> Iterator[str]:
         model, store, path = session.model, session.store, session.directory / "upgraded.yaml"
-        path.write_text(json.dumps(document(model.shapes(), model.shapes(), model.rules, model.profile_table)))
+        shapes = model.shapes()
+        path.write_text(json.dumps(document(shapes, shapes, model.rules, model.profile_table, session.setup.source)))
         before = store.views() + store.services()
         plan = store.apply(path, upgrade=True, quiet=True)
         expect("upgrade", "the changes", [one.name for one in plan.changes if one.kind != "unchanged"], [])
