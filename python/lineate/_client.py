@@ -12,8 +12,11 @@ from ._change import Change, Sessions
 from ._connection import Access, Connection, Retry
 from ._progress import Progress
 from ._upload import Source, Uploaded, holding_uploads, upload_patiently
-from .errors import LineateError, in_python, unexpected
+from .errors import LineateError, ServerTooOldError, in_python, unexpected
 from .files import FileOptions, _message
+
+_FIRST_FILE_OPTIONS = 7
+"""How many options of files a server knows that does not say so."""
 
 
 class DataWarning(UserWarning):
@@ -40,8 +43,18 @@ class Client:
         would several files of labels and `allow_absent`, for which `needs_release` is set."""
         options = _message(files)
         if options is not None or needs_release:
-            self.connection.read("Store.CheckFileOptions", _wire.FileOptions() if options is None else options)
+            stated = _wire.FileOptions() if options is None else options
+            known = self.connection.read("Store.CheckFileOptions", stated).last_field or _FIRST_FILE_OPTIONS
+            if unknown := [field.name for field, _ in stated.ListFields() if field.number > known]:
+                raise ServerTooOldError(f"the server does not know `FileOptions.{unknown[0]}`; upgrade the server")
         return options
+
+    def check_once(self) -> None:
+        """Checks that the server knows the field `once` of a load. An older one would ignore it, and load twice."""
+        try:
+            self.connection.read("Sources.List", _wire.ListSourcesRequest())
+        except ServerTooOldError:
+            raise ServerTooOldError("the server is too old to load once by a name; upgrade it") from None
 
     def upload(self, source: Source, on_progress: Progress | None = None) -> Uploaded:
         """Uploads a file or rows for a later change."""

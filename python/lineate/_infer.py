@@ -11,6 +11,7 @@ from . import _program
 from ._client import warn
 from ._frames import has_unnamed_times, named_index
 from ._paths import is_stream, paths_of, read_stream, sources_of
+from ._remote import argument, needs_copy
 from ._rows import Data, sample_source
 from .definitions import Entity, Feature, Service, View
 from .errors import InvalidError, LineateError
@@ -83,6 +84,6 @@ def _readable(path: str | os.PathLike[str], copy: Path) -> str:
     if is_stream(path):
         copy.write_bytes(read_stream(path).content)
         return str(copy)
-    sources_of([path])  # It raises the same errors as for a load.
-    text = os.fspath(path)
-    return f"./{text}" if text.startswith("-") else text
+    if not needs_copy(path):
+        sources_of([path])  # It raises the same errors as for a load.
+    return argument(path)

@@ -18,14 +18,18 @@ def is_url_of_pyarrow(path: object) -> bool:
     return isinstance(path, str | os.PathLike) and bool(_URL_OF_PYARROW.match(os.fsdecode(path)))
 
 
-def local_path(path: str | os.PathLike[str]) -> Path:
-    """The path of a file or directory. Every local path from a caller passes through here, so none is a URL."""
+def local_path(path: str | os.PathLike[str], *, or_url: bool = False) -> Path:
+    """The path of a file or directory. Every local path from a caller passes through here, so none is a URL.
+
+    `or_url` is for the message: the caller takes URLs of object stores, too, and has found that this is none.
+    """
     if not isinstance(path, str | os.PathLike):
         raise unexpected(path, "the path of a file")
     if url := _URL.match(os.fsdecode(path)):
+        supported = "strings that begin with s3://, gs:// or az://" if or_url else "local paths"
         # The rest of a URL can contain a password.
         raise InvalidError(
-            f"`{url[1]}://…` is a URL, but only local paths are supported here; use a local path, and copy the files "
+            f"`{url[1]}://…` is a URL, but only {supported} are supported here; use a local path, and copy the files "
             f"with another tool (for a directory that is called `{url[1]}:`, write its absolute path)"
         )
     return Path(path)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fnmatch
+import itertools
 import os
 import re
 import sys
@@ -11,6 +12,8 @@ from pathlib import Path
 from typing import TypeGuard
 
 from ._local import local_path
+from ._progress import Progress
+from ._remote import copies_of, needs_copy
 from ._upload import BytesSource, FileSource, Source, file_source
 from .errors import InvalidError, NotFoundError
 
@@ -31,8 +34,17 @@ def _are_paths(given: Sequence[object]) -> TypeGuard[Paths]:
     return all(isinstance(one, str | os.PathLike) for one in given)
 
 
-def sources_of(paths: Paths) -> list[Source]:
-    """The files of paths, directories and patterns, in order. `-` and open pipes are read into memory."""
+def sources_of(paths: Paths, on_progress: Progress | None = None) -> list[Source]:
+    """The files of paths, directories, patterns, URLs and Delta tables, in order."""
+    sources: list[Source] = []
+    for are_copied, group in itertools.groupby(paths, needs_copy):
+        some = list(group)
+        sources += copies_of(some, on_progress) if are_copied else _local_sources(some)
+    return sources
+
+
+def _local_sources(paths: Paths) -> list[Source]:
+    """`-` and open pipes are read into memory."""
     sources: list[Source] = []
     for given in paths:
         path = local_path(given)

@@ -17,7 +17,8 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from . import _parquet
-from ._local import is_url_of_pyarrow, local_path
+from ._local import local_path
+from ._remote import staged
 from ._times import outside_of_calendar
 from .errors import InvalidError, LineateError, needing, unexpected
 
@@ -79,23 +80,24 @@ class Rows(ABC):
         return found
 
     def save(self, path: str | os.PathLike[str]) -> None:
-        """Writes a Parquet file, to a local path or to a URL that PyArrow supports, such as `s3://bucket/a.parquet`."""
+        """Writes a Parquet file, to a local path or to a URL such as `s3://bucket/a.parquet`, and replaces what is
+        there. The URL can be one of `az://`, or any that PyArrow supports."""
         schema = _parquet.writable(self.schema.empty_table()).schema
-        with writing(path, with_pyarrow=True), pq.ParquetWriter(path, schema) as writer:
+        with writing(path, or_url=True), staged(path) as file, pq.ParquetWriter(file, schema) as writer:
             try:
                 for batch in self.batches():
                     writer.write_table(_parquet.writable(pa.Table.from_batches([batch])))
             except BaseException:
                 # The writer ends the file as if it were whole.
-                if Path(path).is_file():
-                    Path(path).unlink()
+                if file.is_file():
+                    file.unlink()
                 raise
 
 
 @contextlib.contextmanager
-def writing(path: str | os.PathLike[str], *, with_pyarrow: bool = False) -> Iterator[None]:
-    """Says which file cannot be written."""
-    if not (with_pyarrow and is_url_of_pyarrow(path)):
+def writing(path: str | os.PathLike[str], *, or_url: bool = False) -> Iterator[None]:
+    """Says which file cannot be written. Refuses a URL, unless `or_url` leaves that to `staged`."""
+    if not or_url:
         local_path(path)
     try:
         yield

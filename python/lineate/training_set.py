@@ -18,6 +18,7 @@ from . import _active_runs, _html, _parquet, _wire
 from ._client import Client
 from ._connection import Retry
 from ._progress import shown
+from ._remote import staged
 from ._times import Time, from_us
 from .errors import InvalidError, LineateError, lost_connection, needing
 from .report import VerifyReport
@@ -246,10 +247,10 @@ class TrainingSet(TrainingSetFacts, Rows):
         return _torch.loader(reading, num_workers, self)
 
     def save(self, path: str | os.PathLike[str]) -> None:
-        """Writes the stored Parquet file."""
+        """Writes the stored Parquet file, to a local path or to a URL such as `s3://bucket/a.parquet`."""
         source = self.path
-        with writing(path):
-            shutil.copyfile(source, path)
+        with writing(path, or_url=True), staged(path) as file:
+            shutil.copyfile(source, file)
 
     def split(self, part: str) -> TrainingSet:
         """The rows of one part of a training set that is split: `train`, `validation` or `test`."""

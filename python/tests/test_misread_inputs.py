@@ -86,7 +86,7 @@ def test_every_path_of_the_package_refuses_urls(shared):
 
 
 def test_arguments_variables_and_settings_refuse_urls(place):
-    runs = [place.run("backup", URL, "--format", "json"), place.run("verify", "--token", f"@{URL}")]
+    runs = [place.run("apply", URL, "--format", "json"), place.run("verify", "--token", f"@{URL}")]
     assert runs[0].error()["kind"] == "invalid"
     for name in ("CONFIG", "DATA_DIR", "SIGNING_KEY", "TLS_CA", "TLS_CERT", "TLS_KEY"):
         runs.append(place.run("init", env=environment(**{f"LINEATE_{name}": URL})))

@@ -27,6 +27,7 @@ def test_paths_stand_for_the_same_files_as_in_the_program(tmp_path, monkeypatch)
     monkeypatch.chdir(tmp_path)
     write(tmp_path, "t/b.csv t/a.csv t/_SUCCESS t/.a.crc t/_temporary/c.csv t/_d=1/e.csv t/f/g/h.gz x[1]/i.csv")
     write(tmp_path, "empty/_SUCCESS delta/_delta_log/0.json ice/metadata/v1.metadata.json notes/README.txt loop/l.csv")
+    write(tmp_path, "delta/k.parquet")
     os.symlink(".", "loop/again")
     for path, files in {
         "t": "t/_d=1/e.csv t/a.csv t/b.csv t/f/g/h.gz",
@@ -36,7 +37,7 @@ def test_paths_stand_for_the_same_files_as_in_the_program(tmp_path, monkeypatch)
         "loop/**/*.csv": "loop/l.csv",
     }.items():
         assert [source.name for source in sources_of([path])] == files.split()
-    refused = {"t/*.json": "no file matches", "empty": "has no files", "delta": "Delta", "ice": "Iceberg"}
+    refused = {"t/*.json": "no file matches", "empty": "has no files", "delta/*": "Delta", "ice": "Iceberg"}
     for path, message in (refused | {"notes": "README.txt", "loop": "remove the link", "": "empty"}).items():
         with pytest.raises(lineate.LineateError, match=message):
             sources_of([path])

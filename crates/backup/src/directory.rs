@@ -1,17 +1,21 @@
 //! The directory of the backups of one store: `DIR/{STORE,LOCK,backups,blobs,tmp}`.
 //!
 //! Invariants:
-//! - one process at a time changes the directory, and none while others read it. All hold a lock on `LOCK`;
+//! - one process at a time changes the directory, and none while others read it. All hold a lock on `LOCK`. In an object store, readers
+//!   hold none, so that they need no right to write;
 //! - a manifest is durable after everything that it lists, and is removed before that;
 //! - other users of the machine cannot look into it.
 
 use std::{
     collections::BTreeSet,
+    fmt,
     fs::{self, File, OpenOptions, TryLockError},
     io::{self, Write},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
+use lineate_os::Place;
 use lineate_storage::{
     Error as StorageError,
     blob::{BlobStore, DirBlobs},
@@ -20,22 +24,30 @@ use lineate_storage::{
 use lineate_types::{Hash, TimestampUs};
 use uuid::Uuid;
 
-use crate::{Error, Manifest, Result, Trust};
+use crate::{
+    Error, Manifest, Result, Trust,
+    remote_blobs::{BLOBS, RemoteBlobs, blob_name},
+};
 
 const STORE: &str = "STORE";
 const LOCK: &str = "LOCK";
 const BACKUPS: &str = "backups";
-const BLOBS: &str = "blobs";
 const TMP: &str = "tmp";
 /// The first lines of `STORE`. The last one has the id of the store.
 const STORE_HEAD: &str = "lineate backups\nformat 1\nstore ";
 
 /// A directory with backups. It is locked until this is dropped.
-#[derive(Debug)]
 pub struct BackupDirectory {
-    path: PathBuf,
-    blobs: DirBlobs,
-    _lock: File,
+    /// In an object store, it holds the lock itself.
+    place: Place,
+    blobs: Arc<dyn BlobStore>,
+    _lock: Option<File>,
+}
+
+impl fmt::Debug for BackupDirectory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BackupDirectory").field("path", &self.place.path).finish_non_exhaustive()
+    }
 }
 
 /// A backup in a directory.
@@ -64,13 +76,20 @@ impl BackupDirectory {
     /// # Errors
     /// It belongs to another store, has other files, or is in use.
     pub fn open_to_add(path: &Path, store_id: Uuid) -> Result<Self> {
-        make_directory(path)?;
-        if read_store(path)?.is_none() {
-            // Before the lock, so that no file is made beside other ones.
-            check_empty(path)?;
+        Self::open_to_add_at(&Place::local(path), store_id)
+    }
+
+    pub(crate) fn open_to_add_at(place: &Place, store_id: Uuid) -> Result<Self> {
+        let (path, is_local) = (&place.path, place.remote.is_none());
+        if is_local {
+            make_directory(path)?;
         }
-        let opened = Self::open(path, true)?;
-        match read_store(path)? {
+        if read_store(place)?.is_none() {
+            // Before the lock, so that no file is made beside other ones.
+            check_empty(place)?;
+        }
+        let opened = Self::open(place, true)?;
+        match read_store(place)? {
             Some(found) if found == store_id => {}
             Some(found) => {
                 return Err(Error::Invalid(format!(
@@ -79,8 +98,10 @@ impl BackupDirectory {
                 )));
             }
             None => {
-                make_directory(&path.join(BACKUPS))?;
-                write_file(&path.join(TMP), &path.join(STORE), &format!("{STORE_HEAD}{store_id}\n"))?;
+                if is_local {
+                    make_directory(&path.join(BACKUPS))?;
+                }
+                opened.create(STORE, &format!("{STORE_HEAD}{store_id}\n"))?;
             }
         }
         Ok(opened)
@@ -91,8 +112,14 @@ impl BackupDirectory {
     /// # Errors
     /// It has no backups, or is in use.
     pub fn open_to_prune(path: &Path) -> Result<Self> {
-        expect_store(path)?;
-        Self::open(path, true)
+        Self::open_to_prune_at(&Place::local(path))
+    }
+
+    /// Like [`Self::open_to_prune`], also in an object store.
+    #[doc(hidden)]
+    pub fn open_to_prune_at(place: &Place) -> Result<Self> {
+        expect_store(place)?;
+        Self::open(place, true)
     }
 
     /// Opens a directory to read backups. It may be on a read-only file system.
@@ -100,11 +127,29 @@ impl BackupDirectory {
     /// # Errors
     /// It has no backups, or another process is changing it.
     pub fn open_to_read(path: &Path) -> Result<Self> {
-        expect_store(path)?;
-        Self::open(path, false)
+        Self::open_to_read_at(&Place::local(path))
     }
 
-    fn open(path: &Path, is_changed: bool) -> Result<Self> {
+    pub(crate) fn open_to_read_at(place: &Place) -> Result<Self> {
+        expect_store(place)?;
+        Self::open(place, false)
+    }
+
+    fn open(place: &Place, is_changed: bool) -> Result<Self> {
+        let path = place.path.clone();
+        let remote = match &place.remote {
+            None => return Self::open_local(&path, is_changed),
+            Some(remote) if is_changed => {
+                let locked = remote.lock(LOCK).map_err(|source| StorageError::io("lock", &path, source))?;
+                locked.ok_or_else(|| Error::InUse { path: path.clone() })?
+            }
+            Some(remote) => remote.clone(),
+        };
+        let blobs = Arc::new(RemoteBlobs::open(path.clone(), remote.clone(), is_changed)?);
+        Ok(Self { place: Place { path, remote: Some(remote) }, blobs, _lock: None })
+    }
+
+    fn open_local(path: &Path, is_changed: bool) -> Result<Self> {
         let lock = lock(path, is_changed)?;
         let blobs = path.join(BLOBS);
         // Without changes there are no temporary files, and none may be removed.
@@ -113,16 +158,31 @@ impl BackupDirectory {
             make_directory(&blobs)?;
             make_directory(&tmp)?;
         }
-        Ok(Self { path: path.to_owned(), blobs: DirBlobs::open(&blobs, &tmp)?, _lock: lock })
+        Ok(Self { place: Place::local(path), blobs: Arc::new(DirBlobs::open(&blobs, &tmp)?), _lock: Some(lock) })
     }
 
     /// The directory.
     pub(crate) fn path(&self) -> &Path {
-        &self.path
+        &self.place.path
+    }
+
+    /// Whether it is in an object store.
+    pub(crate) fn is_remote(&self) -> bool {
+        self.place.remote.is_some()
+    }
+
+    /// Where a file is, for messages.
+    pub(crate) fn path_of(&self, file: &Hash) -> PathBuf {
+        self.path().join(blob_name(file))
     }
 
     /// The files of all backups.
-    pub(crate) fn blobs(&self) -> &DirBlobs {
+    pub(crate) fn blobs(&self) -> &dyn BlobStore {
+        self.blobs.as_ref()
+    }
+
+    /// Like [`Self::blobs`], for a caller that keeps them.
+    pub(crate) fn shared_blobs(&self) -> &Arc<dyn BlobStore> {
         &self.blobs
     }
 
@@ -136,7 +196,13 @@ impl BackupDirectory {
     /// # Errors
     /// It has none.
     pub fn store_of(path: &Path) -> Result<Uuid> {
-        expect_store(path)
+        expect_store(&Place::local(path))
+    }
+
+    /// Like [`Self::store_of`], also in an object store.
+    #[doc(hidden)]
+    pub fn store_at(place: &Place) -> Result<Uuid> {
+        expect_store(place)
     }
 
     /// Lists the backups in a directory, oldest first. Needs no lock.
@@ -144,11 +210,27 @@ impl BackupDirectory {
     /// # Errors
     /// It has no backups, or cannot be read.
     pub fn list(path: &Path) -> Result<Vec<Found>> {
-        let store_id = expect_store(path)?;
+        Self::list_at(&Place::local(path))
+    }
+
+    /// Like [`Self::list`], also in an object store.
+    #[doc(hidden)]
+    pub fn list_at(place: &Place) -> Result<Vec<Found>> {
+        let store_id = expect_store(place)?;
         let mut found = Vec::new();
-        for path in children(&path.join(BACKUPS))? {
-            let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            let read = fs::read_to_string(&path).map_err(|source| match source.kind() {
+        for name in names(place, BACKUPS)? {
+            let path = place.path.join(BACKUPS).join(&name);
+            let read = match read_text(place, &format!("{BACKUPS}/{name}")) {
+                // A failed request is not damage, which would make a restore choose an older backup.
+                Err(source) if place.remote.is_some() => match source.kind() {
+                    io::ErrorKind::InvalidData => Err(source),
+                    // It was pruned meanwhile.
+                    io::ErrorKind::NotFound => continue,
+                    _ => return Err(StorageError::io("read", path, source).into()),
+                },
+                read => read,
+            };
+            let read = read.map_err(|source| match source.kind() {
                 io::ErrorKind::InvalidData => {
                     Error::Corrupt(format!("backup {name} is damaged: it is not text"))
                 }
@@ -168,7 +250,13 @@ impl BackupDirectory {
     /// # Errors
     /// Those of [`Self::list`].
     pub fn list_checked(path: &Path, trust: &dyn Trust) -> Result<Vec<Found>> {
-        Ok(Self::list(path)?.into_iter().map(|found| found.checked(trust)).collect())
+        Self::list_checked_at(&Place::local(path), trust)
+    }
+
+    /// Like [`Self::list_checked`], also in an object store.
+    #[doc(hidden)]
+    pub fn list_checked_at(place: &Place, trust: &dyn Trust) -> Result<Vec<Found>> {
+        Ok(Self::list_at(place)?.into_iter().map(|found| found.checked(trust)).collect())
     }
 
     /// Checks that the last backup in a directory can be read, of those that [`Self::list`] found there. Only this one lists everything that
@@ -191,7 +279,7 @@ impl BackupDirectory {
     /// # Errors
     /// Those of [`Self::list`].
     pub(crate) fn last_name(&self) -> Result<Option<String>> {
-        let readable = Self::list(&self.path)?.into_iter().filter(|found| found.manifest.is_ok());
+        let readable = Self::list_at(&self.place)?.into_iter().filter(|found| found.manifest.is_ok());
         // The name will be signed. One with a line feed would add lines to the manifest.
         let is_plain = |name: &String| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
         Ok(readable.map(|found| found.name).rfind(is_plain))
@@ -202,16 +290,26 @@ impl BackupDirectory {
     /// # Errors
     /// The manifest cannot be written. Then there is no such backup.
     pub(crate) fn add(&self, manifest: &Manifest) -> Result<String> {
-        let backups = self.path.join(BACKUPS);
+        let taken = names(&self.place, BACKUPS)?;
         let base = name_of(manifest.until);
         let mut name = base.clone();
         let mut number = 2;
-        while backups.join(&name).exists() {
+        while taken.contains(&name) {
             name = format!("{base}-{number}");
             number += 1;
         }
-        write_file(&self.path.join(TMP), &backups.join(&name), &manifest.encode())?;
+        self.create(&format!("{BACKUPS}/{name}"), &manifest.encode())?;
         Ok(name)
+    }
+
+    /// Writes a small file that does not exist yet, atomically and durably.
+    fn create(&self, name: &str, text: &str) -> Result<()> {
+        let path = self.path().join(name);
+        let Some(remote) = &self.place.remote else { return write_file(&self.path().join(TMP), &path, text) };
+        match remote.create(name, text.as_bytes()).map_err(|source| StorageError::io("write", path, source))? {
+            true => Ok(()),
+            false => Err(Error::InUse { path: self.path().to_owned() }),
+        }
     }
 
     /// Removes all backups but the newest ones, and then all files that no other backup lists, also those of unfinished backups.
@@ -219,13 +317,13 @@ impl BackupDirectory {
     /// # Errors
     /// The manifest of a remaining backup cannot be read, so it is not known what it needs; or a file cannot be removed.
     pub fn prune(&self, keep: usize) -> Result<Pruned> {
-        let mut remaining = Self::list(&self.path)?;
+        let mut remaining = Self::list_at(&self.place)?;
         let kept = remaining.split_off(remaining.len().saturating_sub(keep));
         let mut needed: BTreeSet<Hash> = BTreeSet::new();
         let count = kept.len();
         for (position, Found { name, manifest }) in kept.into_iter().enumerate() {
             let manifest = manifest.map_err(|error| {
-                let path = self.path.join(BACKUPS).join(&name);
+                let path = self.path().join(BACKUPS).join(&name);
                 // Removing a manifest from between two others would leave a gap.
                 let otherwise = match count - position - 1 {
                     0 => "remove it if it is of no use".to_owned(),
@@ -242,22 +340,32 @@ impl BackupDirectory {
         }
         let mut pruned = Pruned::default();
         for Found { name, .. } in remaining {
-            let path = self.path.join(BACKUPS).join(&name);
-            fs::remove_file(&path).map_err(|source| StorageError::io("remove", path, source))?;
+            let path = self.path().join(BACKUPS).join(&name);
+            let removed = match &self.place.remote {
+                Some(remote) => remote.remove(&[format!("{BACKUPS}/{name}")]),
+                None => fs::remove_file(&path),
+            };
+            removed.map_err(|source| StorageError::io("remove", path, source))?;
             pruned.backups.push(name);
         }
-        sync_directory(&self.path.join(BACKUPS))?;
+        if !self.is_remote() {
+            sync_directory(&self.path().join(BACKUPS))?;
+        }
         let mut garbage = Vec::new();
         self.blobs.list(&mut |hash, bytes| {
             if !needed.contains(&hash) {
-                garbage.push((hash, bytes));
+                garbage.push(hash);
+                pruned.files += 1;
+                pruned.bytes += bytes;
             }
             Ok(())
         })?;
-        for (hash, bytes) in garbage {
-            self.blobs.delete(&hash)?;
-            pruned.files += 1;
-            pruned.bytes += bytes;
+        match &self.place.remote {
+            // Many in one request.
+            Some(remote) => remote
+                .remove(&garbage.iter().map(blob_name).collect::<Vec<_>>())
+                .map_err(|source| StorageError::io("remove files in", self.path(), source))?,
+            None => garbage.iter().try_for_each(|hash| self.blobs.delete(hash))?,
         }
         Ok(pruned)
     }
@@ -334,9 +442,9 @@ fn lock(path: &Path, is_changed: bool) -> Result<File> {
 }
 
 /// The store whose backups are in a directory. `None` if there is no such directory, or if it has no backups.
-fn read_store(path: &Path) -> Result<Option<Uuid>> {
-    let path = path.join(STORE);
-    let text = match fs::read_to_string(&path) {
+fn read_store(place: &Place) -> Result<Option<Uuid>> {
+    let path = place.path.join(STORE);
+    let text = match read_text(place, STORE) {
         Ok(text) => text,
         Err(source) if matches!(source.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
             return Ok(None);
@@ -353,21 +461,39 @@ fn read_store(path: &Path) -> Result<Option<Uuid>> {
     }
 }
 
-fn expect_store(path: &Path) -> Result<Uuid> {
-    read_store(path)?.ok_or_else(|| Error::NotFound(format!("there are no backups in {}", path.display())))
+fn expect_store(place: &Place) -> Result<Uuid> {
+    read_store(place)?
+        .ok_or_else(|| Error::NotFound(format!("there are no backups in {}", place.path.display())))
 }
 
 /// Checks that a directory has nothing but what an interrupted first backup left.
-fn check_empty(path: &Path) -> Result<()> {
+fn check_empty(place: &Place) -> Result<()> {
     let known = [LOCK, BACKUPS, BLOBS, TMP];
-    match children(path)?.iter().find(|child| known.iter().all(|name| !child.ends_with(name))) {
+    match names(place, "")?.into_iter().find(|name| !known.contains(&name.as_str())) {
         None => Ok(()),
         Some(other) => Err(Error::Invalid(format!(
             "{} has no backups, but other files, such as {}; choose an empty or a new directory",
-            path.display(),
-            other.display()
+            place.path.display(),
+            place.path.join(other).display()
         ))),
     }
+}
+
+/// The names in a subdirectory, or in the directory itself if that is empty.
+fn names(place: &Place, directory: &str) -> Result<Vec<String>> {
+    let path = if directory.is_empty() { place.path.clone() } else { place.path.join(directory) };
+    let Some(remote) = &place.remote else {
+        let name = |child: PathBuf| child.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        return Ok(children(&path)?.into_iter().map(name).collect());
+    };
+    let entries = remote.children(directory).map_err(|source| StorageError::io("list", path, source))?;
+    Ok(entries.into_iter().map(|entry| entry.name).collect())
+}
+
+fn read_text(place: &Place, name: &str) -> io::Result<String> {
+    let Some(remote) = &place.remote else { return fs::read_to_string(place.path.join(name)) };
+    let content = remote.read(&[name.to_owned()])?.pop().flatten().ok_or(io::ErrorKind::NotFound)?;
+    String::from_utf8(content).map_err(|cause| io::Error::new(io::ErrorKind::InvalidData, cause))
 }
 
 /// Writes a small file atomically and durably.

@@ -1,4 +1,4 @@
-//! Backups of a store in a directory, and stores that are made from them.
+//! Backups of a store in a directory or an object store, and stores that are made from them.
 //!
 //! A backup is what a node gets when it is too far behind: a checkpoint of the state, the log after it, and the files to which both refer.
 //! Its manifest lists them by their hashes. `docs/formats/backup.md` specifies the directory. Invariants:
@@ -10,7 +10,7 @@
 //!   appears in its directory.
 //!
 //! Deliberately absent:
-//! - the network ([`Source`] is a port), and keys, which are not part of a store;
+//! - the network ([`Source`] and `lineate_os::RemoteDirectory` are ports), and keys, which are not part of a store;
 //! - copying the log all the time. That is one more replica to supervise, and a cluster has those already;
 //! - copying the directory of a node. That needs a stop, copies everything each time, and the copy has the identity of the node;
 //! - a record in the ledger for each backup. A backup would change the store, and the store is gone when its backups matter most.
@@ -22,6 +22,7 @@ mod error;
 mod log_check;
 mod manifest;
 mod new_backup;
+mod remote_blobs;
 mod restore;
 mod signature;
 mod verify;
@@ -35,3 +36,5 @@ pub use new_backup::{NewBackup, Source, Start, Wanted, back_up};
 pub use restore::{Restore, Restored, restore};
 pub use signature::{Signature, Trust};
 pub use verify::{Problem, ProblemKind, Verified, verify};
+#[doc(hidden)]
+pub use {new_backup::back_up_at, restore::restore_at, verify::verify_at};

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use lineate_consensus::LogOrder;
 use lineate_storage::{
-    blob::{BlobStore, DirBlobs},
+    blob::BlobStore,
     log::{LogEntry, decode_part},
 };
 use lineate_types::Hash;
@@ -19,7 +19,7 @@ use crate::{Found, Manifest, Result};
 
 /// Checks the logs of the backups in a directory. Parts that they share are read once.
 pub(crate) struct LogCheck<'a> {
-    blobs: &'a DirBlobs,
+    blobs: &'a dyn BlobStore,
     /// For each part that was read: the order before it, and the order after it or the objection to it.
     checked: BTreeMap<Hash, (LogOrder, Result<LogOrder, String>)>,
     /// The answers of [`Self::is_sound`], by the names of the backups.
@@ -27,7 +27,7 @@ pub(crate) struct LogCheck<'a> {
 }
 
 impl<'a> LogCheck<'a> {
-    pub(crate) const fn new(blobs: &'a DirBlobs) -> Self {
+    pub(crate) const fn new(blobs: &'a dyn BlobStore) -> Self {
         Self { blobs, checked: BTreeMap::new(), sound: BTreeMap::new() }
     }
 

@@ -5,9 +5,10 @@ use std::{collections::BTreeMap, io::Write, path::Path};
 use bytes::Bytes;
 use lineate_consensus::LogBeginning;
 use lineate_node::api::Progress;
+use lineate_os::Place;
 use lineate_storage::{
     Error as StorageError,
-    blob::{BlobInfo, BlobStore},
+    blob::BlobInfo,
     log::{Cut, decode_part},
 };
 use lineate_types::{Hash, TimestampUs, limits};
@@ -101,7 +102,19 @@ pub async fn back_up<S: Source>(
     trust: &dyn Trust,
     on_progress: impl FnMut(Progress),
 ) -> Result<NewBackup, S::Error> {
-    let directory = BackupDirectory::open_to_add(path, start.store_id)?;
+    back_up_at(&Place::local(path), start, erased, source, trust, on_progress).await
+}
+
+/// Like [`back_up`], also to an object store.
+pub async fn back_up_at<S: Source>(
+    place: &Place,
+    start: Start,
+    erased: Erased,
+    source: &mut S,
+    trust: &dyn Trust,
+    on_progress: impl FnMut(Progress),
+) -> Result<NewBackup, S::Error> {
+    let directory = BackupDirectory::open_to_add_at(place, start.store_id)?;
     let beginning = LogBeginning::decode(start.cut, start.log_record.clone()).map_err(Error::from)?;
     let missing = BTreeMap::new();
     let mut copying = Copying { directory: &directory, source, on_progress, copied_bytes: 0, missing };
@@ -112,7 +125,7 @@ pub async fn back_up<S: Source>(
         copying.file(Wanted::File(hash), &hash, progress).await?;
     }
     let mut contents = Contents::of_checkpoint(directory.blobs(), &beginning)?;
-    let mut earlier = BackupDirectory::list(path)?.into_iter().rev();
+    let mut earlier = BackupDirectory::list_at(place)?.into_iter().rev();
     if let Some(earlier) = earlier.find_map(|found| found.checked(trust).manifest.ok()) {
         contents.follow(directory.blobs(), earlier);
     }
@@ -242,9 +255,10 @@ impl<S: Source, OnProgress: FnMut(Progress)> Copying<'_, S, OnProgress> {
         }
         let mut writer = self.directory.blobs().writer().map_err(Error::from)?;
         while let Some(piece) = self.source.next().await? {
-            let written = writer.write_all(&piece);
-            written
-                .map_err(|source| Error::from(StorageError::io("write", self.directory.path(), source)))?;
+            writer.write_all(&piece).map_err(|source| match self.directory.is_remote() {
+                true => Error::from(StorageError::io("write a file in", std::env::temp_dir(), source)),
+                false => Error::from(StorageError::io("write", self.directory.path(), source)),
+            })?;
             self.copied_bytes += piece.len() as u64;
             progress.done += piece.len() as u64;
             (self.on_progress)(progress);

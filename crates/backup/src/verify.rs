@@ -7,7 +7,8 @@ use std::{
 };
 
 use lineate_node::api::Progress;
-use lineate_storage::{Error as StorageError, blob::BlobStore};
+use lineate_os::Place;
+use lineate_storage::Error as StorageError;
 use lineate_types::{ErrorKind, HasKind, Hash};
 
 use crate::{BackupDirectory, Error, Result, Trust, directory::Found, log_check::LogCheck};
@@ -79,14 +80,24 @@ pub fn verify(
     path: &Path,
     trust: &dyn Trust,
     expected: &[String],
+    on_progress: impl FnMut(Progress),
+) -> Result<Verified> {
+    verify_at(&Place::local(path), trust, expected, on_progress)
+}
+
+/// Like [`verify`], also in an object store.
+pub fn verify_at(
+    place: &Place,
+    trust: &dyn Trust,
+    expected: &[String],
     mut on_progress: impl FnMut(Progress),
 ) -> Result<Verified> {
-    let directory = BackupDirectory::open_to_read(path)?;
-    let found = BackupDirectory::list_checked(path, trust)?;
+    let directory = BackupDirectory::open_to_read_at(place)?;
+    let found = BackupDirectory::list_checked_at(place, trust)?;
     if found.is_empty() && expected.is_empty() {
         return Err(Error::NotFound(format!(
             "there are no backups in {}: their manifests were removed, or none was completed; put the manifests back, or back up again",
-            path.display()
+            place.path.display()
         )));
     }
     let count = found.len();
@@ -138,7 +149,7 @@ pub fn verify(
             }
             Err(error) => return Err(error.into()),
         };
-        let what = what.map(|what| format!("{}: {what}", directory.blobs().path(&file).display()));
+        let what = what.map(|what| format!("{}: {what}", directory.path_of(&file).display()));
         verified.problems.extend(what.map(|what| Problem { what, backups, kind: ProblemKind::File }));
         verified.files += 1;
         verified.bytes += bytes;
@@ -153,13 +164,16 @@ fn spliced(
     on_progress: &mut impl FnMut(Progress),
 ) -> Result<Vec<Problem>> {
     let (mut logs, mut problems) = (LogCheck::new(directory.blobs()), Vec::new());
+    let is_damaged = |file: &Hash| {
+        matches!(directory.blobs().verify(file), Err(StorageError::Corrupt { .. } | StorageError::NotFound { .. }))
+    };
     for (position, Found { name, manifest }) in found.iter().enumerate() {
         let Ok(manifest) = manifest else { continue };
         on_progress(Progress { phase: "checking logs", done: 0, total: None, unit: "", rows: 0 });
         let what = match logs.problem_of(name, manifest, found) {
             Ok(what) => what,
             // The check of the files reports it.
-            Err(_) if manifest.log.iter().any(|part| directory.blobs().verify(&part.hash).is_err()) => None,
+            Err(_) if manifest.log.iter().any(|part| is_damaged(&part.hash)) => None,
             Err(error) if error.kind() == ErrorKind::Corrupt => {
                 Some(format!("backup {name} is damaged: {error}"))
             }

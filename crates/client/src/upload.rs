@@ -23,7 +23,7 @@ use tokio::{
     io::{AsyncRead, AsyncReadExt},
     time::{sleep, timeout},
 };
-use tonic::Streaming;
+use tonic::{Code, Status, Streaming};
 
 use crate::{
     Client, Error, IntoView, Result,
@@ -139,9 +139,31 @@ impl Client {
         let Some(options) = options else { return Ok(()) };
         let checking = |attempt: Attempt| {
             let (mut store, options) = (service!(attempt, store_client::StoreClient), options.clone());
-            async move { store.check_file_options(options).await }
+            async move {
+                let reply = store.check_file_options(options.clone()).await?;
+                if reply.get_ref().knows(&options) { Ok(reply) } else { Err(tonic::Status::unimplemented("")) }
+            }
         };
         self.retry().read(checking).await.map(drop)
+    }
+
+    /// Checks that the server knows the field `once`, if the request has it. An older one would ignore it, and load twice.
+    async fn check_once(&self, request: &IngestRequest) -> Result<()> {
+        if request.once.is_empty() {
+            return Ok(());
+        }
+        let asking = |attempt: Attempt| {
+            let mut sources = service!(attempt, sources_client::SourcesClient);
+            async move {
+                sources.list(v1::ListSourcesRequest::default()).await.map_err(|status| match status.code() {
+                    Code::Unimplemented => {
+                        Status::unimplemented("the server is too old to load once by a name; upgrade it")
+                    }
+                    _ => status,
+                })
+            }
+        };
+        self.retry().read(asking).await.map(drop)
     }
 
     /// Begins a hold. Returns its id and its stream.
@@ -231,7 +253,8 @@ impl Client {
         self.load_files(request, files, on_progress).await
     }
 
-    /// As [`Self::ingest`]. Fills in the files and the position of the request.
+    /// As [`Self::ingest`]. Fills in the files and the position of the request. If that has a name in `once`, the view takes only one
+    /// load of this name.
     ///
     /// # Errors
     /// As [`Self::ingest`].
@@ -242,6 +265,7 @@ impl Client {
         mut on_progress: impl FnMut(Progress),
     ) -> Result<LoadReport> {
         self.check_file_options(request.file_options.as_ref()).await?;
+        self.check_once(&request).await?;
         request.files =
             files.iter().map(|file| IngestFile { upload_id: String::new(), ..named(file) }).collect();
         (request.view, request.run) = (self.reference(&request.view), self.run(&request.run));
@@ -282,6 +306,7 @@ impl Client {
     ) -> Result<IngestPlan> {
         (request.view, request.run) = (self.reference(&request.view), self.run(&request.run));
         self.check_file_options(request.file_options.as_ref()).await?;
+        self.check_once(&request).await?;
         let mut attempts = Change::new(self, "plan", &request)?.streamed().planned(true);
         loop {
             request.files = files.iter().map(named).collect();

@@ -1,8 +1,12 @@
 //! Files in the directory of a table: under construction, complete, and the lock that running exports share.
 
-use std::{fs::File, io::ErrorKind, path::Path};
+use std::{
+    fs::{self, File},
+    io::ErrorKind,
+    path::Path,
+};
 
-use lineate_os::Directory;
+use lineate_os::{Directory, Place};
 use tempfile::NamedTempFile;
 use uuid::Uuid;
 
@@ -38,12 +42,54 @@ pub(crate) fn begin_file(directory: &Path) -> Result<NamedTempFile> {
         .map_err(Error::file("write", directory))
 }
 
+/// Like [`begin_file`] for a table in any place. The file for an object store is among the private temporary files.
+///
+/// # Errors
+/// The directory cannot be written.
+pub(crate) fn begin_file_for(table: &Place) -> Result<NamedTempFile> {
+    match table.remote {
+        Some(_) => NamedTempFile::with_prefix(PREFIX).map_err(Error::file("write", &std::env::temp_dir())),
+        None => begin_file(&table.path),
+    }
+}
+
+/// The names in a subdirectory of a table, or in the table itself if that is empty. There are none if it does not exist.
+///
+/// # Errors
+/// It cannot be read.
+pub(crate) fn names(table: &Place, directory: &str) -> Result<Vec<String>> {
+    let path = if directory.is_empty() { table.path.clone() } else { table.path.join(directory) };
+    let failed = Error::file("read", &path);
+    if let Some(remote) = &table.remote {
+        return Ok(remote.children(directory).map_err(failed)?.into_iter().map(|entry| entry.name).collect());
+    }
+    let entries = match fs::read_dir(&path) {
+        Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries.map_err(&failed)?,
+    };
+    let mut names = Vec::new();
+    for entry in entries {
+        names.push(entry.map_err(&failed)?.file_name().to_string_lossy().into_owned());
+    }
+    Ok(names)
+}
+
 /// Makes the names in a directory durable.
 ///
 /// # Errors
 /// The disk fails.
 pub(crate) fn sync(directory: &Path) -> Result<()> {
     Directory::open(directory).and_then(|opened| opened.sync()).map_err(Error::file("write", directory))
+}
+
+/// The same table in an object store, which holds its lock. `None` if another process has the lock, or the table is on a disk.
+///
+/// # Errors
+/// The lock cannot be written.
+pub(crate) fn lock_remote(table: &Place) -> Result<Option<Place>> {
+    let Some(remote) = &table.remote else { return Ok(None) };
+    let locked = remote.lock(LOCK).map_err(Error::file("lock", &table.path))?;
+    Ok(locked.map(|locked| Place { path: table.path.clone(), remote: Some(locked) }))
 }
 
 /// Opens the lock file. Running exports hold a shared lock on it, and `vacuum` an exclusive one.

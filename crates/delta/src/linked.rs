@@ -19,6 +19,7 @@ use std::{
 };
 
 use arrow::datatypes::{DataType as ArrowType, Field, Fields, TimeUnit};
+use lineate_os::Place;
 use lineate_types::{DurationUs, TimestampUs, Withdrawals};
 use serde_json::json;
 
@@ -132,7 +133,7 @@ impl Links {
 
     /// Reads the log. Empties the directory if the table cannot be continued.
     fn open(&self, directory: &Path) -> Result<Table> {
-        match Table::open_from(directory, log::first_version(directory)?) {
+        match Table::open_from(&Place::local(directory), log::first_version(directory)?) {
             Ok(table) if table.versions == 0 || table.has_only_rows_of(&self.source) => return Ok(table),
             Err(error @ Error::File { .. }) => return Err(error),
             Ok(_) | Err(_) => {}
@@ -172,7 +173,7 @@ impl Links {
 
     /// Adds the version that has `files`, and lacks those that are `gone`. Returns its number.
     fn commit(&self, table: &Table, files: &BTreeMap<String, Add>, gone: &[String], now: i64) -> Result<u64> {
-        let (directory, version) = (&table.directory, table.versions);
+        let (directory, version) = (&table.place.path, table.versions);
         let is_whole = version.is_multiple_of(CHECKPOINT_VERSIONS);
         let meta_data = is_whole.then(|| self.meta_data(table, now)).transpose()?;
         let mut actions = description(is_whole, meta_data, self.up_to_us, now);
@@ -184,7 +185,7 @@ impl Links {
 
         let log = directory.join(log::DIRECTORY);
         fs::create_dir_all(&log).map_err(Error::file("write", &log))?;
-        if !log::put(directory, version, &actions)? {
+        if !log::put(&table.place, version, &actions)? {
             return Err(Error::Busy { path: directory.clone() });
         }
         if is_whole && version > 0 {

@@ -2,10 +2,12 @@
 
 use std::{
     fs,
-    io::{ErrorKind, Write},
-    path::Path,
+    io::{self, ErrorKind, Write},
+    ops::Range,
+    path::{Path, PathBuf},
 };
 
+use lineate_os::Place;
 use serde_json::Value;
 
 use crate::{Error, Result, action::Action, directory};
@@ -16,13 +18,15 @@ pub(crate) const DIRECTORY: &str = "_delta_log";
 const BOUNDS: [&str; 2] = ["minValues", "maxValues"];
 /// The digits of a version in the name of its file.
 const DIGITS: usize = 20;
+/// How many entries are requested from an object store together.
+const ENTRIES_AT_ONCE: usize = 32;
 
 /// The oldest version that has an entry; 0 if there is none.
 ///
 /// # Errors
 /// The log cannot be read.
 pub(crate) fn first_version(table: &Path) -> Result<u64> {
-    Ok(names(table)?.iter().filter_map(|name| version_of(name)).min().unwrap_or_default())
+    Ok(versions(&Place::local(table))?.first().copied().unwrap_or_default())
 }
 
 /// Passes the entries of each version to `take`, oldest first. The oldest one must be `first`. Returns the number of the next version.
@@ -30,25 +34,42 @@ pub(crate) fn first_version(table: &Path) -> Result<u64> {
 /// # Errors
 /// A version is missing or damaged, or `take` fails.
 pub(crate) fn replay(
-    table: &Path,
+    table: &Place,
     first: u64,
     mut take: impl FnMut(Vec<Action>) -> Result<()>,
 ) -> Result<u64> {
-    let log = table.join(DIRECTORY);
-    let mut versions: Vec<u64> = names(table)?.iter().filter_map(|name| version_of(name)).collect();
-    versions.sort_unstable();
-    for (expected, version) in (first..).zip(&versions) {
-        if *version != expected {
-            let why = format!("removed version {expected} from its log");
-            return Err(Error::Unsupported { path: table.to_owned(), why });
-        }
-        let path = log.join(name_of(*version));
-        let bytes = fs::read(&path).map_err(Error::file("read", &path))?;
+    let versions = versions(table)?;
+    let gap = (first..).zip(&versions).position(|(expected, version)| *version != expected);
+    let end = first + gap.unwrap_or(versions.len()) as u64;
+    read(table, first..end, |version, bytes| {
         let lines = bytes.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
         let actions: serde_json::Result<Vec<Action>> = lines.map(serde_json::from_slice).collect();
-        take(actions.map_err(|cause| Error::Damaged { path, why: cause.to_string() })?)?;
+        take(actions.map_err(|cause| Error::Damaged { path: path_of(table, version), why: cause.to_string() })?)
+    })?;
+    if gap.is_some() {
+        let why = format!("removed version {end} from its log");
+        return Err(Error::Unsupported { path: table.path.clone(), why });
     }
-    Ok(first + versions.len() as u64)
+    Ok(end)
+}
+
+/// Passes the entry of each version to `take`, in order.
+fn read(table: &Place, versions: Range<u64>, mut take: impl FnMut(u64, Vec<u8>) -> Result<()>) -> Result<()> {
+    let unreadable = |version: u64, cause: io::Error| Error::file("read", &path_of(table, version))(cause);
+    let Some(remote) = &table.remote else {
+        for version in versions {
+            take(version, fs::read(path_of(table, version)).map_err(|cause| unreadable(version, cause))?)?;
+        }
+        return Ok(());
+    };
+    for first in versions.clone().step_by(ENTRIES_AT_ONCE) {
+        let keys: Vec<String> = (first..versions.end).take(ENTRIES_AT_ONCE).map(key_of).collect();
+        let entries = remote.read(&keys).map_err(Error::file("read", &table.path))?;
+        for (version, entry) in (first..).zip(entries) {
+            take(version, entry.ok_or_else(|| unreadable(version, ErrorKind::NotFound.into()))?)?;
+        }
+    }
+    Ok(())
 }
 
 /// Deletes the entries and checkpoints before a version, oldest first, so that the others have no gap.
@@ -60,7 +81,7 @@ pub(crate) fn delete_before(table: &Path, version: u64) -> Result<()> {
         let number: Option<u64> = name.get(..DIGITS).and_then(|digits| digits.parse().ok());
         number.is_some_and(|number| number < version)
     };
-    let mut earlier: Vec<String> = names(table)?.into_iter().filter(is_earlier).collect();
+    let mut earlier: Vec<String> = directory::names(&Place::local(table), DIRECTORY)?.into_iter().filter(is_earlier).collect();
     earlier.sort_unstable();
     for name in earlier {
         let path = table.join(DIRECTORY).join(name);
@@ -78,8 +99,8 @@ pub(crate) fn checkpoint_name(version: u64) -> String {
 ///
 /// # Errors
 /// The entry cannot be written. It may be there nevertheless.
-pub(crate) fn put(table: &Path, version: u64, actions: &[Action]) -> Result<bool> {
-    let log = table.join(DIRECTORY);
+pub(crate) fn put(table: &Place, version: u64, actions: &[Action]) -> Result<bool> {
+    let log = table.path.join(DIRECTORY);
     let path = log.join(name_of(version));
     let failed = Error::file("write", &path);
     let mut text = String::new();
@@ -87,7 +108,10 @@ pub(crate) fn put(table: &Path, version: u64, actions: &[Action]) -> Result<bool
         text += &serde_json::to_string(action).map_err(|cause| failed(cause.into()))?;
         text.push('\n');
     }
-    let mut entry = directory::begin_file(table)?;
+    if let Some(remote) = &table.remote {
+        return remote.create(&key_of(version), text.as_bytes()).map_err(failed);
+    }
+    let mut entry = directory::begin_file(&table.path)?;
     entry.write_all(text.as_bytes()).and_then(|()| entry.as_file().sync_all()).map_err(&failed)?;
     match entry.persist_noclobber(&path) {
         Err(refused) if refused.error.kind() == ErrorKind::AlreadyExists => return Ok(false),
@@ -98,20 +122,21 @@ pub(crate) fn put(table: &Path, version: u64, actions: &[Action]) -> Result<bool
 }
 
 /// Removes the minimum and maximum values of some data files from the statistics in all versions: they are values of rows. Everything else
-/// stays as it is, and so do the times of the entries, by which readers find the version of a time.
+/// stays as it is, and so do the times of the entries, by which readers find the version of a time. An object store cannot keep
+/// these times, so exports write no bounds there, and only a table that was copied there has any.
 ///
 /// # Errors
 /// An entry cannot be read or written.
-pub(crate) fn forget_bounds(table: &Path, versions: u64, is_forgotten: impl Fn(&str) -> bool) -> Result<()> {
-    let log = table.join(DIRECTORY);
+pub(crate) fn forget_bounds(table: &Place, versions: u64, is_forgotten: impl Fn(&str) -> bool) -> Result<()> {
     let mut has_changed = false;
-    for version in 0..versions {
-        let path = log.join(name_of(version));
-        let text = fs::read_to_string(&path).map_err(Error::file("read", &path))?;
+    read(table, 0..versions, |version, bytes| {
+        let path = path_of(table, version);
+        let text = String::from_utf8(bytes)
+            .map_err(|cause| Error::Damaged { path: path.clone(), why: cause.to_string() })?;
         let lines: Vec<Option<String>> =
             text.lines().map(|line| without_bounds(line, &is_forgotten)).collect();
         if lines.iter().all(Option::is_none) {
-            continue;
+            return Ok(());
         }
         let mut changed = String::with_capacity(text.len());
         for (line, shorter) in text.lines().zip(&lines) {
@@ -119,17 +144,18 @@ pub(crate) fn forget_bounds(table: &Path, versions: u64, is_forgotten: impl Fn(&
             changed.push('\n');
         }
         let failed = Error::file("write", &path);
+        let mut entry = directory::begin_file_for(table)?;
+        entry.write_all(changed.as_bytes()).map_err(&failed)?;
+        if let Some(remote) = &table.remote {
+            return remote.upload(&key_of(version), entry.as_file()).map_err(&failed);
+        }
         let written_at = fs::metadata(&path).and_then(|entry| entry.modified()).map_err(&failed)?;
-        let mut entry = directory::begin_file(table)?;
-        entry
-            .write_all(changed.as_bytes())
-            .and_then(|()| entry.as_file().set_modified(written_at))
-            .and_then(|()| entry.as_file().sync_all())
-            .map_err(&failed)?;
+        entry.as_file().set_modified(written_at).and_then(|()| entry.as_file().sync_all()).map_err(&failed)?;
         entry.persist(&path).map_err(|refused| failed(refused.error))?;
         has_changed = true;
-    }
-    if has_changed { directory::sync(&log) } else { Ok(()) }
+        Ok(())
+    })?;
+    if has_changed { directory::sync(&table.path.join(DIRECTORY)) } else { Ok(()) }
 }
 
 /// A line of an entry without the bounds of a file that is forgotten. `None` if the line stays as it is.
@@ -149,19 +175,21 @@ fn without_bounds(line: &str, is_forgotten: &impl Fn(&str) -> bool) -> Option<St
     Some(action.to_string())
 }
 
-/// The names of all files of the log.
-fn names(table: &Path) -> Result<Vec<String>> {
-    let log = table.join(DIRECTORY);
-    let entries = match fs::read_dir(&log) {
-        Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries.map_err(Error::file("read", &log))?,
-    };
-    let mut names = Vec::new();
-    for entry in entries {
-        let name = entry.map_err(Error::file("read", &log))?.file_name();
-        names.push(name.to_string_lossy().into_owned());
-    }
-    Ok(names)
+/// The versions that have an entry, oldest first.
+fn versions(table: &Place) -> Result<Vec<u64>> {
+    let mut versions: Vec<u64> =
+        directory::names(table, DIRECTORY)?.iter().filter_map(|name| version_of(name)).collect();
+    versions.sort_unstable();
+    Ok(versions)
+}
+
+fn path_of(table: &Place, version: u64) -> PathBuf {
+    table.path.join(DIRECTORY).join(name_of(version))
+}
+
+/// The name of an entry in an object store.
+fn key_of(version: u64) -> String {
+    format!("{DIRECTORY}/{}", name_of(version))
 }
 
 fn name_of(version: u64) -> String {
@@ -196,11 +224,12 @@ mod tests {
         let table = tempfile::tempdir().expect("temporary directory");
         fs::create_dir(table.path().join(DIRECTORY)).expect("creates");
         let entry = |text: &str| [Action { commit_info: Some(text.into()), ..Action::default() }];
-        assert!(put(table.path(), 0, &entry("first")).expect("writes"));
-        assert!(!put(table.path(), 0, &entry("second")).expect("is refused"));
-        assert!(put(table.path(), 2, &entry("third")).expect("writes"));
+        let place = Place::local(table.path());
+        assert!(put(&place, 0, &entry("first")).expect("writes"));
+        assert!(!put(&place, 0, &entry("second")).expect("is refused"));
+        assert!(put(&place, 2, &entry("third")).expect("writes"));
         let mut found = Vec::new();
-        let read = replay(table.path(), 0, |actions| {
+        let read = replay(&place, 0, |actions| {
             found.extend(actions.into_iter().filter_map(|action| action.commit_info));
             Ok(())
         });

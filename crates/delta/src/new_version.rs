@@ -16,7 +16,7 @@ use crate::{
     DataFile, Error, Replacement, Result, RowRange, Source, Table, WrittenFile,
     action::{Action, Format, MetaData, Remove, Transaction},
     columns::Columns,
-    directory, log,
+    data_file, directory, log,
     table::{APPLICATION, PROTOCOL},
 };
 
@@ -30,20 +30,26 @@ pub struct NewVersion {
     is_anew: bool,
     removed: Vec<Remove>,
     added: Vec<WrittenFile>,
-    /// Keeps `vacuum` from deleting the new files.
-    lock: File,
+    /// Keeps `vacuum` from deleting the new files. In an object store, the place of the table holds the lock.
+    lock: Option<File>,
 }
 
 impl NewVersion {
     /// Begins a version with the rows up to a commit time. Creates the directory if it does not exist.
     ///
     /// # Errors
-    /// Delta has nothing like one of the columns, or the directory cannot be written.
-    pub fn begin(table: Table, source: Source, schema: &Schema, up_to_us: i64) -> Result<Self> {
+    /// Delta has nothing like one of the columns, the directory cannot be written, or another export is writing to the object store.
+    pub fn begin(mut table: Table, source: Source, schema: &Schema, up_to_us: i64) -> Result<Self> {
         let columns = Arc::new(Columns::of(schema)?);
-        let log = table.directory.join(log::DIRECTORY);
-        fs::create_dir_all(&log).map_err(Error::file("write", &log))?;
-        let lock = directory::lock_shared(&table.directory)?;
+        let path = table.place.path.clone();
+        let lock = if table.place.remote.is_some() {
+            table.place = directory::lock_remote(&table.place)?.ok_or(Error::Busy { path })?;
+            None
+        } else {
+            let log = path.join(log::DIRECTORY);
+            fs::create_dir_all(&log).map_err(Error::file("write", &log))?;
+            Some(directory::lock_shared(&path)?)
+        };
         let is_anew = table.files_of(&source).is_none();
         let (removed, added) = (Vec::new(), Vec::new());
         Ok(Self { table, source, columns, up_to_us, is_anew, removed, added, lock })
@@ -54,7 +60,7 @@ impl NewVersion {
     /// # Errors
     /// The directory cannot be written.
     pub fn file(&self, range: RowRange) -> Result<DataFile> {
-        DataFile::create(&self.table.directory, &self.columns, range)
+        DataFile::create(&self.table.place, &self.columns, range)
     }
 
     /// Puts files in place of others.
@@ -85,26 +91,25 @@ impl NewVersion {
         if is_append_only && self.removed.iter().any(|remove| remove.data_change) {
             let why = "set `delta.appendOnly`, and rows must be removed or written anew, such as erased ones"
                 .to_owned();
-            return Err(Error::Unsupported { path: self.table.directory, why });
+            return Err(Error::Unsupported { path: self.table.place.path, why });
         }
         let mut actions = self.description();
         let Self { table, removed, added, lock: _lock, .. } = self;
         actions
             .extend(removed.into_iter().map(|remove| Action { remove: Some(remove), ..Action::default() }));
         let mut named = Vec::new();
-        for WrittenFile { add, path, .. } in added {
-            let name = table.directory.join(&add.path);
-            path.persist_noclobber(&name).map_err(|refused| Error::file("write", &name)(refused.error))?;
-            named.push(name);
+        for file in added {
+            let add = file.keep(&table.place)?;
+            named.push(add.path.clone());
             actions.push(Action { add: Some(add), ..Action::default() });
         }
-        directory::sync(&table.directory)?;
-        if log::put(&table.directory, table.versions, &actions)? {
+        if table.place.remote.is_none() {
+            directory::sync(&table.place.path)?;
+        }
+        if log::put(&table.place, table.versions, &actions)? {
             return Ok(Some(table.versions));
         }
-        for name in named {
-            fs::remove_file(&name).map_err(Error::file("remove", &name))?;
-        }
+        data_file::delete(&table.place, &named)?;
         Ok(None)
     }
 

@@ -1,12 +1,8 @@
 //! The newest version of a table.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    io::ErrorKind,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeMap, path::Path};
 
+use lineate_os::Place;
 use serde_json::Value;
 
 use crate::{
@@ -49,7 +45,7 @@ pub struct HeldFile {
 /// The newest version of a table. There may be none yet.
 #[derive(Debug)]
 pub struct Table {
-    pub(crate) directory: PathBuf,
+    pub(crate) place: Place,
     /// The number of versions.
     pub(crate) versions: u64,
     pub(crate) id: Option<String>,
@@ -70,14 +66,20 @@ impl Table {
     /// # Errors
     /// The directory has something else, another program changed the table so that it cannot be written, or the log is damaged.
     pub fn open(directory: &Path) -> Result<Self> {
-        Self::open_from(directory, 0)
+        Self::open_at(&Place::local(directory))
+    }
+
+    /// Like [`Self::open`], also in an object store.
+    #[doc(hidden)]
+    pub fn open_at(place: &Place) -> Result<Self> {
+        Self::open_from(place, 0)
     }
 
     /// Like [`Self::open`], for a log that begins with version `first`. The result is only complete if one of its entries describes the
     /// whole table.
-    pub(crate) fn open_from(directory: &Path, first: u64) -> Result<Self> {
+    pub(crate) fn open_from(place: &Place, first: u64) -> Result<Self> {
         let mut table = Self {
-            directory: directory.to_owned(),
+            place: place.clone(),
             versions: 0,
             id: None,
             properties: BTreeMap::new(),
@@ -87,13 +89,13 @@ impl Table {
             up_to_us: 0,
             is_changed: false,
         };
-        let versions = log::replay(directory, first, |actions| {
+        let versions = log::replay(place, first, |actions| {
             table.note_changes(&actions);
             actions.into_iter().try_for_each(|action| table.apply(action))
         })?;
         table.versions = versions;
-        if versions == 0 && has_other_files(directory)? {
-            return Err(Error::NoTable { path: directory.to_owned() });
+        if versions == 0 && has_other_files(place)? {
+            return Err(Error::NoTable { path: place.path.clone() });
         }
         Ok(table)
     }
@@ -116,7 +118,7 @@ impl Table {
         {
             let why =
                 format!("changed its protocol to version {reader} for readers and {writer} for writers");
-            return Err(Error::Unsupported { path: self.directory.clone(), why });
+            return Err(Error::Unsupported { path: self.place.path.clone(), why });
         }
         if let Some(MetaData { id, configuration, .. }) = meta_data {
             self.id = Some(id);
@@ -160,7 +162,7 @@ impl Table {
     /// It does.
     pub fn check_is_not_linked(&self) -> Result<()> {
         if self.source.as_ref().is_some_and(|source| source.content.starts_with(Links::CONTENT)) {
-            return Err(Error::Linked { path: self.directory.clone() });
+            return Err(Error::Linked { path: self.place.path.clone() });
         }
         Ok(())
     }
@@ -179,7 +181,7 @@ impl Table {
             }
             Some(_) => return Ok(()),
         };
-        Err(Error::OtherRows { path: self.directory.clone(), what })
+        Err(Error::OtherRows { path: self.place.path.clone(), what })
     }
 
     /// Whether the content is the same, and no other program added or removed files.
@@ -222,17 +224,7 @@ impl Source {
 }
 
 /// Whether a directory has files that neither an unfinished first export nor a file manager left there.
-fn has_other_files(directory: &Path) -> Result<bool> {
-    let entries = match fs::read_dir(directory) {
-        Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(false),
-        entries => entries.map_err(Error::file("read", directory))?,
-    };
-    for entry in entries {
-        let name = entry.map_err(Error::file("read", directory))?.file_name();
-        let name = name.to_string_lossy();
-        if name != log::DIRECTORY && !name.starts_with('.') && !directory::is_of_export(&name) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+fn has_other_files(table: &Place) -> Result<bool> {
+    let is_other = |name: &str| name != log::DIRECTORY && !name.starts_with('.') && !directory::is_of_export(name);
+    Ok(directory::names(table, "")?.iter().any(|name| is_other(name)))
 }

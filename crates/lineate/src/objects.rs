@@ -1,17 +1,11 @@
-//! The object store for old files. Credentials come from the environment, as other programs use it: variables, or the role of the machine.
+//! The object store for old files.
 
-mod single_deletes;
-
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use lineate_server::ObjectOptions;
+use lineate_sources::bucket;
 use lineate_types::DurationUs;
-use object_store::{
-    BackoffConfig, ObjectStore, RetryConfig, aws::AmazonS3Builder, azure::MicrosoftAzureBuilder,
-    gcp::GoogleCloudStorageBuilder, path::Path,
-};
 
-use self::single_deletes::SingleDeletes;
 use crate::error::Error;
 
 /// How old a file is when it is moved, by default: 30 days.
@@ -24,16 +18,6 @@ const FILE_BYTES: u64 = 1024 * 1024;
 const CACHE_BYTES: u64 = 1024 * 1024 * 1024;
 /// How long a claim may be unused before another server takes over. It is renewed every 15 seconds.
 const TAKEOVER: Duration = Duration::from_secs(60);
-/// The pauses add up to between 4 and 16 seconds. The time limit is above that of one request, so that a stalled one is repeated, too.
-const RETRIES: RetryConfig = RetryConfig {
-    backoff: BackoffConfig {
-        init_backoff: Duration::from_millis(500),
-        max_backoff: Duration::from_secs(2),
-        base: 2.0,
-    },
-    max_retries: 8,
-    retry_timeout: Duration::from_secs(45),
-};
 
 /// Settings that can be missing.
 #[derive(Debug, Default)]
@@ -64,38 +48,9 @@ pub(crate) fn from_environment(
 /// The place is not in an object store, or the settings in the environment are incomplete.
 pub(crate) fn open(settings: ObjectSettings) -> Result<Option<ObjectOptions>, Error> {
     let Some(url) = settings.url else { return Ok(None) };
-    let wrong = || {
-        // Without credentials.
-        let shown = url.split(['?', '#']).next().unwrap_or_default().rsplit('@').next().unwrap_or_default();
-        Error::Usage(format!(
-            "`{shown}` is not a place in an object store; write s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or gs://BUCKET/PREFIX, \
-             and give credentials in the environment"
-        ))
-    };
-    let (scheme, place) = url.split_once("://").ok_or_else(wrong)?;
-    let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
-    if bucket.is_empty() || place.contains(['@', '?', '#']) {
-        return Err(wrong());
-    }
-    let prefix = Path::parse(prefix).map_err(|_| wrong())?;
-    let store = match scheme.to_ascii_lowercase().as_str() {
-        "s3" => shared(
-            AmazonS3Builder::from_env()
-                .with_bucket_name(bucket)
-                .with_retry(RETRIES)
-                .build()
-                .map(SingleDeletes),
-        ),
-        "az" => {
-            shared(MicrosoftAzureBuilder::from_env().with_container_name(bucket).with_retry(RETRIES).build())
-        }
-        "gs" => {
-            shared(GoogleCloudStorageBuilder::from_env().with_bucket_name(bucket).with_retry(RETRIES).build())
-        }
-        _ => return Err(wrong()),
-    };
+    let (store, prefix) = bucket::open(&url, &BTreeMap::new()).map_err(Error::Usage)?;
     Ok(Some(ObjectOptions {
-        store: store?,
+        store,
         prefix,
         after: settings.after.unwrap_or(AFTER),
         file_bytes: FILE_BYTES,
@@ -104,15 +59,12 @@ pub(crate) fn open(settings: ObjectSettings) -> Result<Option<ObjectOptions>, Er
     }))
 }
 
-fn shared(built: object_store::Result<impl ObjectStore>) -> Result<Arc<dyn ObjectStore>, Error> {
-    match built {
-        Ok(store) => Ok(Arc::new(store)),
-        Err(cause) => Err(Error::Usage(format!("the environment has no usable object store: {cause}"))),
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use object_store::aws::AmazonS3Builder;
+
     use super::*;
 
     fn at(url: &str) -> Result<Option<ObjectOptions>, Error> {
@@ -133,14 +85,6 @@ mod tests {
     fn a_command_moves_no_files() {
         let options = from_environment(&|_| Some("s3://b".to_owned())).expect("is a place").expect("is set");
         assert_eq!(options.after, NEVER);
-    }
-
-    #[test]
-    fn other_places_are_refused_without_the_credentials_in_them() {
-        for url in ["b/a", "s3://", "ftp://b/a", "s3://key:secret@b/a", "az://c/a?sig=secret"] {
-            let error = at(url).expect_err(url).to_string();
-            assert!(error.contains("s3://BUCKET/PREFIX") && !error.contains("secret"), "{error}");
-        }
     }
 
     #[test]

@@ -1,12 +1,13 @@
 //! What Unix and Windows do differently with files, clocks and processes (`docs/design/apis.md#windows`).
 //!
-//! `memory` and `writeback` are for all systems, and only work on Linux. The other two modules export the same names. `unix` documents what each
-//! one promises, and `windows` how it differs.
+//! `memory` and `writeback` are for all systems, and only work on Linux. `unix` and `windows` export the same names. `unix` documents what each
+//! one promises, and `windows` how it differs. `place` is the port for directories in object stores.
 //!
 //! Deliberately absent: everything that the standard library does alike on all systems, and everything that needs a runtime. Signals are
 //! in the program, and Unix sockets in the server.
 
 mod memory;
+mod place;
 #[cfg(unix)]
 mod unix;
 #[cfg(windows)]
@@ -19,6 +20,8 @@ use unix as system;
 use windows as system;
 
 pub use memory::{Memory, memory, memory_ulimit_bytes, resident_bytes_of};
+#[doc(hidden)]
+pub use place::{Place, RemoteDirectory, RemoteEntry};
 pub use system::{
     child::{Connection, become_expendable, own_program, parent_connection, spawn_connected},
     files::{

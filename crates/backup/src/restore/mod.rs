@@ -24,6 +24,7 @@ use lineate_node::{
     api::{OnProgress, Options, Progress},
     stored_state::TREE,
 };
+use lineate_os::Place;
 use lineate_state::{
     files::{Files, files_of_state},
     meta::begin_new_log,
@@ -100,8 +101,18 @@ pub struct Restored {
 /// There is no such backup, it does not have the time, it is damaged or lacks files, it is not known what was erased later, or the target
 /// has a store or other files.
 pub async fn restore(request: Restore, trust: Arc<dyn Trust>, on_progress: OnProgress) -> Result<Restored> {
+    restore_at(Place::local(&request.backups), request, trust, on_progress).await
+}
+
+/// Like [`restore`], also from an object store. `place` is what [`Restore::backups`] names.
+pub async fn restore_at(
+    place: Place,
+    request: Restore,
+    trust: Arc<dyn Trust>,
+    on_progress: OnProgress,
+) -> Result<Restored> {
     let (target, node) = (request.target.clone(), request.node);
-    let making = tokio::task::spawn_blocking(move || make_store(&request, trust.as_ref(), &on_progress));
+    let making = tokio::task::spawn_blocking(move || make_store(&place, &request, trust.as_ref(), &on_progress));
     let (staging, mut restored, erased) = making.await.map_err(NodeError::from)??;
     open_once(&staging, erased, &mut restored).await?;
     if let Some(node) = node {
@@ -113,12 +124,13 @@ pub async fn restore(request: Restore, trust: Arc<dyn Trust>, on_progress: OnPro
 
 /// Makes the store in a directory inside the target. Returns that directory, and what to erase.
 fn make_store(
+    place: &Place,
     request: &Restore,
     trust: &dyn Trust,
     on_progress: &OnProgress,
 ) -> Result<(PathBuf, Restored, Erased)> {
-    let backups = BackupDirectory::open_to_read(&request.backups)?;
-    let found = BackupDirectory::list_checked(&request.backups, trust)?;
+    let backups = BackupDirectory::open_to_read_at(place)?;
+    let found = BackupDirectory::list_checked_at(place, trust)?;
     let (name, manifest) = choose(&found, request)?;
     if !request.is_erased_complete {
         BackupDirectory::check_last(&request.backups, &found)?;
@@ -144,7 +156,7 @@ fn make_store(
     let scratch = dir.tmp_dir().join("state");
     on_progress(progress("restoring the state", 0, None));
     let Replayed { kv, state, last, meta } =
-        replay::replay(backups.blobs(), manifest, at, &scratch, Arc::new(blobs.clone()))?;
+        replay::replay(backups.shared_blobs(), manifest, at, &scratch, Arc::new(blobs.clone()))?;
     // The manifest can have a ledger from a moment after the end of its log, which is then longer.
     let size = meta.ledger().size();
     if size > manifest.records
@@ -164,7 +176,7 @@ fn make_store(
              with --allow-missing"
         )));
     }
-    let bytes = copy_files(&files, backups.blobs(), &blobs, on_progress)?;
+    let bytes = copy_files(&files, &backups, &blobs, on_progress)?;
     let checkpoint = state.write_checkpoint()?;
     let beginning = LogBeginning::continuing(state.position(), last, checkpoint, PeerId::LONE.0);
     let options = LogOptions { file_bytes: LOG_FILE_BYTES, ..LogOptions::new(*dir.store_id().as_bytes()) };
@@ -232,7 +244,7 @@ fn take_missing(files: &mut Files, manifest: &Manifest, backups: &BackupDirector
 }
 
 /// Copies files. Returns their size.
-fn copy_files(files: &Files, from: &DirBlobs, to: &DirBlobs, on_progress: &OnProgress) -> Result<u64> {
+fn copy_files(files: &Files, from: &BackupDirectory, to: &DirBlobs, on_progress: &OnProgress) -> Result<u64> {
     let total = files.values().flatten().sum();
     let mut copied = 0;
     for file in files.keys() {
@@ -242,17 +254,22 @@ fn copy_files(files: &Files, from: &DirBlobs, to: &DirBlobs, on_progress: &OnPro
     Ok(copied)
 }
 
-fn copy_file(file: &Hash, from: &DirBlobs, to: &DirBlobs) -> Result<u64> {
+fn copy_file(file: &Hash, from: &BackupDirectory, to: &DirBlobs) -> Result<u64> {
     let damaged = |why: &dyn std::fmt::Display| {
         Error::Corrupt(format!(
             "the backup cannot be used: {why}; try another time or another backup (`lineate backup verify` says what is damaged)"
         ))
     };
-    let source = from.open(file).map_err(|error| damaged(&error))?;
+    let unreadable = |error: lineate_storage::Error| match error {
+        // A failed request says nothing about the backup.
+        lineate_storage::Error::Io { .. } if from.is_remote() => Error::from(error),
+        _ => damaged(&error),
+    };
+    let source = from.blobs().open(file).map_err(unreadable)?;
     let (mut writer, mut offset) = (to.writer()?, 0);
     while offset < source.len() {
         let left = usize::try_from(source.len() - offset).unwrap_or(usize::MAX);
-        let piece = source.read_at(offset, left.min(limits::CHUNK_BYTES)).map_err(|error| damaged(&error))?;
+        let piece = source.read_at(offset, left.min(limits::CHUNK_BYTES)).map_err(unreadable)?;
         offset += piece.len() as u64;
         let written = writer.write_all(&piece);
         written.map_err(|source| lineate_storage::Error::io("write a file of", "the new store", source))?;

@@ -6,7 +6,7 @@ use lineate_consensus::{LogPosition, committed};
 use lineate_node::stored_state::{StoredState, TREE, read_checkpoint};
 use lineate_state::{Position, Store, apply, meta::Meta, rows::Rows, sessions::Sessions};
 use lineate_storage::{
-    blob::{BlobInfo, BlobStore, DirBlobs},
+    blob::{BlobInfo, BlobStore},
     kv::{KvBatch, OrderedKv, SledKv, SledOptions},
     log::decode_part,
 };
@@ -37,7 +37,7 @@ pub(super) struct Replayed {
 /// # Errors
 /// The backup is damaged, or another release wrote it.
 pub(super) fn replay(
-    backups: &DirBlobs,
+    backups: &Arc<dyn BlobStore>,
     manifest: &Manifest,
     at: TimestampUs,
     scratch: &Path,
@@ -47,11 +47,10 @@ pub(super) fn replay(
     let beginning = manifest.beginning()?;
     let mut stored = StoredState::open(kv.clone(), blobs)?;
     let checkpoint = match beginning.checkpoint() {
-        Some(blob) => read_into(kv.as_ref(), &mut stored, backups, blob)?,
+        Some(blob) => read_into(kv.as_ref(), &mut stored, backups.as_ref(), blob)?,
         None => beginning.position(),
     };
-    let files: Arc<dyn BlobStore> = Arc::new(backups.clone());
-    let meta = Meta::restore(kv.as_ref(), TREE, &files)?;
+    let meta = Meta::restore(kv.as_ref(), TREE, backups)?;
     let rows = Rows::restore(kv.as_ref(), TREE, meta.catalog())?;
     let mut state = Store { meta, rows, sessions: Sessions::restore(kv.as_ref(), TREE)? };
 
@@ -88,7 +87,7 @@ pub(super) fn replay(
 fn read_into(
     kv: &dyn OrderedKv,
     stored: &mut StoredState,
-    backups: &DirBlobs,
+    backups: &dyn BlobStore,
     checkpoint: BlobInfo,
 ) -> Result<LogPosition> {
     let (mut batch, mut bytes) = (KvBatch::new(), 0);

@@ -28,7 +28,7 @@ pub(crate) struct Arguments {
     /// KIND:[PROJECT/]NAME[@vN] or b3:HEX
     #[arg(value_name = "NODE")]
     node: String,
-    /// The archive (.zip)
+    /// The archive (.zip), as a file or a URL
     #[arg(long, value_name = "FILE")]
     output: PathBuf,
     /// Replace the file if it exists

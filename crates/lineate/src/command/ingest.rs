@@ -40,6 +40,7 @@ const EXAMPLES: &str = "\
 Examples:
   lineate ingest weather weather.parquet
   lineate ingest weather 2013/ '2014/**/*.csv.gz'    many files, one atomic load
+  lineate ingest weather s3://bucket/weather/        with the credentials in the environment
   lineate ingest weather weather.parquet --plan    what would change, and for which live models
   lineate ingest spend sales.csv --column amount='Total Amount'
   lineate ingest totals --sql \"SELECT id, max(ts) AS ts, sum(x) AS x FROM sales__events GROUP BY id\"
@@ -59,7 +60,7 @@ pub(crate) struct Arguments {
     /// The view: [project/]name[@vN]
     #[arg(value_name = "VIEW")]
     view: String,
-    /// Files, directories, patterns or -; of rows with equal keys and times, the last wins
+    /// Files, directories, patterns, URLs, Delta tables or -; of rows with equal keys and times, the last wins
     #[arg(required_unless_present = "sql", value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Load the result of a query instead; its trace goes on into the views that it reads
@@ -68,6 +69,9 @@ pub(crate) struct Arguments {
     /// Load files even if they are already in the view
     #[arg(long)]
     again: bool,
+    /// Load nothing if the view has a load of this name, whatever its content; for jobs that are retried
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["again", "replace"], value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    once: Option<String>,
     /// Load nothing: count the current values that would change, and name the live models that read them
     #[arg(long, conflicts_with = "replace")]
     plan: bool,
@@ -95,7 +99,7 @@ pub(crate) async fn run(
     output: &mut Output,
 ) -> Result<Outcome, Error> {
     let started = Instant::now();
-    let Arguments { view, files, sql, again, plan, replace, reason, yes, run, reading, options } = arguments;
+    let Arguments { view, files, sql, again, once, plan, replace, reason, yes, run, reading, options } = arguments;
     let (file_options, inputs) = (options.message()?, Inputs::find(&files).await?);
     if let Some(load) = replace.as_deref().filter(|_| !yes) {
         withdraw::confirm_load(client, load).await?;
@@ -121,12 +125,13 @@ pub(crate) async fn run(
         file_options,
         replace,
         reason,
+        once: once.clone().unwrap_or_default(),
         ..IngestRequest::default()
     };
     if plan {
         return plan::run(client, request, files, output).await;
     }
-    let loaded = Loaded { report: load(client, request, files).await?, elapsed: started.elapsed() };
+    let loaded = Loaded { report: load(client, request, files).await?, elapsed: started.elapsed(), once };
     output.report(&loaded)?;
     loaded.report.warnings.iter().for_each(|warning| failure::warn(warning, output.format()));
     Ok(Outcome::Done)
@@ -185,6 +190,8 @@ const AGAIN: &str = "unless the view has `identity: row`, --again loads them any
 pub(crate) struct Loaded {
     pub(crate) report: LoadReport,
     pub(crate) elapsed: std::time::Duration,
+    /// The name by which it is known, if it has one.
+    pub(crate) once: Option<String>,
 }
 
 impl Report for Loaded {
@@ -193,6 +200,13 @@ impl Report for Loaded {
         if let Some(withdrawal) = &report.withdrawal {
             withdrawal.text(page);
             page.gap();
+        }
+        if let Some(name) = self.once.as_ref().filter(|_| report.already_loaded) {
+            let title = format!("{} already has a load named `{}`", report.view, joined_lines(name));
+            page.verdict(true, &title, "nothing was loaded");
+            page.facts([("loaded", number::time(report.commit_time_us)), ("record", report.record.clone())]);
+            notices::text(page, &report.notices);
+            return;
         }
         if report.already_loaded {
             page.verdict(true, &format!("{} already has these files", report.view), "nothing was loaded");
@@ -338,7 +352,7 @@ mod tests {
             ..Default::default()
         };
         let mut page = Page::default();
-        let mut loaded = Loaded { report, elapsed: Duration::from_millis(500) };
+        let mut loaded = Loaded { report, elapsed: Duration::from_millis(500), once: None };
         loaded.text(&mut page);
         page.gap();
         let mut other = loaded.report.sources[0].clone();

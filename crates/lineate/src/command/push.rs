@@ -64,7 +64,7 @@ pub(crate) struct Arguments {
     /// The view: [project/]name[@vN]
     #[arg(value_name = "VIEW")]
     view: String,
-    /// Files, directories, patterns, or - for standard input
+    /// Files, directories, patterns, URLs, or - for standard input
     #[arg(default_value = "-", value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Take features that rows lack as null, instead of refusing them
@@ -113,7 +113,7 @@ impl Push<'_> {
                 let _claim = std::io::stdin().is_terminal().then(Claim::take);
                 self.stream(path, Box::new(tokio::io::stdin()), None).await
             }
-            [path] if path.exists() && !path.is_dir() => {
+            [path] if crate::remote::url_of(path).is_none() && path.exists() && !path.is_dir() => {
                 let inputs = if path.is_file() { Inputs::find(paths).await? } else { Inputs::default() };
                 if path.metadata().is_ok_and(|file| file.is_file() && file.len() == 0) {
                     // As a stream, a failed export would pass for no lines of JSON.

@@ -6,7 +6,8 @@ use std::{
 };
 
 use clap::Args;
-use lineate_backup::{BackupDirectory, Erased, OnProgress, Restore, Restored, restore};
+use lineate_backup::{BackupDirectory, Erased, OnProgress, Restore, Restored, restore_at};
+use lineate_os::Place;
 use lineate_types::{Hash, TimestampUs};
 use serde_json::{Value, json};
 
@@ -23,6 +24,7 @@ use crate::{
         Format, Output, Page, Report, failure, number,
         progress::{self, Bar},
     },
+    remote,
     session::Session,
     target::Target,
 };
@@ -44,7 +46,7 @@ Callers have the access that they had at that time: see `lineate access list`.";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
-    /// The directory of the backups
+    /// The directory or URL of the backups
     #[arg(value_name = "DIR")]
     directory: PathBuf,
     /// Restore everything that was committed up to this time [default: everything in the backup]
@@ -76,9 +78,9 @@ pub(crate) async fn run(
 ) -> Result<Outcome, Error> {
     let Arguments { directory, at, backup, erasures_from, no_later_erasures, node, allow_missing, verifiers } =
         arguments;
-    let target = required_directory(global, "restore")?;
+    let (target, place) = (required_directory(global, "restore")?, remote::place(&directory)?);
     let (erased, is_erased_complete) = match erasures_from {
-        Some(store) => later_erasures(&directory, &store, &verifiers, global, output.format()).await?,
+        Some(store) => later_erasures(&place, &store, &verifiers, global, output.format()).await?,
         None if no_later_erasures => (Erased::default(), false),
         None => {
             return Err(Error::Usage(
@@ -95,7 +97,7 @@ pub(crate) async fn run(
     let (backups, into) = (directory, target.clone());
     let request =
         Restore { backups, backup, at, target: into, erased, is_erased_complete, node, allow_missing };
-    let restored = restore(request, Arc::new(verifiers.clone()), on_progress).await?;
+    let restored = restore_at(place, request, Arc::new(verifiers.clone()), on_progress).await?;
     for key in &restored.undefined_keys {
         let text = format!(
             "rows were also erased by the key of {key}, which the restored store does not define; apply its aggregates again \
@@ -111,20 +113,21 @@ pub(crate) async fn run(
 
 /// What was erased from a store, or until later backups of it, and whether that is all: only the store itself knows.
 async fn later_erasures(
-    backups: &Path,
+    backups: &Place,
     store: &str,
     verifiers: &Verifiers,
     global: &Global,
     format: Format,
 ) -> Result<(Erased, bool), Error> {
-    let expected = BackupDirectory::store_of(backups)?;
+    let expected = BackupDirectory::store_at(backups)?;
     let path = Path::new(store);
-    let (found, erased, is_store) = if BackupDirectory::exists(path) {
-        let (mut erased, found) = (Erased::default(), BackupDirectory::list_checked(path, verifiers)?);
+    let (found, erased, is_store) = if remote::url_of(path).is_some() || BackupDirectory::exists(path) {
+        let later = remote::place(path)?;
+        let (mut erased, found) = (Erased::default(), BackupDirectory::list_checked_at(&later, verifiers)?);
         BackupDirectory::check_last(path, &found)?;
         let manifests = found.into_iter().filter_map(|found| found.manifest.ok());
         manifests.for_each(|manifest| erased.extend(&manifest.erased));
-        (BackupDirectory::store_of(path)?.to_string(), erased, false)
+        (BackupDirectory::store_at(&later)?.to_string(), erased, false)
     } else {
         let target = if path.exists() {
             Target::Directory(path.to_owned())

@@ -1,5 +1,5 @@
 //! Writes rows to a file, atomically: Parquet, Arrow, CSV or NDJSON, as its name says. A stored Parquet file is received
-//! as it is.
+//! as it is. The file for a URL is written among the temporary files, and uploaded when it is complete.
 
 use std::{
     fs::{self, File, Permissions},
@@ -19,7 +19,11 @@ use parquet::{
 use serde_json::{Map, Value};
 use tempfile::NamedTempFile;
 
-use crate::error::Error;
+use super::progress::Bar;
+use crate::{
+    error::Error,
+    remote::{self, Prefix},
+};
 
 /// What a file holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,7 +85,7 @@ fn named(text: &str) -> Result<PathBuf, Error> {
 /// Where rows are to be written.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Destination {
-    /// Write the rows to this file: .parquet, .arrow, .csv or .ndjson
+    /// Write the rows to this file or URL: .parquet, .arrow, .csv or .ndjson
     #[arg(long, value_name = "FILE", value_parser = named)]
     output: Option<PathBuf>,
     /// Replace the file if it exists
@@ -120,16 +124,21 @@ impl OutputFile {
     /// As [`OutputFile::check`], for a file of any format.
     pub(crate) fn check_place(&self, read: Option<&Path>) -> Result<(), Error> {
         let Self { path, replaces } = self;
-        if path.is_dir() {
+        let object = self.object()?;
+        if object.as_ref().map_or_else(|| path.is_dir(), Prefix::is_bucket) {
             return Err(self.error(ErrorKind::IsADirectory.into()));
         }
-        if read.is_some_and(|read| lineate_os::is_same_file(read, path)) {
+        if read.is_some_and(|read| lineate_os::is_same_file(read, path) || (object.is_some() && read == path)) {
             return Err(Error::Usage(format!(
                 "--output would replace {}, which this command reads; name another file",
                 path.display()
             )));
         }
-        if !replaces && path.symlink_metadata().is_ok() {
+        let exists = || match &object {
+            Some(object) => object.object("").map(|found| found.is_some()).map_err(|source| self.error(source)),
+            None => Ok(path.symlink_metadata().is_ok()),
+        };
+        if !replaces && exists()? {
             // The error must not advise --force if that would be refused, too.
             self.replaced_permissions()?;
             return Err(Error::Exists { path: path.clone() });
@@ -154,6 +163,11 @@ impl OutputFile {
         &self.path
     }
 
+    /// The object, if the path is a URL.
+    fn object(&self) -> Result<Option<Prefix>, Error> {
+        remote::url_of(&self.path).map(Prefix::open).transpose()
+    }
+
     /// Returns the permissions of the file that has the name now, if there is one.
     ///
     /// # Errors
@@ -173,6 +187,9 @@ impl OutputFile {
 
     /// A temporary file next to the target. It is removed unless it is renamed to the target.
     fn begin(&self) -> Result<NamedTempFile, Error> {
+        if remote::url_of(&self.path).is_some() {
+            return NamedTempFile::with_prefix("lineate-output-").map_err(|source| self.error(source));
+        }
         let directory = self.path.parent().filter(|parent| !parent.as_os_str().is_empty());
         let mut builder = lineate_os::temporary_file();
         // Rows for a private file are private from the start.
@@ -195,12 +212,26 @@ impl OutputFile {
     /// Makes a complete file durable and renames it to the target, whose mode it keeps. Returns its size in bytes.
     fn finish(&self, part: NamedTempFile) -> Result<u64, Error> {
         let file = part.as_file();
+        if let Some(object) = self.object()? {
+            return self.upload(file, &object);
+        }
         if let Some(permissions) = self.replaced_permissions()? {
             file.set_permissions(permissions).map_err(|source| self.error(source))?;
         }
         let written = file.sync_all().and_then(|()| file.metadata()).map_err(|source| self.error(source))?;
         self.put(part)?;
         Ok(written.len())
+    }
+
+    /// Copies a complete file to the object, with a bar. Returns its size in bytes.
+    fn upload(&self, file: &File, object: &Prefix) -> Result<u64, Error> {
+        let bytes = file.metadata().map_err(|source| self.error(source))?.len();
+        let mut bar = Bar::new();
+        let show = bar.bytes("uploading", Some(bytes));
+        match object.put("", file, self.replaces, &show).map_err(|source| self.error(source))? {
+            true => Ok(bytes),
+            false => Err(Error::Exists { path: self.path.clone() }),
+        }
     }
 
     /// Renames a complete file to the target.

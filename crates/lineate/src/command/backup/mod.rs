@@ -11,12 +11,13 @@ use bytes::Bytes;
 use clap::{Args, Subcommand};
 use lineate_backup::{
     BackupDirectory, Erased, Found, Manifest, NewBackup, ProblemKind, Progress, Pruned, Signature, Source,
-    Start, Verified, Wanted, back_up,
+    Start, Verified, Wanted, back_up_at,
 };
 use lineate_client::{
     Client, StoreCopy,
     v1::{self, CopyStart, progress::Unit},
 };
+use lineate_os::Place;
 use lineate_storage::log::Cut;
 use lineate_types::{ErrorKind, HasKind, Hash, TimestampUs};
 use serde_json::{Value, json};
@@ -30,12 +31,14 @@ use crate::{
         progress::{self, Bar},
         table::{Side, Table},
     },
+    remote,
 };
 
 const EXAMPLES: &str = "\
 Examples:
   lineate backup /mnt/backups --addr 10.0.0.1:7401    of a running server or cluster
   lineate backup /mnt/backups --data-dir store        of a store without a server
+  lineate backup s3://bucket/backups --data-dir store    with the credentials in the environment
   lineate backup list /mnt/backups
   lineate backup verify /mnt/backups                  read all files again
   lineate backup prune /mnt/backups --keep 7
@@ -51,11 +54,11 @@ const LISTED: usize = 20;
 /// How often a copy is restarted if the server goes away or has removed something.
 const ATTEMPTS: u32 = 5;
 
-/// Back up the whole store to a directory, while it is in use
+/// Back up the whole store to a directory or a URL, while it is in use
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES, subcommand_negates_reqs = true)]
 pub(crate) struct Arguments {
-    /// The directory, which can have many backups of one store
+    /// The directory or URL, which can have many backups of one store
     #[arg(value_name = "DIR", required = true)]
     directory: Option<PathBuf>,
     /// Leave out files that the store has lost, name them, and exit with code 1
@@ -70,13 +73,13 @@ pub(crate) struct Arguments {
 enum Action {
     /// List the backups in a directory
     List {
-        /// The directory
+        /// The directory or URL
         #[arg(value_name = "DIR")]
         directory: PathBuf,
     },
     /// Read all files of all backups in a directory, and check their hashes, signatures and logs
     Verify {
-        /// The directory
+        /// The directory or URL
         #[arg(value_name = "DIR")]
         directory: PathBuf,
         /// The name of a backup that must be there, such as the last one that was made; can be repeated
@@ -87,7 +90,7 @@ enum Action {
     },
     /// Remove old backups, and the files that no other backup needs
     Prune {
-        /// The directory
+        /// The directory or URL
         #[arg(value_name = "DIR")]
         directory: PathBuf,
         /// How many backups to keep, the newest ones
@@ -104,7 +107,7 @@ impl Arguments {
 
     /// Warns if the backup is to be inside of the directory of an embedded store.
     pub(super) fn warn_if_inside(&self, store: &Path, format: Format) {
-        if let Some(directory) = self.directory.as_deref().filter(|directory| is_inside(directory, store)) {
+        if let Some(directory) = self.directory.as_deref().filter(|path| remote::url_of(path).is_none() && is_inside(path, store)) {
             let text = format!(
                 "{} is inside of the store's directory, so it would be lost with the store; back up to another disk",
                 directory.display()
@@ -142,7 +145,7 @@ pub(crate) async fn run(
     output: &mut Output,
 ) -> Result<Outcome, Error> {
     let Some(directory) = arguments.directory else { return Ok(Outcome::Done) };
-    let started = Instant::now();
+    let (started, place) = (Instant::now(), remote::place(&directory)?);
     let mut bar = Bar::new();
     let mut attempt = 1;
     let (made, Server { copy, signing_problem, .. }) = loop {
@@ -150,7 +153,7 @@ pub(crate) async fn run(
         let store = client.copy_store().await?;
         let mut server =
             Server { copy: store, allows_missing: arguments.allow_missing, signing_problem: None };
-        match copy(&directory, client, &mut server, &mut bar).await {
+        match copy(&place, client, &mut server, &mut bar).await {
             Ok(made) => break (made, server),
             // What was copied stays, so this continues.
             Err(Error::Client(error)) if error.kind() == ErrorKind::Unavailable && attempt < ATTEMPTS => {
@@ -176,13 +179,14 @@ pub(crate) async fn run(
 pub(crate) async fn run_locally(arguments: Arguments, output: &mut Output) -> Result<Outcome, Error> {
     match arguments.action {
         Some(Action::List { directory }) => {
-            let found = progress::blocking(move |_| BackupDirectory::list(&directory)).await??;
+            let place = remote::place(&directory)?;
+            let found = progress::blocking(move |_| BackupDirectory::list_at(&place)).await??;
             output.report(&Listing { found })?;
         }
         Some(Action::Verify { directory, expect, verifiers }) => {
-            let trust = verifiers.clone();
+            let (trust, place) = (verifiers.clone(), remote::place(&directory)?);
             let checking = progress::blocking(move |show| {
-                lineate_backup::verify(&directory, &trust, &expect, |step| show(shown(step)))
+                lineate_backup::verify_at(&place, &trust, &expect, |step| show(shown(step)))
             });
             let verified = checking.await??;
             let checked = Checked { caveat: verifiers.caveat(!verified.verifiers.is_empty()), verified };
@@ -192,8 +196,9 @@ pub(crate) async fn run_locally(arguments: Arguments, output: &mut Output) -> Re
             }
         }
         Some(Action::Prune { directory, keep }) => {
+            let place = remote::place(&directory)?;
             let pruning = progress::blocking(move |_| {
-                BackupDirectory::open_to_prune(&directory).and_then(|backups| backups.prune(keep as usize))
+                BackupDirectory::open_to_prune_at(&place).and_then(|backups| backups.prune(keep as usize))
             });
             let pruned = progress::patiently("removing backups", pruning).await??;
             output.report(&pruned)?;
@@ -204,7 +209,7 @@ pub(crate) async fn run_locally(arguments: Arguments, output: &mut Output) -> Re
 }
 
 async fn copy(
-    directory: &Path,
+    place: &Place,
     client: &Client,
     server: &mut Server,
     bar: &mut Bar,
@@ -212,7 +217,7 @@ async fn copy(
     let start = start(&server.copy.start)?;
     let erased = erased(client).await?;
     let trust = Verifiers::of_server(&server.copy.start.verifier)?;
-    back_up(directory, start, erased, server, &trust, |progress| bar.show(&shown(progress))).await
+    back_up_at(place, start, erased, server, &trust, |progress| bar.show(&shown(progress))).await
 }
 
 /// What was ever erased from a store.

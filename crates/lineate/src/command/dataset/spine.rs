@@ -8,7 +8,7 @@ use clap::Args;
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(super) struct Labels {
-    /// The labels: a file, a directory, a pattern or -; can be repeated
+    /// The labels: a file, a directory, a pattern, a URL, a Delta table or -; can be repeated
     #[arg(long, value_name = "FILE")]
     pub(super) spine: Vec<PathBuf>,
     /// A query in SQL that returns the labels (see `lineate sql`)

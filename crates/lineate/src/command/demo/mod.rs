@@ -181,7 +181,7 @@ async fn ingest(client: &Client, files: &Files, stage: &mut Stage<'_>) -> Result
         let started = Instant::now();
         let request = IngestRequest { view: view.to_owned(), ..IngestRequest::default() };
         let report = load(client, request, vec![file.clone()]).await?;
-        stage.report("ingest", &Loaded { report, elapsed: started.elapsed() })?;
+        stage.report("ingest", &Loaded { report, elapsed: started.elapsed(), once: None })?;
     }
     Ok(())
 }

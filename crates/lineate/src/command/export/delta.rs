@@ -1,13 +1,14 @@
 //! Brings a Delta table up to date with a view.
 
-use std::{path::PathBuf, time::Instant};
+use std::time::Instant;
 
 use futures::StreamExt;
 use lineate_client::{
     Client, schema_of,
     v1::{self, Progress, RowCounts, progress::Unit},
 };
-use lineate_delta::{HeldFile, NewVersion, Plan, RowRange, Source, Table, Vacuumed, vacuum};
+use lineate_delta::{HeldFile, NewVersion, Plan, RowRange, Source, Table, Vacuumed, vacuum_at};
+use lineate_os::Place;
 use lineate_types::DurationUs;
 use serde_json::{Value, json};
 
@@ -23,7 +24,7 @@ const ATTEMPTS: u32 = 8;
 /// What to export.
 pub(super) struct Export {
     pub(super) view: String,
-    pub(super) directory: PathBuf,
+    pub(super) place: Place,
     /// Whether other rows in the table are replaced.
     pub(super) force: bool,
     /// For how long files that are deleted have been unused.
@@ -43,7 +44,7 @@ struct Updated {
 pub(super) async fn run(client: &Client, export: &Export, output: &mut Output) -> Result<Outcome, Error> {
     let started = Instant::now();
     let updated = update(client, export).await?;
-    let vacuumed = export.vacuum.map(|unused_for| vacuum(&export.directory, unused_for)).transpose()?;
+    let vacuumed = export.vacuum.map(|unused_for| vacuum_at(&export.place, unused_for)).transpose()?;
     let took = number::elapsed(started.elapsed());
     output.report(&Exported { export, updated, vacuumed, took })?;
     Ok(Outcome::Done)
@@ -55,13 +56,13 @@ async fn update(client: &Client, export: &Export) -> Result<Updated, Error> {
             return Ok(updated);
         }
     }
-    Err(lineate_delta::Error::Busy { path: export.directory.clone() }.into())
+    Err(lineate_delta::Error::Busy { path: export.place.path.clone() }.into())
 }
 
 /// Writes the next version of the table, unless it is up to date. `None` if another export was faster.
 async fn try_to_update(client: &Client, export: &Export) -> Result<Option<Updated>, Error> {
-    let Export { view, directory, force, .. } = export;
-    let table = Table::open(directory)?;
+    let Export { view, place, force, .. } = export;
+    let table = Table::open_at(place)?;
     table.check_is_not_linked()?;
     let held = table.up_to_us();
     let ranges = [RowRange::committed(0, held), RowRange::committed(held, i64::MAX)];
@@ -155,8 +156,8 @@ struct Exported<'e> {
 
 impl Report for Exported<'_> {
     fn text(&self, page: &mut Page) {
-        let Self { export: Export { view, directory, .. }, updated, vacuumed, took } = self;
-        let title = format!("{} of {view} in {}", number::counted(updated.rows, "row"), directory.display());
+        let Self { export: Export { view, place, .. }, updated, vacuumed, took } = self;
+        let title = format!("{} of {view} in {}", number::counted(updated.rows, "row"), place.path.display());
         let written = match updated.written {
             0 => "up to date".to_owned(),
             written => format!("{} written", number::counted(written, "row")),
@@ -173,10 +174,10 @@ impl Report for Exported<'_> {
     }
 
     fn json(&self) -> Value {
-        let Self { export: Export { view, directory, .. }, updated, vacuumed, .. } = self;
+        let Self { export: Export { view, place, .. }, updated, vacuumed, .. } = self;
         json!({
             "view": view,
-            "directory": directory.display().to_string(),
+            "directory": place.path.display().to_string(),
             "version": updated.version,
             "up_to": number::time(updated.time_us),
             "rows": updated.rows,

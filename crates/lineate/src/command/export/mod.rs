@@ -20,6 +20,7 @@ use super::{
 use crate::{
     error::Error,
     output::{Output, Page, Report, file::OutputFile, formulas::FormulaOption, number, receiving::Receiving},
+    remote,
 };
 
 const EXAMPLES: &str = "\
@@ -27,6 +28,7 @@ Examples:
   lineate export weather --output weather.parquet
   lineate export weather@v1 --output weather.csv
   lineate export weather --as delta --output tables/weather    all rows, then what changed
+  lineate export weather --as delta --output s3://bucket/tables/weather
   lineate export weather --as delta --in-place                 no copy, in the data directory
 
 The file has every row of the view, also corrected and late ones: the keys, the event time, the created time if \
@@ -48,7 +50,7 @@ pub(crate) struct Arguments {
     /// The view: [project/]name[@vN]
     #[arg(value_name = "VIEW")]
     view: String,
-    /// The file: .parquet, .arrow, .csv or .ndjson; for a table, its directory
+    /// The file or URL: .parquet, .arrow, .csv or .ndjson; for a table, its directory
     #[arg(long, value_name = "PATH", required_unless_present_any = ["in_place", "stop"])]
     output: Option<PathBuf>,
     /// Write a table: delta
@@ -97,7 +99,8 @@ pub(crate) async fn run(
         return in_place::run(client, LinkDeltaTableRequest { view, stop }, output).await;
     };
     if let Some(TableFormat::Delta) = table {
-        return delta::run(client, &delta::Export { view, directory: path, force, vacuum }, output).await;
+        let place = remote::place(&path)?;
+        return delta::run(client, &delta::Export { view, place, force, vacuum }, output).await;
     }
     let (started, file) = (Instant::now(), OutputFile::new(path.clone(), force));
     file.check(None)?;
