@@ -141,6 +141,14 @@ groups:
         annotations:
           summary: "View {{ $labels.view }} has got no rows for {{ $value | humanizeDuration }}"
           runbook_url: docs/runbook.md#lineateviewstale
+      - alert: LineateSourceLags
+        # The lag of files and tables rises to their `every`, or twice that. Change the limit if that is an hour or more.
+        expr: max by (job, project, view) (lineate_source_lag_seconds) > 2 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The source of {{ $labels.project }}/{{ $labels.view }} is {{ $value | humanizeDuration }} behind"
+          runbook_url: docs/runbook.md#lineatesourcelags
       - alert: LineateChecksFailing
         expr: max by (job) (lineate_checks_failing) > 0
         for: 10m

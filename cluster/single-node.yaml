@@ -21,6 +21,7 @@ bounds:
 
 # signing: {keys: [/etc/lineate/signing.pem]}       # signs checkpoints of the ledger; see docs/evidence.md
 # objects: {url: "s3://bucket/lineate", after: 30d, cache_bytes: 1GiB}   # where old files go; see docs/object-stores.md
+# connections: [{name: lake, projects: [shop], url: "s3://company/features"}]   # what views may read; see docs/sources.md
 
 telemetry:
   # endpoint: http://127.0.0.1:4317   # OTLP over gRPC, traces and metrics

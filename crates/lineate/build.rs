@@ -32,6 +32,8 @@ fn main() {
     };
     println!("cargo::rustc-env=PROGRAM_BUILD_DESCRIPTION={description}");
     println!("cargo::rustc-env=PROGRAM_BUILD_METADATA={metadata}");
+    let with = if env::var_os("CARGO_FEATURE_CONNECTORS").is_some() { "with" } else { "without" };
+    println!("cargo::rustc-env=PROGRAM_CONNECTORS={with} connectors");
 }
 
 /// Returns the commit that is checked out, and watches the files that change with it.

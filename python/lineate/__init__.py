@@ -69,6 +69,7 @@ from .refreshes import Refresh
 from .report import VerifyReport
 from .rows import Rows
 from .runs import Run
+from .sources import RetriedMessages, SourceStatus
 from .statistics import Statistics
 from .store import Store, connect, run
 from .store import open_store as open
@@ -122,11 +123,13 @@ __all__ = [
     "PredictionLog",
     "Refresh",
     "ResourceExhaustedError",
+    "RetriedMessages",
     "Rows",
     "Rule",
     "Run",
     "ServerTooOldError",
     "Service",
+    "SourceStatus",
     "Statistics",
     "Store",
     "Sum",

@@ -61,6 +61,7 @@ def view_of(found: Any) -> View:
         naive_times="utc" if found.naive_times_are_utc else None,
         sources=sources,
         files=_of_message(found.file_options) if found.HasField("file_options") else None,
+        source=_source(found.source) if found.HasField("source") else None,
         rules=[Rule(rule.name, rule.check, rule.otherwise) for rule in found.rules],
         **common,
     )
@@ -132,6 +133,16 @@ def _schedule(found: Any) -> datetime.timedelta | dict[str, Any] | None:
         return None
     every = _duration(found.refresh_every_us)
     return {"every": every, "since": from_us(found.refresh_since_us)} if found.HasField("refresh_since_us") else every
+
+
+def _source(found: Any) -> dict[str, Any]:
+    names = [name for name in ("files", "topic", "format", "table", "cursor", "delta") if found.HasField(name)]
+    source = {name: getattr(found, name) for name in ("connection", *names)}
+    times = {"every": found.every_us, "settle": found.settle_us}
+    source |= {name: _duration(us) for name, us in times.items() if found.HasField(f"{name}_us")}
+    source |= {"since": from_us(found.since_us)} if found.HasField("since_us") else {}
+    # Only a view with a created time may state it.
+    return source | ({} if found.known == "arrival" else {"known": found.known})
 
 
 def _entity(view: Any) -> Entity:

@@ -254,6 +254,7 @@ class AsyncStore(_Async[Store]):
     log_predictions = _made(AsyncPredictionLog, Store.log_predictions)
     model = _made(AsyncModel, Store.model)
     models = _awaited(Store.models)
+    pause_source = _awaited(Store.pause_source)
     plan = _awaited(Store.plan)
     plan_ingest = _awaited(Store.plan_ingest)
     profile = _awaited(Store.profile)
@@ -264,13 +265,17 @@ class AsyncStore(_Async[Store]):
     withdraw = _awaited(Store.withdraw)
     register_model = _awaited(Store.register_model)
     remove = _awaited(Store.remove)
+    resume_source = _awaited(Store.resume_source)
     retire = _awaited(Store.retire)
+    retry_source = _awaited(Store.retry_source)
     services = _awaited(Store.services)
+    sources = _awaited(Store.sources)
     trace = _awaited(Store.trace)
     training_set = _made(AsyncTrainingSet, Store.training_set)
     verify = _awaited(Store.verify)
     view = _awaited(Store.view)
     views = _awaited(Store.views)
+    wait_for_source = _awaited(Store.wait_for_source)
 
     def history(self, view: str | View) -> AsyncRows[Rows]:
         """All rows of a view that are written by now, with their times."""

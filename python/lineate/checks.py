@@ -42,7 +42,7 @@ class CheckResult:
 
     project: str
     check: str
-    """`NAME`, `view:NAME` for `fresh`, `model:NAME@ALIAS` or `gate:NAME@ALIAS`."""
+    """`NAME`, `view:NAME` for `fresh`, `source:VIEW`, `model:NAME@ALIAS` or `gate:NAME@ALIAS`."""
     state: str
     """`passed`, `failed`, or `unknown` if it cannot be computed."""
     statistic: str | None
@@ -115,6 +115,8 @@ def run(client: Client, node: str | None, at_us: int | None, on_progress: Progre
     request = _wire.RunChecksRequest(at_us=at_us)
     if node is None:
         request.project = client.project or ""
+    elif node.startswith("source:"):
+        request.node = f"source:{client.reference(node.removeprefix('source:'))}"
     else:
         request.node = client.node(node if ":" in node else f"check:{node}")
     report = client.connection.follow_again("Checks.Run", request, on_progress)

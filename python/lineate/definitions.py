@@ -150,12 +150,18 @@ class View(_Usable):
     """What each new row must meet. Changing them makes no new version."""
     fresh: Duration | None = None
     """Adds a check that fails if no row has an event time within so long."""
+    source: Mapping[str, Any] | None = None
+    """Where the server reads its rows, as in a YAML file: `{"connection": "lake", "files": "sales/*.csv"}`. `every` and
+    `settle` can be a `timedelta`, and `since` a date or a time."""
 
     def __post_init__(self) -> None:
         _check_types(f"features of view `{self.name}`", self.features, or_feature=True)
         if not isinstance(self.rules, list | tuple) or not all(isinstance(one, Rule) for one in self.rules):
             example = '[lineate.Rule("positive", "amount >= 0", "reject")]'
             raise WrongTypeError(f"the rules of view `{self.name}` must be a list of rules, such as {example}")
+        if self.source is not None and not isinstance(self.source, Mapping):
+            example = '{"connection": "lake", "files": "sales/*.csv"}'
+            raise WrongTypeError(f"the source of view `{self.name}` must be a dictionary, such as {example}")
 
     def document(self) -> dict[str, Any]:
         """The view as in a YAML file."""
@@ -181,6 +187,8 @@ class View(_Usable):
             "tags": dict(self.tags),
         }
         document = _without_empty(fields)
+        if self.source is not None:
+            document["source"] = _source(self.source)
         if self.identity is not None:
             document["identity"] = self.identity if isinstance(self.identity, str) else list(self.identity)
         if features or not self.sql:
@@ -512,6 +520,13 @@ def _schedule(refresh: Any) -> dict[str, Any]:
     since_us = to_us(schedule.get("since"))
     since = None if since_us is None else from_us(since_us).isoformat()
     return _without_empty(schedule | {"every": duration_text(schedule.get("every")), "since": since})
+
+
+def _source(source: Mapping[str, Any]) -> dict[str, Any]:
+    """The source of a view, as in a YAML file."""
+    since_us = to_us(source.get("since"))
+    texts = {name: duration_text(source.get(name)) for name in ("every", "settle")}
+    return _without_empty({**source, **texts, "since": None if since_us is None else from_us(since_us).isoformat()})
 
 
 def _without_empty(fields: Mapping[str, Any]) -> dict[str, Any]:

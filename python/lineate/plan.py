@@ -32,7 +32,7 @@ class Plan:
     changes: list[Change]
     applied: bool
     confirmations: list[str]
-    """What has to be confirmed: services that answer differently, and rows that are removed."""
+    """What has to be confirmed: services that answer differently, sources that start anew, rows that are removed."""
     catalog_version: int
 
     @classmethod
@@ -80,6 +80,8 @@ class Plan:
 
 def _answers(service: Any) -> str:
     names = getattr(service, "from")
+    if names.startswith("source:"):
+        return f"the source of {names.removeprefix('source:')} starts anew: {'; '.join(service.differences)}"
     names = names if names == service.to else f"{names} -> {service.to}"
     return f"callers of {names} get other answers: {'; '.join(service.differences)}"
 

@@ -28,6 +28,7 @@ tests:
       - series: 'lineate_request_duration_seconds_bucket{job="lineate", instance="a", method="/lineate.v1.Online/GetFeatures", le="+Inf"}'
         values: 0+100x2000
       - {series: 'lineate_newest_row_age_seconds{job="lineate", instance="a", view="p/v"}', values: 60x2000}
+      - {series: 'lineate_source_lag_seconds{job="lineate", instance="a", project="p", view="v"}', values: 120x2000}
       - {series: 'lineate_newest_row_age_seconds{job="lineate", instance="b", view="p/v"}', values: 0+60x2000}
       - {series: 'lineate_values_looked_up_total{job="lineate", instance="a", service="p/s", status="present"}', values: 0+99x2000}
       - {series: 'lineate_values_looked_up_total{job="lineate", instance="a", service="p/s", status="null"}', values: 0+1x2000}
@@ -61,6 +62,7 @@ tests:
       - series: 'lineate_request_duration_seconds_bucket{job="lineate", instance="a", method="/lineate.v1.Online/GetFeatures", le="+Inf"}'
         values: 0+100x120
       - {series: 'lineate_newest_row_age_seconds{job="lineate", instance="a", view="p/v"}', values: 100000x120}
+      - {series: 'lineate_source_lag_seconds{job="lineate", instance="a", project="p", view="v"}', values: 8000+60x120}
       - {series: 'lineate_values_looked_up_total{job="lineate", instance="a", service="p/s", status="present"}', values: 0+70x120}
       - {series: 'lineate_values_looked_up_total{job="lineate", instance="a", service="p/s", status="expired"}', values: 0+6x120}
       - {series: 'lineate_values_looked_up_total{job="lineate", instance="a", service="p/s", status="absent"}', values: 0+24x120}
@@ -83,6 +85,7 @@ tests:
           - {labels: '{alertname="LineateNodeSlow"}', value: 1}
           - {labels: '{alertname="LineateObjectStoreFault"}', value: 1}
           - {labels: '{alertname="LineateRequestsFail"}', value: 1}
+          - {labels: '{alertname="LineateSourceLags"}', value: 1}
           - {labels: '{alertname="LineateStatesDiffer"}', value: 1}
           - {labels: '{alertname="LineateStopped"}', value: 1}
           - {labels: '{alertname="LineateValuesExpired"}', value: 1}

@@ -18,6 +18,9 @@ impl Client {
     ) -> Result<CheckReport> {
         match request.node.as_str() {
             "" => request.project = self.listed(&request.project),
+            node if node.starts_with("source:") => {
+                request.node = format!("source:{}", self.reference(node.trim_start_matches("source:")));
+            }
             node if node.contains(':') => request.node = self.node(node),
             name => request.node = format!("check:{}", self.reference(name)),
         }

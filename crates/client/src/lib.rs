@@ -42,6 +42,7 @@ mod route;
 mod row_ranges;
 mod runs;
 mod silence;
+mod sources;
 mod spread;
 mod sql;
 mod token;

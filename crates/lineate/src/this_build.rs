@@ -1,13 +1,16 @@
-//! What this build of the program has: a version, optimisation, and DataFusion (the feature `sql`).
+//! What this build of the program has: a version, optimisation, DataFusion (the feature `sql`), and readers of topics and tables
+//! (`connectors`).
 
 use std::process::ExitCode;
 
 use lineate_node::sql::SqlPlugin;
 use lineate_server::TaskPlugin;
+use lineate_sources::Connectors;
 
-/// What `--version` prints after the name: `0.7.0 (86c990c0, with SQL)`.
+/// What `--version` prints after the name: `0.10.0 (86c990c0, with SQL) with connectors`. Scripts may parse the parentheses, so these
+/// stay as they are.
 pub(crate) const VERSION: &str =
-    concat!(env!("CARGO_PKG_VERSION"), " (", env!("PROGRAM_BUILD_DESCRIPTION"), ")");
+    concat!(env!("CARGO_PKG_VERSION"), " (", env!("PROGRAM_BUILD_DESCRIPTION"), ") ", env!("PROGRAM_CONNECTORS"));
 
 /// Its commit and its optional parts in one word: `86c990c0.sql`.
 pub(crate) const METADATA: &str = env!("PROGRAM_BUILD_METADATA");
@@ -28,6 +31,12 @@ pub(crate) const TASKS: Option<TaskPlugin> =
 #[cfg(not(feature = "sql"))]
 pub(crate) const TASKS: Option<TaskPlugin> = None;
 
+/// Reads Kafka, PostgreSQL and Delta tables.
+#[cfg(feature = "connectors")]
+pub(crate) const CONNECTORS: Option<Connectors> = Some(lineate_connectors::CONNECTORS);
+#[cfg(not(feature = "connectors"))]
+pub(crate) const CONNECTORS: Option<Connectors> = None;
+
 /// Executes queries, if a server has started this process for that.
 pub(crate) fn run_as_executor() -> Option<ExitCode> {
     #[cfg(feature = "sql")]
@@ -39,11 +48,12 @@ pub(crate) fn run_as_executor() -> Option<ExitCode> {
 
 /// What this build lacks, and how to get it; none if it lacks nothing.
 pub(crate) fn shortcoming() -> Option<String> {
-    let lacks = match (IS_OPTIMISED, SQL.is_some()) {
-        (true, true) => return None,
-        (false, true) => "is not optimised",
-        (true, false) => "has no SQL, on-demand features or joins on other nodes",
-        (false, false) => "is not optimised, and has no SQL, on-demand features or joins on other nodes",
-    };
-    Some(format!("this build {lacks}; for real work: cargo install --locked --path crates/lineate"))
+    let parts = [
+        (IS_OPTIMISED, "is not optimised"),
+        (SQL.is_some(), "has no SQL, on-demand features or joins on other nodes"),
+        (CONNECTORS.is_some(), "reads no Kafka, PostgreSQL or Delta tables"),
+    ];
+    let lacks: Vec<&str> = parts.into_iter().filter(|(has, _)| !has).map(|(_, lack)| lack).collect();
+    let advice = "for real work: cargo install --locked --path crates/lineate";
+    (!lacks.is_empty()).then(|| format!("this build {}; {advice}", lacks.join(", and ")))
 }

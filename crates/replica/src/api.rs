@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use lineate_consensus::ClockFault;
 use lineate_state::command::Reply;
-use lineate_types::{DurationUs, Hash, TimestampUs};
+use lineate_types::{DurationUs, Hash, Name, TimestampUs};
 use object_store::ObjectStore;
 
 /// An object store for old files.
@@ -91,4 +91,61 @@ pub struct ClockStatus {
     pub system: TimestampUs,
     /// Why commands are rejected, if the clock cannot be trusted.
     pub fault: Option<ClockFault>,
+}
+
+/// What a source is doing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SourceState {
+    /// It reads, or waits for more.
+    Following,
+    /// Its last attempt has failed, and it tries again.
+    Retrying,
+    /// It was paused, or the store was restored.
+    Paused,
+    /// It cannot go on without a person.
+    Stopped,
+}
+
+impl SourceState {
+    /// Its name.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Following => "following",
+            Self::Retrying => "retrying",
+            Self::Paused => "paused",
+            Self::Stopped => "stopped",
+        }
+    }
+}
+
+/// A source as this node knows it. Only the leader knows all of it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SourceStatus {
+    /// The project.
+    pub project: Name,
+    /// The view.
+    pub view: Name,
+    /// What it reads, such as `topic payments of events`.
+    pub origin: String,
+    /// What it is doing.
+    pub state: SourceState,
+    /// Whether a task of this node has reached it or failed to, since it was last defined or resumed. If not, `following` is only what it
+    /// should be doing.
+    pub is_observed: bool,
+    /// How far it is committed, for people. Empty at first.
+    pub position: String,
+    /// The offsets, files or versions that are not committed yet, if that is known.
+    pub behind: Option<u64>,
+    /// The age of the newest moment up to which everything is committed, if there is one.
+    pub lag: Option<DurationUs>,
+    /// The messages that are in the view of rejected ones now.
+    pub rejected: u64,
+    /// Why it is retrying or stopped. It can quote rows, but has no secrets.
+    pub error: Option<String>,
+    /// For how long it has been retrying.
+    pub retrying_for: Option<DurationUs>,
+    /// Why it may have missed rows, although it follows. It has no value of a row.
+    pub doubt: Option<String>,
+    /// What was left out, renamed or converted lately, and what causes lag.
+    pub notices: Vec<String>,
 }

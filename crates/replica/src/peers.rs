@@ -10,7 +10,7 @@ use lineate_state::level::{Level, Release};
 use lineate_storage::blob::{BlobFile, BlobWriter};
 use lineate_types::{BucketRange, Hash, HistoryId, MatchMode, Name, PeerId, TimestampUs, VersionedName};
 
-use crate::Result;
+use crate::{Error, Result, api::SourceStatus};
 
 /// The result of a request to another node.
 pub type PeerFuture<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
@@ -35,12 +35,12 @@ pub trait Peers: Send + Sync {
     /// Asks a peer what it supports, and which nodes belong to the cluster. Fails if its node has another disk by now.
     fn view_of(&self, peer: PeerId) -> PeerFuture<PeerView>;
 
-    /// Reads a blob of a peer, piece by piece. The error is [`Error::NotFound`](crate::Error::NotFound) if the peer says
+    /// Reads a blob of a peer, piece by piece. The error is [`Error::NotFound`] if the peer says
     /// that it does not have it.
     fn fetch_blob(&self, from: PeerId, blob: Hash) -> BoxStream<'static, Result<Bytes>>;
 
     /// Reads a part of a blob of a peer. It is shorter than `length` only at the end of the blob. The error is
-    /// [`Error::NotFound`](crate::Error::NotFound) if the peer says that it does not have it.
+    /// [`Error::NotFound`] if the peer says that it does not have it.
     fn read_blob(&self, from: PeerId, blob: Hash, offset: u64, length: u64) -> PeerFuture<BlobPart>;
 
     /// Asks a peer how it uses some files ([`Inbox::file_uses`]), at most 1,024.
@@ -57,6 +57,13 @@ pub trait Peers: Send + Sync {
     fn note_backup(&self, to: PeerId, step: BackupStep) -> PeerFuture<()> {
         let _ = (to, step);
         Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// Asks the leader what the sources of a project, or of all, are doing.
+    fn source_statuses(&self, leader: PeerId, project: Option<Name>) -> PeerFuture<Vec<SourceStatus>> {
+        let _ = project;
+        let why = "it cannot be asked for its sources".to_owned();
+        Box::pin(std::future::ready(Err(Error::Peer { node: leader.node(), why })))
     }
 
     /// When other nodes match labels for the training sets of this one.

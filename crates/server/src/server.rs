@@ -14,6 +14,7 @@ use lineate_service::{
     App, Bounds, Error, ListenAddress, Result, Webhook, access::Admission, messages::progress_message,
     network::ClusterNetwork, settings::node_options, upkeep,
 };
+use lineate_sources::Sources;
 use lineate_tls::Acceptor;
 use lineate_types::DurationUs;
 use tokio::time::{Instant, sleep, timeout};
@@ -81,6 +82,7 @@ pub struct Server {
     keep_for_backups: Option<DurationUs>,
     protect_records: bool,
     alerts: Vec<Webhook>,
+    sources: Sources,
 }
 
 /// The sockets of a server.
@@ -166,6 +168,7 @@ impl Server {
             keep_for_backups: None,
             protect_records: true,
             alerts: Vec::new(),
+            sources: Sources::default(),
         })
     }
 
@@ -205,6 +208,12 @@ impl Server {
         Self { alerts, ..self }
     }
 
+    /// Sets the connections and readers for the sources of views (`docs/sources.md`). By default there are none, and sources are refused.
+    #[must_use]
+    pub fn with_sources(self, sources: Sources) -> Self {
+        Self { sources, ..self }
+    }
+
     /// The address it listens on.
     pub fn local_address(&self) -> &ListenAddress {
         self.listeners.main.address()
@@ -232,6 +241,7 @@ impl Server {
             keep_for_backups,
             protect_records,
             alerts,
+            sources,
         } = self;
         let configure = |node: &Node| {
             if let Some(limit) = keep_for_backups {
@@ -246,6 +256,7 @@ impl Server {
                 let app = App::new(node.clone(), Admission::Network { insecure }, bounds, signer, None, sql);
                 app.set_protect_records(protect_records);
                 upkeep::send_alerts(&app, &alerts);
+                upkeep::follow_sources(&app, sources);
                 upkeep::start(&app);
                 let hosts = HostCheck::of(address, &allowed_hosts, None);
                 return serve(app, node, None, &listeners, hosts, stop).await.map(drop);
@@ -267,6 +278,7 @@ impl Server {
             let app = App::new(node.clone(), admission, bounds.clone(), signer.clone(), Some(others), sql);
             app.set_protect_records(protect_records);
             upkeep::send_alerts(&app, &alerts);
+            upkeep::follow_sources(&app, sources.clone());
             upkeep::start(&app);
             let forwarder = Some(Forwarder::new(network.clone(), node.clone()));
             // The requests that other nodes pass on have limits of their own.

@@ -103,6 +103,9 @@ pub enum Error {
     /// A version of a model does not pass the gate of an alias.
     #[error("{0}")]
     Gate(String),
+    /// A source has not caught up in the time that the caller waits.
+    #[error("{0}")]
+    SourceBehind(String),
 }
 
 /// A result of this crate.
@@ -128,6 +131,7 @@ impl HasKind for Error {
             | Self::Stopping
             | Self::Silent
             | Self::TimedOut { .. }
+            | Self::SourceBehind(_)
             | Self::OutdatedCallers(_) => ErrorKind::Unavailable,
             Self::Message(error) => error.kind(),
             Self::Node(error) => error.kind(),
@@ -147,7 +151,7 @@ impl HasKind for Error {
             Self::NotAKey { column, missing: None, .. } => {
                 Some(ErrorReason { code: ErrorCode::UnknownColumn, column: Some(column) })
             }
-            Self::TimedOut { .. } => Some(ErrorCode::TimedOut.into()),
+            Self::TimedOut { .. } | Self::SourceBehind(_) => Some(ErrorCode::TimedOut.into()),
             Self::Node(error) => error.reason(),
             Self::Training(error) => error.reason(),
             Self::Segment(error) => error.reason(),

@@ -3,7 +3,7 @@
 //! Every operation takes an [`App`], which is the store as one caller may use it. Requests and replies are the messages of
 //! `proto/lineate/v1`, rows are Arrow batches, and a stream that fails ends with a status of gRPC.
 //!
-//! - [`catalog`], [`writes`], [`lookup`], [`predictions`], [`views`], [`datasets`], [`sql`], [`profile`]: definitions and features;
+//! - [`catalog`], [`writes`], [`sources`], [`lookup`], [`predictions`], [`views`], [`datasets`], [`sql`], [`profile`]: definitions and features;
 //! - [`runs`], [`models`], [`lineage`], [`users`], [`records`], [`ledger`], [`verify`], [`erasure`]: provenance;
 //! - [`checks`]: what watches data and models;
 //! - [`admin`], [`upkeep`]: the server and its cluster.
@@ -49,6 +49,7 @@ mod receipt;
 pub mod records;
 pub mod runs;
 pub mod settings;
+pub mod sources;
 pub mod sql;
 pub mod streams;
 pub mod trace;

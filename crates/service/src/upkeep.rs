@@ -3,15 +3,14 @@
 use std::time::{Duration, Instant};
 
 use lineate_node::Error as NodeError;
+use lineate_sources::Sources;
 use lineate_tls::Acceptor;
 use lineate_training::{Error as TrainingError, finish_row_erasures};
 use lineate_watch::alerts::{Sender, Webhook};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    App, WeakApp, access::Admission, admin::comparison, checks, writes::refreshes::refresh_due_views,
-};
+use crate::{App, WeakApp, admin::comparison, checks, writes::refreshes::refresh_due_views};
 
 /// How often to note how far the log is committed.
 const COMMIT_TIMES_PAUSE: Duration = Duration::from_secs(1);
@@ -40,7 +39,7 @@ const WARNING_PAUSE: Duration = Duration::from_secs(24 * 3600);
 pub fn start(app: &App) {
     tokio::spawn(finish_erasures(app.downgrade(), app.stop().clone()));
     // An embedded store is open for one command, which may only read.
-    if matches!(app.admission(), Admission::Network { .. }) {
+    if !app.is_embedded() {
         tokio::spawn(refresh_on_schedules(app.downgrade(), app.stop().clone()));
         tokio::spawn(check_on_schedules(app.downgrade(), app.stop().clone()));
     }
@@ -52,6 +51,13 @@ pub fn start(app: &App) {
     tokio::spawn(compare_daily(app.downgrade(), app.stop().clone()));
     if app.signer().wanted_key().is_some() {
         tokio::spawn(record_first_key(app.downgrade(), app.stop().clone()));
+    }
+}
+
+/// Follows the sources of views while this node leads. Must be called before the app takes requests. Only the first call counts.
+pub fn follow_sources(app: &App, sources: Sources) {
+    if app.set_sources(sources.clone()) {
+        tokio::spawn(sources.run(app.node().clone(), app.stop().clone()));
     }
 }
 

@@ -1,7 +1,7 @@
 //! Watches data and models (`docs/checks.md`): runs checks and monitors, keeps their results, sends alerts, and tries gates.
 //!
-//! A [`Watcher`] runs a watch of the catalog as `freshness`, a `query` or a `monitor`, and writes the [`CheckResult`] to the view with
-//! `results`. [`alerts`] follow from the rows of this view. [`gate`] evaluates models on test sets.
+//! A [`Watcher`] runs a watch of the catalog as `freshness`, a `query`, a `monitor` or a `source`, and writes the [`CheckResult`] to the
+//! view with `results`. [`alerts`] follow from the rows of this view. [`gate`] evaluates models on test sets.
 //!
 //! Invariants:
 //! - what cannot be computed is unknown, never passed;
@@ -20,6 +20,7 @@ mod pairs;
 mod query;
 mod result;
 mod results;
+mod source;
 mod watcher;
 mod writers;
 

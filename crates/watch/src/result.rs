@@ -39,7 +39,7 @@ pub struct CheckResult {
     pub models: Vec<String>,
     /// A query that finds the rows.
     pub query: String,
-    /// The error that made it unknown. It can quote rows, so it is not recorded.
+    /// The error that made it unknown, or that of its source. It can quote rows, so it is not recorded.
     pub cause: String,
 }
 

@@ -21,6 +21,7 @@ use crate::{
     monitor::{self, Baselines, Distributions, Redefinitions},
     query,
     results::{self, Row},
+    source,
     writers::Writers,
 };
 
@@ -30,6 +31,10 @@ const HOUR_US: i64 = 3_600 * SECOND_US;
 const RETRY_US: i64 = 10 * SECOND_US;
 /// How long after its next two periods a result still counts.
 const GRACE_US: i64 = 300 * SECOND_US;
+/// How often a source is checked.
+const SOURCE_PERIOD_US: i64 = 30 * SECOND_US;
+/// How long a leader has to reach a source before its check is recorded as unknown. Otherwise each election would send alerts.
+const SOURCE_START_US: i64 = 60 * SECOND_US;
 
 /// What a server knows about checks beside their results. Clones share it.
 #[derive(Clone, Default)]
@@ -54,6 +59,8 @@ struct Schedule {
     last: BTreeMap<(Name, String), (TimestampUs, State)>,
     /// The checks whose last result could not be written, and when.
     unrecorded: BTreeMap<(Name, String), TimestampUs>,
+    /// The checks of the sources that were not reached yet: in which term and when that was first found.
+    unreached: BTreeMap<(Name, String), (u64, TimestampUs)>,
     /// The rows of the addresses that get alerts.
     addresses: BTreeSet<String>,
 }
@@ -83,6 +90,7 @@ impl Watcher {
             Watch::Monitor(monitor) => {
                 monitor::run(store, &self.baselines, monitor, times, &mut result).await
             }
+            Watch::Source(watch) => source::run(&store.node, &self.writers, &watch.view, present, &mut result).await,
         };
         if let Err(error) = outcome {
             result.cause = error.to_string();
@@ -143,11 +151,14 @@ impl Watcher {
     }
 
     /// Writes a result, and an alert if its outcome is another than before. Does nothing if a newer one was written meanwhile, or
-    /// if the watch has changed.
+    /// if the watch has changed. Nor does it for a source that this node has only begun to read.
     ///
     /// # Errors
     /// This node does not lead, or the disk is full.
     pub async fn record(&self, node: &Node, of: &DefinedWatch, result: CheckResult) -> Result<CheckResult> {
+        if self.is_starting(node, &result) {
+            return Ok(result);
+        }
         let (watcher, node) = (self.clone(), node.clone());
         let (key, definition) = ((result.project.clone(), result.check.clone()), of.record);
         // The lock must be held until the rows are committed, also if the caller leaves.
@@ -160,6 +171,19 @@ impl Watcher {
             written
         });
         writing.await.map_err(lineate_node::Error::from)?
+    }
+
+    /// Whether a result is that of a source which has not been reached, and for only a short time. Its check stays due.
+    fn is_starting(&self, node: &Node, result: &CheckResult) -> bool {
+        let (key, term) = ((result.project.clone(), result.check.clone()), node.health().log().term);
+        let mut schedule = self.lock();
+        let known = schedule.unreached.remove(&key).filter(|(of_term, _)| *of_term == term);
+        if !source::is_premature(result) {
+            return false;
+        }
+        let since = known.map_or(result.checked_at, |(_, since)| since);
+        schedule.unreached.insert(key, (term, since));
+        result.checked_at.0.saturating_sub(since.0) < SOURCE_START_US
     }
 
     async fn write(&self, node: &Node, definition: Hash, mut result: CheckResult) -> Result<CheckResult> {
@@ -298,6 +322,7 @@ impl Watcher {
         }
         let mut schedule = self.lock();
         schedule.unrecorded.clear();
+        schedule.unreached.retain(|key, _| times.contains_key(key));
         (schedule.read_for, schedule.watches, schedule.last) = (read_for, watches, last);
         Ok(())
     }
@@ -340,6 +365,7 @@ fn period(watch: &Watch) -> (i64, i64) {
             (watch.fresh.map_or(HOUR_US, |fresh| fresh.0 / 10).clamp(SECOND_US, HOUR_US), 0)
         }
         Watch::Check(check) => (check.every.0.max(SECOND_US), 0),
+        Watch::Source(_) => (SOURCE_PERIOD_US, 0),
         Watch::Monitor(monitor) => {
             (monitor.window.0.clamp(SECOND_US, HOUR_US), (monitor.window.0 / 10).min(60 * SECOND_US))
         }

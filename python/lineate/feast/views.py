@@ -154,12 +154,14 @@ def _apply(store: Store, views: list[View], services: list[Service]) -> None:
 
 
 def _with_rules(store: Store, view: View) -> View:
-    """Keeps the rules and the freshness that the view was given in Lineate. Feast knows neither."""
+    """Keeps the rules, the freshness and the source that the view was given in Lineate. Feast knows none of them."""
     try:
         stored = store.view(view.name)
     except NotFoundError:
         return view
-    return replace(view, rules=stored.rules, fresh=stored.fresh) if isinstance(stored, View) else view
+    if not isinstance(stored, View):
+        return view
+    return replace(view, rules=stored.rules, fresh=stored.fresh, source=stored.source)
 
 
 def _lacks_rows(consequences: list[str]) -> bool:

@@ -8,7 +8,7 @@ use lineate_client::{
     Client, check_input,
     v1::{
         DefinitionFile, Plan,
-        plan::{Change, Kind},
+        plan::{Change, ChangedAnswers, Kind},
     },
 };
 use lineate_types::{DurationUs, limits};
@@ -41,6 +41,7 @@ A file:
       owner: ops@example.com             # optional, as are description: and tags: {key: value}
       identity: []                       # for windows: the key and the time identify an event
       features: [{name: temp, type: float64}]
+      # source: {connection: lake, files: \"*.csv\"}    # optional: see `lineate source status --help`
     - {name: recent, entity: airport, events: weather,    # windows; see docs/windows.md
        aggregates: [{name: low, min: temp, over: [1h, 1d]}]}    # low_1h and low_1d
   services:
@@ -55,7 +56,7 @@ list<T> map<string,T> struct<a:T,b:T> vector<float32,768>
 A view keeps its rows if features are added or renamed (`was: OLD_NAME`), if it gets an `identity` and has no \
 deletions, or if `ttl`, `retention`, `from`, `files` or `naive_times` changes. After any other change it starts empty, \
 unless that undoes a rename or a change that emptied it; `lineate fill` loads earlier rows. `apply` asks before a \
-service would answer differently, or rows are removed.";
+service would answer differently, rows are removed, or a source loses its position.";
 
 /// What the progress line says while the change is applied.
 const COMMITTING: &str = "committing";
@@ -70,7 +71,7 @@ pub(crate) struct Arguments {
     /// Only show the plan
     #[arg(long, conflicts_with = "yes")]
     pub(super) plan: bool,
-    /// Do not ask for confirmation if services answer differently or rows are removed
+    /// Do not ask for confirmation if services answer differently, rows are removed or a source starts anew
     #[arg(long)]
     yes: bool,
     /// Give the latest revision to the definitions that a correction could affect, as new versions
@@ -129,7 +130,7 @@ pub(crate) async fn run(
     let mut applied = match question(&planned) {
         Some(_) if yes => request.commit(Some(&planned)).await?,
         Some(question) if confirm::can_ask() => {
-            if !confirm::confirmed(question.to_owned()).await? {
+            if !confirm::confirmed(question).await? {
                 return Err(Error::Usage("nothing was applied".to_owned()));
             }
             request.commit(Some(&planned)).await?
@@ -191,13 +192,20 @@ impl Request<'_> {
 }
 
 /// What has to be confirmed before a plan is applied, if anything.
-fn question(plan: &Plan) -> Option<&'static str> {
-    match (plan.changed_answers.is_empty(), plan.old_rows.is_empty()) {
-        (true, true) => None,
-        (false, true) => Some("Change what these services answer?"),
-        (true, false) => Some("Remove these rows?"),
-        (false, false) => Some("Change what these services answer, and remove these rows?"),
-    }
+fn question(plan: &Plan) -> Option<String> {
+    let steps = [
+        (!plan.changed_answers.iter().all(is_source), "change what these services answer"),
+        (plan.changed_answers.iter().any(is_source), "start these sources anew"),
+        (!plan.old_rows.is_empty(), "remove these rows"),
+    ];
+    let steps: Vec<&str> = steps.into_iter().filter(|(is_needed, _)| *is_needed).map(|(_, step)| step).collect();
+    let text = steps.join(", and ");
+    text.split_at_checked(1).map(|(first, rest)| format!("{}{rest}?", first.to_uppercase()))
+}
+
+/// Whether it stands for a source that gets another origin, and not for a service.
+fn is_source(changed: &ChangedAnswers) -> bool {
+    changed.from.starts_with("source:")
 }
 
 fn read(path: PathBuf) -> Result<DefinitionFile, Error> {
@@ -279,8 +287,14 @@ fn changes(page: &mut Page, plan: &Plan) {
     if !plan.changes.is_empty() {
         page.gap();
     }
-    if !plan.changed_answers.is_empty() {
+    if !plan.changed_answers.iter().all(is_source) {
         changed_answers(page, plan);
+    }
+    for source in plan.changed_answers.iter().filter(|changed| is_source(changed)) {
+        let view = plain(source.from.trim_start_matches("source:"));
+        page.styled(&format!("{} the source of {view} starts anew:", style("!").yellow().bold()));
+        source.differences.iter().for_each(|difference| page.line(&format!("    {difference}")));
+        page.gap();
     }
     for old in &plan.old_rows {
         page.styled(&format!(
@@ -304,7 +318,7 @@ fn changed_answers(page: &mut Page, plan: &Plan) {
         "answer differently once this is applied"
     };
     page.styled(&format!("{} these services {when}:", style("!").yellow().bold()));
-    for service in &plan.changed_answers {
+    for service in plan.changed_answers.iter().filter(|changed| !is_source(changed)) {
         match service.from == service.to {
             true => page.line(&format!("    {}", service.from)),
             false => page.line(&format!("    {} -> {}", service.from, service.to)),

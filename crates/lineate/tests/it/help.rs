@@ -4,7 +4,7 @@ use std::{path::Path, process::Command};
 
 use crate::program::{run_command, run_in};
 
-const COMMANDS: [&str; 78] = [
+const COMMANDS: [&str; 84] = [
     "demo",
     "tutorial",
     "init",
@@ -23,6 +23,12 @@ const COMMANDS: [&str; 78] = [
     "refresh",
     "withdraw",
     "push",
+    "source",
+    "source status",
+    "source wait",
+    "source pause",
+    "source resume",
+    "source retry",
     "export",
     "get",
     "sql",
@@ -102,6 +108,9 @@ fn commands_that_take_much_show_examples() {
         "apply",
         "ingest",
         "push",
+        "source status",
+        "source wait",
+        "source resume",
         "get",
         "dataset create",
         "model register",

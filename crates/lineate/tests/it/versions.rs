@@ -32,7 +32,8 @@ fn the_program_and_its_status_name_version_commit_and_parts() {
     let (parts, label) = if cfg!(feature = "sql") { ("with SQL", "sql") } else { ("without SQL", "no-sql") };
     let printed = run_in(place.path(), &["--version"], "").text();
     let rest = printed.strip_prefix(&format!("lineate {VERSION} (")).expect(&printed);
-    let commit = rest.strip_suffix(&format!("{parts})\n")).expect(&printed);
+    let with = if cfg!(feature = "connectors") { "with" } else { "without" };
+    let commit = rest.strip_suffix(&format!("{parts}) {with} connectors\n")).expect(&printed);
     // HEAD may have moved since the build.
     assert_eq!(is_commit(commit.trim_end_matches(", ")), is_commit("HEAD"), "{printed}");
 

@@ -1,7 +1,7 @@
 //! The other nodes of a cluster, on a port of their own.
 //!
 //! - [`Network`] reaches them: messages of the Raft log, copies of blobs, and requests that only the leader can answer;
-//! - `service` answers them; `forward` passes requests of clients on to the leader;
+//! - `service` answers them; `forward` passes requests of clients on to the leader, and `sources` asks it for their state;
 //! - `joins` runs parts of joins on them, and theirs here;
 //! - `members` makes a cluster of new nodes, and changes which ones belong to it.
 //!
@@ -19,6 +19,7 @@ mod members;
 mod network;
 mod operations;
 mod service;
+mod sources;
 
 use std::{collections::BTreeMap, net::SocketAddr};
 

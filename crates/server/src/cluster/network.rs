@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
 use lineate_node::{
     Error as NodeError, Result as NodeResult,
+    api::SourceStatus,
     peers::{
         BackupStep, BlobPart, FileUses, Inbox, LookupPart, MatchTask, MatchedRows, Outbox, PeerFuture,
         PeerView, Peers, PromisedBlob, RemoteJoins,
@@ -24,7 +25,7 @@ use lineate_proto::peer::{
 use lineate_service::{Error, Result, access::node_name};
 use lineate_state::level::Release;
 use lineate_storage::{Founding, Member, blob::BlobFile};
-use lineate_types::{Hash, PeerId, Principal, limits};
+use lineate_types::{Hash, Name, PeerId, Principal, limits};
 use prometheus_client::metrics::counter::Counter;
 use tokio::{
     sync::{mpsc, watch},
@@ -42,6 +43,7 @@ use super::{
         runtime::PeerRuntime,
     },
     joins::tasks,
+    sources,
 };
 use crate::transport::tls::NodeTls;
 
@@ -395,6 +397,15 @@ impl Peers for Network {
             noted.map_err(|status| unreachable(to, &status))
         });
         Box::pin(async move { telling.await? })
+    }
+
+    fn source_statuses(&self, leader: PeerId, project: Option<Name>) -> PeerFuture<Vec<SourceStatus>> {
+        let network = self.clone();
+        let asking = self.shared.runtime.handle().spawn(async move {
+            let listed = answered(sources::list(&network, leader, project)).await;
+            listed.map_err(|status| unreachable(leader, &status))
+        });
+        Box::pin(async move { asking.await? })
     }
 
     fn look_up(&self, on: PeerId, part: LookupPart) -> PeerFuture<Vec<Bytes>> {

@@ -8,6 +8,7 @@ mod methods;
 mod push;
 mod row_hashes;
 mod serving;
+mod sources;
 mod upload;
 
 use axum::routing::post;
@@ -17,7 +18,7 @@ use lineate_proto::v1::{
     derived_views_server::DerivedViewsServer, ledger_server::LedgerServer, lineage_server::LineageServer,
     models_server::ModelsServer, online_server::OnlineServer, roles_server::RolesServer,
     row_hashes_server::RowHashesServer, runs_server::RunsServer, serving_server::ServingServer,
-    store_server::StoreServer,
+    sources_server::SourcesServer, store_server::StoreServer,
 };
 use lineate_service::{App, methods::PUSH};
 use lineate_types::limits;
@@ -53,6 +54,7 @@ pub(crate) fn routes(app: &App) -> Routes {
         .add_service(bounded!(ModelsServer, app))
         .add_service(bounded!(ChecksServer, app))
         .add_service(bounded!(DerivedViewsServer, app))
+        .add_service(bounded!(SourcesServer, app))
         .add_service(bounded!(RunsServer, app))
         .add_service(bounded!(LineageServer, app))
         .add_service(bounded!(RowHashesServer, app))

@@ -132,6 +132,12 @@ const RULES: &[(&str, Rule)] = &[
     ("/lineate.v1.Serving/LogPredictionRows", WRITE),
     ("/lineate.v1.Serving/LogPredictions", WRITE),
     ("/lineate.v1.Serving/Lookup", READ),
+    ("/lineate.v1.Sources/List", READ),
+    ("/lineate.v1.Sources/Pause", WRITE),
+    // To accept a gap, the operation asks for the role to operate.
+    ("/lineate.v1.Sources/Resume", WRITE),
+    ("/lineate.v1.Sources/Retry", WRITE),
+    ("/lineate.v1.Sources/Wait", READ),
     ("/lineate.v1.Store/CheckFileOptions", WRITE),
     ("/lineate.v1.Store/CountRows", READ),
     ("/lineate.v1.Store/Fill", WRITE),

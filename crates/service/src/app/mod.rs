@@ -19,6 +19,7 @@ use std::{
 
 use lineate_evidence::Signer;
 use lineate_node::{Node, api::NodeStatus, sql::SqlPlugin};
+use lineate_sources::Sources;
 use lineate_state::catalog::Catalog;
 use lineate_tls::Acceptor;
 use lineate_types::{AccessRole, Principal, TimestampUs, limits};
@@ -78,6 +79,8 @@ struct Shared {
     sql: Sql,
     refreshes: Refreshes,
     watcher: Watcher,
+    /// A server sets it before it takes requests.
+    sources: OnceLock<Sources>,
     catalog_cache: CatalogCache,
     served_models: ServedModels,
     started: TimestampUs,
@@ -150,6 +153,7 @@ impl App {
             sql: Sql::new(sql.map(|plugin| plugin.start)),
             refreshes: Refreshes::default(),
             watcher: Watcher::default(),
+            sources: OnceLock::new(),
             catalog_cache: CatalogCache::default(),
             served_models: ServedModels::default(),
             started,
@@ -185,6 +189,21 @@ impl App {
     /// Sets the certificates of the server. Returns false if they were set before.
     pub(crate) fn set_tls(&self, tls: Acceptor) -> bool {
         self.shared.tls.set(tls).is_ok()
+    }
+
+    /// Sets what follows the sources of views. Returns false if it was set or used before.
+    pub(crate) fn set_sources(&self, sources: Sources) -> bool {
+        self.shared.sources.set(sources).is_ok()
+    }
+
+    /// The operations on sources. An embedded store has no connections.
+    pub(crate) fn sources(&self) -> &Sources {
+        self.shared.sources.get_or_init(Sources::default)
+    }
+
+    /// Whether the store is open in the process of its caller, without a server.
+    pub(crate) fn is_embedded(&self) -> bool {
+        matches!(self.admission(), Admission::Embedded(_))
     }
 
     /// A line for each certificate of the server that is due for renewal.

@@ -16,7 +16,7 @@ use lineate_types::{Name, Requester};
 
 use super::{
     first_project::{self, SecondProject},
-    results, watches, yaml,
+    results, sources, watches, yaml,
 };
 use crate::{
     App, Result, blocking,
@@ -84,6 +84,7 @@ impl Prepared {
         app.check_project(&read.project)?;
         read.check_counts()?;
         results::check_definitions(app, &read)?;
+        sources::check(app, &read)?;
         watches::check(app, &read).await?;
         let revising = app.node().definitions().revising(upgrade).await?;
         let (definitions, query_warnings) = match read.views.iter().any(|view| view.derived().is_some()) {
@@ -109,6 +110,7 @@ impl Prepared {
             let warnings = name.and_then(|name| query_warnings.get(&name)).into_iter().flatten();
             change.details.extend(warnings.map(|warning| format!("warning: {warning}")));
         }
+        sources::warn(&app, &definitions, &mut plan);
         first_project::settle(&app, second, plan, intent == Intent::Plan).await
     }
 }

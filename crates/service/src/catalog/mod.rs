@@ -7,6 +7,7 @@ mod first_project;
 mod resolve;
 pub(crate) mod results;
 pub mod search;
+pub(crate) mod sources;
 mod watches;
 mod yaml;
 
@@ -30,7 +31,7 @@ use crate::{App, Error, Result, messages::parse};
 pub use apply::{apply, apply_definitions, apply_with_progress, plan_with_progress};
 pub use first_project::ensure_project;
 pub use resolve::{
-    has_project, has_service, newest_views, project, projects, snapshot, tags_of_view, versions, view,
+    has_project, has_service, has_source, newest_views, project, projects, snapshot, tags_of_view, versions, view,
     view_named,
 };
 
@@ -156,6 +157,7 @@ impl<'a> Describer<'a> {
             revision_warning: Reviewer { catalog: &self.catalog, engine }.outdated_view(view),
             rules,
             fresh_us,
+            source: self.catalog.source(&view.project, &view.name).map(sources::message),
             project: view.project.to_string(),
             name: view.name.to_string(),
             version: view.version,

@@ -74,6 +74,11 @@ pub fn has_service(app: &App, view: &ViewDefinition) -> bool {
     app.node().meta().read().catalog().live_service(&view.project, &service).is_ok()
 }
 
+/// Whether the store itself reads the rows of a view from a source.
+pub fn has_source(app: &App, view: &ViewDefinition) -> bool {
+    app.node().meta().read().catalog().source(&view.project, &view.name).is_some()
+}
+
 /// The tags of a view. Reads from disk, so it must run on a blocking thread.
 pub fn tags_of_view(app: &App, view: &ViewDefinition) -> BTreeMap<String, String> {
     app.node().definitions().annotations(NodeKind::View, &view.project, &view.name).tags

@@ -25,9 +25,14 @@ pub(super) fn parse_name<'n>(app: &App, node: &'n str) -> Result<(&'n str, Name,
     app.check_project(&project).map(|()| (kind, project, name))
 }
 
-/// Removes `check:NAME` or `monitor:MODEL@ALIAS`, or says what would be removed.
+/// Removes `check:NAME` or `monitor:MODEL@ALIAS`, or says what would be removed. Refuses `source:VIEW`.
 pub(crate) async fn remove(app: &App, request: RemoveRequest) -> Result<Removal> {
     let RemoveRequest { node, plan, reason, position, .. } = request;
+    if let Some((_, view)) = node.split_once("source:") {
+        return Err(Error::Invalid(format!(
+            "a source and its check belong to their view; apply the view without `source`, or run `lineate source pause {view}`"
+        )));
+    }
     let (kind, project, shown) = parse_name(app, &node)?;
     let name = if kind == "monitor" { format!("model:{shown}") } else { shown.to_owned() };
     let (requester, records) = (parse::requester(app.principal(), position)?, app.node().records());

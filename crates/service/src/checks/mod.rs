@@ -95,6 +95,7 @@ async fn selected(app: &App, store: &Store, node: &str) -> Result<Vec<DefinedWat
         let is_selected = match (kind, &defined.watch) {
             ("check", Watch::Check(check)) => check.name.as_str() == name,
             ("view", Watch::View(watch)) => watch.view.as_str() == name,
+            ("view" | "source", Watch::Source(source)) => source.view.as_str() == name,
             // A query that cannot be planned may be about the view.
             ("view", Watch::Check(check)) => {
                 let views = views_read(store, &project, &check.fails).await;

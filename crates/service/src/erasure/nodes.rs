@@ -59,7 +59,9 @@ pub async fn retire(app: &App, request: RetireRequest) -> Result<Retirement> {
 }
 
 async fn run(app: &App, request: RemoveRequest, progress: OnProgress) -> Result<Removal> {
-    if request.node.starts_with("check:") || request.node.starts_with("monitor:") {
+    // `source:b3:…` is the record of a file.
+    let is_source = request.node.strip_prefix("source:").is_some_and(|view| !view.contains(':'));
+    if request.node.starts_with("check:") || request.node.starts_with("monitor:") || is_source {
         return checks::definitions::remove(app, request).await;
     }
     let RemoveRequest { node, plan, reason, position, cascade, confirmed } = request;

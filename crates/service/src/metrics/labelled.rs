@@ -71,6 +71,16 @@ pub(super) const LABELLED_FIGURES: &[LabelledFigure] = &[
         }),
     },
     LabelledFigure {
+        name: "source_lag",
+        help: "Age of the newest moment up to which all rows of a source are committed, on the leader",
+        of: Values::Seconds(|reading| {
+            let lags = reading.source_lags.iter().map(|(project, view, lag)| {
+                (vec![("project", project.to_string()), ("view", view.to_string())], lag.0 as f64 / 1e6)
+            });
+            lags.collect()
+        }),
+    },
+    LabelledFigure {
         name: "certificate_expiry",
         help: "Time until the certificate of the server, or that of its authority, expires",
         of: Values::Seconds(|reading| {

@@ -152,6 +152,7 @@ fn empty(name: Name) -> authored::View {
         files: None,
         rules: Vec::new(),
         fresh: None,
+        source: None,
     }
 }
 
@@ -200,6 +201,7 @@ fn as_authored(catalog: &Catalog, view: &ViewDefinition, said: Annotations) -> a
         files: view.files.clone(),
         rules,
         fresh: text(fresh),
+        source: catalog.source(&view.project, &view.name).map(Into::into),
     }
 }
 

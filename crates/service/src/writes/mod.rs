@@ -6,5 +6,6 @@ pub mod loads;
 pub mod push;
 pub mod refreshes;
 pub mod sessions;
+mod sourced;
 pub mod uploads;
 pub mod withdrawals;

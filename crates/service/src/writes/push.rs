@@ -14,7 +14,7 @@ use lineate_types::{
     FileOptions, Fingerprint, HasKind, Hash, Name, SessionPosition, VersionedName, ViewDefinition, limits,
 };
 
-use super::sessions::AckLayout;
+use super::{sessions::AckLayout, sourced};
 use crate::{
     App, Error, Result, blocking, catalog,
     messages::{self, parse},
@@ -82,6 +82,7 @@ where
         async move {
             let DecodedBatch { sequence, layout, rows, rows_before, position } = decoding.await?;
             let push = preparer.prepare(rows, rows_before, position).await?;
+            check_sourced(&app, &preparer, &push)?;
             Ok(((sequence, layout, redefined(&app, &preparer, &push).await?), push))
         }
     });
@@ -105,6 +106,7 @@ where
 /// A row does not fit.
 pub async fn write_batch(app: &App, pusher: &Pusher, rows: InputRows, before: u64) -> Result<u64> {
     let push = pusher.prepare(rows, before, None).await?;
+    check_sourced(app, pusher, &push)?;
     let written = pusher.write(push).await?.await?;
     app.metrics().rows_written(written.rows);
     Ok(written.rows)
@@ -167,11 +169,17 @@ pub(crate) async fn write_once(
         lineate_node::Error::ResourceExhausted(too_large) => Error::Invalid(too_large),
         other => other.into(),
     })?;
+    check_sourced(app, pusher, &push)?;
     let warnings = redefined(app, pusher, &push).await?;
     let Written { commit_time, rows, repeated, notices } = pusher.write(push).await?.await?;
     app.metrics().rows_written(if repeated { 0 } else { rows });
     let (commit_time_us, notices) = (app.time_us(commit_time), all_notices(notices, warnings));
     Ok(PushAck { sequence: 1, rows, duplicate: repeated, commit_time_us, notices })
+}
+
+/// Refuses rows that only a source may write.
+fn check_sourced(app: &App, pusher: &Pusher, push: &Push) -> Result<()> {
+    pusher.view().zip(push.rows()).map_or(Ok(()), |(view, rows)| sourced::check_batch(app, view, rows))
 }
 
 /// Warns if the rows are predictions of a model that is served other definitions than it was trained on.

@@ -2,6 +2,7 @@
 
 pub(super) mod drift;
 pub(super) mod results;
+pub(super) mod sources;
 
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use lineate_service::{App, Error, checks};
 use lineate_types::TimestampUs;
 use tokio::time::timeout;
 
+use self::sources::Sources;
 use super::parts;
 use crate::{
     failure::{Failure, Result},
@@ -75,6 +77,7 @@ fn count(all: &[CheckResult], state: &str) -> u64 {
 /// All checks.
 pub(crate) async fn list(visit: Visit) -> Result<Reply> {
     let (all, now) = (last(&visit.app, visit.field("project")).await?, visit.app.now());
+    let mut sources = Sources::of_project(&visit.app, visit.field("project")).await;
     let row = |result: &CheckResult| {
         vec![
             results::badge(results::state(result)),
@@ -86,13 +89,13 @@ pub(crate) async fn list(visit: Visit) -> Result<Reply> {
         ]
     };
     let table = Table::new(&["State", "Check", "Definition", "Since", "Checked", "Models at risk"])
-        .or("none is defined; a file for `lineate apply` can have `checks` and `monitors`, and a view `fresh`")
+        .or("none is defined; a file for `lineate apply` can have `checks` and `monitors`, and a view `fresh` or a `source`")
         .rows(all.iter().map(row));
-    let mut page = Page::new("Checks");
+    let mut page = Page::new("Checks").notices(sources.unread());
     for state in results::STATES.into_iter().filter(|_| !all.is_empty()) {
         page = page.figure(&words::label(state), Cell::number(count(&all, state)));
     }
-    Ok(Reply::Page(page.wide(Section::new("Last results", table)).elsewhere(last_elsewhere())))
+    Ok(Reply::Page(page.wide(Section::new("Last results", table)).wide(sources.table()).elsewhere(last_elsewhere())))
 }
 
 fn last_elsewhere() -> Section {
@@ -127,7 +130,12 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
         true => Some(drift::Monitor::read(app, result.clone()).await?),
         false => None,
     };
+    let mut source = match name.strip_prefix("source:") {
+        Some(view) => Sources::of_view(app, project, view).await,
+        None => Sources::default(),
+    };
     let (kind, node) = match name.split_once(':') {
+        Some(("source", view)) => ("Source", format!("source:{project}/{view}")),
         Some(("view", view)) => ("Freshness", format!("view:{project}/{view}")),
         Some(("model", model)) => ("Monitor", format!("model:{project}/{model}")),
         Some(_) => ("Deliveries", String::new()),
@@ -136,6 +144,7 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
     // An alias that no version has is no node.
     let subject = match kind {
         "Freshness" => Cell::node(&node),
+        "Source" => Cell::node(&node.replacen("source:", "view:", 1)),
         "Monitor" if results::has_passed(&result) => results::models(&result),
         _ => Cell::default(),
     };
@@ -160,7 +169,9 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
         .about(Cell::from(kind).and("in").and(parts::project(project)))
         .badges(results::badge(results::state(&result)))
         .action("All checks", "checks".to_owned())
+        .notices(source.unread())
         .main(Section::new("Last result", facts))
+        .main(source.details(app))
         .side(definition)
         .elsewhere(commands);
     let parts = match monitor {

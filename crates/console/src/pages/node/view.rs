@@ -15,6 +15,7 @@ use crate::{
     failure::{Result, blocking},
     html::{Bar, Block, Cell, Chart, Facts, Notice, Page, Section, Table, Tone, links, words},
     pages::{
+        checks::sources::Sources,
         lineage,
         parts::{self, Subject},
     },
@@ -29,6 +30,10 @@ pub(super) async fn page(visit: Visit, subject: Subject, detail: Detail) -> Resu
     let definition = catalog::view_named(&visit.app, &subject.reference())?;
     let newest_event = activity::newest_event(&visit.app, &definition).await;
     let mut watched = Watched::read(&visit.app, &definition).await?;
+    let mut source = match catalog::has_source(&visit.app, &definition) {
+        true => Sources::of_view(&visit.app, definition.project.as_str(), definition.name.as_str()).await,
+        false => Sources::default(),
+    };
     blocking(move || {
         let (app, now) = (&visit.app, visit.app.now());
         let (view, versions) = (subject.view(app)?, subject.versions(app)?);
@@ -60,6 +65,7 @@ pub(super) async fn page(visit: Visit, subject: Subject, detail: Detail) -> Resu
             .lead(annotations.description.as_deref().unwrap_or_default())
             .notices(failed.into_iter().chain(warning.flatten()).chain(unknown))
             .notices(view.revision_warning.as_deref().map(|why| Notice::warning(Cell::message(why))))
+            .notices(source.notices())
             .notices(watched.notices())
             .figure(if view.events.is_empty() { "Rows" } else { "Events" }, Cell::number(extent.rows))
             .figure("Newest event", age(newest_event))
@@ -78,6 +84,7 @@ pub(super) async fn page(visit: Visit, subject: Subject, detail: Detail) -> Resu
                     .beside(Cell::link("All that depends on it", links::impact(&subject.title))),
             )
             .main(loads(&visit, &subject, &definition)?)
+            .side(source.details(app))
             .side(watched.freshness(&view, now))
             .side(Section::new("Definition", facts(&subject, &view)))
             .side(versions.section())

@@ -23,8 +23,9 @@ use crate::{
 
 const EXAMPLES: &str = "\
 Examples:
-  lineate check                               all checks, monitors, and views with `fresh`
-  lineate check view:sales                    its freshness, and the checks that read it
+  lineate check                               all checks, monitors, sources, and views with `fresh`
+  lineate check view:sales                    its freshness, its source, and the checks that read it
+  lineate check source:sales                  whether its source reads, and has rejected nothing
   lineate check model:churn@production        a monitor
   lineate check model:churn@v3                would it pass the gates of its model?
   lineate check --junit checks.xml --markdown checks.md
@@ -44,7 +45,7 @@ type Render = fn(&CheckReport) -> String;
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
-    /// check:NAME, view:NAME, model:NAME[@ALIAS] or model:NAME@vN [default: all checks]
+    /// check:NAME, view:NAME, source:VIEW, model:NAME[@ALIAS] or model:NAME@vN [default: all checks]
     #[arg(value_name = "NODE", default_value = "", hide_default_value = true)]
     node: String,
     /// Compute freshness and monitors for this time, and record nothing

@@ -14,9 +14,16 @@ pub(super) const TITLES: [&str; 6] = ["state", "about", "statistic", "value", "l
 /// The most findings of a check in a terminal. The other formats have all.
 const SHOWN: usize = 20;
 /// In a detail, the server puts the text of an error behind one of these and a colon.
-const BEFORE_CAUSE: [&str; 3] = ["it cannot be computed", "they cannot be compared", "they cannot be read"];
+const BEFORE_CAUSE: [&str; 6] = [
+    "it cannot be computed",
+    "they cannot be compared",
+    "they cannot be read",
+    "it has stopped",
+    "its retries keep failing",
+    "it began to retry less than five minutes ago",
+];
 
-/// Removes the errors that made checks unknown. They can quote rows, and the readers of a file may have no access to those.
+/// Removes the errors that made checks unknown, and those of sources. They can quote rows, and the readers of a file may have no access to those.
 pub(super) fn without_causes(mut report: CheckReport) -> CheckReport {
     for result in &mut report.results {
         for CheckFinding { detail, .. } in result.summary.iter_mut().chain(&mut result.findings) {

@@ -9,12 +9,15 @@ use lineate_types::{DurationUs, Name};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::size::ByteSize;
+use super::{
+    connections::{self, Connection},
+    size::ByteSize,
+};
 use crate::{error::Error, local_path};
 
 /// The largest configuration file, in bytes.
 const FILE_BYTES: u64 = 256 * 1024;
-const SETTINGS: [&str; 16] = [
+const SETTINGS: [&str; 17] = [
     "data_dir",
     "listen",
     "resp",
@@ -31,6 +34,7 @@ const SETTINGS: [&str; 16] = [
     "objects",
     "telemetry",
     "alerts",
+    "connections",
 ];
 /// Settings of format 2 that have no effect any more. They are accepted, but not suggested.
 const RETIRED: [&str; 1] = ["shards"];
@@ -88,6 +92,8 @@ pub(super) struct File {
     pub(super) telemetry: Telemetry,
     /// Webhooks that are told when the result of a check changes.
     pub(super) alerts: Vec<Alert>,
+    /// The object stores, directories, clusters of Kafka and databases that the sources of views read. Use the same on all nodes.
+    pub(super) connections: Vec<Connection>,
 }
 
 /// An item of `alerts`.
@@ -277,19 +283,24 @@ fn parse(text: &str) -> Result<File, String> {
             check(section, inner.keys(), known)?;
         }
     }
+    let items = settings.get("connections").and_then(Value::as_array).into_iter().flatten();
+    for item in items.filter_map(Value::as_object) {
+        check("connections", item.keys(), &connections::SETTINGS)?;
+    }
     let file: File = serde_saphyr::from_str(text).map_err(|cause| cause.to_string())?;
     paths(&file).try_for_each(local_path::check)?;
     Ok(file)
 }
 
 /// The settings that name files or directories.
-fn paths(File { data_dir, tls, signing, alerts, .. }: &File) -> impl Iterator<Item = &PathBuf> {
+fn paths(File { data_dir, tls, signing, alerts, connections, .. }: &File) -> impl Iterator<Item = &PathBuf> {
     let single = [data_dir, &tls.certificate, &tls.key, &tls.authority, &signing.last_signed];
     single
         .into_iter()
         .flatten()
         .chain(&signing.keys)
         .chain(alerts.iter().filter_map(|alert| alert.secret_file.as_ref()))
+        .chain(connections.iter().flat_map(|connection| connection.secret_files.values()))
 }
 
 /// Rejects an unknown setting and suggests the nearest one.

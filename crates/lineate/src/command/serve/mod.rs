@@ -1,5 +1,6 @@
 //! `lineate serve`.
 
+mod connections;
 mod file;
 mod settings;
 mod size;
@@ -13,6 +14,7 @@ use std::{
 use clap::Args;
 use lineate_client::DEFAULT_ADDRESS;
 use lineate_server::{AllowedHost, ListenAddress, Server, TlsOptions};
+use lineate_sources::Sources;
 use lineate_storage::is_world_accessible;
 use serde_json::{Value, json};
 
@@ -47,6 +49,8 @@ Options override the environment, which overrides the file, which overrides the 
   signing:            keys --signing-key (LINEATE_SIGNING_KEY), command, last_signed
   objects:            url --objects (LINEATE_OBJECTS), after, cache_bytes
   alerts:             a list of url, format, secret_file, projects
+  connections:        a list of name, projects, url or kafka or database, registry,
+                      allow, options, secret_files
   bounds:             connections, idle_timeout, send_timeout, query_timeout, drain_timeout
   telemetry:          endpoint (OTEL_EXPORTER_OTLP_ENDPOINT), such as http://host:4317,
                       log (LINEATE_LOG) info, log_format (LINEATE_LOG_FORMAT) text or json
@@ -135,6 +139,7 @@ async fn serve(
     let server = server
         .with_election_timeout(settings.election_timeout)
         .with_alerts(settings.alerts)
+        .with_sources(Sources::new(settings.connections, this_build::CONNECTORS))
         .with_protect_records(settings.protect_records)
         .with_keep_for_backups(settings.keep_for_backups);
     if is_world_accessible(&data_dir)? {

@@ -6,6 +6,7 @@ use lineate_server::{
     AllowedHost, Bounds, ClusterOptions, ListenAddress, Release, RemoteJoins, ServeOptions, SigningOptions,
     TlsOptions, Webhook,
 };
+use lineate_sources::Connections;
 use lineate_tls::Identity;
 use lineate_types::{DurationUs, Name, limits};
 
@@ -33,6 +34,7 @@ pub(super) struct Settings {
     pub(super) has_shards: bool,
     pub(super) telemetry: telemetry::Settings,
     pub(super) alerts: Vec<Webhook>,
+    pub(super) connections: Connections,
 }
 
 /// Looks up an environment variable. An empty one counts as unset.
@@ -67,6 +69,7 @@ pub(super) fn resolve(
         objects,
         telemetry,
         alerts,
+        connections,
     } = path.as_deref().map(file::read).transpose()?.unwrap_or_default();
 
     if global.addr.is_some() {
@@ -134,6 +137,7 @@ pub(super) fn resolve(
         },
         allowed_hosts: hosts(arguments, variable("LINEATE_ALLOWED_HOSTS"), allowed_hosts)?,
         alerts: alerts.into_iter().zip(1..).map(webhook).collect::<Result<_, _>>()?,
+        connections: super::connections::resolve(connections)?,
         has_shards: shards.is_some() || variable("LINEATE_SHARDS").is_some(),
         telemetry: telemetry::Settings {
             endpoint: variable("OTEL_EXPORTER_OTLP_ENDPOINT").or(telemetry.endpoint),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use lineate_client::v1::{
     Annotations, CatalogListing, Column, Definition, Entity, Service, View,
     definition::Definition as Kind,
-    view::{Aggregate, Identity},
+    view::{Aggregate, Identity, Source},
 };
 use lineate_types::DurationUs;
 use serde_json::{Map, Value, json};
@@ -123,6 +123,7 @@ fn show_view(page: &mut Page, view: &View) {
         ("event time", view.event_time.clone()),
         ("created time", view.created_time.clone().unwrap_or_default()),
         ("identity", view.identity.as_ref().map(identity).unwrap_or_default()),
+        ("source", view.source.as_ref().map(source).unwrap_or_default()),
         ("events", view.events.clone()),
         ("query", view.sql.iter().flat_map(|sql| sql.lines()).map(str::trim).collect::<Vec<_>>().join(" ")),
         ("refresh", schedule(view).unwrap_or_default()),
@@ -178,6 +179,18 @@ fn warn(page: &mut Page, warning: Option<&str>) {
 fn schedule(view: &View) -> Option<String> {
     let since = view.refresh_since_us.map(|since| format!(" since {}", number::time(since)));
     Some(format!("every {}{}", duration(view.refresh_every_us?), since.unwrap_or_default()))
+}
+
+fn source(source: &Source) -> String {
+    let settings = [
+        Some(source.origin.clone()),
+        source.format.clone(),
+        source.every_us.map(|every| format!("every {}", duration(every))),
+        source.settle_us.map(|settle| format!("settle {}", duration(settle))),
+        source.since_us.map(|since| format!("since {}", number::time(since))),
+        (source.known == "source").then(|| "known at its own times".to_owned()),
+    ];
+    settings.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
 fn identity(identity: &Identity) -> String {
@@ -264,7 +277,7 @@ fn view_document(view: &View) -> Value {
             "description": number::text_or_null(description(view.annotations.as_ref(), &feature.name)),
         })
     });
-    let document = json!({
+    let mut document = json!({
         "kind": "view",
         "project": view.project,
         "name": view.name,
@@ -301,7 +314,27 @@ fn view_document(view: &View) -> Value {
         "revision": view.revision.max(1),
         "revision_warning": view.revision_warning,
     });
+    document["source"] = view.source.as_ref().map_or(Value::Null, source_document);
     annotated(document, view.annotations.as_ref())
+}
+
+/// The source as a definition has it, with the defaults filled in.
+fn source_document(source: &Source) -> Value {
+    let settings = [
+        ("connection", Some(source.connection.clone())),
+        ("files", source.files.clone()),
+        ("topic", source.topic.clone()),
+        ("format", source.format.clone()),
+        ("table", source.table.clone()),
+        ("cursor", source.cursor.clone()),
+        ("delta", source.delta.clone()),
+        ("every", source.every_us.map(duration)),
+        ("settle", source.settle_us.map(duration)),
+        ("since", source.since_us.map(number::time)),
+        // Only a view with a created time may state it.
+        ("known", Some(source.known.clone()).filter(|known| known != "arrival")),
+    ];
+    Value::Object(settings.into_iter().filter_map(|(name, value)| Some((name.to_owned(), json!(value?)))).collect())
 }
 
 fn aggregate_document(aggregate: &Aggregate) -> Value {

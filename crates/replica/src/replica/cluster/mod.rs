@@ -6,3 +6,4 @@ pub(super) mod level;
 pub(super) mod membership;
 pub(super) mod recovery;
 pub(super) mod removal;
+mod sources;

@@ -1,5 +1,5 @@
-//! Tables about the store itself: its definitions, loads, segments, training sets, models, lineage, nodes and running work. Each
-//! has a module of its name.
+//! Tables about the store itself: its definitions, sources, loads, segments, training sets, models, lineage, nodes and running work.
+//! Each has a module of its name.
 //!
 //! They show the newest state, and only the projects that the caller may read.
 
@@ -13,6 +13,7 @@ mod models;
 mod nodes;
 mod segments;
 mod services;
+mod sources;
 mod values;
 mod views;
 mod work;
@@ -33,7 +34,7 @@ use crate::{
     protocol::{Part, ScanRequest, ScanSize},
 };
 
-const TABLES: [&SystemTable; 12] = [
+const TABLES: [&SystemTable; 13] = [
     &datasets::DATASETS,
     &features::FEATURES,
     &lineage_edges::LINEAGE_EDGES,
@@ -44,6 +45,7 @@ const TABLES: [&SystemTable; 12] = [
     &nodes::NODES,
     &segments::SEGMENTS,
     &services::SERVICES,
+    &sources::SOURCES,
     &views::VIEWS,
     &work::WORK,
 ];
@@ -61,7 +63,7 @@ struct SystemTable {
 
 /// Some rows of a table.
 struct Page {
-    rows: Vec<Row>,
+    rows: Result<Vec<Row>>,
     /// Returns the next ones. `None` if these are the last.
     next: Option<ReadPage>,
 }
@@ -71,7 +73,7 @@ type ReadPage = Box<dyn FnOnce(&Session, &Node) -> Page + Send>;
 impl Page {
     /// All rows of a table.
     fn all(rows: impl Iterator<Item = Row>) -> Self {
-        Self { rows: rows.collect(), next: None }
+        Self { rows: Ok(rows.collect()), next: None }
     }
 
     /// Some rows of a table, which `read` returns in parts. `last` is what it has to know to return those behind them. `None` if there are
@@ -84,7 +86,7 @@ impl Page {
         let next = last.map(|last| -> ReadPage {
             Box::new(move |session: &Session, node: &Node| read(session, node, Some(last)))
         });
-        Self { rows, next }
+        Self { rows: Ok(rows), next }
     }
 }
 
@@ -139,10 +141,11 @@ impl Source for SystemSource {
         let mut next: Option<ReadPage> = Some(Box::new(self.table.read));
         while let Some(read) = next.filter(|_| left > 0) {
             let session = self.session.clone();
-            let mut page = self.session.served.run(move |node| read(&session, node))?;
-            page.rows.truncate(left);
-            left -= page.rows.len();
-            for rows in values::parts(&page.rows, &self.columns) {
+            let page = self.session.served.run(move |node| read(&session, node))?;
+            let mut all = page.rows?;
+            all.truncate(left);
+            left -= all.len();
+            for rows in values::parts(&all, &self.columns) {
                 take(batch_of(self.table.columns, &self.columns, rows)?)?;
             }
             next = page.next;

@@ -1,0 +1,110 @@
+//! The setting `connections`: the systems that sources read.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use lineate_sources::{Connections, System};
+use lineate_types::Name;
+use serde::Deserialize;
+
+use crate::error::Error;
+
+pub(super) const SETTINGS: [&str; 9] =
+    ["name", "projects", "url", "kafka", "registry", "database", "allow", "options", "secret_files"];
+
+/// An item of `connections`. It has one of `url`, `kafka` and `database`.
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct Connection {
+    /// What the `source` of a view calls it.
+    name: String,
+    /// The projects whose views may read it.
+    projects: Vec<String>,
+    /// For files and Delta tables: `file:///DIRECTORY`, `s3://BUCKET/PREFIX`, `gs://…` or `az://…`. Sources read only below it.
+    url: Option<String>,
+    /// For topics: some brokers as `HOST:PORT`, with commas between them.
+    kafka: Option<String>,
+    /// The URL of the schema registry, for topics in Avro.
+    registry: Option<String>,
+    /// For tables: `postgresql`. The option `uri` says where it is.
+    database: Option<String>,
+    /// The topics or tables that may be read, such as `payments*` or `public.accounts`. Required with `kafka` and `database`.
+    #[serde(default)]
+    allow: Vec<String>,
+    /// Options of the library that reads it, such as `security.protocol` or `aws_region`. Numbers and booleans are passed as written.
+    #[serde(default)]
+    #[cfg_attr(test, schemars(extend("additionalProperties" = {"type": ["string", "number", "boolean"]})))]
+    options: BTreeMap<String, String>,
+    /// Further options, each with the local file that has its value. The files are read at each connect.
+    #[serde(default)]
+    pub(super) secret_files: BTreeMap<String, PathBuf>,
+}
+
+/// Checks the items, without connecting.
+///
+/// # Errors
+/// One is invalid. The error quotes no address and no option, since these can have secrets.
+pub(super) fn resolve(items: Vec<Connection>) -> Result<Connections, Error> {
+    let resolved = items.into_iter().map(|item| {
+        let name = item.name.clone();
+        connection(item).map_err(|why| format!("connection `{name}`: {why}"))
+    });
+    resolved.collect::<Result<Vec<_>, String>>().and_then(Connections::new).map_err(Error::Usage)
+}
+
+fn connection(item: Connection) -> Result<lineate_sources::Connection, String> {
+    let Connection { name, projects, url, kafka, registry, database, allow, options, secret_files } = item;
+    if registry.is_some() && kafka.is_none() {
+        return Err("`registry` is only for `kafka`".into());
+    }
+    if let Some(twice) = secret_files.keys().find(|option| options.contains_key(*option)) {
+        return Err(format!("`{twice}` is in both `options` and `secret_files`; remove one"));
+    }
+    let system = match (url, kafka, database) {
+        (Some(url), None, None) => System::Objects { url },
+        (None, Some(brokers), None) => System::Kafka { brokers, registry },
+        (None, None, Some(kind)) if kind.eq_ignore_ascii_case("postgresql") => System::Postgresql,
+        (None, None, Some(_)) => {
+            return Err("`database` must be `postgresql`; its address belongs in `secret_files: {uri: FILE}`".into());
+        }
+        _ => return Err("name exactly one of `url`, `kafka` and `database`".into()),
+    };
+    let projects: Result<Vec<Name>, _> = projects.into_iter().map(Name::new).collect();
+    Ok(lineate_sources::Connection {
+        name: Name::new(name).map_err(|cause| cause.to_string())?,
+        projects: projects.map_err(|cause| format!("project {cause}"))?,
+        system,
+        allow,
+        options,
+        secret_files,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(fields: &str) -> Result<lineate_sources::Connection, String> {
+        connection(serde_saphyr::from_str(&format!("{{name: c, projects: [p], {fields}}}")).expect(fields))
+    }
+
+    #[test]
+    fn numbers_and_booleans_are_options_as_they_are_written() {
+        let read = read("kafka: 'a:1', options: {a.ms: 5000, b: true, c: 007, d: 1.50}").expect("is valid");
+        assert_eq!(read.options.into_values().collect::<Vec<_>>(), ["5000", "true", "007", "1.50"]);
+    }
+
+    #[test]
+    fn a_wrong_connection_is_refused_without_its_secrets() {
+        for (fields, expected) in [
+            ("allow: []", "exactly one"),
+            ("url: 's3://b', kafka: 'a:1'", "exactly one"),
+            ("url: 's3://b', registry: 'https://u:hush@r'", "only for `kafka`"),
+            ("database: 'postgresql://u:hush@h/d'", "must be `postgresql`"),
+            ("database: postgresql, options: {uri: hush}, secret_files: {uri: f}", "remove one"),
+        ] {
+            let error = read(fields).expect_err(fields);
+            assert!(error.contains(expected) && !error.contains("hush"), "{error}");
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! The setting `source` of views: what the server must have for it, and how it is described.
+
+use lineate_proto::v1::{Plan, view};
+use lineate_state::catalog::{
+    authored::{self, Definitions},
+    sources::{Known, MessageFormat, Origin, Source},
+};
+
+use crate::{App, Error, Result};
+
+/// What an embedded store says about each source.
+pub(crate) const NEEDS_SERVER: &str =
+    "only a server follows sources; run `lineate serve` with their `connections` in its settings";
+
+/// Checks that this server can read the sources of a file. An embedded store has no connections, and reads none.
+pub(super) fn check(app: &App, file: &Definitions) -> Result<()> {
+    for view in file.views.iter().filter(|_| !app.is_embedded()) {
+        // The plan says what is wrong with the definition itself.
+        let Some(Ok(source)) = view.source.as_ref().map(|source| source.resolve(&view.name)) else { continue };
+        let checked = app.sources().check(&file.project, &source);
+        checked.map_err(|why| Error::Invalid(format!("view `{}`: source: {why}", view.name)))?;
+    }
+    Ok(())
+}
+
+/// Says in the plan of an embedded store that it does not follow its sources.
+pub(super) fn warn(app: &App, file: &Definitions, plan: &mut Plan) {
+    for view in file.views.iter().filter(|view| view.source.is_some() && app.is_embedded()) {
+        let changes = plan.changes.iter_mut().filter(|change| change.what == "source");
+        for change in changes.filter(|change| change.name.split(' ').next() == Some(view.name.as_str())) {
+            change.consequences.push(NEEDS_SERVER.to_owned());
+        }
+    }
+}
+
+/// A source with the settings of its kind.
+pub(super) fn message(source: &Source) -> view::Source {
+    let authored::Source { files, topic, format, table, cursor, delta, every, .. } = authored::Source::from(source);
+    let format = format.map(|format| match format {
+        MessageFormat::Json => "json",
+        MessageFormat::Avro => "avro",
+    });
+    let known = match source.known {
+        Known::Arrival => "arrival",
+        Known::Source => "source",
+    };
+    let settle_us = match &source.origin {
+        Origin::Table { cursor: Some(_), settle, .. } => Some(settle.0),
+        _ => None,
+    };
+    view::Source {
+        connection: source.connection.to_string(),
+        files,
+        topic,
+        format: format.map(str::to_owned),
+        table,
+        cursor,
+        delta,
+        known: known.to_owned(),
+        since_us: source.since.map(|since| since.0),
+        every_us: every.map(|_| source.every.0),
+        settle_us,
+        origin: source.to_string(),
+    }
+}

@@ -1,0 +1,226 @@
+//! The sources of views: what they are doing, waiting for them, and steering them. `lineate-sources` does the work.
+
+use std::time::Duration;
+
+use lineate_node::{
+    Error as NodeError,
+    api::{OnProgress, Progress, SourceState, SourceStatus},
+};
+use lineate_proto::v1::{
+    self, ListSourcesRequest, PauseSourceRequest, ResumeSourceRequest, ResumedSource, RetriedMessages,
+    RetrySourceEvent, RetrySourceRequest, SourceListing, WaitForSourceEvent, WaitForSourceRequest,
+    retry_source_event, wait_for_source_event,
+};
+use lineate_types::{DurationUs, Name};
+use tokio::time::{sleep, timeout};
+
+use crate::{
+    App, Error, Result,
+    catalog::{self, sources::NEEDS_SERVER},
+    messages::parse,
+    streams::{Events, work},
+    trace,
+};
+
+/// How often a caller that waits gets progress.
+const PROGRESS_PAUSE: Duration = Duration::from_secs(1);
+
+/// The sources of a view, of a project, or all that the caller may see, as the leader knows them.
+///
+/// # Errors
+/// The project does not exist, the view has no source, or the leader cannot be reached.
+pub async fn list(app: &App, request: &ListSourcesRequest) -> Result<SourceListing> {
+    if !request.view.is_empty() {
+        let (project, view) = named(app, &request.view)?;
+        return Ok(SourceListing { sources: vec![message(app, status(app, &project, &view).await?)] });
+    }
+    let project = (!request.project.is_empty()).then(|| Name::new(request.project.as_str()));
+    let project = project.transpose().map_err(|cause| Error::Invalid(format!("project {cause}")))?;
+    if let Some(project) = &project {
+        app.check_project(project)?;
+        if !catalog::has_project(app, project) {
+            return Err(NodeError::NotFound(format!("project `{project}` does not exist")).into());
+        }
+    }
+    let all = app.node().sources().known_to_leader(project.as_ref()).await?;
+    let visible = all.into_iter().filter(|status| app.may_use(&status.project));
+    Ok(SourceListing { sources: visible.map(|status| message(app, status)).collect() })
+}
+
+/// Waits until all that a source has now is committed or rejected. Streams progress, then its status.
+///
+/// # Errors
+/// The view has no source, or the store is embedded. Other errors end the stream.
+pub fn wait(app: &App, request: &WaitForSourceRequest) -> Result<Events<WaitForSourceEvent>> {
+    use wait_for_source_event::Event;
+    let (project, view) = named(app, &request.view)?;
+    if app.is_embedded() {
+        return Err(Error::Invalid(format!("{NEEDS_SERVER}, and wait there with `--addr`")));
+    }
+    let (app, limit) = (app.clone(), request.timeout_us.map_or(Duration::MAX, Duration::from_micros));
+    // Waiting is no work, so it takes no permit.
+    Ok(work::stream(
+        None,
+        move |progress| async move { wait_at_most(&app, &project, &view, limit, progress).await },
+        |progress| WaitForSourceEvent { event: Some(Event::Progress(progress)) },
+        |report| WaitForSourceEvent { event: Some(Event::Report(report)) },
+    ))
+}
+
+/// Stops reading a source until it is resumed.
+///
+/// # Errors
+/// The view has no source, or the caller lacks the role in its project.
+pub async fn pause(app: &App, request: &PauseSourceRequest) -> Result<v1::SourceStatus> {
+    let (project, view) = named(app, &request.view)?;
+    app.sources().pause(app.node(), app.principal(), &project, &view).await?;
+    Ok(message(app, status(app, &project, &view).await?))
+}
+
+/// Lets a paused or stopped source go on.
+///
+/// # Errors
+/// The view has no source, or the caller lacks the role in its project. Only operators accept a gap.
+pub async fn resume(app: &App, request: &ResumeSourceRequest) -> Result<ResumedSource> {
+    let (project, view) = named(app, &request.view)?;
+    if request.accept_gap {
+        app.check_operator(&project, "accepting a gap can lose or repeat rows")?;
+    }
+    let resumed = app.sources().resume(app.node(), app.principal(), &project, &view, request.accept_gap).await?;
+    Ok(ResumedSource { source: Some(message(app, status(app, &project, &view).await?)), gap: resumed.gap })
+}
+
+/// Converts the rejected messages of a source again. Streams progress, then the report.
+///
+/// # Errors
+/// The view has no source, or there are too many heavy requests. Other errors end the stream.
+pub fn retry(app: &App, request: &RetrySourceRequest) -> Result<Events<RetrySourceEvent>> {
+    use retry_source_event::Event;
+    let ((project, view), worker) = (named(app, &request.view)?, app.clone());
+    work::run(
+        app,
+        move |progress| async move {
+            progress(Progress { phase: "converting rejected messages", ..Progress::default() });
+            let retried = worker.sources().retry(worker.node(), worker.principal(), &project, &view).await?;
+            // It holds the permit.
+            drop(progress);
+            Ok(RetriedMessages { repaired: retried.repaired, still_rejected: retried.still_rejected })
+        },
+        |progress| RetrySourceEvent { event: Some(Event::Progress(progress)) },
+        |report| RetrySourceEvent { event: Some(Event::Report(report)) },
+    )
+}
+
+/// The status in a message of the leader. `None` if the message is invalid. Internal.
+#[doc(hidden)]
+pub fn status_in(message: v1::SourceStatus) -> Option<SourceStatus> {
+    let states = [SourceState::Following, SourceState::Retrying, SourceState::Paused, SourceState::Stopped];
+    Some(SourceStatus {
+        project: Name::new(message.project).ok()?,
+        view: Name::new(message.view).ok()?,
+        origin: message.origin,
+        state: states.into_iter().find(|state| state.as_str() == message.state)?,
+        is_observed: message.observed,
+        position: message.position,
+        behind: message.behind,
+        lag: message.lag_us.map(DurationUs),
+        rejected: message.rejected,
+        error: message.error,
+        retrying_for: message.retrying_for_us.map(DurationUs),
+        doubt: message.doubt,
+        notices: message.notices,
+    })
+}
+
+async fn wait_at_most(
+    app: &App,
+    project: &Name,
+    view: &Name,
+    limit: Duration,
+    progress: OnProgress,
+) -> Result<v1::SourceStatus> {
+    let is_complete = tokio::select! {
+        waited = timeout(limit, app.sources().wait(app.node(), project, view)) => waited.ok().transpose()?.is_some(),
+        error = report_progress(app, project, view, &progress) => return Err(error),
+        () = app.stop().cancelled() => return Err(Error::Stopping),
+    };
+    let status = status(app, project, view).await?;
+    if is_complete {
+        return Ok(message(app, status));
+    }
+    let doing = match (status.state, status.is_observed) {
+        (SourceState::Following, false) => "has not been reached yet".to_owned(),
+        (state, _) => format!("is {}", state.as_str()),
+    };
+    let behind = status.behind.filter(|behind| *behind > 0).map(|behind| format!(", {behind} behind"));
+    let why = status.error.map(|error| format!(": {error}"));
+    Err(Error::SourceBehind(format!(
+        "the source of {view} has not caught up in time; it {doing}{}{}",
+        behind.unwrap_or_default(),
+        why.unwrap_or_default()
+    )))
+}
+
+/// Says how far a source is, again and again, until this node cannot tell any more.
+async fn report_progress(app: &App, project: &Name, view: &Name, progress: &OnProgress) -> Error {
+    let mut most_behind = 0;
+    loop {
+        sleep(PROGRESS_PAUSE).await;
+        if !app.leads() {
+            return NodeError::NotReady.into();
+        }
+        let SourceStatus { state, behind, .. } = match status(app, project, view).await {
+            Ok(status) => status,
+            Err(error) => return error,
+        };
+        most_behind = behind.unwrap_or(0).max(most_behind);
+        progress(Progress {
+            phase: if state == SourceState::Retrying { "retrying the source" } else { "reading the source" },
+            done: behind.map_or(0, |behind| most_behind - behind),
+            total: behind.map(|_| most_behind).filter(|total| *total > 0),
+            ..Progress::default()
+        });
+    }
+}
+
+/// The project and the name of a view that has a source, if the caller has the role there.
+fn named(app: &App, text: &str) -> Result<(Name, Name)> {
+    trace::about("view", text);
+    if parse::reference("view", text)?.name.version.is_some() {
+        return Err(Error::Invalid(format!(
+            "a source feeds all versions of its view; write `{text}` without its version"
+        )));
+    }
+    let view = catalog::view_named(app, text)?;
+    if catalog::has_source(app, &view) { Ok((view.project, view.name)) } else { Err(no_source(&view.name)) }
+}
+
+async fn status(app: &App, project: &Name, view: &Name) -> Result<SourceStatus> {
+    let all = app.node().sources().known_to_leader(Some(project)).await?;
+    all.into_iter().find(|status| status.view == *view).ok_or_else(|| no_source(view))
+}
+
+fn no_source(view: &Name) -> Error {
+    NodeError::NotFound(format!("view `{view}` has no `source`; `lineate source status` lists those that have one"))
+        .into()
+}
+
+fn message(app: &App, status: SourceStatus) -> v1::SourceStatus {
+    let mut notices = status.notices;
+    notices.extend(app.is_embedded().then(|| NEEDS_SERVER.to_owned()));
+    v1::SourceStatus {
+        project: status.project.to_string(),
+        view: status.view.to_string(),
+        origin: status.origin,
+        state: status.state.as_str().to_owned(),
+        observed: status.is_observed,
+        position: status.position,
+        behind: status.behind,
+        lag_us: status.lag.map(|lag| lag.0),
+        rejected: status.rejected,
+        error: status.error,
+        retrying_for_us: status.retrying_for.map(|duration| duration.0),
+        doubt: status.doubt,
+        notices,
+    }
+}

@@ -1,0 +1,46 @@
+//! Keeps callers from writing rows that belong to a source: those of a table that is read in snapshots, and rejected messages.
+
+use arrow::array::{AsArray, RecordBatch};
+use lineate_state::catalog::{Catalog, sources::rejects_of};
+use lineate_types::{Name, ViewDefinition};
+
+use crate::{App, Error, Result};
+
+/// Checks that a caller may load rows into a view, or fill it.
+pub(super) fn check_load(app: &App, project: Option<&Name>, view: &Name) -> Result<()> {
+    let meta = app.node().meta().read();
+    let catalog = meta.catalog();
+    // The write says so if there is no such view.
+    let Ok(project) = catalog.project(project) else { return Ok(()) };
+    check_snapshots(catalog, &project, view)?;
+    catalog.view_versions(&project, view).pop().and_then(refusal_of_rejected).map_or(Ok(()), Err)
+}
+
+/// Checks that a caller may push rows, which are in the stored columns of their view. A push can be older than the source, so each of its
+/// batches is checked.
+pub(super) fn check_batch(app: &App, view: &ViewDefinition, rows: &RecordBatch) -> Result<()> {
+    check_snapshots(app.node().meta().read().catalog(), &view.project, &view.name)?;
+    // The mark of tombstones is the last column.
+    let marks = rows.columns().last().and_then(|column| column.as_boolean_opt());
+    let are_deletions = || marks.is_some_and(|marks| marks.true_count() == rows.num_rows());
+    refusal_of_rejected(view).filter(|_| !are_deletions()).map_or(Ok(()), Err)
+}
+
+fn check_snapshots(catalog: &Catalog, project: &Name, view: &Name) -> Result<()> {
+    match catalog.source(project, view).filter(|source| source.reads_snapshots()) {
+        Some(source) => Err(Error::Invalid(format!(
+            "each snapshot of {source} replaces the rows of `{view}`, so only that source writes to it; change the table, or give the \
+             source a `cursor`"
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn refusal_of_rejected(view: &ViewDefinition) -> Option<Error> {
+    let original = rejects_of(view)?;
+    Some(Error::Invalid(format!(
+        "only the source of `{original}` adds rows to `{}`; to discard a message, push its `place` and `sent_at` with `__deleted`, and \
+         write a corrected row to `{original}`",
+        view.name
+    )))
+}

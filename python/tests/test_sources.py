@@ -1,0 +1,348 @@
+"""Watched files, and what all sources share: definitions, roles, status, checks, pausing, rejects and restores."""
+
+import contextlib
+import datetime
+import fcntl
+import json
+import os
+import re
+from types import SimpleNamespace
+
+import lineate
+import pytest
+from program import DEADLINE_S, Lineate, binary, free_port, serving
+from shop import ask
+from source_servers import s3  # noqa: F401
+
+pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+
+CUSTOMER = lineate.Entity("customer", {"id": "int64"})
+DAY = "2024-01-01T00:00:00Z"
+STATUS = "SELECT state, position, behind, rejected, error FROM system.sources WHERE view = '{}'"
+
+
+def csv(*rows):
+    return "id,at,amount\n" + "".join(f"{key},{DAY},{amount}\n" for key, amount in rows)
+
+
+def watching(name, source=None, **more):
+    """A view of the files in the directory of its name. They are only listed while a test waits."""
+    source = {"connection": "inbox", "files": f"{name}/*.csv", "every": "1h"} | (source or {})
+    return lineate.View(name, CUSTOMER, {"amount": "int64"}, event_time="at", source=source, **more)
+
+
+def put(inbox, path, text, modified=None):
+    file = inbox / path
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(text)
+    if modified:
+        os.utime(file, (modified.timestamp(),) * 2)
+    return file
+
+
+def rows(store, statement):
+    return [tuple(row.values()) for row in store.sql(statement).to_arrow().to_pylist()]
+
+
+def amounts(store, table):
+    return rows(store, f"SELECT id, amount FROM {table} ORDER BY id, amount")
+
+
+def status(store, view):
+    (found,) = (one for one in store.sources() if one.view == view)
+    return found
+
+
+def connection(name, directory, project="shop"):
+    return {"name": name, "projects": [project], "url": directory.as_uri()}
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory):
+    """One server with access control. `store` and `program` are those of an operator, in the project `shop`."""
+    directory = tmp_path_factory.mktemp("sources")
+    inbox, late = directory / "inbox", directory / "late"
+    inbox.mkdir()
+    # Nothing connects to it, since it does not allow the topic of the only test that names it.
+    events = {"name": "events", "projects": ["shop"], "kafka": "127.0.0.1:1", "allow": ["a*"], "options": {"a.ms": 5}}
+    connections = [connection("inbox", inbox), connection("late", late), connection("private", inbox, "hr"), events]
+    (directory / "server.yaml").write_text(json.dumps({"connections": connections}))
+    with serving(directory, LINEATE_CONFIG="server.yaml") as server:
+        token = server.client.json("access", "grant", "admin", "--role", "operate")["token"]
+        admin = Lineate(directory, ("--addr", server.address, "--token", token))
+        program = Lineate(directory, (*admin.target, "--project", "shop"))
+
+        def caller(role, project="shop"):
+            granted = admin.json("access", "grant", f"{role}_{project}", "--role", role, "--project", project)
+            return lineate.connect(server.address, token=granted["token"], project=project)
+
+        def page(path):
+            answer = ask(server.address, path, token=token)
+            assert answer.status == 200, answer.body
+            return answer.text
+
+        with lineate.connect(server.address, token=token, project="shop") as store:
+            yield SimpleNamespace(store=store, program=program, inbox=inbox, late=late, caller=caller, page=page)
+
+
+@pytest.mark.parametrize(
+    ("source", "expected"),
+    [
+        ({"connection": "private"}, "no connection `private` for project shop, only inbox, late, events"),
+        ({"files": "../*.csv"}, "below the URL of the connection"),
+        ({"files": "s3://bucket/*.csv"}, "below the URL of the connection"),
+        ({"files": "a/[.csv"}, "is not a pattern"),
+        ({"every": "10ms"}, "at least 1s"),
+        ({"known": "source"}, "add `created_time"),
+        ({"connection": "events", "files": None, "every": None, "topic": "payments"}, "does not allow `payments`"),
+    ],
+)
+def test_a_source_that_the_server_cannot_read_is_refused(world, source, expected):
+    with pytest.raises(lineate.InvalidError, match=re.escape(expected)):
+        world.store.plan(watching("refused", source))
+
+
+def test_files_arrive_once_and_every_surface_says_so(world):
+    store, program = world.store, world.program
+    put(world.inbox, "sales/a.csv", csv((1, 10)))
+    put(world.inbox, "sales/_partial.csv", csv((9, 90)))
+    store.apply(watching("sales"), quiet=True)
+    caught_up = store.wait_for_source("sales", timeout=DEADLINE_S)
+    assert (caught_up.state, caught_up.position, caught_up.behind, caught_up.rejected) == ("following", "1 file", 0, 0)
+    put(world.inbox, "sales/b.csv", csv((2, 20)))
+    assert program.json("source", "wait", "sales")["position"] == "2 files"
+    assert amounts(store, "sales__history") == [(1, 10), (2, 20)]
+
+    (shown,) = program.json("source", "status", "sales")["sources"]
+    assert (shown["project"], shown["origin"], shown["error"]) == ("shop", "files sales/*.csv of inbox", None)
+    assert 0 <= shown["lag_seconds"] < DEADLINE_S
+    assert rows(store, STATUS.format("sales")) == [("following", "2 files", 0, 0, None)]
+    (lag,) = re.findall(r'^lineate_source_lag_seconds{project="shop",view="sales"} (.+)', world.page("/metrics"), re.M)
+    assert shown["lag_seconds"] <= float(lag) < DEADLINE_S
+    for path in ("/node?name=view:shop/sales", "/check?project=shop&name=source:sales", "/checks"):
+        assert all(text in world.page(path) for text in ("following", "2 files", "sales/*.csv")), path
+    for node in ("source:sales", "view:sales"):
+        assert [(one.check, one.state) for one in store.check(node).results] == [("source:sales", "passed")]
+    for node in ("source:sales", "check:source:sales"):
+        assert "apply the view without `source`" in program.refused("remove", node, "--yes")
+
+    # A definition that is read back keeps its source.
+    assert program.json("show", "view:sales")["source"] == watching("sales").source
+    assert {change.kind for change in store.plan(store.view("sales")).changes} == {"unchanged"}
+    moved = watching("sales", {"connection": "late"})
+    assert store.plan(moved).confirmations[0].startswith("the source of sales starts anew")
+    planned = program.run("apply", "-", "--plan", stdin=f"project: shop\n{moved}").stdout
+    assert "the source of sales starts anew" in planned and "services" not in planned
+
+
+def test_pausing_needs_the_role_to_write_and_a_gap_that_to_operate(world):
+    store = world.store
+    store.apply(watching("paused"), quiet=True)
+    with world.caller("read") as reader, world.caller("write") as writer, world.caller("write", "hr") as stranger:
+        assert reader.wait_for_source("paused", DEADLINE_S).position == ""
+        for steer in (reader.pause_source, reader.resume_source, reader.retry_source):
+            with pytest.raises(lineate.PermissionDeniedError, match="role `write`"):
+                steer("paused")
+        for steer in (stranger.wait_for_source, stranger.pause_source):
+            with pytest.raises(lineate.PermissionDeniedError):
+                steer("shop/paused")
+        assert rows(stranger, "SELECT view FROM system.sources") == []
+
+        writer.pause_source("paused")
+        put(world.inbox, "paused/a.csv", csv((1, 10)))
+        with pytest.raises(lineate.ConflictError, match=re.escape('store.resume_source("paused")')):
+            reader.wait_for_source("paused")
+        assert (status(reader, "paused").state, store.check("source:paused").results[0].state) == ("paused", "unknown")
+        with pytest.raises(lineate.PermissionDeniedError, match="role `operate`"):
+            writer.resume_source("paused", accept_gap=True)
+        unconfirmed = world.program.run("source", "resume", "paused", "--accept-gap")
+        assert unconfirmed.code == 2 and "--yes" in unconfirmed.stderr
+        assert (status(reader, "paused").state, amounts(store, "paused")) == ("paused", [])
+        assert writer.resume_source("paused") is None
+    store.wait_for_source("paused", DEADLINE_S)
+    assert amounts(store, "paused__history") == [(1, 10)]
+
+
+def test_a_bad_file_is_rejected_whole_until_it_is_retried_or_discarded(world):
+    store, program = world.store, world.program
+    put(world.inbox, "orders/good.csv", csv((1, 10)))
+    put(world.inbox, "orders/refund.csv", csv((2, 20), (3, -30)))
+    put(world.inbox, "orders/text.csv", csv((4, "<b>many</b>")))
+    store.apply(watching("orders", rules=[lineate.Rule("positive", "amount >= 0", "reject")]), quiet=True)
+    assert store.wait_for_source("orders", DEADLINE_S).rejected == 2
+    assert amounts(store, "orders__history") == [(1, 10)]
+    refund, text = rows(store, "SELECT place, error FROM orders_rejected ORDER BY place")
+    assert (refund[0], text[0]) == ("orders/refund.csv", "orders/text.csv")
+    assert "positive" in refund[1] and "amount" in text[1]
+    (result,) = store.check("source:orders").results
+    assert (result.state, [(one.column, one.value) for one in result.findings]) == ("failed", [("(rejected)", 2)])
+    assert len(rows(store, result.query)) == 2
+    assert "2 messages" in world.page("/node?name=view:shop/orders")
+
+    forged = {"place": "orders/other.csv", "sent_at": DAY, "error": "none"}
+    with pytest.raises(lineate.InvalidError, match="only the source of `orders` adds rows"):
+        store.push("orders_rejected", forged, allow_absent=True)
+    with pytest.raises(lineate.InvalidError, match="only the source of `orders` adds rows"):
+        store.ingest("orders_rejected", [forged])
+
+    store.apply(watching("orders"), quiet=True)
+    retried = program.run("source", "retry", "orders", "--format", "json")
+    assert (retried.code, json.loads(retried.stdout)) == (1, {"repaired": 1, "still_rejected": 1})
+    assert amounts(store, "orders__history") == [(1, 10), (2, 20), (3, -30)]
+    store.push("orders_rejected", store.sql("SELECT place, sent_at, true AS __deleted FROM orders_rejected"))
+    assert status(store, "orders").rejected == 0 and store.check("source:orders").passed
+
+
+def test_each_version_of_a_file_is_loaded_at_its_time_traced_and_withdrawn(world):
+    store = world.store
+    january, february, march = (datetime.datetime(2024, month, 2, tzinfo=datetime.timezone.utc) for month in (1, 2, 3))
+    put(world.inbox, "prices/old.csv", csv((9, 90)), january)
+    put(world.inbox, "prices/a.csv", csv((1, 10)), february)
+    prices = watching("prices", {"known": "source", "since": "2024-02-01"}, created_time="known_at")
+    store.apply(prices, lineate.Service("pricing", [prices]), quiet=True)
+    store.wait_for_source("prices", DEADLINE_S)
+    put(world.inbox, "prices/a.csv", csv((1, 111)), march)
+    store.wait_for_source("prices", DEADLINE_S)
+    history = "SELECT amount, known_at FROM prices__history ORDER BY known_at"
+    assert rows(store, history) == [(10, february), (111, march)]
+    assert {change.kind for change in store.plan(store.view("prices")).changes} == {"unchanged"}
+
+    trained = store.training_set([{"id": 1, "event_timestamp": at} for at in (january, february, march)], "pricing")
+    assert trained.to_arrow()["prices__amount"].to_pylist() == [None, 10, 111]
+    files = {one.note for one in store.trace(trained, all_loads=True).nodes if "inbox/prices/a.csv" in (one.note or "")}
+    assert sorted(re.findall(r"2024-\d\d", " ".join(files))) == ["2024-02", "2024-03"]
+
+    ((newest,),) = rows(store, "SELECT max(load) FROM system.loads WHERE view = 'prices'")
+    store.withdraw(f"load:l{newest}", yes=True)
+    store.wait_for_source("prices", DEADLINE_S)
+    assert amounts(store, "prices") == [(1, 10)]
+
+
+def test_an_outage_is_waited_for_and_a_stop_fails_the_check(world, tmp_path):
+    store = world.store
+    store.apply(watching("late", {"connection": "late"}), quiet=True)
+    # Its first attempt can take any time on a busy machine.
+    for _ in range(DEADLINE_S * 2):
+        with pytest.raises(lineate.TimedOutError, match="has not caught up in time") as timed_out:
+            store.wait_for_source("late", timeout=0.5)
+        if "it is retrying" in str(timed_out.value):
+            break
+    assert "the directory of its connection" in str(timed_out.value)
+    assert "it is retrying" in world.program.refused("source", "wait", "late", "--timeout", "500ms", kind="unavailable")
+
+    staged = tmp_path / "staged"
+    put(staged, "late/_delta_log/00000000000000000000.json", "{}")
+    put(staged, "late/a.csv", csv((1, 10)))
+    staged.rename(world.late)
+    with pytest.raises(lineate.ConflictError, match="Delta Lake"):
+        store.wait_for_source("late", DEADLINE_S)
+    checked = world.program.run("check", "source:late", "--markdown", tmp_path / "report.md")
+    assert checked.code == 1 and re.search("it has stopped: .*Delta Lake", checked.stdout)
+    # The error of a source can quote rows.
+    recorded = rows(store, "SELECT detail FROM check_results WHERE \"check\" = 'source:late'")
+    for published in (str(recorded), (tmp_path / "report.md").read_text()):
+        assert "it has stopped" in published and "Delta Lake" not in published
+
+    (world.late / "late/_delta_log/00000000000000000000.json").unlink()
+    assert world.program.json("source", "resume", "late")["gap"] is None
+    store.wait_for_source("late", DEADLINE_S)
+    assert amounts(store, "late__history") == [(1, 10)]
+
+
+def test_a_restart_repeats_nothing_and_a_restored_source_is_paused(tmp_path, monkeypatch):
+    monkeypatch.setenv("LINEATE_BIN", str(binary()))
+    inbox, view = tmp_path / "inbox", watching("clicks", identity="row")
+    settings = {"project": "shop", "connections": [connection("inbox", inbox)]}
+    embedded = Lineate(tmp_path)
+    assert "only a server follows" in embedded.run("apply", "-", stdin=f"project: shop\n{view}").stdout
+    assert "only a server follows" in embedded.refused("source", "wait", "clicks")
+    put(inbox, "clicks/a.csv", csv((1, 10)))
+    with lineate.open(tmp_path / "store", **settings) as store:
+        store.wait_for_source("clicks", DEADLINE_S)
+    embedded.json("backup", "backups")
+
+    put(inbox, "clicks/a.csv", csv((1, 10), (1, 11)))
+    put(inbox, "clicks/b.csv", csv((2, 20)))
+    with lineate.open(tmp_path / "store", **settings) as store:
+        # The events of an overwritten file would count twice.
+        assert store.wait_for_source("clicks", DEADLINE_S).rejected == 1
+        assert amounts(store, "clicks__history") == [(1, 10), (2, 20)]
+
+    Lineate(tmp_path, ("--data-dir", "restored")).json("restore", "backups", "--no-later-erasures")
+    put(inbox, "clicks/a.csv", csv((1, 10)))
+    with lineate.open(tmp_path / "restored", **settings) as store:
+        assert rows(store, "SELECT state, position FROM system.sources") == [("paused", "1 file")]
+        store.resume_source("clicks")
+        assert store.wait_for_source("clicks", DEADLINE_S).rejected == 0
+        assert amounts(store, "clicks__history") == [(1, 10), (2, 20)]
+
+
+def test_objects_are_read_with_the_secret_of_the_connection(s3, tmp_path, monkeypatch):  # noqa: F811
+    monkeypatch.setenv("LINEATE_BIN", str(binary()))
+    for name, value in s3.env.items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
+    url, secret = s3.bucket(), tmp_path / "secret"
+    secret.write_text(f"{s3.env['AWS_SECRET_ACCESS_KEY']}\n")
+
+    def upload(path, text):
+        with s3.fs.open_output_stream(f"{url.removeprefix('s3://')}/{path}") as stream:
+            stream.write(text.encode())
+
+    upload("lake/sales/a.csv", csv((1, 10)))
+    upload("sales/outside.csv", csv((9, 90)))
+    secrets = {"aws_secret_access_key": secret}
+    lake = {"name": "inbox", "projects": ["main"], "url": f"{url}/lake", "secret_files": secrets}
+    with lineate.open(tmp_path / "store", connections=[lake]) as store:
+        store.apply(watching("sales"), quiet=True)
+        store.wait_for_source("sales", DEADLINE_S)
+        upload("lake/sales/a.csv", csv((1, 11)))
+        upload("lake/sales/b.csv", csv((2, 20)))
+        assert store.wait_for_source("sales", DEADLINE_S).position == "2 files"
+        assert amounts(store, "sales__history") == [(1, 10), (1, 11), (2, 20)]
+        assert amounts(store, "sales") == [(1, 11), (2, 20)]
+
+
+@contextlib.contextmanager
+def three_nodes(directory, connections):
+    """The servers of a cluster, of which the first one leads. `cluster up` takes no settings."""
+    port = free_port(1, 2)
+    nodes = ", ".join(f'{node}: "127.0.0.1:{port + node - 1}"' for node in (1, 2, 3))
+    with binary().open("rb") as lock, contextlib.ExitStack() as started:
+        # As in `running_cluster`.
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        servers = []
+        for node in (1, 2, 3):
+            cluster = f"{{node: {node}, nodes: {{{nodes}}}, election_timeout: 4s}}"
+            file = put(directory, f"{node}/server.yaml", f"cluster: {cluster}\nconnections: {json.dumps(connections)}")
+            servers.append(started.enter_context(serving(file.parent, LINEATE_CONFIG=file.name)))
+        servers[0].client.json("cluster", "found")
+        servers[0].client.json("cluster", "lead", "1")
+        yield servers
+
+
+@pytest.mark.long
+def test_a_follower_shows_what_the_leader_knows_and_the_next_leader_goes_on(tmp_path):
+    inbox = tmp_path / "inbox"
+    put(inbox, "clicks/a.csv", csv((1, 10)))
+    with three_nodes(tmp_path, [connection("inbox", inbox), connection("gone", tmp_path / "gone")]) as servers:
+        token = servers[0].client.json("access", "grant", "admin", "--role", "operate")["token"]
+        with lineate.connect(servers[2].address, token=token, project="shop") as store:
+            store.apply(watching("clicks", identity="row"), watching("broken", {"connection": "gone"}), quiet=True)
+            store.wait_for_source("clicks", DEADLINE_S)
+            # Neither what is behind nor an outage is stored.
+            assert rows(store, STATUS.format("clicks")) == [("following", "1 file", 0, 0, None)]
+            ((state, *_, error),) = rows(store, STATUS.format("broken"))
+            assert state == "retrying" and "the directory of its connection" in error
+            assert "retrying" in ask(servers[2].address, "/node?name=view:shop/broken", token=token).text
+            assert store.check("source:clicks").passed
+
+            put(inbox, "clicks/b.csv", csv((2, 20)))
+            servers[0].kill()
+            store.wait_for_source("clicks", DEADLINE_S)
+        for server in servers[1:]:
+            with lineate.connect(server.address, token=token, project="shop") as store:
+                assert rows(store, STATUS.format("clicks")) == [("following", "2 files", 0, 0, None)]
+                assert amounts(store, "clicks__history") == [(1, 10), (2, 20)]
+                assert store.check("source:clicks").passed
+                assert rows(store, "SELECT detail FROM check_results__history WHERE alert IS NOT NULL") == []
