@@ -59,15 +59,17 @@ def go(module: Path) -> Path | None:
     own = shutil.which("go")
     if own and subprocess.run([own, "list", "-m"], cwd=module, capture_output=True).returncode == 0:
         return Path(own)
-    if not shutil.which("micromamba"):
-        return None
-    package = "go-nocgo=1.26"
+    return conda("go", "go-nocgo=1.26") / "go" if shutil.which("micromamba") else None
+
+
+def conda(name: str, package: str) -> Path:
+    """Returns the directory with the programs of a package from conda-forge."""
 
     def install(path: Path) -> None:
         create = ["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge"]
-        subprocess.run(["micromamba", *create, "--prefix", path / "prefix", package], check=True)
+        subprocess.run([required("micromamba"), *create, "--prefix", path / "prefix", package], check=True)
 
-    return directory("go", package, install) / "prefix/bin/go"
+    return directory(name, package, install) / "prefix/bin"
 
 
 def jar(group: str, name: str, version: str) -> Path:
@@ -79,3 +81,17 @@ def jar(group: str, name: str, version: str) -> Path:
         subprocess.run([required("mvn"), "--batch-mode", "--quiet", *copy, f"-DoutputDirectory={path}"], check=True)
 
     return directory(name, artifact, install) / f"{name}-{version}.jar"
+
+
+def jars(name: str, *artifacts: str) -> Path:
+    """Returns a directory with jars from Maven, each given as `GROUP:NAME:VERSION`, and all that they need."""
+    named = "<groupId>{}</groupId><artifactId>{}</artifactId><version>{}</version>".format
+    needed = "".join(f"<dependency>{named(*artifact.split(':'))}</dependency>" for artifact in artifacts)
+    project = f"<modelVersion>4.0.0</modelVersion>{named('lineate', name, 1)}<dependencies>{needed}</dependencies>"
+
+    def install(path: Path) -> None:
+        (path / "pom.xml").write_text(f"<project>{project}</project>")
+        copy = ["org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies", "-DincludeScope=runtime"]
+        subprocess.run([required("mvn"), "--batch-mode", "--quiet", *copy], cwd=path, check=True)
+
+    return directory(name, " ".join(artifacts), install) / "target/dependency"

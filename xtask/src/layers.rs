@@ -94,7 +94,7 @@ const LAYERS: &[Layer] = &[
         may_import: &["types", "ledger", "segment", "statistics", "intake", "state", "node", "training"],
     },
     Layer { name: "sources", may_import: &["types", "os", "ledger", "segment", "intake", "state", "node"] },
-    Layer { name: "connectors", may_import: &["types", "intake", "sources"] },
+    Layer { name: "connectors", may_import: &["types", "storage", "intake", "sources"] },
     Layer { name: "proto", may_import: &["types"] },
     Layer { name: "tls", may_import: &["types", "os"] },
     Layer { name: "evidence", may_import: &["types", "os", "ledger"] },

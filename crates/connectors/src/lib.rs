@@ -1,0 +1,39 @@
+//! Reads topics of Kafka, tables of PostgreSQL and Delta tables for the loop in `lineate-sources` (`docs/design/sources.md`).
+//!
+//! Their libraries are large, so no other library of Lineate links this crate. The program passes [`CONNECTORS`] to the server.
+//!
+//! Deliberately absent: the conversion of values, retries, and any state. A reader gets a position, and hands over rows and positions.
+
+#[doc(hidden)]
+pub mod delta;
+#[cfg_attr(not(unix), path = "kafka/unsupported.rs")]
+mod kafka;
+mod postgresql;
+mod tables;
+
+use lineate_sources::{
+    Connectors,
+    reader::{Failure, Gap, Origin, Request, Sink},
+};
+
+/// The readers of this crate.
+pub const CONNECTORS: Connectors = Connectors { read, skip_gap };
+
+fn read(request: &Request, sink: &mut Sink) -> Failure {
+    let Err(failure) = match request.source.origin {
+        Origin::Topic { .. } => kafka::read(request, sink),
+        Origin::Table { .. } => postgresql::read(request, sink),
+        Origin::Delta { .. } => delta::read(request, sink),
+        Origin::Files { .. } => Err(Failure::Outage(format!("no connector reads {}", request.source))),
+    };
+    failure
+}
+
+fn skip_gap(request: &Request) -> Result<Option<Gap>, Failure> {
+    match request.source.origin {
+        Origin::Topic { .. } => kafka::skip_gap(request),
+        Origin::Table { .. } => postgresql::skip_gap(request),
+        Origin::Delta { .. } => delta::skip_gap(request),
+        Origin::Files { .. } => Ok(None),
+    }
+}
