@@ -1,0 +1,17 @@
+//! Reads a Delta table: a snapshot first, and then each version as one commit (`docs/delta-sources.md`).
+//!
+//! `delta_kernel` reconstructs snapshots, checks their protocol, and reads Parquet files and deletion vectors. The changes of a version are
+//! found here, in its log entry, because the kernel's reader of changes needs a change feed and a schema that never changes.
+
+mod follower;
+mod gaps;
+mod log;
+mod position;
+mod projection;
+mod snapshot;
+mod storage;
+mod table;
+mod version;
+
+pub(crate) use self::{follower::read, gaps::skip_gap};
+pub use self::snapshot::Snapshot;

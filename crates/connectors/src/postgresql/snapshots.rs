@@ -1,0 +1,74 @@
+//! Reads a whole table in each period.
+
+use std::{convert::Infallible, time::Duration};
+
+use lineate_sources::reader::{Commit, Envelope, Failure, Offsets, Progress, Request, Sink};
+use lineate_types::TimestampUs;
+
+use super::{
+    batch::Batch,
+    position::SnapshotPosition,
+    session::{Session, get},
+    table::Table,
+};
+use crate::tables;
+
+const HIDDEN_ROWS: &str = "row-level security can hide rows of the table from this role, and hidden rows would be deleted; give the role \
+                           `BYPASSRLS`, or read a view that belongs to the owner of the table";
+
+pub(super) fn follow(request: &Request, name: &str, sink: &mut Sink) -> Result<Infallible, Failure> {
+    let mut last = tables::stored::<SnapshotPosition>(request)?.map(|stored| TimestampUs(stored.snapshot));
+    let left_us = last.map_or(0, |last| last.saturating_add(request.source.every).0.saturating_sub(sink.now().0));
+    if left_us > 0 {
+        let (session, table) = open(request, name, sink)?;
+        session.close();
+        sink.progress(progress(request, &table, None))?;
+        sink.sleep(Duration::from_micros(left_us.unsigned_abs()).min(tables::period(request)))?;
+    }
+    loop {
+        let began = sink.now();
+        let (session, table) = open(request, name, sink)?;
+        // A policy below a view then causes an error, instead of hiding rows.
+        session.execute("SET LOCAL row_security = off", sink)?;
+        let mut rows = session.stream(&format!("SELECT {} FROM {}", table.json(&request.columns), table.from), sink)?;
+        let mut next = rows.next_row(sink)?;
+        // Only now, so that no value has a time before its commit.
+        let time = sink.now().max(last.map_or(TimestampUs::MIN, |last| TimestampUs(last.0.saturating_add(1))));
+        let (prefix, mut batch, mut number) = (format!("{name}/{time}"), Batch::new(request), 0_u64);
+        while let Some(row) = next {
+            number += 1;
+            let envelope = Envelope { place: format!("{prefix}/{number}"), time: Some(time), ..Envelope::default() };
+            batch.push(envelope, get::<&str>(&row, 0)?, sink)?;
+            next = rows.next_row(sink)?;
+        }
+        drop(rows);
+        session.close();
+        batch.flush(sink)?;
+        sink.commit(Commit {
+            position: SnapshotPosition { snapshot: time.0 }.to_position(),
+            origin: format!("{}, snapshot of {time}", request.source),
+            offsets: Offsets::new(),
+            snapshot: Some(time),
+        })?;
+        last = Some(time);
+        sink.progress(progress(request, &table, Some(began)))?;
+        sink.sleep(tables::period(request))?;
+    }
+}
+
+/// Connects, and checks the table.
+fn open(request: &Request, name: &str, sink: &mut Sink) -> Result<(Session, Table), Failure> {
+    let session = Session::open(&request.connection, sink)?;
+    session.begin(sink)?;
+    let table = Table::lock(&session, name, sink)?;
+    if table.has_row_security {
+        return Err(Failure::Outage(HIDDEN_ROWS.into()));
+    }
+    sink.columns(table.schema(&request.columns))?;
+    Ok((session, table))
+}
+
+fn progress(request: &Request, table: &Table, complete_until: Option<TimestampUs>) -> Progress {
+    let notices = table.left_out(&request.columns, None).into_iter().collect();
+    Progress { complete_until, notices, ..Progress::default() }
+}

@@ -1,0 +1,89 @@
+"""Views that follow tables that delta-rs writes. `heavy/with_delta_sources.py` has the rarer cases."""
+
+import datetime as dt
+
+import pyarrow as pa
+import pytest
+from deltalake import DeltaTable, write_deltalake
+from followed import Followed, store_with
+
+AT = dt.datetime(2024, 3, 1, tzinfo=dt.timezone.utc)
+FEED = {"delta.enableChangeDataFeed": "true"}
+N = {"n": "int64"}
+
+
+def rows(values, **more):
+    """A row for each key, with its value of `n`."""
+    at = pa.array([AT] * len(values), pa.timestamp("us", "UTC"))
+    return pa.table({"id": list(values), "at": at, "n": list(values.values()), **more})
+
+
+class Lake:
+    """A directory, and a store that reads it."""
+
+    def __init__(self, directory, store):
+        self.directory, self.store = directory, store
+
+    def write(self, name, table, mode="append", **options):
+        write_deltalake(self.directory / name, table, mode=mode, **options)
+
+    def table(self, name):
+        return DeltaTable(self.directory / name)
+
+    def follow(self, name, features=N, source=None, **view):
+        return Followed(self.store, name, {"connection": "lake", "delta": name, **(source or {})}, features, **view)
+
+
+@pytest.fixture(scope="module")
+def lake(tmp_path_factory):
+    root = tmp_path_factory.mktemp("delta")
+    (directory := root / "the lake").mkdir()
+    with store_with(root / "store", {"name": "lake", "url": directory.as_uri()}) as store:
+        yield Lake(directory, store)
+
+
+def test_a_change_feed_updates_moves_and_deletes_keys(lake):
+    first = rows({1: 10, 2: 20, 3: 30}, region=["a b:%", None, "x"])
+    lake.write("fed", first, configuration=FEED, partition_by=["region"])
+    with lake.follow("fed", N | {"region": "string"}) as view:
+        assert view.values("region", [1, 2, 3]) == ["a b:%", None, "x"]
+        lake.table("fed").update({"n": "11"}, predicate="id = 1")
+        lake.table("fed").update({"id": "7"}, predicate="id = 2")
+        lake.table("fed").delete("id = 3")
+        assert view.values("n", [1, 2, 3, 7]) == [11, None, None, 20]
+        # The update of a value wrote no deletion.
+        written = [(1, False), (1, False), (2, False), (2, True), (3, False), (3, True), (7, False)]
+        assert view.history("id", "__deleted") == written
+        lake.write("fed", rows({1: 12}, region=["y"]), mode="overwrite")
+        assert view.values("n", [1, 7]) == [12, None]
+        assert (view.status().position, view.status().behind) == ("version 4", 0)
+
+
+def test_without_a_feed_only_appends_and_compaction_are_followed(lake):
+    lake.write("plain", rows({1: 10}))
+    with lake.follow("plain") as view:
+        view.wait()
+        lake.write("plain", rows({2: 20}))
+        lake.table("plain").optimize.compact()
+        lake.write("plain", rows({3: 30}, note=["new"]), schema_mode="merge")
+        assert view.history("id", "n") == [(1, 10), (2, 20), (3, 30)]
+        assert "not in the view, and left out: `note`" in view.status().notices
+        lake.table("plain").delete("id = 1")
+        error = view.error("stopped")
+        assert "version 4 " in error and "delta.enableChangeDataFeed" in error
+        assert "loses nothing" in view.accept_gap()
+        assert view.values("n", [1, 2, 3]) == [None, 20, 30]
+
+
+def test_vacuumed_files_stop_the_source_and_are_named(lake):
+    lake.write("swept", rows({1: 10}))
+    with lake.follow("swept") as view:
+        view.wait()
+        with view.paused():
+            lake.write("swept", rows({2: 20}))
+            lake.write("swept", rows({3: 30}))
+            lake.table("swept").optimize.compact()
+            lake.table("swept").vacuum(retention_hours=0, enforce_retention_duration=False, dry_run=False)
+        assert view.error("stopped").startswith("versions 1 to 2 of the table cannot be read")
+        assert "current rows of the table are read again" in view.accept_gap()
+        assert view.values("n", [1, 2, 3]) == [10, 20, 30]

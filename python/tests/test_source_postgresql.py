@@ -1,0 +1,134 @@
+"""Views that follow tables of a real PostgreSQL. `heavy/with_postgresql.py` has the rarer cases."""
+
+import datetime as dt
+import json
+import math
+import struct
+from decimal import Decimal
+from uuid import UUID
+
+import psycopg
+import pytest
+from followed import Followed, store_with
+from source_servers import postgresql  # noqa: F401
+
+UTC = dt.timezone.utc
+KEYS = "id int8, at timestamptz DEFAULT now()"
+SNAPSHOTS = {"from": {"at": "__timestamp"}}
+TENTH_32 = struct.unpack("f", struct.pack("f", 0.1))[0]
+AN_ID = UUID("123e4567-e89b-12d3-a456-426614174000")
+# The type and the value in PostgreSQL, and in the view.
+TYPES = [
+    ("bool", "true", "bool", True),
+    ("int8", "9223372036854775807", "int64", 2**63 - 1),
+    ("numeric", "12345678901234567890.123456789", "decimal(38,9)", Decimal("12345678901234567890.123456789")),
+    ("money", "1234.56", "decimal(10,2)", Decimal("1234.56")),
+    ("price", "0.5", "decimal(10,2)", Decimal("0.50")),
+    ("float8", "0.30000000000000004", "float64", 0.1 + 0.2),
+    ("float8", "-Infinity", "float64", -math.inf),
+    ("float4", "0.1", "float32", TENTH_32),
+    ("float4", "0.1", "float64", TENTH_32),
+    ("text", 'a "b"\n\\ é', "string", 'a "b"\n\\ é'),
+    ("mood", "calm", "string", "calm"),
+    ("inet", "10.0.0.0/8", "string", "10.0.0.0/8"),
+    ("bytea", "\\x" + "00ff" * 50, "bytes", b"\x00\xff" * 50),
+    ("uuid", str(AN_ID), "string", str(AN_ID)),
+    ("date", "2024-02-29", "date", dt.date(2024, 2, 29)),
+    ("timestamptz", "9999-12-31 23:59:59.999999Z", "timestamp", dt.datetime.max.replace(tzinfo=UTC)),
+    ("timestamp", "2024-03-01 09:00:00.000001", "timestamp", dt.datetime(2024, 3, 1, 9, 0, 0, 1, UTC)),
+    ("interval", "-1 day 2 hours -0.5 seconds", "duration", dt.timedelta(days=-1, hours=2, seconds=-0.5)),
+    ("jsonb", '{"a": 1, "b": "x"}', "struct<a:int64,b:string>", {"a": 1, "b": "x"}),
+    ("int4[]", "{{1,2},{3,NULL}}", "list<list<int64>>", [[1, 2], [3, None]]),
+    ("price[]", "{1.5}", "list<decimal(10,2)>", [Decimal("1.50")]),
+    ("bytea[]", '{"\\\\x01",NULL}', "list<bytes>", [b"\x01", None]),
+    ("float4[]", "{0.1,2}", "vector<float32,2>", [TENTH_32, 2.0]),
+]
+
+
+class Database:
+    """A database, a session of its superuser, and a store that reads it."""
+
+    def __init__(self, uri, session, store):
+        self.uri, self.run, self.store = uri, session.execute, store
+
+    def by_cursor(self, table, features, source=None, **view):
+        source = {"connection": "crm", "table": f"public.{table}", "cursor": "at", "settle": "1s", **(source or {})}
+        return Followed(self.store, table, source, features, **view)
+
+    def as_snapshots(self, table, features, connection="crm", **view):
+        source = {"connection": connection, "table": f"public.{table}"}
+        return Followed(self.store, table, source, features, **SNAPSHOTS, **view)
+
+
+def connection_to(uri, name="crm"):
+    return {"name": name, "database": "postgresql", "allow": ["public.*"], "options": {"uri": uri}}
+
+
+@pytest.fixture(scope="module")
+def database(postgresql, tmp_path_factory):  # noqa: F811
+    uri = postgresql.database()
+    with psycopg.connect(uri, autocommit=True) as session:
+        # No value may depend on how the database formats it by default.
+        for setting in ("TimeZone = 'Asia/Tokyo'", "extra_float_digits = -3", "IntervalStyle = sql_standard"):
+            session.execute(f"ALTER DATABASE {session.info.dbname} SET {setting}")
+        with store_with(tmp_path_factory.mktemp("postgresql") / "store", connection_to(uri)) as store:
+            yield Database(uri, session, store)
+
+
+def test_a_row_that_is_committed_late_is_read_once(database):
+    database.run(f"CREATE TABLE late ({KEYS}, n int4, note text); INSERT INTO late (id, n) VALUES (1, 10)")
+    with database.by_cursor("late", {"n": "int32"}, identity="row") as view:
+        assert view.history("id", "n") == [(1, 10)]
+        with psycopg.connect(database.uri, application_name="slow") as slow:
+            # Its row gets the time of this statement, although it has not written yet.
+            slow.execute("SELECT 1")
+            database.run("INSERT INTO late (id, n) VALUES (3, 30)")
+            status = view.until(lambda status: any("`slow`" in notice for notice in status.notices))
+            assert any(f"session {slow.info.backend_pid} " in notice for notice in status.notices)
+            slow.execute("INSERT INTO late (id, n) VALUES (2, 20)")
+        assert view.history("id", "n") == [(1, 10), (2, 20), (3, 30)]
+        status = view.status()
+        assert (status.doubt, status.rejected) == (None, 0)
+        assert "not in the view, and left out: `note`" in status.notices
+
+
+def test_every_type_arrives_exactly(database):
+    columns = ", ".join(f"c{number} {kind}" for number, (kind, *_) in enumerate(TYPES))
+    database.run("CREATE TYPE mood AS ENUM ('calm'); CREATE DOMAIN price AS money")
+    database.run(f'CREATE TABLE typed (id int8, {columns}, nan float8, doc json, uid uuid, "Odd ""Name""" int2)')
+    values = [*(value for _, value, *_ in TYPES), "NaN", '{"a":\n[1.10]}', str(AN_ID), "7"]
+    database.run(f"INSERT INTO typed VALUES (1, {', '.join(['%s'] * len(values))})", values)
+    database.run("INSERT INTO typed (id) VALUES (2); INSERT INTO typed (id, c15) VALUES (3, 'infinity')")
+    features = {f"c{number}": kind for number, (_, _, kind, _) in enumerate(TYPES)}
+    more = {"nan": "float64", "doc": "json", "uid": "uuid", "odd_name": "int32"}
+    with database.as_snapshots("typed", features | more, naive_times="utc") as view:
+        view.wait()
+        rows = {row["id"]: row for row in database.store.history("typed").to_arrow().to_pylist()}
+        rejected = view.rejected()[0]
+    full, empty = rows.pop(1), rows.pop(2)
+    assert not rows
+    assert [full[name] for name in features] == [value for *_, value in TYPES]
+    assert math.isnan(full["nan"]) and (full["doc"], full["uid"], full["odd_name"]) == ('{"a":\n[1.10]}', AN_ID, 7)
+    assert {empty[name] for name in features | more} == {None}
+    assert "c15" in rejected["error"] and json.loads(rejected["payload"])["c15"] == "infinity"
+
+
+def test_a_key_that_vanishes_from_a_snapshot_is_deleted(database):
+    database.run("CREATE TABLE plans (id int8, plan text); INSERT INTO plans VALUES (1, 'free'), (2, 'pro')")
+    with database.as_snapshots("plans", {"plan": "string"}) as view:
+        assert view.values("plan", [1, 2]) == ["free", "pro"]
+        database.run("DELETE FROM plans WHERE id = 2; UPDATE plans SET plan = 'team'")
+        assert view.values("plan", [1, 2]) == ["team", None]
+        database.run("TRUNCATE plans")
+        assert view.values("plan", [1, 2]) == [None, None]
+
+
+def test_a_recreated_table_stops_its_source(database):
+    create = f"CREATE TABLE again ({KEYS}, n int4); INSERT INTO again VALUES"
+    database.run(f"{create} (1, '2024-03-02Z', 10)")
+    with database.by_cursor("again", {"n": "int32"}) as view:
+        view.wait()
+        database.run(f"DROP TABLE again; {create} (2, '2024-03-01Z', 20)")
+        assert "was recreated" in view.error("stopped")
+        assert "read from its start" in view.accept_gap()
+        assert view.history("id", "n") == [(1, 10), (2, 20)]
