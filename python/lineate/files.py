@@ -30,23 +30,33 @@ class FileOptions:
     date_order: Literal["dmy", "mdy"] | None = None
     """The order of a date such as `03/04/2024`."""
     time_formats: Sequence[str] = ()
-    """Formats of times and dates, as `strptime` takes them."""
+    """Formats of times and dates, as `strptime` takes them, or `excel` for days as spreadsheets count them."""
     time_zone: str | None = None
     """The zone of times that have none: a name such as `Europe/Berlin`, or an offset."""
     skip_rows: int | None = None
     """The number of lines above the header of CSV."""
+    skip_footer: int | None = None
+    """The number of rows below the table, such as totals."""
+    encoding: str | None = None
+    """The encoding of CSV that is not UTF-8, such as `windows-1250`."""
+    sheet: str | None = None
+    """The name of the sheet of a workbook."""
+    date_and_time: str | None = None
+    """A column with dates and the column with their times of day, such as `"Date,Time"`."""
 
     def __post_init__(self) -> None:
         check_texts(separator=self.separator, time_zone=self.time_zone)
         check_texts(decimal_mark=self.decimal_mark, date_order=self.date_order)
+        check_texts(encoding=self.encoding, sheet=self.sheet, date_and_time=self.date_and_time)
         for name in _FLAGS:
             given = getattr(self, name)
             texts = [given] if isinstance(given, str) else given
             if not isinstance(texts, Sequence) or not all(isinstance(text, str) for text in texts):
                 raise unexpected(given, f"a list of texts for `{name}`")
             object.__setattr__(self, name, tuple(texts))
-        if self.skip_rows is not None and not (type(self.skip_rows) is int and 0 <= self.skip_rows < 2**32):
-            raise InvalidError(f"`skip_rows` is {self.skip_rows!r}; expected a number of lines")
+        for name, lines in (("skip_rows", self.skip_rows), ("skip_footer", self.skip_footer)):
+            if lines is not None and not (type(lines) is int and 0 <= lines < 2**32):
+                raise InvalidError(f"`{name}` is {lines!r}; expected a number of lines")
 
     def document(self) -> dict[str, Any]:
         """The stated options, as in a YAML file."""

@@ -213,7 +213,7 @@ def test_a_file_that_is_no_table_is_told_with_what_would_be(unharmed, content, s
         (b"sku,site,at,sold\na,1,2013-06-01T00:00:00Z\n", "line 2"),
         (b"sku,site,at,sold\na,1,2013-06-01T00:00:00Z,1,9\n", "line 2"),
         (b"sku,site,at,sold,sold\na,1,2013-06-01T00:00:00Z,1,9\n", "sold"),
-        (b"sku,site,at,sold\n\xff,1,2013-06-01T00:00:00Z,1\n", "UTF-8"),
+        (b"sku,site,at,sold\n\x81,1,2013-06-01T00:00:00Z,1\n", "UTF-8"),
         (b"PAR1", ""),
         (b"ARROW1\0\0", ""),
         (b"\xff\xff\xff\xff\xff\xff\xff\x7f", ""),

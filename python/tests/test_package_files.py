@@ -4,6 +4,7 @@ import dataclasses
 import io
 import os
 import sys
+import zipfile
 from datetime import UTC, datetime
 
 import lineate
@@ -68,6 +69,41 @@ def test_options_and_partitions_on_every_route(opened, tmp_path, monkeypatch):
     assert (rows["ts"], rows["v__x"], rows["v__note"]) == ([NOON] * 3, [1.5, 4.0, 3.0], [None] * 3)
     with pytest.raises(lineate.InvalidError, match="Mars"):
         opened.ingest("v", tmp_path / "t", files=lineate.FileOptions(time_zone="Mars"))
+
+
+def write_workbook(path, **sheets):
+    """A workbook whose sheets have the fields of these lines as texts."""
+    relations = "http://schemas.openxmlformats.org/officeDocument/2006/relationships"
+
+    def links(kind, targets):
+        each = (f'<Relationship Id="{name}" Type="{relations}/{kind}" Target="{name}.xml"/>' for name in targets)
+        return f"<Relationships>{''.join(each)}</Relationships>"
+
+    with zipfile.ZipFile(path, "w") as book:
+        listed = "".join(f'<sheet name="{name}" r:id="{name}"/>' for name in sheets)
+        book.writestr("xl/workbook.xml", f'<workbook xmlns:r="{relations}"><sheets>{listed}</sheets></workbook>')
+        book.writestr("_rels/.rels", links("officeDocument", ["xl/workbook"]))
+        book.writestr("xl/_rels/workbook.xml.rels", links("worksheet", sheets))
+        for name, lines in sheets.items():
+            cells = ([f'<c t="inlineStr"><is><t>{text}</t></is></c>' for text in line.split(",")] for line in lines)
+            rows = "".join(f"<row>{''.join(row)}</row>" for row in cells)
+            book.writestr(f"xl/{name}.xml", f"<worksheet><sheetData>{rows}</sheetData></worksheet>")
+
+
+def test_each_sheet_of_a_workbook_is_loaded_once(opened, tmp_path):
+    book, header = tmp_path / "sales.xlsx", "city,Date,Time,x"
+    may_rows = [header, "Bonn,2024-05-01,10:00,$1", "Total,,,$1"]
+    write_workbook(book, May=may_rows, June=[header, "Ulm,2024-06-01,9:00,$2"])
+    with pytest.raises(lineate.InvalidError, match=r'files=FileOptions\(sheet="June"\)'):
+        lineate.infer(book, "sheets", keys="city")
+    june, may = lineate.FileOptions(sheet="June"), lineate.FileOptions(sheet="May", skip_footer=1)
+    view, _ = lineate.infer(book, "sheets", keys="city", files=june)
+    opened.apply(view, quiet=True)
+    assert opened.view("sheets").files.date_and_time == "Date,Time"
+    for files in (june, may, june):
+        opened.ingest("sheets", book, files=files)
+    rows = opened.sql("SELECT x, CAST(extract(hour FROM date) AS INT) AS hour FROM sheets__history ORDER BY x")
+    assert rows.to_arrow().to_pydict() == {"x": [1, 2], "hour": [10, 9]}
 
 
 def test_advice_names_what_python_takes(tmp_path):

@@ -6,12 +6,14 @@ use std::{
 };
 
 use chrono::{MappedLocalTime, NaiveDateTime, TimeZone};
+use encoding_rs::Encoding;
 use lineate_types::{DateOrder, DecimalMark, FileOptions};
 
 use crate::{
     Error, NoticeKind, Notices, Result,
     conversion_error::excerpt,
     spelled::{
+        serial,
         time_format::TimeFormat,
         times::{self, Zone},
     },
@@ -22,6 +24,9 @@ use crate::{
 /// For the keys and the data of lookups, which have no notices.
 pub(crate) static EXACT: LazyLock<Arc<Dialect>> =
     LazyLock::new(|| Arc::new(Dialect { tolerance: Tolerance::Exact, ..Dialect::default() }));
+
+/// The most words of a date, as in `Monday, 1 July 2024`.
+const DATE_WORDS: usize = 4;
 
 /// What happens to data that needs a [`Change`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -42,6 +47,8 @@ pub(crate) struct Dialect {
     pub(crate) formats: Vec<TimeFormat>,
     /// The zone of times that have none.
     pub(crate) zone: Option<Zone>,
+    /// The encoding of CSV that is not UTF-8.
+    pub(crate) encoding: Option<&'static Encoding>,
     /// Why the stated options cannot be used.
     pub(crate) invalid: Option<String>,
     pub(crate) tolerance: Tolerance,
@@ -56,7 +63,7 @@ pub(crate) struct Dialect {
 /// Checks options before they are stored or used.
 ///
 /// # Errors
-/// One is too large, or the separator, a format or the zone is invalid.
+/// One is too large, or the separator, a format, the zone or the encoding is invalid.
 pub fn check_file_options(options: &FileOptions) -> Result<()> {
     Dialect::default().stating(options.clone()).check()
 }
@@ -64,11 +71,11 @@ pub fn check_file_options(options: &FileOptions) -> Result<()> {
 impl Dialect {
     /// The same dialect with these options. [`Self::check`] says if they are invalid.
     pub(crate) fn stating(&self, stated: FileOptions) -> Self {
-        let (formats, zone, invalid) = match parse(&stated) {
-            Ok((formats, zone)) => (formats, zone, None),
-            Err(why) => (Vec::new(), None, Some(why)),
+        let ((formats, zone, encoding), invalid) = match parse(&stated) {
+            Ok(parsed) => (parsed, None),
+            Err(why) => (Default::default(), Some(why)),
         };
-        Self { stated, formats, zone, invalid, ..self.clone() }
+        Self { stated, formats, zone, encoding, invalid, ..self.clone() }
     }
 
     /// The same dialect for a look at a file, which refuses nothing that can be read and starts no other one.
@@ -94,7 +101,32 @@ impl Dialect {
 
     /// Reads a time in one of the stated formats.
     pub(crate) fn formatted_time(&self, text: &str) -> Option<times::Readings> {
-        self.formats.iter().find_map(|format| format.read(text))
+        self.with_time_of_day(text, |text| self.formats.iter().find_map(|format| format.read(text)))
+    }
+
+    /// Whether numbers for times are days as spreadsheets count them.
+    pub(crate) fn has_serial_dates(&self) -> bool {
+        self.stated.time_formats.iter().any(|format| format == FileOptions::SERIAL_DATES)
+    }
+
+    /// Like [`Self::formatted_time`], but also reads serial dates. Many amounts look like those, so it is only for columns of times.
+    pub(crate) fn stated_time(&self, text: &str) -> Option<times::Readings> {
+        let as_serial = || self.has_serial_dates().then(|| self.with_time_of_day(text, serial::read))?;
+        self.formatted_time(text).or_else(as_serial)
+    }
+
+    /// Reads a text. If dates are joined with times, `read` may know only the date.
+    fn with_time_of_day(
+        &self,
+        text: &str,
+        read: impl Fn(&str) -> Option<times::Readings>,
+    ) -> Option<times::Readings> {
+        read(text).or_else(|| {
+            self.stated.date_and_time.as_ref()?;
+            let mut parts = text.match_indices(' ').take(DATE_WORDS).map(|(at, _)| text.split_at(at));
+            parts
+                .find_map(|(date, time)| read(date).filter(|date| date.time.is_none())?.at(time.trim_start()))
+        })
     }
 
     /// Notes a change, for the sender and for the lineage. `column` is empty if it is about the layout.
@@ -106,7 +138,9 @@ impl Dialect {
             Change::Numbers(_) => self.stated.decimal_mark.is_some(),
             Change::Order(_) => self.stated.date_order.is_some(),
             Change::Absent => self.allows_absent,
-            Change::StatedNulls | Change::Formatted | Change::FutureYears | Change::Zoned => true,
+            Change::StatedNulls | Change::Formatted | Change::Zoned | Change::Joined | Change::Footer(_) => {
+                true
+            }
             _ => false,
         };
         if self.tolerance != Tolerance::Lenient && !is_stated {
@@ -117,9 +151,12 @@ impl Dialect {
         }
         let kind = match change {
             Change::Absent | Change::NoValues => NoticeKind::Empty,
-            Change::Title(_) | Change::EmptyRows | Change::RepeatedHeaders | Change::Decoration => {
-                NoticeKind::Ignored
-            }
+            Change::Title(_)
+            | Change::Footer(_)
+            | Change::EmptyRows
+            | Change::RepeatedHeaders
+            | Change::Decoration
+            | Change::CellsBeside => NoticeKind::Ignored,
             Change::FieldNames => NoticeKind::Renamed,
             _ => NoticeKind::Converted,
         };
@@ -143,15 +180,29 @@ impl Dialect {
     }
 }
 
-fn parse(options: &FileOptions) -> Parsed<(Vec<TimeFormat>, Option<Zone>)> {
+fn parse(options: &FileOptions) -> Parsed<(Vec<TimeFormat>, Option<Zone>, Option<&'static Encoding>)> {
     options.check().map_err(|cause| cause.to_string())?;
-    let formats = options.time_formats.iter().map(|format| TimeFormat::new(format)).collect::<Parsed<_>>()?;
+    let formats = options.time_formats.iter().filter(|format| *format != FileOptions::SERIAL_DATES);
+    let formats = formats.map(|format| TimeFormat::new(format)).collect::<Parsed<_>>()?;
     let zone = |name: &str| {
         times::zone_of(name).ok_or_else(|| {
             format!("{} is not a time zone; write it like `Europe/Berlin`, `UTC` or `+01:00`", excerpt(name))
         })
     };
-    Ok((formats, options.time_zone.as_deref().map(zone).transpose()?))
+    let encoding = |name: &str| {
+        // Python also writes `latin-1` and `euc_kr`.
+        let labels = [name.to_owned(), name.replace('_', "-"), name.replace(['_', '-'], "")];
+        labels.iter().find_map(|label| Encoding::for_label_no_replacement(label.as_bytes())).ok_or_else(
+            || {
+                format!(
+                    "{} is not a known encoding; write it like `windows-1250`, `macintosh` or `shift_jis`",
+                    excerpt(name)
+                )
+            },
+        )
+    };
+    let zone = options.time_zone.as_deref().map(zone).transpose()?;
+    Ok((formats, zone, options.encoding.as_deref().map(encoding).transpose()?))
 }
 
 /// The microseconds since 1970 at which the clocks of a zone show a time, rounded down.
@@ -178,6 +229,12 @@ pub(crate) fn instant(local: NaiveDateTime, zone: Zone) -> Parsed<i64> {
 pub(crate) enum Change {
     /// So many lines above the header.
     Title(u64),
+    /// So many rows at the end.
+    Footer(u32),
+    /// CSV that is not UTF-8.
+    Western,
+    /// Cells of a sheet to the right of its table.
+    CellsBeside,
     EmptyRows,
     RepeatedHeaders,
     /// A rule below the header, or a count of the rows.
@@ -197,11 +254,19 @@ pub(crate) enum Change {
     Quoted,
     /// With the decimal mark, if it matters.
     Numbers(Option<DecimalMark>),
+    Currency(&'static str),
+    /// Negative amounts as bookkeeping writes them.
+    Debits,
+    /// Floats of a sheet for decimals.
+    ShownDigits,
+    Arrays,
+    EscapedBytes,
+    InfiniteTimes,
+    /// Dates with their times of day from another column.
+    Joined,
     Times,
     Order(DateOrder),
     Formatted,
-    /// Years of two digits, which are in the future as `strptime` reads them.
-    FutureYears,
     Zoned,
     NumbersForDates,
     RoundedDown,
@@ -219,6 +284,7 @@ impl Change {
             Self::Null(null) if !null.is_empty() => format!("`--null-text '{null}'`"),
             Self::Numbers(mark) => format!("`--decimal-mark {}`", mark.unwrap_or(DecimalMark::Point)),
             Self::Order(order) => format!("`--date-order {order}`"),
+            Self::Western => "`--encoding windows-1252`".to_owned(),
             Self::Times | Self::NumbersForDates => "their `--time-format`".to_owned(),
             _ => return None,
         })
@@ -231,6 +297,16 @@ impl Change {
             Self::Booleans((yes, no)) => return ("booleans", format!("{yes}/{no}")),
             Self::Numbers(Some(mark)) => return ("decimal mark", mark.to_string()),
             Self::Order(order) => return ("date order", order.to_string()),
+            Self::Footer(rows) => return ("skipped footer", rows.to_string()),
+            Self::Western => ("encoding", "windows-1252"),
+            Self::CellsBeside => ("cells beside the table", "skipped"),
+            Self::Currency(currency) => ("currency", currency),
+            Self::Debits => ("numbers", "negative as in bookkeeping"),
+            Self::ShownDigits => ("numbers", "rounded to 15 digits"),
+            Self::Arrays => ("lists", "not JSON"),
+            Self::EscapedBytes => ("bytes", "hexadecimal"),
+            Self::InfiniteTimes => ("times", "infinite"),
+            Self::Joined => ("times", "from two columns"),
             Self::EmptyRows => ("empty rows", "skipped"),
             Self::RepeatedHeaders => ("repeated headers", "skipped"),
             Self::Decoration => ("rules and counts", "skipped"),
@@ -248,7 +324,6 @@ impl Change {
             Self::Numbers(None) => ("numbers", "in groups"),
             Self::Times => ("times", "usual spellings"),
             Self::Formatted => ("times", "stated format"),
-            Self::FutureYears => ("years", "of two digits, in the future"),
             Self::Zoned => ("times", "stated zone"),
             Self::NumbersForDates => ("times", "numbers"),
             Self::RoundedDown => ("times", "rounded down"),
@@ -270,6 +345,17 @@ impl fmt::Display for Change {
                     lines + 1
                 );
             }
+            Self::Footer(1) => "the last row is left out as a footer",
+            Self::Footer(rows) => return write!(f, "the last {rows} rows are left out as a footer"),
+            Self::Western => "the text is not UTF-8, and is read as Windows-1252; if it has another encoding, say `--encoding`",
+            Self::CellsBeside => "cells to the right of the table are left out",
+            Self::Currency(currency) => return write!(f, "amounts read without their `{currency}`"),
+            Self::Debits => "amounts in parentheses or before a minus read as negative",
+            Self::ShownDigits => "numbers rounded to the 15 digits that a spreadsheet shows",
+            Self::Arrays => "arrays read as PostgreSQL, DuckDB or Python write them",
+            Self::EscapedBytes => "bytes read as hexadecimal digits after `\\x`",
+            Self::InfiniteTimes => "`infinity` read as the last or first time that the type has",
+            Self::Joined => "dates joined with their times of day",
             Self::Null("") => "blank texts read as null",
             Self::Null(null) => return write!(f, "`{null}` read as null"),
             Self::Booleans((yes, no)) => return write!(f, "`{yes}` and `{no}` read as true and false"),
@@ -291,7 +377,6 @@ impl fmt::Display for Change {
             Self::Quoted => "text read as numbers or booleans",
             Self::Times => "times read in another spelling than 2013-06-01T12:00:00Z",
             Self::Formatted => "times read in the stated format",
-            Self::FutureYears => "some years of two digits read as in the future, such as 62 as 2062; if they are in the last century, write four digits",
             Self::Zoned => "times without a zone read in the stated one",
             Self::NumbersForDates => "numbers read as dates",
             Self::RoundedDown => "times finer than a microsecond rounded down",

@@ -14,6 +14,7 @@ use lineate_types::TimestampUs;
 use crate::{
     conversion_error::excerpt,
     digit_dates::{DigitDate, DigitDates},
+    spelled::serial,
 };
 
 /// 1973-03-03, in seconds.
@@ -95,6 +96,7 @@ impl EpochColumn {
         }
         let found = EpochUnit::of(millionths).ok_or_else(|| {
             let or_format = whole(millionths).and_then(DigitDate::of).map(|date| format!(", or {}", date.option()));
+            let or_format = or_format.or_else(|| serial::advice(&shown()).map(|advice| format!(", or {advice}")));
             format!(
                 "{} is not a time between 1973 and 2100 in seconds, milliseconds, microseconds or nanoseconds since 1970; write it like \
                  2013-06-01T12:00:00Z{}",

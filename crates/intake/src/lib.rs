@@ -1,7 +1,7 @@
 //! Converts foreign data to canonical rows without loss, or rejects it.
 //!
 //! [`Intake`] converts the rows of a view, [`SpineIntake`] the labels of a training set, and [`convert_keys`] the keys
-//! of a lookup. All of them accept Arrow batches. The first two also read files: Parquet, Arrow IPC, JSON and CSV.
+//! of a lookup. All of them accept Arrow batches. The first two also read files: Parquet, Arrow IPC, Avro, JSON, CSV and xlsx.
 //! The format is detected from the content.
 //!
 //! - `files`: detects the format of a file, and reads its batches;
@@ -10,6 +10,7 @@
 //! - `text`: parses NDJSON and CSV directly into canonical columns;
 //! - `dialect`, `spelled`, `survey`: what the user has stated, what a spelling can mean, and which other rows decide that;
 //! - `partitions`: columns in the names of directories;
+//! - `date_and_time`: times that are in two columns;
 //! - `arrow_columns`: casts Arrow columns of any type to canonical ones;
 //! - `epoch`, `digit_dates`: numbers that stand for times, and those that only seem to;
 //! - [`FileSchema`]: the types with which labels are stored, and rows are written to files;
@@ -31,6 +32,7 @@
 mod arrow_columns;
 mod conversion_error;
 mod created_times;
+mod date_and_time;
 mod dialect;
 mod digit_dates;
 mod empty;

@@ -17,6 +17,7 @@ use serde::Deserialize;
 use crate::{
     Error, Intake, NoticeKind, Result,
     conversion_error::{RowNumbers, hint},
+    date_and_time::DateAndTime,
     pandas_types::{PERIOD_ADVICE, is_period},
     rows::Column,
 };
@@ -196,7 +197,9 @@ impl Intake {
             return Err(self
                 .missing(column, if may_be_deletions { format!("{WHOLE_DELETIONS}{hint}") } else { hint }));
         }
-        for name in names.left() {
+        let time_of_day =
+            DateAndTime::among(present, self.dialect()).and_then(|both| present.get(both.time?));
+        for name in names.left().filter(|name| time_of_day != Some(name)) {
             self.leave_out(name, index.contains(name))?;
         }
         Ok(FoundColumns { columns: found, deleted, hint })

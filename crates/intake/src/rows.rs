@@ -19,12 +19,13 @@ use lineate_types::{DataType, EventIdentity, KeyType, Name, TimestampUs, ViewDef
 
 use crate::{
     Calendar, CreatedTimeRule, Error, Notices, Reading, Result,
-    arrow_columns::{ConversionOptions, convert},
+    arrow_columns::{ConversionOptions, convert, convert_field},
     conversion_error::{ConversionError, RowNumbers},
+    date_and_time::join_batch,
     dialect::{Dialect, Tolerance},
     empty::empty_batch,
     names::{FoundColumns, explain_missing, index_columns},
-    pandas_types, partitions,
+    partitions,
     survey::Load,
 };
 
@@ -164,6 +165,20 @@ impl Intake {
         Self { columns: columns.into(), ..self }.with_dialect(dialect)
     }
 
+    /// Returns the same intake for rows of a source, which can lack their created time. They then get `known`, unless the view says how it
+    /// follows from the event time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn known_at(self, known: Option<TimestampUs>) -> Self {
+        let mut columns = self.columns.to_vec();
+        if let Some(column) = self.schema.created_time().and_then(|position| columns.get_mut(position)) {
+            let known = known.filter(|_| self.known_after.is_none());
+            let times = known.map(|time| TimestampMicrosecondArray::from(vec![time.0]).with_timezone("UTC"));
+            (column.is_derived, column.in_path) = (true, times.map(|times| Arc::new(times) as ArrayRef));
+        }
+        Self { columns: columns.into(), ..self }
+    }
+
     /// Returns the same intake for other data, with its own notices.
     #[must_use]
     pub fn anew(&self) -> Self {
@@ -211,6 +226,7 @@ impl Intake {
     /// A column is missing or duplicated, a column or a value cannot be converted exactly, a key or event time is
     /// null, or a key or row is too long.
     pub fn convert(&self, foreign: &RecordBatch, first_row: u64) -> Result<RecordBatch> {
+        let foreign = &join_batch(foreign, first_row, &self.dialect, &self.notices)?;
         let rows = self.convert_columns(foreign, &self.find_in(foreign.schema_ref())?, first_row)?;
         self.notices.check_epochs()?;
         Ok(rows)
@@ -235,8 +251,7 @@ impl Intake {
             let found_at = |at: usize| foreign.columns().get(at).zip(foreign.schema_ref().fields().get(at));
             let converted = match position.map(found_at) {
                 Some(Some((found, field))) => {
-                    pandas_types::check_converted(field, &column.name, &self.notices)
-                        .and_then(|()| convert(found, &column.data_type, self.options(&column.name)))
+                    convert_field(field, found, &column.data_type, self.options(&column.name))
                         .map_err(|error| error.of_column(&column.name, rows))?
                 }
                 Some(None) => {

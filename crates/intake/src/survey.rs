@@ -16,7 +16,7 @@ use crate::{
     ForeignFile, Result,
     dialect::Dialect,
     partitions::Partition,
-    spelled::{numbers, times, words},
+    spelled::{money::Amount, numbers, times, words},
     text::{Cell, Cells},
 };
 
@@ -85,6 +85,8 @@ impl Evidence {
         let text = text.trim();
         if let Some(number) = numbers::Readings::of(text) {
             self.mark.see(number.decided());
+        } else if let Some(amount) = Amount::of(text) {
+            self.mark.see(numbers::Readings::of(&amount.number).and_then(|number| number.decided()));
         } else if words::null(text).is_none() && !dialect.is_null(text) {
             self.has_others = true;
             self.order.see(times::Readings::of(text).and_then(|time| time.decided()));

@@ -50,13 +50,26 @@ pub fn cell_status(byte: u8) -> Result<FeatureStatus, Error> {
 /// # Errors
 /// The separator, the decimal mark or the order of dates is not one.
 pub fn file_options(message: Option<v1::FileOptions>) -> Result<FileOptions, Error> {
-    let v1::FileOptions { separator, nulls, decimal_mark, date_order, time_formats, time_zone, skip_rows } =
-        message.unwrap_or_default();
+    let v1::FileOptions {
+        separator,
+        nulls,
+        decimal_mark,
+        date_order,
+        time_formats,
+        time_zone,
+        skip_rows,
+        encoding,
+        sheet,
+        skip_footer,
+        date_and_time,
+    } = message.unwrap_or_default();
+    let named = |name: String| Some(name).filter(|name| !name.is_empty());
     let mut options = FileOptions::default();
     options.separator = stated("separator", &separator, FileOptions::parse_separator)?;
     options.decimal_mark = stated("decimal_mark", &decimal_mark, str::parse)?;
     options.date_order = stated("date_order", &date_order, str::parse)?;
-    options.time_zone = Some(time_zone).filter(|zone| !zone.is_empty());
+    (options.time_zone, options.encoding, options.sheet) = (named(time_zone), named(encoding), named(sheet));
+    (options.skip_footer, options.date_and_time) = (skip_footer, named(date_and_time));
     (options.nulls, options.time_formats, options.skip_rows) = (nulls, time_formats, skip_rows);
     Ok(options)
 }
@@ -79,7 +92,25 @@ impl From<&FileOptions> for v1::FileOptions {
             time_formats: options.time_formats.clone(),
             time_zone: options.time_zone.clone().unwrap_or_default(),
             skip_rows: options.skip_rows,
+            encoding: options.encoding.clone().unwrap_or_default(),
+            sheet: options.sheet.clone().unwrap_or_default(),
+            skip_footer: options.skip_footer,
+            date_and_time: options.date_and_time.clone().unwrap_or_default(),
         }
+    }
+}
+
+impl v1::CheckFileOptionsReply {
+    /// The reply of this release.
+    #[doc(hidden)]
+    pub const CURRENT: Self = Self { last_field: 11 };
+
+    /// Whether the server that sent it knows every option that is stated.
+    #[doc(hidden)]
+    pub fn knows(self, options: &v1::FileOptions) -> bool {
+        let v1::FileOptions { encoding, sheet, skip_footer, date_and_time, .. } = options;
+        let is_earlier = [encoding, sheet, date_and_time].iter().all(|name| name.is_empty());
+        is_earlier && skip_footer.is_none() || self.last_field >= Self::CURRENT.last_field
     }
 }
 
@@ -106,7 +137,14 @@ mod tests {
             time_formats: vec!["%d %b %Y".into()],
             time_zone: "Europe/Berlin".into(),
             skip_rows: Some(0),
+            encoding: "koi8-r".into(),
+            sheet: "Sales".into(),
+            skip_footer: Some(0),
+            date_and_time: "Date,Time".into(),
         };
+        let earlier = v1::CheckFileOptionsReply::default();
+        assert!(v1::CheckFileOptionsReply::CURRENT.knows(&message) && !earlier.knows(&message));
+        assert!(earlier.knows(&v1::FileOptions { skip_rows: Some(1), ..Default::default() }));
         assert_eq!(file_options(Some(message.clone())).map(|options| (&options).into()), Ok(message.clone()));
         assert_eq!(file_options(None), Ok(FileOptions::default()));
         assert!(file_options(Some(v1::FileOptions { date_order: "ymd".into(), ..message })).is_err());

@@ -30,12 +30,48 @@ pub struct FileOptions {
     /// The number of lines above the header of CSV.
     #[n(6)]
     pub skip_rows: Option<u32>,
+    /// The encoding of CSV that is not UTF-8, such as `windows-1250`.
+    #[n(7)]
+    pub encoding: Option<String>,
+    /// The name of the sheet of a workbook.
+    #[n(8)]
+    pub sheet: Option<String>,
+    /// The number of rows below the table of CSV or of a sheet, such as totals.
+    #[n(9)]
+    pub skip_footer: Option<u32>,
+    /// A column with dates and the column with their times of day, as `Date,Time`.
+    #[n(10)]
+    pub date_and_time: Option<String>,
 }
 
 impl FileOptions {
+    /// The time format of days as spreadsheets count them.
+    #[doc(hidden)]
+    pub const SERIAL_DATES: &str = "excel";
+    /// Stands between a time format with `%y` and the first of its hundred years.
+    #[doc(hidden)]
+    pub const SINCE: &str = " since ";
+
     /// Whether nothing is stated.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// Whether something is stated that releases before level 10 do not know.
+    #[doc(hidden)]
+    pub fn needs_level_10(&self) -> bool {
+        let is_new = |format: &String| format == Self::SERIAL_DATES || format.contains(Self::SINCE);
+        [&self.encoding, &self.sheet, &self.date_and_time].iter().any(|text| text.is_some())
+            || self.skip_footer.is_some()
+            || self.time_formats.iter().any(is_new)
+    }
+
+    /// The two names in [`Self::date_and_time`].
+    #[doc(hidden)]
+    pub fn date_and_time_columns(&self) -> Option<(&str, &str)> {
+        let (date, time) = self.date_and_time.as_deref()?.split_once(',')?;
+        Some((date.trim(), time.trim()))
+            .filter(|(date, time)| !date.is_empty() && !time.is_empty() && date != time)
     }
 
     /// These options, with those of `fallback` for each one that is not stated.
@@ -50,6 +86,10 @@ impl FileOptions {
             time_formats: list(self.time_formats, &fallback.time_formats),
             time_zone: self.time_zone.or_else(|| fallback.time_zone.clone()),
             skip_rows: self.skip_rows.or(fallback.skip_rows),
+            encoding: self.encoding.or_else(|| fallback.encoding.clone()),
+            sheet: self.sheet.or_else(|| fallback.sheet.clone()),
+            skip_footer: self.skip_footer.or(fallback.skip_footer),
+            date_and_time: self.date_and_time.or_else(|| fallback.date_and_time.clone()),
         }
     }
 
@@ -64,7 +104,7 @@ impl FileOptions {
         text.parse().map_err(|_| FileOptionError::unlike("separator", text, "one character, or `tab`"))
     }
 
-    /// Checks the sizes of the options, and the separator. The reader of files checks formats and zones.
+    /// Checks the sizes of the options, and the separator. The reader of files checks formats, zones and encodings.
     ///
     /// # Errors
     /// An option is too long or too large, or the separator cannot be one.
@@ -82,6 +122,23 @@ impl FileOptions {
                     "too many or too long {what}: the limit is {MOST_TEXTS}, of {TEXT_BYTES} bytes each"
                 )));
             }
+        }
+        let names =
+            [("encoding", &self.encoding), ("sheet", &self.sheet), ("date_and_time", &self.date_and_time)];
+        for (option, name) in names {
+            if name.as_ref().is_some_and(|name| !(1..=NAME_BYTES).contains(&name.len())) {
+                return Err(FileOptionError(format!("`{option}` must have 1 to {NAME_BYTES} bytes")));
+            }
+        }
+        if let Some(text) = self.date_and_time.as_ref().filter(|_| self.date_and_time_columns().is_none()) {
+            return Err(FileOptionError::unlike(
+                "pair of columns",
+                text,
+                "the date and the time like `Date,Time`",
+            ));
+        }
+        if self.skip_footer.is_some_and(|rows| rows > MOST_FOOTER_ROWS) {
+            return Err(FileOptionError(format!("a footer has at most {MOST_FOOTER_ROWS} rows")));
         }
         Ok(())
     }
@@ -102,6 +159,10 @@ impl fmt::Display for FileOptions {
             ("time_formats", list(&self.time_formats)),
             ("time_zone", self.time_zone.as_deref().map(quoted)),
             ("skip_rows", self.skip_rows.map(|rows| rows.to_string())),
+            ("skip_footer", self.skip_footer.map(|rows| rows.to_string())),
+            ("encoding", self.encoding.as_deref().map(quoted)),
+            ("sheet", self.sheet.as_deref().map(quoted)),
+            ("date_and_time", self.date_and_time.as_deref().map(quoted)),
         ];
         let stated: Vec<String> =
             fields.into_iter().filter_map(|(name, value)| Some(format!("{name}: {}", value?))).collect();
@@ -125,6 +186,10 @@ fn quoted(text: &str) -> String {
 const MOST_TEXTS: usize = 32;
 /// The most bytes of one.
 const TEXT_BYTES: usize = 64;
+/// The most bytes of the name of a sheet, or of those of two columns.
+const NAME_BYTES: usize = 256;
+/// The most rows of a footer. So many rows wait in memory while a file is read.
+const MOST_FOOTER_ROWS: u32 = 50;
 
 /// An option about files is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use arrow::{
     array::{Array, ArrayRef, new_null_array},
-    datatypes::DataType as ArrowType,
+    datatypes::{DataType as ArrowType, Field},
 };
 use lineate_segment::schema::arrow_type;
 use lineate_types::DataType;
@@ -30,6 +30,7 @@ use crate::{
     conversion_error::{ConversionError, type_name},
     dialect::{Change, Dialect, Tolerance},
     notices::{Conversion, Notices},
+    pandas_types,
     text::duration::SECONDS_ADVICE,
 };
 
@@ -67,6 +68,36 @@ impl ConversionOptions<'_> {
             self.notices.converted(self.column, Conversion::NaiveTimes, "UTC");
         }
     }
+}
+
+/// Whether a column has the `numeric` of PostgreSQL, which its ADBC driver returns as text.
+pub(crate) fn is_numeric_text(field: &Field) -> bool {
+    let is_opaque_numeric = || {
+        let details = serde_json::from_str::<serde_json::Value>(field.extension_type_metadata()?).ok()?;
+        Some(field.extension_type_name()? == "arrow.opaque" && details.get("type_name")? == "numeric")
+    };
+    // Earlier drivers have only this key.
+    let is_named = || field.metadata().get("ADBC:postgresql:typname").is_some_and(|name| name == "numeric");
+    field.data_type().is_string() && (is_opaque_numeric() == Some(true) || is_named())
+}
+
+/// Like [`convert`], for a column whose field can say what its values mean.
+pub(crate) fn convert_field(
+    field: &Field,
+    array: &ArrayRef,
+    wanted: &DataType,
+    options: ConversionOptions<'_>,
+) -> Result<ArrayRef, ConversionError> {
+    pandas_types::check_converted(field, options.column, options.notices)?;
+    let is_number = matches!(
+        wanted,
+        DataType::Int32 | DataType::Int64 | DataType::UInt64 | DataType::Float32 | DataType::Float64
+    );
+    if is_number && is_numeric_text(field) {
+        options.converted(Conversion::Decimals, wanted);
+        return digits::converted(array, wanted, options);
+    }
+    convert(array, wanted, options)
 }
 
 /// The canonical column of a type for a foreign column.

@@ -67,6 +67,9 @@ pub(super) fn timestamps(
         found if found.is_integer() && !options.dialect.stated.time_formats.is_empty() => {
             of_texts(array, wanted, options)
         }
+        found if found.is_floating() && options.dialect.has_serial_dates() => {
+            of_texts(array, wanted, options)
+        }
         found if found.is_integer() => epoch_times(&cast_exactly(array, &ArrowType::Int64, wanted)?, options),
         found if found.is_floating() => {
             epoch_times(&whole_floats(array, &ArrowType::Int64, &DataType::Int64)?, options)
@@ -163,6 +166,7 @@ pub(super) fn dates(array: &ArrayRef, options: ConversionOptions<'_>) -> Result<
             options.converted(Conversion::Text, wanted);
             of_texts(array, wanted, options)
         }
+        found if found.is_numeric() && options.dialect.has_serial_dates() => of_texts(array, wanted, options),
         found if found.is_integer() && options.dialect.survey.is_some() => of_texts(array, wanted, options),
         found => Err(ConversionError::wrong_type(wanted, type_name(found))),
     }

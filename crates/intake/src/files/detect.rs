@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{ForeignFile, Packing};
+use super::{ForeignFile, Packing, archive::OTHER_WORKBOOK, avro};
 use crate::{Error, Result};
 
 /// A supported file format.
@@ -16,8 +16,10 @@ pub enum FileFormat {
     ArrowStream,
     /// One JSON object per line, or an array of objects.
     Ndjson,
-    /// RFC 4180 with a header line.
+    /// RFC 4180 with a header line, or a sheet of an xlsx workbook.
     Csv,
+    /// An Avro container file.
+    Avro,
 }
 
 impl FileFormat {
@@ -25,7 +27,7 @@ impl FileFormat {
     pub const fn family(self) -> &'static str {
         match self {
             Self::Parquet => "parquet",
-            Self::ArrowFile | Self::ArrowStream => "arrow",
+            Self::ArrowFile | Self::ArrowStream | Self::Avro => "arrow",
             Self::Ndjson => "ndjson",
             Self::Csv => "csv",
         }
@@ -40,6 +42,7 @@ impl fmt::Display for FileFormat {
             Self::ArrowStream => "arrow stream",
             Self::Ndjson => "ndjson",
             Self::Csv => "csv",
+            Self::Avro => "avro",
         })
     }
 }
@@ -47,20 +50,19 @@ impl fmt::Display for FileFormat {
 /// The number of bytes to inspect.
 const HEAD: usize = 4_096;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-const WORKBOOK: &str = "an Excel workbook or another spreadsheet; save each sheet as CSV";
+const TWICE: &str = "compressed twice; decompress it first";
 /// Unsupported formats by their first bytes, with a suggestion.
-const REFUSED: [(&[u8], &str); 20] = [
+const REFUSED: [(&[u8], &str); 19] = [
     (b"PARE", "a parquet file with an encrypted footer; decrypt it first"),
-    (b"\x1f\x8b", "compressed twice; decompress it first"),
-    (b"\x28\xb5\x2f\xfd", "compressed twice; decompress it first"),
-    (b"BZh", "compressed with bzip2; decompress it first, or use gzip or zstd"),
-    (b"\xfd7zXZ", "compressed with xz; decompress it first, or use gzip or zstd"),
+    (b"\x1f\x8b", TWICE),
+    (b"\x28\xb5\x2f\xfd", TWICE),
+    (b"BZh", TWICE),
+    (b"\xfd7zXZ", TWICE),
     (b"\x04\x22\x4d\x18", "compressed with lz4; decompress it first, or use gzip or zstd"),
     (b"7z\xbc\xaf", "a 7z archive; unpack it first"),
-    (b"PK\x03\x04", "a zip archive; unpack it first"),
-    (b"\xd0\xcf\x11\xe0", WORKBOOK),
+    (b"PK\x03\x04", TWICE),
+    (b"\xd0\xcf\x11\xe0", OTHER_WORKBOOK),
     (b"ORC", "an orc file; write it as parquet"),
-    (b"Obj\x01", "an avro file; write it as parquet"),
     (b"FEA1", "a feather file of version 1; write version 2"),
     (b"SQLite format 3", "an SQLite database; export a table as CSV"),
     (b"\x89HDF", "an HDF5 file; write it as parquet"),
@@ -71,13 +73,12 @@ const REFUSED: [(&[u8], &str); 20] = [
     (b"\xff\xfe\0\0", "text in UTF-32; write it as UTF-8"),
     (b"\0\0\xfe\xff", "text in UTF-32; write it as UTF-8"),
 ];
-/// Parts of the names of the first files in the archive of a workbook.
-const WORKBOOK_PARTS: [&[u8]; 4] =
-    [b"[Content_Types].xml", b"xl/", b"docProps/", b"opendocument.spreadsheet"];
 
 /// The extensions of formats that have a header or a footer even without rows.
-const NEVER_EMPTY: [&str; 13] =
-    ["parquet", "parq", "pq", "arrow", "arrows", "feather", "ipc", "orc", "avro", "xlsx", "zip", "gz", "zst"];
+const NEVER_EMPTY: [&str; 15] = [
+    "parquet", "parq", "pq", "arrow", "arrows", "feather", "ipc", "orc", "avro", "xlsx", "zip", "gz", "zst",
+    "bz2", "xz",
+];
 
 /// Whether a file or a stream with these first bytes is NDJSON in UTF-8, and not compressed.
 pub fn is_json_lines(head: &[u8]) -> bool {
@@ -93,6 +94,9 @@ pub(crate) fn spans_lines(head: &[u8]) -> bool {
 
 pub(super) fn format(file: &ForeignFile) -> Result<FileFormat> {
     let packing = Packing::of(file)?;
+    if packing.is_workbook {
+        return Ok(FileFormat::Csv);
+    }
     let head = packing.head(file, HEAD)?;
     let extension = file.name().rsplit_once('.').map(|(_, extension)| extension.to_ascii_lowercase());
     if let Some(extension) = extension.filter(|extension| NEVER_EMPTY.contains(&extension.as_str()))
@@ -108,6 +112,7 @@ pub(super) fn format(file: &ForeignFile) -> Result<FileFormat> {
     let typed = match head.as_slice() {
         head if head.starts_with(b"PAR1") => FileFormat::Parquet,
         head if head.starts_with(b"ARROW1") => FileFormat::ArrowFile,
+        head if head.starts_with(avro::MAGIC) => FileFormat::Avro,
         [0xff, 0xff, 0xff, 0xff, ..] => FileFormat::ArrowStream,
         head => return format_of_text(head),
     };
@@ -115,7 +120,7 @@ pub(super) fn format(file: &ForeignFile) -> Result<FileFormat> {
         None => Ok(typed),
         Some(compression) => Err(Error::Format(format!(
             "the file is {} inside {}; decompress it first, since the format has compression of its own",
-            typed.family(),
+            if typed == FileFormat::Avro { "avro" } else { typed.family() },
             compression.name()
         ))),
     }
@@ -143,15 +148,14 @@ fn format_of_text(head: &[u8]) -> Result<FileFormat> {
 
 /// What a file is, if it is not text. A header can begin like a magic number: `PARENT_ID` and `ORCID` do.
 fn refused(head: &[u8]) -> Option<&'static str> {
-    let has = |part: &&[u8]| memchr::memmem::find(head, part).is_some();
+    let has_controls =
+        |bytes: &[u8]| bytes.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace());
     let is_binary = |bytes: &[u8]| {
-        bytes.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace())
-            || str::from_utf8(bytes).is_err_and(|cause| cause.error_len().is_some())
+        has_controls(bytes) || str::from_utf8(bytes).is_err_and(|cause| cause.error_len().is_some())
     };
     let known = REFUSED.iter().find(|(magic, _)| head.starts_with(magic));
     let first_line = head.split(|byte| matches!(byte, b'\n' | b'\r')).find(|line| !line.is_empty());
-    match known.filter(|(magic, _)| is_binary(head) || head.len() == magic.len()) {
-        Some(_) if head.starts_with(b"PK") && WORKBOOK_PARTS.iter().any(has) => Some(WORKBOOK),
+    match known.filter(|(magic, _)| has_controls(head) || !magic.is_ascii() || head.len() == magic.len()) {
         Some((_, what)) => Some(what),
         None if head.get(257..262) == Some(b"ustar") && head.contains(&0) => {
             Some("a tar archive; unpack it first")
@@ -161,7 +165,7 @@ fn refused(head: &[u8]) -> Option<&'static str> {
             Some("an arrow stream in the format before version 0.15; write it again with a later library")
         }
         None if first_line.is_some_and(|line| line.contains(&0) || is_binary(line) && head.contains(&0)) => {
-            Some("of an unknown file format; expected parquet, arrow, json or csv")
+            Some("of an unknown file format; expected parquet, arrow, avro, json, csv or xlsx")
         }
         None => None,
     }

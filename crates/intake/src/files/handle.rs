@@ -3,7 +3,7 @@
 use std::{
     fmt,
     fs::File,
-    io::{self, Read},
+    io::{self, Read, Seek, SeekFrom},
     path::Path,
     sync::{
         Arc,
@@ -139,6 +139,12 @@ impl ForeignFile {
         self.read.store(offset, Ordering::Relaxed);
     }
 
+    /// Sets the progress of reading something that is not in one piece of the file.
+    pub(super) fn set_share_read(&self, done: u64, total: u64) {
+        let share = u128::from(self.bytes()) * u128::from(done.min(total)) / u128::from(total.max(1));
+        self.set_bytes_read(u64::try_from(share).unwrap_or(u64::MAX));
+    }
+
     /// Runs `read`, and adds the name of the file to its error.
     pub(crate) fn naming<T>(&self, read: impl FnOnce() -> Result<T>) -> Result<T> {
         read().map_err(|cause| self.error(cause))
@@ -170,6 +176,9 @@ impl Read for FileReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let rest = usize::try_from(self.file.bytes().saturating_sub(self.offset)).unwrap_or(usize::MAX);
         let length = buffer.len().min(rest);
+        if length == 0 {
+            return Ok(0);
+        }
         let bytes = self.file.read_at(self.offset, length).map_err(io::Error::other)?;
         if let Some(start) = buffer.get_mut(..length) {
             start.copy_from_slice(&bytes);
@@ -177,5 +186,17 @@ impl Read for FileReader {
         self.offset += length as u64;
         self.file.set_bytes_read(self.offset);
         Ok(length)
+    }
+}
+
+impl Seek for FileReader {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        let offset = match to {
+            SeekFrom::Start(offset) => Some(offset),
+            SeekFrom::End(distance) => self.file.bytes().checked_add_signed(distance),
+            SeekFrom::Current(distance) => self.offset.checked_add_signed(distance),
+        };
+        self.offset = offset.ok_or(io::ErrorKind::InvalidInput)?;
+        Ok(self.offset)
     }
 }

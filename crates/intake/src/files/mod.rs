@@ -3,20 +3,25 @@
 //! Memory is limited to a few batches, whatever the size of the file. Files are read by offset, so an open file can be
 //! read several times.
 //!
-//! Deliberately absent: archives, directories and globs (see the client).
+//! Deliberately absent: archives of several tables, directories and globs (see the client).
 
+mod archive;
 mod arrow_file;
 mod arrow_stream;
+mod avro;
+mod avro_sizes;
 mod batch_sizer;
 mod batches;
 mod detect;
 mod handle;
 mod parquet;
 mod parquet_types;
+mod pipe;
 mod read_ahead;
 mod table_identity;
 mod unpacking;
 mod view_file;
+mod workbook;
 
 pub use batches::IntakeBatches;
 pub use detect::{FileFormat, is_json_lines};
@@ -27,12 +32,15 @@ pub use table_identity::RowOrder;
 pub(super) use batches::ConvertedBatches;
 pub(super) use detect::spans_lines;
 pub(super) use unpacking::{Packing, Stream, unreadable};
+pub(super) use workbook::{SHEET_BREAKS, Sheet};
 
 use std::collections::BTreeSet;
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 
-use crate::{Intake, Result, text::Cells};
+use crate::{
+    Intake, Notices, Result, date_and_time::join_batch, dialect::Dialect, empty::empty_batch, text::Cells,
+};
 use parquet_types::Losses;
 
 /// The batches of a file whose format has types.
@@ -53,8 +61,29 @@ pub(super) fn open_typed(file: &ForeignFile, format: FileFormat) -> Result<Optio
         FileFormat::Parquet => parquet::open(file).map(Some),
         FileFormat::ArrowFile => arrow_file::open(file).map(Some),
         FileFormat::ArrowStream => arrow_stream::open(file).map(Some),
+        FileFormat::Avro => avro::open(file).map(Some),
         FileFormat::Ndjson | FileFormat::Csv => Ok(None),
     }
+}
+
+/// Like [`open_typed`], with dates and times joined as the options say. Records what the family of the format does not say.
+pub(super) fn open_typed_with(
+    file: &ForeignFile,
+    format: FileFormat,
+    dialect: &Dialect,
+    notices: &Notices,
+) -> Result<Option<TypedBatches>> {
+    if format == FileFormat::Avro {
+        notices.record("container", format);
+    }
+    let typed = match open_typed(file, format)? {
+        Some(typed) if dialect.stated.date_and_time.is_some() => typed,
+        other => return Ok(other),
+    };
+    let schema = join_batch(&empty_batch(&typed.schema)?, 0, dialect, notices)?.schema();
+    let (dialect, notices) = (dialect.clone(), notices.clone());
+    let join = move |batch: &RecordBatch, first_row| join_batch(batch, first_row, &dialect, &notices);
+    Ok(Some(TypedBatches { schema, batches: Box::new(ConvertedBatches::new(typed.batches, join)), ..typed }))
 }
 
 impl Intake {
@@ -87,7 +116,7 @@ impl Intake {
             let notices = intake.notices().clone();
             let format = file.format()?;
             let schema = self.schema().arrow().clone();
-            let batches = match open_typed(file, format)? {
+            let batches = match open_typed_with(file, format, intake.dialect(), &notices)? {
                 Some(TypedBatches { schema: foreign, batches, total_rows, losses }) => {
                     let found = intake.columns_of(&foreign)?;
                     losses.check(found.columns.iter().flatten().map(|at| foreign.field(*at).name()))?;

@@ -6,7 +6,7 @@ use arrow::array::Array;
 use lineate_segment::schema::{DELETED_COLUMN, arrow_field};
 use lineate_types::{DataType, FileOptions};
 
-use super::ForeignFile;
+use super::{ForeignFile, Packing, Sheet};
 use crate::{
     Error, Intake, NoticeKind, Reading, Result,
     dialect::{Change, Dialect},
@@ -61,6 +61,20 @@ impl Intake {
                 Some((column.name.clone(), value.is_valid(0).then(|| values::text(&field, value, 0))))
             });
             Ok(used.collect())
+        })
+    }
+
+    /// The name of the stated sheet, if a file is a workbook that has other tables. Its bytes alone do not identify the rows then.
+    ///
+    /// # Errors
+    /// The workbook is damaged, or lacks the sheet.
+    #[doc(hidden)]
+    pub fn sheet_used(&self, file: &ForeignFile) -> Result<Option<String>> {
+        let Some(stated) = &self.dialect().stated.sheet else { return Ok(None) };
+        file.naming(|| {
+            let packing = Packing::of(file)?;
+            let sheet = packing.is_workbook.then(|| Sheet::find(file, packing, Some(stated))).transpose()?;
+            Ok(sheet.filter(|sheet| !sheet.is_default).map(|sheet| sheet.name))
         })
     }
 

@@ -18,13 +18,13 @@ use super::{
     texts::{self, Spellings, Text},
 };
 use crate::{
-    Error, ForeignFile, Result,
-    arrow_columns::unpack,
+    Error, ForeignFile, Notices, Result,
+    arrow_columns::{is_numeric_text, unpack},
     conversion_error::RowNumbers,
     dialect::Dialect,
     digit_dates::DigitDates,
     epoch::EpochUnit,
-    files::{TypedBatches, open_typed},
+    files::{TypedBatches, open_typed_with},
     names::{folded, is_row_index, similar},
     pandas_types::{PERIOD_ADVICE, is_period},
     partitions::Partition,
@@ -53,6 +53,10 @@ pub(super) struct Column {
     pub(super) has_naive_times: bool,
     /// Whether its numbers could be times.
     pub(super) is_epoch: bool,
+    /// Whether its numbers could be the serial dates of a spreadsheet.
+    pub(super) is_serial: bool,
+    /// Whether its values are times of day.
+    pub(super) is_time_of_day: bool,
     /// Its numbers that spell dates, such as 202401131000.
     pub(super) digit_dates: DigitDates,
     /// Whether its values are short enough for a key.
@@ -88,6 +92,8 @@ impl Column {
             nulls: 0,
             has_naive_times: false,
             is_epoch: false,
+            is_serial: false,
+            is_time_of_day: false,
             digit_dates: DigitDates::default(),
             is_short: true,
             is_index: false,
@@ -111,7 +117,10 @@ impl Column {
             }
             (left_out @ Found::LeftOut(_), _) | (_, left_out @ Found::LeftOut(_)) => left_out,
         };
-        self.is_epoch = (self.is_epoch || self.values == 0) && (other.is_epoch || other.values == 0);
+        let all = |own: bool, of_other: bool| (own || self.values == 0) && (of_other || other.values == 0);
+        self.is_epoch = all(self.is_epoch, other.is_epoch);
+        self.is_serial = all(self.is_serial, other.is_serial);
+        self.is_time_of_day = all(self.is_time_of_day, other.is_time_of_day);
         self.digit_dates.add(other.digit_dates);
         self.values += other.values;
         self.nulls += other.nulls;
@@ -188,7 +197,7 @@ impl<'a> Columns<'a> {
     ) -> Result<()> {
         let Self { dialect, survey, columns, texts, spellings, .. } = self;
         let known: Vec<String> = columns.iter().map(|column| column.name.clone()).collect();
-        let (mut names, rows) = match open_typed(file, file.format()?)? {
+        let (mut names, rows) = match open_typed_with(file, file.format()?, dialect, &Notices::default())? {
             Some(typing) => {
                 let found = of_typed(file, typing, most_rows, (dialect, survey, spellings), pass)?;
                 let names: Vec<String> = found.iter().map(|column| column.name.clone()).collect();
@@ -313,6 +322,7 @@ fn of_typed(
             None if field.data_type().is_null() => Found::NoValues,
             None => Found::LeftOut(format!("of a type that is not supported: {}", field.data_type())),
         };
+        column.is_time_of_day = matches!(field.data_type(), ArrowType::Time32(_) | ArrowType::Time64(_));
         column.is_epoch = field.data_type().is_integer() && !column.is_period;
     }
     let mut rows = 0;
@@ -329,9 +339,15 @@ fn of_typed(
             break;
         }
     }
-    for (column, text) in columns.iter_mut().zip(texts) {
+    for ((column, text), field) in columns.iter_mut().zip(texts).zip(schema.fields()) {
         match column.found {
             _ if column.values == 0 => column.found = Found::NoValues,
+            // Such a column does not declare its scale.
+            _ if is_numeric_text(field) => {
+                let read = text.into_column(&column.name, dialect, survey, spellings)?;
+                let is_whole = read.is_type(&DataType::Int64) && read.values == column.values;
+                column.found = Found::Type(if is_whole { DataType::Int64 } else { DataType::Float64 });
+            }
             // Text of times is read as times; text of numbers stays text.
             Found::Type(DataType::String) => {
                 let read = text.into_column(&column.name, dialect, survey, spellings)?;
@@ -340,8 +356,17 @@ fn of_typed(
                         Column { nulls: column.nulls + column.values - read.values, is_epoch: false, ..read }
                     }
                     false => {
-                        let Column { digit_dates, is_foreign_date, not_a_number, doubt, .. } = read;
-                        Column { digit_dates, is_foreign_date, not_a_number, doubt, ..column.clone() }
+                        let Column {
+                            digit_dates, is_foreign_date, is_time_of_day, not_a_number, doubt, ..
+                        } = read;
+                        Column {
+                            digit_dates,
+                            is_foreign_date,
+                            is_time_of_day,
+                            not_a_number,
+                            doubt,
+                            ..column.clone()
+                        }
                     }
                 };
             }
@@ -406,6 +431,12 @@ fn type_of(field: &ArrowField) -> Option<DataType> {
         | ArrowType::Time32(_)
         | ArrowType::Time64(_) => DataType::Duration,
         ArrowType::FixedSizeBinary(16) if field.extension_type_name() == Some("arrow.uuid") => DataType::Uuid,
+        // As Avro names it.
+        ArrowType::FixedSizeBinary(16)
+            if field.metadata().get("logicalType").is_some_and(|of| of == "uuid") =>
+        {
+            DataType::Uuid
+        }
         ArrowType::Float16 | ArrowType::Float32 => DataType::Float32,
         ArrowType::Float64 => DataType::Float64,
         found if found.is_string() && field.extension_type_name() == Some("arrow.json") => DataType::Json,

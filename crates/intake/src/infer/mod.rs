@@ -18,10 +18,12 @@ use lineate_types::{DataType, DurationUs, FileOptions, Name, Period, limits};
 
 use crate::{
     Error, ForeignFile, Result,
+    date_and_time::DateAndTime,
     dialect::Dialect,
     digit_dates::DigitDates,
     partitions::Partition,
     survey::{Load, Matched, Survey},
+    text::with_footer_advice,
 };
 use columns::{Column, Columns, Found};
 pub use names::stem;
@@ -93,12 +95,13 @@ pub struct InferredColumn {
 /// Why columns are left out that no caller expects as features.
 const INDEX: &str = "the index of a data frame";
 const LABEL: &str = "the label, from which no model may learn";
+const TIME_OF_DAY: &str = "the time of day, which is joined with its date";
 
 impl InferredColumn {
-    /// Why it is left out, unless it is the label or the index of a data frame.
+    /// Why it is left out, unless it is the label, the index of a data frame, or a part of a time.
     pub fn why_missing(&self) -> Option<&str> {
         let Role::LeftOut(why) = &self.role else { return None };
-        Some(why.as_str()).filter(|why| ![INDEX, LABEL].contains(why))
+        Some(why.as_str()).filter(|why| ![INDEX, LABEL, TIME_OF_DAY].contains(why))
     }
 }
 
@@ -178,7 +181,9 @@ fn infer_view(
         infer_partitioned(files, known, &dialect, &varying, on_progress).or_else(|error| {
             let with_all =
                 (all != varying).then(|| infer_partitioned(files, known, &dialect, &all, on_progress));
-            with_all.and_then(Result::ok).ok_or(error)
+            with_all
+                .and_then(Result::ok)
+                .ok_or_else(|| with_footer_advice(error, files, &dialect, ROWS as u64))
         })?;
     let is_column =
         |name: &&String| inferred.columns.iter().any(|column| column.source.eq_ignore_ascii_case(name));
@@ -225,8 +230,24 @@ fn infer_partitioned(
             column.is_foreign_date = false;
         }
     }
-    let names = names::of_columns(columns.iter().map(|column| column.name.as_str()));
+    let sources: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
+    let (names, both) = (names::of_columns(sources.iter().copied()), DateAndTime::among(&sources, dialect));
+    if let Some(time) = both.and_then(|both| columns.get_mut(both.time?)) {
+        (time.found, time.is_foreign_date) = (Found::LeftOut(TIME_OF_DAY.into()), false);
+    }
     let candidates = roles::candidates(&columns, known, has_keys)?;
+    if known.event_time.is_none()
+        && dialect.stated.date_and_time.is_none()
+        && let Some((date, time)) = roles::date_and_time(&columns, candidates.event_time)
+        && !partitions.iter().any(|partition| partition == date || partition == time)
+    {
+        let mut stated = dialect.stated.clone();
+        stated.date_and_time = Some(format!("{date},{time}"));
+        let joining = dialect.stating(stated);
+        if joining.check().is_ok() && !date.contains(',') {
+            return infer_partitioned(files, (known, has_keys), &joining, partitions, on_progress);
+        }
+    }
     let mut keys = Pass::new("finding keys", files.len(), most_rows, on_progress);
     let counted = rows::count((files, &options), &columns, &names, &candidates, most_rows, &mut keys)?;
     let chosen = roles::choose(&columns, &candidates, &counted, known)?;

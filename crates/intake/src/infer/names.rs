@@ -69,6 +69,8 @@ const UNITS: [&str; 13] = [
     "nanos",
     "nanoseconds",
 ];
+/// Names of the time of day, in languages whose words for the date are not known here.
+const TIMES_OF_DAY: [&str; 8] = ["time", "uhrzeit", "zeit", "heure", "hora", "ora", "tijd", "tid"];
 /// Words that the names of keys end with.
 const KEYS: [&str; 12] =
     ["id", "ids", "key", "code", "uuid", "guid", "sku", "symbol", "ticker", "station", "number", "no"];
@@ -171,6 +173,12 @@ fn is_span(name: &str) -> bool {
 pub(super) fn have_one_subject(one: &str, other: &str) -> bool {
     let subject = |name| words(name).into_iter().filter(|word| !TIMES.contains(&word.as_str()));
     subject(one).eq(subject(other))
+}
+
+/// Whether a column can have the times of day of a column with dates, by their names.
+pub(super) fn is_time_of(time: &str, date: &str) -> bool {
+    TIMES_OF_DAY.contains(&time.to_lowercase().as_str())
+        || has_word(time, "time") && have_one_subject(time, date)
 }
 
 fn has_any(name: &str, wanted: &[&str]) -> bool {

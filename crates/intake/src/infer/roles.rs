@@ -62,6 +62,15 @@ pub(super) fn candidates(columns: &[Column], known: &Known, has_keys: bool) -> R
     Ok(Candidates { keys, event_time, created_time })
 }
 
+/// The names of a column with dates and of the only one that has the time of day for each of them.
+pub(super) fn date_and_time(columns: &[Column], date: usize) -> Option<(&str, &str)> {
+    let date = columns.get(date).filter(|column| column.is_type(&DataType::Date))?;
+    let mut times = columns.iter().filter(|column| {
+        column.is_time_of_day && column.values == date.values && names::is_time_of(&column.name, &date.name)
+    });
+    times.next().filter(|_| times.next().is_none()).map(|time| (date.name.as_str(), time.name.as_str()))
+}
+
 /// Chooses the event time by its name. A column that cannot be read as times is never passed over for one with a worse name.
 fn event_time(columns: &[Column]) -> Result<usize> {
     let score = |column: &Column| names::time_score(&column.name);
@@ -240,6 +249,12 @@ fn no_time(columns: &[Column]) -> Error {
     if let Some(Column { name, .. }) = columns.iter().find(|column| column.is_period) {
         return Error::Invalid(format!("no column says when its row happened: `{name}` {PERIOD_ADVICE}"));
     }
+    if let Some(column) = columns
+        .iter()
+        .find(|column| column.is_serial && column.values > 0 && names::time_score(&column.name) > 0)
+    {
+        return values_for_time(column);
+    }
     let looks_like_one =
         |column: &&Column| column.is_type(&DataType::String) && names::time_score(&column.name) > 0;
     // Not the year in which a house was built.
@@ -290,6 +305,13 @@ fn time_of_day(columns: &[Column]) -> Option<&Column> {
 }
 
 fn day_without_time(day: &Column, rest: &Column) -> Error {
+    if rest.is_time_of_day && rest.nulls == 0 {
+        let (day, name) = (&day.name, &rest.name);
+        return Error::Invalid(format!(
+            "`{day}` says on which day a row happened, and `{name}` at what time; say `--date-and-time {day},{name}`, or name the day \
+             with --time if that is enough"
+        ));
+    }
     let (day, name) = (&day.name, &rest.name);
     let joined = match rest.is_type(&DataType::String) {
         true => format!("pd.to_datetime(df[\"{day}\"].astype(str) + \" \" + df[\"{name}\"])"),
@@ -324,6 +346,12 @@ fn digits_for_time(column: &Column, date: DigitDate) -> Error {
 
 fn values_for_time(column: &Column) -> Error {
     let Column { name, .. } = column;
+    if column.is_serial {
+        return Error::Invalid(format!(
+            "no column says when its row happened: `{name}` has numbers; if they are days as spreadsheets count them, say \
+             `--time-format excel`, or name another column with --time"
+        ));
+    }
     Error::Invalid(format!(
         "`{name}` seems to say when a row happened, but its values are not known to be times; convert it, in pandas `df[\"{name}\"] = \
          pd.to_datetime(df[\"{name}\"], unit=\"s\", utc=True)` if they are seconds since 1970, or name another column with --time"

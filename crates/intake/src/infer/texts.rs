@@ -104,6 +104,15 @@ impl Text {
         column.is_short = guess.longest() <= KEY_TEXT_BYTES;
         column.digit_dates = guess.digit_dates();
         column.has_naive_times = guess.has_naive_times() && dialect.zone.is_none();
+        column.is_serial = guess.is_serial();
+        if column.is_serial && dialect.has_serial_dates() {
+            column.has_naive_times = dialect.zone.is_none();
+            if super::names::time_score(name) > 0 {
+                let has_days = column.is_type(&DataType::Int64);
+                column.found = Found::Type(if has_days { DataType::Date } else { DataType::Timestamp });
+            }
+        }
+        column.is_time_of_day = guess.is_time_of_day();
         column.is_epoch =
             guess.is_epoch() && !column.is_type(&DataType::Timestamp) && !column.is_type(&DataType::Date);
         column.is_foreign_date = guess.is_foreign_date();

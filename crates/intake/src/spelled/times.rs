@@ -51,6 +51,12 @@ impl Readings {
         Self { day_first: Some(date), month_first: Some(date), time, zone, has_order: false }
     }
 
+    /// The same date at a time of day, such as `13:08` or `1:08 PM`, which can have a zone.
+    pub(crate) fn at(self, time: &str) -> Option<Self> {
+        let Self { time, zone, .. } = Self::of(&format!("2000-01-01 {time}"))?;
+        Some(Self { time, zone, ..self })
+    }
+
     /// The date in this order; `None` if the calendar has no such day.
     pub(crate) fn date(&self, order: DateOrder) -> Option<NaiveDate> {
         match order {
@@ -72,6 +78,11 @@ impl Readings {
     pub(crate) fn is_ambiguous(&self) -> bool {
         self.decided().is_none() && self.day_first != self.month_first
     }
+}
+
+/// Whether a text is a time of day with a colon.
+pub(crate) fn is_time_of_day(text: &str) -> bool {
+    text.contains(':') && Readings::certain(NaiveDate::MIN, None, None).at(text.trim()).is_some()
 }
 
 /// A date of eight digits, such as `20230517`.

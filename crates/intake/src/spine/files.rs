@@ -16,7 +16,7 @@ use crate::{
     conversion_error::{RowNumbers, type_name},
     dialect::{Change, Dialect},
     file_schema::intervals_with_months,
-    files::{ConvertedBatches, TypedBatches, open_typed},
+    files::{ConvertedBatches, TypedBatches, open_typed_with},
     names::{folded, similar},
     partitions::{Partition, repeated},
     survey::{Load, Matched, Survey},
@@ -144,7 +144,8 @@ impl Files {
         let intake = SpineIntake { dialect, ..self.intake.clone() };
         file.naming(|| {
             let format = file.format()?;
-            let Some(TypedBatches { schema, batches, total_rows, losses }) = open_typed(file, format)? else {
+            let typed = open_typed_with(file, format, &intake.dialect, &intake.notices)?;
+            let Some(TypedBatches { schema, batches, total_rows, losses }) = typed else {
                 return intake.open_text(file, format, (&self.types, position), &self.varying);
             };
             let present: Vec<String> = schema.fields().iter().map(|field| field.name().clone()).collect();

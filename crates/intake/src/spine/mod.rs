@@ -20,8 +20,9 @@ use lineate_types::{DataType, ErrorCode, FileOptions, KeyType};
 
 use crate::{
     Error, NoticeKind, Notices, Result,
-    arrow_columns::{ConversionOptions, convert},
+    arrow_columns::{ConversionOptions, convert_field},
     conversion_error::{ConversionError, RowNumbers, hint},
+    date_and_time::join_batch,
     dialect::Dialect,
     empty::empty_batch,
     names::{explain_missing, is_row_index, similar},
@@ -162,6 +163,7 @@ impl SpineIntake {
     /// The time or a key column is missing or cannot be converted without loss, or a time is null. A column is
     /// duplicated, has the name of an output, or has a type without a logical hash.
     pub fn convert(&self, foreign: &RecordBatch, first_row: u64) -> Result<RecordBatch> {
+        let foreign = &join_batch(foreign, first_row, &self.dialect, &self.notices)?;
         let labels = self.convert_rows(foreign, RowNumbers::From(first_row))?;
         self.notices.check_epochs()?;
         Ok(labels)
@@ -199,8 +201,7 @@ impl SpineIntake {
                 columns.push(column.clone());
                 continue;
             };
-            let converted = pandas_types::check_converted(field, name, &self.notices)
-                .and_then(|()| convert(column, &data_type, self.options(name)))
+            let converted = convert_field(field, column, &data_type, self.options(name))
                 .map_err(|error| error.of_column(name, rows))?;
             if name == self.time_column {
                 if let Some(at) = converted.nulls().and_then(|nulls| nulls.iter().position(|valid| !valid)) {

@@ -27,16 +27,28 @@ pub(crate) enum Cell<'a> {
         text: &'a str,
         is_quoted: bool,
     },
+    /// A number of a sheet, which has a decimal point in any language.
+    Number(&'a str),
     Json(&'a RawValue),
 }
 
 impl<'a> Cell<'a> {
-    /// Its text, unless it is JSON and not a string.
+    /// What a field of CSV or of a sheet is.
+    fn in_layout(text: &'a str, is_quoted: bool, layout: &Layout) -> Self {
+        match layout.is_sheet {
+            true if !is_quoted && text.parse::<f64>().is_ok() => Self::Number(text),
+            true => Self::Field { text, is_quoted: false },
+            false if layout.null(text, is_quoted).is_some() => Self::Field { text: "", is_quoted },
+            false => Self::Field { text, is_quoted },
+        }
+    }
+
+    /// Its text, unless it has another type.
     pub(crate) fn text(self) -> Option<Cow<'a, str>> {
         match self {
             Self::Field { text, .. } => Some(Cow::Borrowed(text)),
             Self::Json(raw) if raw.get().starts_with('"') => string(raw.get(), "").ok(),
-            Self::Json(_) => None,
+            Self::Number(_) | Self::Json(_) => None,
         }
     }
 }
@@ -69,9 +81,10 @@ impl Cells {
                 let records = CsvRecords::open(file, &dialect.for_looking(), &notices)?;
                 Self { names: records.header().to_vec(), rows: Rows::Csv(records) }
             }
-            None => {
-                Self { names: Vec::new(), rows: Rows::Json(Objects::open(file, &notices)?, BTreeMap::new()) }
-            }
+            None => Self {
+                names: Vec::new(),
+                rows: Rows::Json(Objects::open(file, dialect, &notices)?, BTreeMap::new()),
+            },
         })
     }
 
@@ -115,9 +128,10 @@ impl Cells {
     pub(crate) fn next(&mut self, mut see: impl FnMut(usize, Cell<'_>)) -> Result<Option<Place>> {
         match &mut self.rows {
             Rows::Csv(records) => {
+                let layout = records.layout();
                 let Some(record) = records.next()? else { return Ok(None) };
                 for (at, (text, is_quoted)) in record.fields().enumerate() {
-                    see(at, Cell::Field { text, is_quoted });
+                    see(at, Cell::in_layout(text, is_quoted, &layout));
                 }
                 Ok(Some(Place::line(record.line)))
             }

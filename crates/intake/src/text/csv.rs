@@ -1,4 +1,4 @@
-//! Reads the rows of a view from CSV.
+//! Reads the rows of a view from CSV, or from the text of a sheet.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -7,14 +7,16 @@ use lineate_segment::schema::{DELETED_COLUMN, arrow_type};
 use lineate_types::{DataType, limits};
 
 use super::{
-    Builder, Context, Doubt, Layout, Lines, Points, are_names,
+    Builder, Context, Doubt, Layout, Lines, Points, are_names, footer,
     records::{Record, Records},
+    western::Charset,
 };
 use crate::{
     Error, ForeignFile, Intake, NoticeKind, Notices, Result,
     conversion_error::{RowNumbers, excerpt},
+    date_and_time::{DateAndTime, joined},
     dialect::{Change, Dialect},
-    files::Packing,
+    files::{Packing, Sheet},
     names::FoundColumns,
     null_size::batch_rows,
 };
@@ -24,10 +26,13 @@ type Columns = Vec<Option<ArrayRef>>;
 
 /// The header of a CSV file, and the records that are rows.
 pub(crate) struct CsvRecords {
+    file: ForeignFile,
     records: Records,
     layout: Layout,
     header: Vec<String>,
     header_line: u64,
+    date_and_time: Option<DateAndTime>,
+    has_joined: bool,
     keeps_all_rows: bool,
     has_noted_escapes: bool,
     dialect: Dialect,
@@ -42,11 +47,26 @@ impl CsvRecords {
     /// # Errors
     /// The file is empty, the header is not valid CSV, or a strict reading does not allow the layout.
     pub(crate) fn open(file: &ForeignFile, dialect: &Dialect, notices: &Notices) -> Result<Self> {
-        let packing = Packing::of(file)?;
-        let layout = Layout::find(Lines::new(packing.open(&file.without_progress())?), &dialect.stated)?;
+        let (mut packing, mut sheet) = (Packing::of(file)?, None);
+        if packing.is_workbook {
+            let found = sheet.insert(Sheet::find(file, packing, dialect.stated.sheet.as_deref())?);
+            notices.record("container", "xlsx");
+            notices.record("sheet", &found.name);
+            if found.is_beside_notes {
+                let message = format_args!("the sheet {} is read; the others have only one column", excerpt(&found.name));
+                notices.add(NoticeKind::Ignored, "", message);
+            }
+        } else if let Some(encoding) = dialect.encoding {
+            packing = packing.or_encoding(encoding, file)?;
+        }
+        let is_known = packing.is_workbook || packing.encoding.or(dialect.encoding).is_some();
+        let charset = if is_known { Charset::Utf8 } else { Charset::Open };
+        let lines = move |file: &ForeignFile| {
+            sheet.as_ref().map_or_else(|| packing.open(file), |sheet| sheet.open(file)).map(Lines::new)
+        };
         let again = file.without_progress();
-        let reopen = Box::new(move || packing.open(&again).map(Lines::new));
-        let mut records = Records::new(Lines::new(packing.open(file)?), layout, reopen);
+        let layout = Layout::find(lines(&again)?, &dialect.stated, packing.is_workbook)?;
+        let mut records = Records::new(lines(file)?, layout, charset, Box::new(move || lines(&again)));
         if !records.advance()? {
             let below =
                 dialect.stated.skip_rows.map(|lines| format!(" below the {lines} lines that are skipped"));
@@ -56,7 +76,10 @@ impl CsvRecords {
         // Like the index of a data frame, row names have an empty name.
         let names =
             layout.has_row_names.then_some("").into_iter().chain(header.fields().map(|(name, _)| name));
-        let (header_line, header) = (header.line, names.map(str::to_owned).collect());
+        let (header_line, header) = (header.line, names.map(str::to_owned).collect::<Vec<_>>());
+        let date_and_time = DateAndTime::among(&header, dialect);
+        let footer = dialect.stated.skip_footer.filter(|rows| *rows > 0);
+        records.skip_footer(footer.unwrap_or(0));
         let (dialect, notices) = (dialect.clone(), notices.clone());
         packing.record(&notices);
         if layout.separator != b',' {
@@ -64,10 +87,13 @@ impl CsvRecords {
         }
         dialect.stated.skip_rows.iter().for_each(|lines| notices.record("skipped lines", lines));
         let mut opened = Self {
+            file: file.without_progress(),
             records,
             layout,
             header,
             header_line,
+            date_and_time,
+            has_joined: false,
             keeps_all_rows: false,
             has_noted_escapes: false,
             dialect,
@@ -78,6 +104,8 @@ impl CsvRecords {
             layout.has_title.then_some(Change::Title(layout.above)),
             layout.is_padded[0].then_some(Change::Spaces),
             layout.has_row_names.then_some(Change::RowNames),
+            footer.map(Change::Footer),
+            opened.records.is_western().then_some(Change::Western),
         ];
         for change in changes.into_iter().chain([opened.records.change().1]).flatten() {
             opened.note(change, header_line)?;
@@ -99,6 +127,16 @@ impl CsvRecords {
         self.layout
     }
 
+    /// The records below the header, as they are.
+    pub(super) fn into_records(self) -> Records {
+        self.records
+    }
+
+    /// Adds the option for a footer to an error about a line, if that looks like one.
+    pub(super) fn advised(&self, error: Error) -> Error {
+        footer::advised(error, &self.file, &self.dialect)
+    }
+
     /// Returns the next row.
     ///
     /// # Errors
@@ -108,8 +146,11 @@ impl CsvRecords {
             if !self.records.advance()? {
                 return Ok(None);
             }
+            let beside = (self.layout.is_sheet && self.records.resize(self.header.len()))
+                .then_some(Change::CellsBeside);
+            let western = self.records.is_western().then_some(Change::Western);
             let ((line, needed), skipped) = (self.records.change(), self.skipped());
-            for change in [needed, skipped].into_iter().flatten() {
+            for change in [beside, western, needed, skipped].into_iter().flatten() {
                 self.note(change, line)?;
             }
             if skipped.is_none() {
@@ -120,6 +161,10 @@ impl CsvRecords {
             self.has_noted_escapes = true;
             let message = "backslashes outside quotes are kept as text; if they are escapes such as `\\n`, export CSV with quotes instead";
             self.notices.add(NoticeKind::Converted, "", message);
+        }
+        if let Some(columns) = self.date_and_time.filter(|_| self.records.bytes().len() == self.header.len())
+        {
+            self.join(columns)?;
         }
         let record = self.records.current()?;
         if record.len() == self.header.len() {
@@ -133,7 +178,26 @@ impl CsvRecords {
             advice if line == self.header_line + 1 || names == 1 => advice,
             _ => String::new(),
         };
-        Err(Error::Format(format!("line {line} has {fields} fields; the header has {names}{advice}")))
+        Err(self.advised(Error::Format(format!(
+            "line {line} has {fields} fields; the header has {names}{advice}"
+        ))))
+    }
+
+    /// Gives the date of the current record its time of day.
+    fn join(&mut self, DateAndTime { date, time }: DateAndTime) -> Result<()> {
+        let record = self.records.current()?;
+        let field =
+            |at: Option<usize>| at.and_then(|at| record.fields().nth(at)).map_or("", |(text, _)| text);
+        let (line, column) = (record.line, self.header.get(date).map_or("", String::as_str));
+        let refused = |why| Error::Value { place: format!("line {line}"), column: column.to_owned(), why };
+        let both = joined(field(Some(date)), field(time), &self.dialect)
+            .map_err(|why| self.advised(refused(why)))?;
+        let Some(both) = both else { return Ok(()) };
+        if !std::mem::replace(&mut self.has_joined, true) {
+            self.dialect.change(&self.notices, column, Change::Joined).map_err(refused)?;
+        }
+        self.records.replace(date, &both);
+        Ok(())
     }
 
     /// Why the current record is no row.
@@ -252,7 +316,7 @@ impl CsvTable {
     /// A record does not have as many fields as the header, or a field does not match the type of its column.
     pub(crate) fn next(&mut self) -> Result<Option<(Columns, &[u64])>> {
         self.lines.clear();
-        let mut bytes = 0;
+        let (mut bytes, layout) = (0, self.records.layout);
         while self.lines.len() < self.most_rows && bytes < limits::INTAKE_TEXT_BYTES {
             let Some(record) = self.records.next()? else { break };
             for (((name, column), points), (text, quoted)) in
@@ -261,10 +325,10 @@ impl CsvTable {
                 bytes += text.len() + 1;
                 self.quotes_all &= quoted;
                 let Some(column) = column else { continue };
-                if let Some(points) = points {
+                if let Some(points) = points.as_mut().filter(|_| quoted || !layout.is_sheet) {
                     points.see(text);
                 }
-                column.push_field(text, quoted).map_err(|error| Error::Value {
+                column.push_in_layout(text, quoted, &layout).map_err(|error| Error::Value {
                     place: format!("line {}", record.line),
                     column: format!("{name}{}", error.path),
                     why: error.why,
@@ -361,6 +425,6 @@ impl Iterator for CsvRows {
     type Item = Result<RecordBatch>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.step().transpose()
+        self.step().map_err(|error| self.table.records.advised(error)).transpose()
     }
 }

@@ -3,6 +3,7 @@
 use lineate_types::DecimalMark;
 
 use super::{
+    Layout,
     builder::{Builder, Column, ValueError},
     json::string,
     typed::Json,
@@ -10,13 +11,55 @@ use super::{
 use crate::{
     conversion_error::excerpt,
     dialect::{Change, Tolerance},
-    spelled::{numbers::Readings, words},
+    spelled::{money::Amount, numbers::Readings, words},
 };
 
+/// How an error about a text that may be null ends.
+pub(super) const NULL_ADVICE: &str = "; if it stands for a missing value, name it with `--null-text`";
+/// A spreadsheet shows 15 digits, and so all of a whole number below this one.
+const SHOWN_WHOLE: f64 = 1e15;
+
 impl Builder {
+    /// Appends a field of a file, whose layout says what its quotes mean.
+    pub(super) fn push_in_layout(
+        &mut self,
+        text: &str,
+        is_quoted: bool,
+        layout: &Layout,
+    ) -> Result<(), ValueError> {
+        if layout.is_sheet {
+            let is_number = !is_quoted && self.is_integer().is_some() && !self.options.dialect.is_null(text);
+            return if is_number { self.push_number_of_sheet(text) } else { self.push_field(text, false) };
+        }
+        match layout.null(text, is_quoted) {
+            Some(null) if self.is_text() && !self.options.dialect.is_null(text) => {
+                self.push_null_for(Change::Null(null), text)
+            }
+            _ => self.push_field(text, is_quoted),
+        }
+    }
+
+    /// A formula can leave a float such as 0.30000000000000004 in a cell that is meant to be a decimal.
+    fn push_number_of_sheet(&mut self, text: &str) -> Result<(), ValueError> {
+        let Err(plain) = self.push_cell(text, false) else { return Ok(()) };
+        let is_decimal = matches!(self.column, Column::Decimal { .. });
+        match text.parse::<f64>() {
+            Ok(number) if is_decimal && number.abs() < SHOWN_WHOLE => {
+                self.push_cell(&format!("{number:.14e}"), false).map_err(|_| plain)?;
+                Ok(self.options.change(Change::ShownDigits, text)?)
+            }
+            _ => Err(plain),
+        }
+    }
+
+    /// Whether the column has strings.
+    pub(super) fn is_text(&self) -> bool {
+        matches!(self.column, Column::String(_))
+    }
+
     /// Appends a field of CSV.
     pub(crate) fn push_field(&mut self, text: &str, is_quoted: bool) -> Result<(), ValueError> {
-        let is_text = matches!(self.column, Column::String(_));
+        let is_text = self.is_text();
         // Programs quote a text to tell it from their word for null. An empty field needs no option, so stating it means `""`.
         let may_be_null = !(is_text && is_quoted) || text.is_empty();
         if may_be_null && self.options.dialect.is_null(text) {
@@ -27,6 +70,15 @@ impl Builder {
             self.options.see_text(text);
         }
         if self.is_integer().is_some() && self.options.needs_mark(text) && self.push_number(text)? {
+            return Ok(());
+        }
+        let is_of_file =
+            || self.options.dialect.survey.is_some() && self.options.dialect.tolerance != Tolerance::Exact;
+        if matches!(self.column, Column::Bytes(_))
+            && !text.is_empty()
+            && is_of_file()
+            && self.push_bytes(text)?
+        {
             return Ok(());
         }
         self.push_cell(text, is_quoted).or_else(|plain| self.push_spelled(text, plain))
@@ -94,17 +146,19 @@ impl Builder {
             self.push_field(trimmed, true)?;
             return Ok(self.options.change(Change::Spaces, text)?);
         }
-        if let (Column::Bool(values), Some((value, words))) = (&mut self.column, words::boolean(text)) {
-            self.options.change(Change::Booleans(words), text)?;
+        if let (Column::Bool(values), Some((value, pairs))) = (&mut self.column, words::boolean(text)) {
+            self.options.change(Change::Booleans(pairs.first().unwrap_or_default()), text)?;
             values.append_value(value);
             return Ok(());
         }
-        if self.is_integer().is_some() && self.push_number(text)? {
+        if self.is_integer().is_some() && (self.push_number(text)? || self.push_amount(text)?) {
+            return Ok(());
+        }
+        if self.push_infinity(text)? || self.push_array(text)? {
             return Ok(());
         }
         let may_be_null = !is_nested && text.chars().all(|next| !matches!(next, '1'..='9'));
-        let advice =
-            if may_be_null { "; if it stands for a missing value, name it with `--null-text`" } else { "" };
+        let advice = if may_be_null { NULL_ADVICE } else { "" };
         Err(ValueError { why: format!("{}{advice}", plain.why), ..plain })
     }
 
@@ -114,6 +168,28 @@ impl Builder {
         }
         self.push_null();
         Ok(())
+    }
+
+    /// Appends an amount of money. Returns false if the text is none. In a stream, nothing could check that all have one currency.
+    fn push_amount(&mut self, text: &str) -> Result<bool, ValueError> {
+        let amount = Amount::of(text).filter(|_| self.options.dialect.survey.is_some());
+        let Some(Amount { number, currency, is_debit }) = amount else { return Ok(false) };
+        if let Some(currency) = currency {
+            let first = *self.options.currency.get_or_insert(currency);
+            if first != currency {
+                return Err(format!(
+                    "{} has another currency than the earlier amounts in `{first}`; convert them to one, or keep the currency in a column of its own",
+                    excerpt(text)
+                )
+                .into());
+            }
+            self.options.change(Change::Currency(currency), text)?;
+        }
+        if is_debit {
+            self.options.change(Change::Debits, text)?;
+        }
+        self.options.settle_amount(&number, text)?;
+        self.push_number(&number)
     }
 
     /// Appends a number with the decimal mark of its column. Returns false if the text is no number.

@@ -8,6 +8,7 @@ use crate::{
     dialect::Dialect,
     digit_dates::{DigitDate, DigitDates},
     epoch,
+    spelled::{serial, times},
 };
 
 /// The types that match all values of a column so far.
@@ -16,6 +17,9 @@ pub(crate) struct TextGuess {
     pub(crate) types: TypeInference,
     is_epoch: bool,
     is_like_date: bool,
+    is_time_of_day: bool,
+    /// Whether all values can be the serial dates of a spreadsheet.
+    is_serial: bool,
     /// Whether all values are unsigned numbers of 64 bits, and whether all are whole numbers in strings of JSON.
     is_unsigned: bool,
     is_quoted_number: bool,
@@ -30,9 +34,11 @@ pub(crate) struct TextGuess {
 impl TextGuess {
     pub(crate) fn new(dialect: &Dialect) -> Self {
         Self {
-            types: TypeInference::new(true, dialect),
+            types: TypeInference::new(true, dialect).taking_amounts(),
             is_epoch: true,
             is_like_date: true,
+            is_time_of_day: true,
+            is_serial: true,
             is_unsigned: true,
             is_quoted_number: true,
             is_duration: true,
@@ -52,6 +58,7 @@ impl TextGuess {
                 self.points.see(text);
                 text
             }
+            Cell::Number(text) => text,
             Cell::Json(raw) => {
                 raw.get().strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(raw.get())
             }
@@ -70,6 +77,8 @@ impl TextGuess {
                 .is_ok_and(|number| epoch::EpochUnit::of(number / 1_000_000_000_000).is_some());
         self.digit_dates.see(text.strip_suffix(".0").unwrap_or(text).parse().ok());
         self.is_like_date = self.is_like_date && is_like_date(text);
+        self.is_time_of_day = self.is_time_of_day && times::is_time_of_day(text);
+        self.is_serial = self.is_serial && serial::is_likely(text);
         self.longest = self.longest.max(Some(text.len()));
         true
     }
@@ -107,6 +116,16 @@ impl TextGuess {
     /// Whether its numbers could be times.
     pub(crate) fn is_epoch(&self) -> bool {
         self.longest.is_some() && self.is_epoch
+    }
+
+    /// Whether its values are times of day.
+    pub(crate) fn is_time_of_day(&self) -> bool {
+        self.longest.is_some() && self.is_time_of_day
+    }
+
+    /// Whether its numbers could be the serial dates of a spreadsheet.
+    pub(crate) fn is_serial(&self) -> bool {
+        self.longest.is_some() && self.is_serial
     }
 
     /// The length of the longest value, in bytes.

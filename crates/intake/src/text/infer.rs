@@ -9,7 +9,7 @@ use super::{Cell, settling, time_fields::unknown_spelling, typed, value};
 use crate::{
     conversion_error::excerpt,
     dialect::Dialect,
-    spelled::{numbers, times, words},
+    spelled::{money::Amount, numbers, times, words},
     survey::{Shown, Survey},
 };
 
@@ -43,7 +43,8 @@ pub(crate) struct TypeInference {
 #[derive(Debug, Clone, Default)]
 struct Bools {
     count: u64,
-    words: Shown<(&'static str, &'static str)>,
+    /// The pairs of words that have all of them.
+    words: words::Pairs,
     values: Shown<bool>,
     /// Whether one was in another case than `true` and `false`.
     other_case: bool,
@@ -55,10 +56,16 @@ struct Bools {
 struct Numbers {
     /// For each decimal mark: how many values are int64, and how many float64.
     fitting: [(u64, u64); 2],
-    has_finite: bool,
+    /// Whether one is certainly a number. `inf` can be a word.
+    has_certain: bool,
+    /// Whether amounts of money count as numbers.
+    takes_amounts: bool,
+    currency: Shown<&'static str>,
+    /// How many are only digits in parentheses, as the numbers of notes are.
+    in_parentheses: u64,
     /// The first one that is another number with each mark. One with a comma is preferred.
     ambiguous: Option<String>,
-    /// Whether one has a comma.
+    /// Whether one has a comma, or is an amount whose point may separate thousands.
     has_comma: bool,
     /// The mark that the user or other values have settled.
     settled: Option<DecimalMark>,
@@ -90,10 +97,24 @@ impl TypeInference {
         Self { naive_times_are_utc, numbers, times, ..Self::default() }
     }
 
+    /// The same inference, for which amounts of money are numbers.
+    pub(super) fn taking_amounts(mut self) -> Self {
+        self.numbers.takes_amounts = true;
+        self
+    }
+
     /// Adds a cell. Returns false if it is null, or a word for that.
     pub(crate) fn see(&mut self, cell: Cell<'_>, dialect: &Dialect) -> bool {
         let (text, is_quoted) = match cell {
             Cell::Field { text, is_quoted } => (text, is_quoted),
+            Cell::Number(text) if dialect.is_null(text) => return false,
+            Cell::Number(text) => {
+                self.values += 1;
+                self.bools.see(text);
+                self.numbers.fit(MARKS.map(|_| Some(text)));
+                self.times.see(text, true, dialect);
+                return true;
+            }
             Cell::Json(raw) => return self.see_json(raw.get(), dialect),
         };
         if !is_quoted && (text.is_empty() || dialect.is_null(text)) {
@@ -134,7 +155,10 @@ impl TypeInference {
         match inner {
             Some("Infinity" | "-Infinity") => self.numbers.see_infinity(),
             Some(text) => self.times.see(&text.replace("\\/", "/"), false, dialect),
-            None if tagged.is_some() => self.numbers.see_infinity(),
+            None if tagged.is_some() => {
+                self.numbers.see_infinity();
+                self.numbers.has_certain = true;
+            }
             None if matches!(json, "true" | "false") => self.bools.see(json),
             None if json.starts_with(['{', '[']) => {}
             None => {
@@ -174,7 +198,7 @@ impl TypeInference {
     /// Whether the values are both words of one pair, such as `yes` and `no`.
     pub(super) fn has_words_for_bools(&self) -> bool {
         let Bools { count, words, values, .. } = &self.bools;
-        *count == self.values && words.only().is_some() && *values == Shown::Both
+        *count == self.values && words.first().is_some() && *values == Shown::Both
     }
 
     /// Whether there are dates, or times without a zone.
@@ -190,7 +214,7 @@ impl TypeInference {
     /// The type that keeps all values.
     pub(crate) fn data_type(&self) -> DataType {
         let is_true_or_false =
-            self.bools.count == self.values && self.bools.words.only() == Some(("true", "false"));
+            self.bools.count == self.values && self.bools.words.first() == Some(("true", "false"));
         let of_times = self.times.data_type(self.values, self.naive_times_are_utc);
         let found = match () {
             () if self.values == 0 => None,
@@ -237,6 +261,9 @@ impl TypeInference {
         if *values == 0 || self.data_type() != DataType::String {
             return None;
         }
+        if numbers.currency == Shown::Both && numbers.alike == *values {
+            return Some("its amounts have several currencies".to_owned());
+        }
         if let Some(other) = self.bools.other.as_ref().filter(|_| self.bools.are_most(*values)) {
             return Some(format!(
                 "most of its values are booleans, but {} is not; if it stands for a missing value, name it with `--null-text`",
@@ -265,9 +292,10 @@ impl TypeInference {
 
 impl Bools {
     fn see(&mut self, text: &str) {
-        if let Some((value, words)) = words::boolean(text) {
+        if let Some((value, pairs)) = words::boolean(text) {
+            let words = pairs.first().unwrap_or_default();
             self.count += 1;
-            self.words.see(Some(words));
+            self.words.keep(pairs);
             self.values.see(Some(value));
             self.other_case |= text != words.0 && text != words.1;
         } else if self.other.is_none() {
@@ -277,7 +305,7 @@ impl Bools {
 
     /// Whether nine in ten of so many values are words of one pair.
     fn are_most(&self, values: u64) -> bool {
-        self.words.only().is_some_and(|words| words != ("1", "0")) && 10 * self.count >= 9 * values
+        self.words.first().is_some_and(|words| words != ("1", "0")) && 10 * self.count >= 9 * values
     }
 }
 
@@ -288,12 +316,20 @@ impl Numbers {
             self.see_infinity();
             return true;
         }
-        let Some(number) = numbers::Readings::of(text).filter(|_| !is_code(text)) else {
+        let plain = numbers::Readings::of(text);
+        let amount = (self.takes_amounts && plain.is_none()).then(|| Amount::of(text)).flatten();
+        let digits = amount.as_ref().map_or(text, |amount| &amount.number);
+        let Some(number) = plain.or_else(|| numbers::Readings::of(digits)).filter(|_| !is_code(digits))
+        else {
             self.alike += u64::from(has_unit(text) || is_code(text));
             self.other.get_or_insert_with(|| text.chars().take(SHOWN_CHARACTERS).collect());
             return false;
         };
-        let has_comma = text.contains(',');
+        if let Some(Amount { currency, .. }) = amount {
+            self.currency.see(currency);
+            self.in_parentheses += u64::from(currency.is_none() && !digits.contains(['.', ',']));
+        }
+        let has_comma = text.contains(',') || amount.is_some() && number.is_ambiguous();
         if number.is_ambiguous() && (self.ambiguous.is_none() || has_comma && !self.has_comma) {
             self.ambiguous = Some(text.to_owned());
         }
@@ -313,7 +349,7 @@ impl Numbers {
             *integers += u64::from(is_integer);
             *floats += u64::from(is_float);
         }
-        self.has_finite = true;
+        self.has_certain = true;
         self.alike += 1;
     }
 
@@ -325,8 +361,9 @@ impl Numbers {
     /// The type of so many values with each mark.
     fn types(&self, values: u64) -> [Option<DataType>; 2] {
         self.fitting.map(|(integers, floats)| match () {
+            () if self.currency == Shown::Both || self.in_parentheses == values => None,
             () if integers == values => Some(DataType::Int64),
-            () => (floats == values && self.has_finite).then_some(DataType::Float64),
+            () => (floats == values && self.has_certain).then_some(DataType::Float64),
         })
     }
 
@@ -354,7 +391,9 @@ impl Numbers {
 
 impl Times {
     fn see(&mut self, text: &str, is_number: bool, dialect: &Dialect) {
-        let formatted = dialect.formatted_time(text);
+        // A serial date is only told from a number by the time of day that was joined with it.
+        let formatted =
+            if text.contains(' ') { dialect.stated_time(text) } else { dialect.formatted_time(text) };
         let Some(time) = formatted.or_else(|| if is_number { None } else { times::Readings::of(text) })
         else {
             // RFC 3339 has a few more forms. Microseconds, such as `123us`, probably have another meaning here.

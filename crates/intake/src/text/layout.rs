@@ -9,7 +9,7 @@ use lineate_types::FileOptions;
 use super::Lines;
 use crate::{
     Result,
-    spelled::{self, numbers, times},
+    spelled::{self, numbers, times, words},
 };
 
 /// What may separate fields. Of those that occur equally often in the header, the first one does.
@@ -34,6 +34,10 @@ pub(crate) struct Layout {
     pub(crate) is_padded: [bool; 2],
     /// Whether rows begin with their number, for which the header has no name. R's `write.table` does that.
     pub(crate) has_row_names: bool,
+    /// Whether every text has quotes, as R and MySQL write them. A word for null then has none.
+    quotes_texts: bool,
+    /// Whether it is the text of a sheet, in which a field without quotes has a type.
+    pub(crate) is_sheet: bool,
 }
 
 /// A line that is not blank.
@@ -45,9 +49,10 @@ struct Line {
 impl Layout {
     /// # Errors
     /// The text cannot be read.
-    pub(super) fn find(mut lines: Lines, stated: &FileOptions) -> Result<Self> {
+    pub(super) fn find(mut lines: Lines, stated: &FileOptions, is_sheet: bool) -> Result<Self> {
         let skipped = u64::from(stated.skip_rows.unwrap_or(0));
-        let (mut sample, mut bytes, mut named, mut above) = (Vec::new(), 0, None, skipped);
+        let (mut sample, mut bytes, mut named, mut above) =
+            (Vec::new(), 0, is_sheet.then_some(b','), skipped);
         while sample.len() < MOST_LINES && bytes < MOST_BYTES {
             let next = match lines.next() {
                 // Reading the rows reports it, unless an earlier line is wrong.
@@ -80,12 +85,23 @@ impl Layout {
                 has_title: false,
                 is_padded: [false; 2],
                 has_row_names: false,
+                quotes_texts: false,
+                is_sheet,
             });
         };
         let separator = separator_of(header);
         let is_padded = padding(header, sample.get(at + 1), separator);
         let has_row_names = sample.get(at + 1).is_some_and(|row| has_row_name(header, row, separator));
-        Ok(Self { separator, above: header.number - 1, has_title: at > 0, is_padded, has_row_names })
+        let quotes_texts =
+            !is_sheet && quotes_texts(header, sample.get(at + 1..).unwrap_or_default(), separator);
+        let (above, has_title) = (header.number - 1, at > 0);
+        Ok(Self { separator, above, has_title, is_padded, has_row_names, quotes_texts, is_sheet })
+    }
+
+    /// The word for null that a field is, also among texts: one without quotes where texts have them, or the `\N` of a database between tabs.
+    pub(crate) fn null(&self, text: &str, is_quoted: bool) -> Option<&'static str> {
+        let may_be = !is_quoted && (self.quotes_texts || self.separator == b'\t' && text == "\\N");
+        may_be.then(|| words::null_among_texts(text)).flatten()
     }
 }
 
@@ -133,6 +149,22 @@ fn header(sample: &[Line], separator_of: impl Fn(&Line) -> u8) -> usize {
         }
     }
     found
+}
+
+/// Whether all names have quotes, and so have some fields of the first rows, and all of them that are texts. Some programs quote only names.
+fn quotes_texts(header: &Line, rows: &[Line], separator: u8) -> bool {
+    let is_quoted = |field: &&str| field.trim_start().starts_with('"');
+    let is_value = |field: &str| {
+        field.starts_with(|first: char| first.is_ascii_digit() || matches!(first, '-' | '.'))
+            || words::null(field).is_some()
+            || ["true", "false", "inf"].iter().any(|word| word.eq_ignore_ascii_case(field))
+    };
+    // After a field that goes on in the next line, lines are no rows.
+    let rows = rows.iter().take_while(|row| row.text.matches('"').count() % 2 == 0);
+    let fields: Vec<&str> = rows.flat_map(|row| row.fields(separator)).collect();
+    header.fields(separator).iter().all(is_quoted)
+        && fields.iter().any(is_quoted)
+        && fields.iter().all(|field| is_quoted(field) || is_value(field.trim()))
 }
 
 fn has_row_name(header: &Line, row: &Line, separator: u8) -> bool {

@@ -85,12 +85,13 @@ impl std::fmt::Debug for Lines {
     }
 }
 
-/// Returns a line as text.
+/// Returns a record of CSV as text.
 ///
 /// # Errors
 /// The line is not valid UTF-8.
 pub(super) fn utf8(bytes: &[u8], line: u64) -> Result<&str> {
-    utf8_at(bytes, Place::line(line))
+    let advice = "; if all of it has another encoding, name that, such as `--encoding windows-1252`";
+    utf8_at(bytes, Place::line(line)).map_err(|error| Error::Format(format!("{error}{advice}")))
 }
 
 /// Like [`utf8`], for a line or a row.

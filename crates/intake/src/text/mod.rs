@@ -6,15 +6,18 @@
 //!
 //! - `lines`, `layout`, `records`, `csv`; `objects`, `ndjson`: from text to rows;
 //! - `builder`, `cell`, `json`, `typed`, `value`: values in their plain spelling;
-//! - `field`, `time_fields`, `settling`, `thousands`: values in other spellings;
+//! - `western`, `footer`: text that is not UTF-8, and rows below the table;
+//! - `field`, `time_fields`, `database`, `settling`, `thousands`: values in other spellings;
 //! - `cells`, `infer`, `guess`, `spine`: the types of columns that no view declares.
 
 mod builder;
 mod cell;
 mod cells;
 mod csv;
+mod database;
 pub(crate) mod duration;
 mod field;
+mod footer;
 mod guess;
 mod infer;
 mod json;
@@ -30,9 +33,11 @@ mod thousands;
 mod time_fields;
 mod typed;
 pub(crate) mod value;
+mod western;
 
 pub(super) use builder::Builder;
 pub(super) use cells::{Cell, Cells};
+pub(super) use footer::with_footer_advice;
 pub(super) use guess::TextGuess;
 pub(super) use layout::{Layout, are_names};
 use lines::Lines;
@@ -60,7 +65,10 @@ impl Intake {
     ) -> Result<Box<dyn Iterator<Item = Result<RecordBatch>> + Send>> {
         Ok(match format {
             FileFormat::Csv => Box::new(csv::CsvRows::open(self.clone(), file)?),
-            _ => Box::new(ndjson::NdjsonRows::open(self.clone(), Objects::open(file, self.notices())?)),
+            _ => Box::new(ndjson::NdjsonRows::open(
+                self.clone(),
+                Objects::open(file, self.dialect(), self.notices())?,
+            )),
         })
     }
 
@@ -96,6 +104,7 @@ impl Intake {
         first_line: u64,
     ) -> impl Iterator<Item = Result<RecordBatch>> + Send {
         let lines = Lines::of_stream(Box::new(text), first_line);
-        self.notices().checked(ndjson::NdjsonRows::open(self.clone(), Objects::of_lines(lines)))
+        let objects = Objects::of_lines(lines, self.dialect(), self.notices());
+        self.notices().checked(ndjson::NdjsonRows::open(self.clone(), objects))
     }
 }

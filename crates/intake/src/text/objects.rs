@@ -7,6 +7,7 @@ use std::{
 
 use super::{
     Json, Lines, TYPED_LINE,
+    json::string,
     ndjson::visit_object,
     typed::{TAGS_MARK, float_tag},
     value,
@@ -14,6 +15,8 @@ use super::{
 use crate::{
     Error, ForeignFile, Notices, Result,
     conversion_error::RowNumbers,
+    date_and_time::{DateAndTime, joined},
+    dialect::{Change, Dialect},
     files::{Packing, Stream, spans_lines, unreadable},
 };
 
@@ -31,6 +34,17 @@ pub(crate) struct Objects {
     tagged: String,
     /// Whether the next row is the first one of a file.
     is_first: bool,
+    /// If dates are joined with their times.
+    joining: Option<Joining>,
+}
+
+/// Joins the date and the time of each row.
+struct Joining {
+    dialect: Dialect,
+    notices: Notices,
+    is_noted: bool,
+    /// The current row, if it has changed.
+    text: String,
 }
 
 enum Source {
@@ -68,15 +82,16 @@ impl fmt::Display for Place {
 
 impl Objects {
     /// The rows of a stream.
-    pub(crate) fn of_lines(lines: Lines) -> Self {
-        Self { source: Source::Lines(lines), tagged: String::new(), is_first: false }
+    pub(crate) fn of_lines(lines: Lines, dialect: &Dialect, notices: &Notices) -> Self {
+        let joining = Joining::of(dialect, notices);
+        Self { source: Source::Lines(lines), tagged: String::new(), is_first: false, joining }
     }
 
     /// The rows of a file. Records how it is packed.
     ///
     /// # Errors
     /// The file cannot be read.
-    pub(crate) fn open(file: &ForeignFile, notices: &Notices) -> Result<Self> {
+    pub(crate) fn open(file: &ForeignFile, dialect: &Dialect, notices: &Notices) -> Result<Self> {
         let packing = Packing::of(file)?;
         packing.record(notices);
         let (spans_lines, text) = (spans_lines(&packing.head(file, HEAD)?), packing.open(file)?);
@@ -87,7 +102,7 @@ impl Objects {
         } else {
             Source::Lines(Lines::new(text))
         };
-        Ok(Self { source, tagged: String::new(), is_first: true })
+        Ok(Self { source, tagged: String::new(), is_first: true, joining: Joining::of(dialect, notices) })
     }
 
     /// How errors name rows that had these numbers.
@@ -119,7 +134,8 @@ impl Objects {
         if text.starts_with(TYPED_LINE) {
             let text = text.trim_ascii();
             let text = text.strip_suffix(TAGS_MARK).unwrap_or(text);
-            return Ok(Some(Object { text, place, json: Json::TypedLine }));
+            return Joining::apply(&mut self.joining, Object { text, place, json: Json::TypedLine })
+                .map(Some);
         }
         let (text, json) = match tag_floats(text, &mut self.tagged) {
             true => (self.tagged.trim_ascii(), Json::BareNan),
@@ -130,7 +146,44 @@ impl Objects {
                 "the file is one json document that holds a whole table; {ORIENT}"
             )));
         }
-        Ok(Some(Object { text, place, json }))
+        Joining::apply(&mut self.joining, Object { text, place, json }).map(Some)
+    }
+}
+
+impl Joining {
+    fn of(dialect: &Dialect, notices: &Notices) -> Option<Self> {
+        dialect.stated.date_and_time.as_ref()?;
+        Some(Self {
+            dialect: dialect.clone(),
+            notices: notices.clone(),
+            is_noted: false,
+            text: String::new(),
+        })
+    }
+
+    /// The same row, whose date has its time. What is not an object stays, and is refused later.
+    fn apply<'a>(joining: &'a mut Option<Self>, object: Object<'a>) -> Result<Object<'a>> {
+        let Some(Self { dialect, notices, is_noted, text }) = joining else { return Ok(object) };
+        let (mut names, mut values) = (Vec::new(), Vec::new());
+        let visited = visit_object(object.text, |name, raw| {
+            names.push(name.to_owned());
+            values.push(raw.get());
+        });
+        let found = DateAndTime::among(&names, dialect).filter(|_| visited.is_ok());
+        let found = found.and_then(|at| Some((names.get(at.date)?, *values.get(at.date)?, at.time)));
+        let Some((name, date, time)) = found else { return Ok(object) };
+        let time = time.and_then(|at| values.get(at).copied()).unwrap_or_default();
+        let refused = |why| Error::Value { place: object.place.to_string(), column: name.clone(), why };
+        let [day, time] = [date, time].map(|json| string(json, "").unwrap_or(json.into()));
+        let Some(both) = joined(&day, &time, dialect).map_err(refused)? else { return Ok(object) };
+        if !std::mem::replace(is_noted, true) {
+            dialect.change(notices, name, Change::Joined).map_err(refused)?;
+        }
+        // The value is a part of the text.
+        let start = date.as_ptr().addr() - object.text.as_ptr().addr();
+        object.text.clone_into(text);
+        text.replace_range(start..start + date.len(), &serde_json::Value::from(both).to_string());
+        Ok(Object { text, ..object })
     }
 }
 

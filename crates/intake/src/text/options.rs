@@ -4,6 +4,7 @@ use std::{str::FromStr, sync::Arc};
 
 use super::{
     Settled,
+    database::ByteSpellings,
     value::{self, Parsed, Zones},
 };
 use crate::{
@@ -33,6 +34,11 @@ pub(super) struct TextOptions {
     has_null_text: bool,
     /// Whether an empty text was kept.
     pub(super) has_empty_text: bool,
+    /// Whether a year of two digits was noted that is in the future.
+    pub(super) has_future_years: bool,
+    /// That of the first amount that had one.
+    pub(super) currency: Option<&'static str>,
+    pub(super) byte_spellings: ByteSpellings,
     pub(super) settled: Settled,
     /// The numbers that stand for times, and for dates.
     pub(super) epoch: EpochColumn,
@@ -53,6 +59,9 @@ impl From<ConversionOptions<'_>> for TextOptions {
             changes: Vec::new(),
             has_null_text: false,
             has_empty_text: false,
+            has_future_years: false,
+            currency: None,
+            byte_spellings: ByteSpellings::default(),
             settled: options.notices.settled(options.column),
             epoch: EpochColumn::default(),
             epoch_dates: EpochDates::default(),

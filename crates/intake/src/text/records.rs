@@ -3,12 +3,15 @@
 //! Beyond the RFC: lines can have any end, blank ones are skipped, the [`Layout`] says what separates and pads fields, a quote can stand
 //! inside an unquoted field, and backslashes can escape quotes, as Spark writes them. They do so in a whole file or not at all.
 
+use std::{collections::VecDeque, mem};
+
 use super::{
     Layout,
     lines::{Lines, utf8},
     value,
+    western::{self, Charset},
 };
-use crate::{Error, Result, dialect::Change};
+use crate::{Error, Result, dialect::Change, files::SHEET_BREAKS};
 
 /// Opens the text once more.
 pub(crate) type Reopen = Box<dyn Fn() -> Result<Lines> + Send>;
@@ -30,6 +33,10 @@ pub(crate) struct Records {
     width: Option<usize>,
     /// The first line of the current record.
     line: u64,
+    charset: Charset,
+    /// How many records at the end are left out, and as many that follow the current one, with their lines.
+    footer: usize,
+    ahead: VecDeque<(u64, Fields)>,
 }
 
 /// The fields of the current record.
@@ -87,12 +94,19 @@ enum State {
 }
 
 impl Records {
-    pub(crate) fn new(lines: Lines, layout: Layout, reopen: Reopen) -> Self {
-        Self::with(lines, layout, Escapes::Unknown(reopen))
+    pub(crate) fn new(lines: Lines, layout: Layout, charset: Charset, reopen: Reopen) -> Self {
+        let escapes = if layout.is_sheet { Escapes::Known(false) } else { Escapes::Unknown(reopen) };
+        Self { charset, ..Self::with(lines, layout, escapes) }
     }
 
     fn with(lines: Lines, layout: Layout, escapes: Escapes) -> Self {
-        Self { lines, escapes, layout, fields: Fields::default(), width: None, line: 0 }
+        let (fields, charset, ahead) = (Fields::default(), Charset::Utf8, VecDeque::new());
+        Self { lines, escapes, layout, fields, width: None, line: 0, charset, footer: 0, ahead }
+    }
+
+    /// Leaves out so many records at the end.
+    pub(crate) fn skip_footer(&mut self, records: u32) {
+        self.footer = records as usize;
     }
 
     /// Reads the next record, and returns whether it is regular. `None` at the end.
@@ -105,8 +119,54 @@ impl Records {
     /// Reads the next record. Returns false at the end.
     ///
     /// # Errors
-    /// The text is not valid CSV, or a record is too long.
+    /// The text is not valid CSV or in a doubtful encoding, or a record is too long.
     pub(crate) fn advance(&mut self) -> Result<bool> {
+        while self.ahead.len() < self.footer && self.read()? {
+            self.ahead.push_back((self.line, mem::take(&mut self.fields)));
+        }
+        if !self.read()? {
+            return Ok(false);
+        }
+        if let Some((line, fields)) = self.ahead.pop_front() {
+            self.ahead
+                .push_back((mem::replace(&mut self.line, line), mem::replace(&mut self.fields, fields)));
+        }
+        if self.layout.is_sheet {
+            self.fields.restore_breaks();
+        }
+        if self
+            .charset
+            .see(&self.fields.text)
+            .map_err(|why| Error::Format(format!("line {} {why}", self.line)))?
+        {
+            self.fields.decode_western();
+        }
+        Ok(true)
+    }
+
+    /// Whether the records so far were read as Windows-1252.
+    pub(crate) fn is_western(&self) -> bool {
+        self.charset == Charset::Western
+    }
+
+    /// Gives the current record so many fields. Returns whether it had more.
+    pub(crate) fn resize(&mut self, fields: usize) -> bool {
+        let has_more = self.fields.spans.len() > fields;
+        self.fields.spans.resize(fields, Span { start: 0, end: 0, is_quoted: false });
+        has_more
+    }
+
+    /// Replaces the text of a field of the current record.
+    pub(crate) fn replace(&mut self, field: usize, text: &str) {
+        let Fields { text: all, spans, .. } = &mut self.fields;
+        if let Some(span) = spans.get_mut(field) {
+            (span.start, span.end) = (all.len(), all.len() + text.len());
+            all.extend_from_slice(text.as_bytes());
+        }
+    }
+
+    /// Splits the next record of the text. Returns false at the end.
+    fn read(&mut self) -> Result<bool> {
         self.fields.clear();
         let mut state = State::Start;
         loop {
@@ -211,6 +271,22 @@ impl Fields {
         self.text.clear();
         self.spans.clear();
         (self.change, self.has_backslash) = (None, false);
+    }
+
+    /// Puts back the line breaks in the cells of a sheet.
+    fn restore_breaks(&mut self) {
+        for byte in self.text.iter_mut().filter(|byte| !byte.is_ascii()) {
+            *byte = SHEET_BREAKS.iter().find(|(_, stand_in)| stand_in == byte).map_or(*byte, |(end, _)| *end);
+        }
+    }
+
+    fn decode_western(&mut self) {
+        let encoded = mem::take(&mut self.text);
+        for span in &mut self.spans {
+            let field = western::decoded(encoded.get(span.start..span.end).unwrap_or_default());
+            (span.start, span.end) = (self.text.len(), self.text.len() + field.len());
+            self.text.extend_from_slice(field.as_bytes());
+        }
     }
 
     /// Splits a line that has no quotes.
@@ -318,8 +394,8 @@ mod tests {
     fn records(text: &str) -> Result<Vec<String>> {
         let bytes = text.as_bytes().to_vec();
         let lines = move || Lines::new(Box::new(std::io::Cursor::new(bytes.clone())));
-        let layout = Layout::find(lines(), &FileOptions::default())?;
-        let mut records = Records::new(lines(), layout, Box::new(move || Ok(lines())));
+        let layout = Layout::find(lines(), &FileOptions::default(), false)?;
+        let mut records = Records::new(lines(), layout, Charset::Open, Box::new(move || Ok(lines())));
         let mut all = Vec::new();
         while records.advance()? {
             let fields = records.current()?.fields();

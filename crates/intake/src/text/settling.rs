@@ -84,6 +84,32 @@ impl TextOptions {
         Ok(Some(mark))
     }
 
+    /// Settles the mark before an amount such as `1.234 €` is read. Few prices have three decimals, so a point is not assumed to be one.
+    ///
+    /// # Errors
+    /// Nothing decides it.
+    pub(super) fn settle_amount(&mut self, number: &str, text: &str) -> Parsed<()> {
+        let is_known = self.dialect.stated.decimal_mark.is_some()
+            || self.settled.mark.is_some() && !self.settled.is_assumed;
+        if is_known
+            || !number.contains('.')
+            || numbers::Readings::of(number).is_none_or(|number| !number.is_ambiguous())
+        {
+            return Ok(());
+        }
+        let mark = self
+            .dialect
+            .survey
+            .as_ref()
+            .and_then(|survey| survey.mark(&self.column))
+            .ok_or_else(|| open_mark(text))?;
+        if self.settled.mark.is_some_and(|assumed| assumed != mark) {
+            return Err(mixed_marks(text, mark));
+        }
+        self.settled = Settled { mark: Some(mark), is_assumed: false, ..self.settled };
+        Ok(())
+    }
+
     /// The mark of an ambiguous number, and whether it is only assumed.
     fn find_mark(&self, text: &str, is_integer: bool) -> Parsed<(DecimalMark, bool)> {
         let survey = self.dialect.survey.as_deref();

@@ -181,7 +181,11 @@ impl SpineIntake {
                 table.set_columns(builders.into_iter().map(|(_, builder)| Some(builder)).collect());
                 Table::Csv(table)
             }
-            _ => Table::Ndjson(NdjsonTable::new(Objects::open(file, self.notices())?, builders, OWNER)),
+            _ => Table::Ndjson(NdjsonTable::new(
+                Objects::open(file, self.dialect(), self.notices())?,
+                builders,
+                OWNER,
+            )),
         };
         let batches = TextSpine { intake: self.clone(), table, foreign, of_path };
         Ok(IntakeBatches::new(file, schema, self.notices().checked(batches)))
@@ -236,6 +240,10 @@ impl Iterator for TextSpine {
     type Item = Result<RecordBatch>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.step().transpose()
+        let advised = |error, table: &Table| match table {
+            Table::Csv(table) => table.records.advised(error),
+            Table::Ndjson(_) => error,
+        };
+        self.step().map_err(|error| advised(error, &self.table)).transpose()
     }
 }

@@ -1,9 +1,9 @@
 //! Parses times and dates: in a stated format, in the plain spelling, as numbers, or in one of the usual spellings.
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use chrono::{NaiveDate, NaiveTime, Timelike};
-use lineate_types::DateOrder;
+use chrono::{DateTime, Datelike, NaiveDate, NaiveTime, Timelike};
+use lineate_types::{DateOrder, FileOptions};
 
 use super::{
     options::TextOptions,
@@ -14,7 +14,11 @@ use crate::{
     dialect::{self, Change, Tolerance},
     epoch,
     notices::Conversion,
-    spelled::times::{Readings, Zone, compact_date},
+    spelled::{
+        serial,
+        time_format::TimeFormat,
+        times::{Readings, Zone, compact_date},
+    },
 };
 
 const DAY_US: i64 = 86_400_000_000;
@@ -25,7 +29,7 @@ impl TextOptions {
     /// A time with a zone, microseconds as `123us`, or a number since 1970. If the zone is stated, or the view says that it is UTC, also a
     /// time without one, or a date.
     pub(super) fn timestamp(&mut self, text: &str) -> Parsed<i64> {
-        if let Some(time) = self.dialect.formatted_time(text) {
+        if let Some(time) = self.dialect.stated_time(text) {
             self.note_format(&time, text)?;
             return self.instant(&time, text);
         }
@@ -52,7 +56,7 @@ impl TextOptions {
 
     /// A date, or a time at 00:00 that has no zone or is in UTC. A number is YYYYMMDD, or such a time since 1970.
     pub(super) fn date(&mut self, text: &str) -> Parsed<i32> {
-        let formatted = self.dialect.formatted_time(text);
+        let formatted = self.dialect.stated_time(text);
         let why = match value::date(text) {
             Ok(date) if formatted.is_none() => return Ok(date),
             Err(why) if self.dialect.tolerance == Tolerance::Exact => return Err(why),
@@ -77,7 +81,8 @@ impl TextOptions {
                 let whole = text.strip_suffix(".0").unwrap_or(text);
                 let since_1970 =
                     || whole.parse().ok().and_then(|number| self.epoch_dates.midnight_us(number));
-                let midnight = compact_date(whole).map(midnight_us).or_else(since_1970).ok_or(why)?;
+                let midnight = compact_date(whole).map(midnight_us).or_else(since_1970);
+                let midnight = midnight.ok_or_else(|| with_advice(why, text))?;
                 self.change(Change::NumbersForDates, text).map(|()| midnight)?
             }
             None => return Err(with_advice(why, text)),
@@ -152,19 +157,24 @@ impl TextOptions {
 
     /// Notes that a time has a stated format, and if its century is doubtful. The clock only decides this notice, never a value.
     fn note_format(&mut self, time: &Readings, text: &str) -> Parsed<()> {
-        let is_future = || {
-            let day_before = time
-                .date(DateOrder::DayFirst)
-                .and_then(|date| u64::try_from(midnight_us(date) - DAY_US).ok());
-            day_before.map(Duration::from_micros) > SystemTime::UNIX_EPOCH.elapsed().ok()
-        };
-        if self
-            .dialect
-            .formats
-            .iter()
-            .any(|format| format.has_short_years() && is_future() && format.read(text).is_some())
+        let short = self.dialect.formats.iter().filter(|format| format.has_short_years());
+        if !self.has_future_years
+            && short.clone().next().is_some()
+            && let Some((date, today)) = time.date(DateOrder::DayFirst).zip(today())
+            && (date - today).num_days() > 1
+            && !text.contains(&date.year().to_string())
+            && let Some(format) =
+                short.clone().find(|format| format.read(text).is_some()).or(short.clone().next())
         {
-            self.change(Change::FutureYears, text)?;
+            self.has_future_years = true;
+            self.notices.record(&format!("years of `{}`", self.column), "of two digits, in the future");
+            self.note(&format!(
+                "some years of two digits read as in the future, such as 62 as 2062; if they are in the last century, say \
+                 `--time-format '{}{}{}'`",
+                format.text,
+                FileOptions::SINCE,
+                today.year() - 99
+            ));
         }
         self.change(Change::Formatted, text)
     }
@@ -201,31 +211,43 @@ fn midnight_us(date: NaiveDate) -> i64 {
 
 /// Adds what settles a spelling that is not known.
 fn with_advice(why: String, text: &str) -> String {
-    match unknown_spelling(text) {
+    match serial::advice(text).or_else(|| unknown_spelling(text).filter(|_| !is_number(text))) {
         Some(advice) => format!("{why}; {advice}"),
         None => why,
     }
 }
 
 /// Says why a text that looks like a time is not read as one, and what to do.
-pub(crate) fn unknown_spelling(text: &str) -> Option<&'static str> {
+pub(crate) fn unknown_spelling(text: &str) -> Option<String> {
     let before_zone =
         text.rsplit_once(' ').filter(|(_, zone)| zone.bytes().all(|byte| byte.is_ascii_uppercase()));
     if before_zone.is_some_and(|(time, _)| Readings::of(time).is_some_and(|time| time.time.is_some())) {
         return Some(
             "the abbreviation of a zone is ambiguous: put it into a `--time-format` such as `%Y-%m-%d %H:%M:%S EST`, and state the \
-             `--time-zone`",
+             `--time-zone`"
+                .to_owned(),
         );
     }
     let numbers = || text.split(|next: char| !next.is_ascii_digit()).filter(|digits| !digits.is_empty());
     match numbers().count() {
         0 | 1 => None,
         _ if numbers().all(|digits| digits.bytes().all(|digit| digit == b'0')) => None,
-        _ if numbers().take(3).all(|digits| digits.len() <= 2) => Some(
-            "a year of two digits is ambiguous: state the format, such as `--time-format '%m/%d/%y %H:%M'`",
-        ),
-        _ => Some("for another spelling, state its `--time-format`"),
+        _ => {
+            let option = |(format, date): (TimeFormat, _)| {
+                format!("`--time-format '{}'` if it is {date}", format.text)
+            };
+            let options: Vec<String> = TimeFormat::all_for(text).into_iter().map(option).collect();
+            Some(match options.is_empty() {
+                true => "for another spelling, state its `--time-format`".to_owned(),
+                false => format!("a year of two digits is ambiguous: say {}", options.join(", or ")),
+            })
+        }
     }
+}
+
+fn today() -> Option<NaiveDate> {
+    let seconds = SystemTime::UNIX_EPOCH.elapsed().ok()?.as_secs();
+    Some(DateTime::from_timestamp(seconds.try_into().ok()?, 0)?.date_naive())
 }
 
 /// Whether a text is a number instead of a formatted time. `31.12.2024` is not.

@@ -13,11 +13,11 @@ use parquet::{arrow::ArrowWriter, basic::Compression, file::properties::WriterPr
 
 use super::{dialects::gzip, *};
 
-fn file(name: &str, content: impl AsRef<[u8]>) -> ForeignFile {
+pub(super) fn file(name: &str, content: impl AsRef<[u8]>) -> ForeignFile {
     ForeignFile::from_bytes(name, Bytes::copy_from_slice(content.as_ref()))
 }
 
-fn parquet(name: &str, columns: Vec<(&str, ArrayRef)>) -> ForeignFile {
+pub(super) fn parquet(name: &str, columns: Vec<(&str, ArrayRef)>) -> ForeignFile {
     let (rows, mut bytes) = (table(columns), Vec::new());
     let properties =
         WriterProperties::builder().set_compression(Compression::BROTLI(Default::default())).build();
@@ -27,18 +27,18 @@ fn parquet(name: &str, columns: Vec<(&str, ArrayRef)>) -> ForeignFile {
     file(name, bytes)
 }
 
-fn intake(features: &[(&str, &str)]) -> Intake {
+pub(super) fn intake(features: &[(&str, &str)]) -> Intake {
     Intake::new(&ViewDefinition { created_time: None, naive_times_are_utc: true, ..weather(features) })
 }
 
-fn options(set: impl FnOnce(&mut FileOptions)) -> FileOptions {
+pub(super) fn options(set: impl FnOnce(&mut FileOptions)) -> FileOptions {
     let mut options = FileOptions::default();
     set(&mut options);
     options
 }
 
 /// The rows without their tombstone marks, or the error.
-fn shown(batches: Result<IntakeBatches>) -> String {
+pub(super) fn shown(batches: Result<IntakeBatches>) -> String {
     let rows = |batch: RecordBatch| {
         let columns = batch.columns().iter().zip(batch.schema_ref().fields());
         let columns = columns.filter(|(_, field)| field.name() != "__deleted");
@@ -63,7 +63,7 @@ fn first_of(intake: Intake, files: &[ForeignFile]) -> String {
 }
 
 #[track_caller]
-fn assert_has(text: &str, part: &str) {
+pub(super) fn assert_has(text: &str, part: &str) {
     assert!(text.contains(part), "`{part}` is not in: {text}");
 }
 
@@ -155,13 +155,14 @@ fn a_file_that_cannot_be_read_is_called_what_it_is() {
     let (packed, wide) =
         (gzip(csv.as_bytes()), Vec::from_iter(csv.encode_utf16().flat_map(u16::to_le_bytes)));
     for (bytes, what) in [
-        (&b"PK\x03\x04\x14\0\0\0[Content_Types].xml"[..], "Excel workbook"),
+        (&b"PK\x03\x04\x14\0\0\0[Content_Types].xml"[..], "workbook is truncated"),
+        (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", "save it as xlsx"),
         (b"BZh91AY&SY\x01\xff", "bzip2"),
         (&packed[..packed.len() - 5], "gzip data is truncated"),
         (&wide[..wide.len() - 1], "not valid UTF-16"),
         (&gzip(b"PAR1\x15\0"), "parquet inside gzip"),
         (b"a,2024-01-01\nb,2024-01-02\n", "add a line with the names"),
-        (b"origin,at\n\xe9,2024-01-01\n", "save the file as UTF-8"),
+        (b"origin,at\n\xc3\xa9\xe9,2024-01-01\n", "save the file as UTF-8"),
     ] {
         assert_has(&shown(intake(&[]).open(&file("f", bytes))), what);
     }

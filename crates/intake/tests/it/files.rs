@@ -187,12 +187,12 @@ fn files_of_other_formats_are_refused() {
         .assert_eq(&error(Bytes::from_static(b"\x1f\x8b\x08\x00")));
     expect![[r#"rows: the file is a json array of other things than objects; write one object a row, in pandas with `orient="records"`"#]]
         .assert_eq(&error(Bytes::from_static(b" [[1]]")));
-    expect!["rows: the file is of an unknown file format; expected parquet, arrow, json or csv"]
+    expect!["rows: the file is of an unknown file format; expected parquet, arrow, avro, json, csv or xlsx"]
         .assert_eq(&error(Bytes::from_static(b"\x7fELF\x02\x01\x01\x00")));
     expect![[
-        r#"rows: line 1 is not valid UTF-8 at byte 2; save the file as UTF-8, in Excel as "CSV UTF-8""#
+        r#"rows: line 1 is not valid UTF-8 at byte 2; save the file as UTF-8, in Excel as "CSV UTF-8"; if all of it has another encoding, name that, such as `--encoding windows-1252`"#
     ]]
-    .assert_eq(&error(Bytes::from_static(b"a\xe9,b\n")));
+    .assert_eq(&error(Bytes::from_static(b"a\xe9,\xc3\xa9\n")));
 }
 
 #[test]

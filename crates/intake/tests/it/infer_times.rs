@@ -52,7 +52,8 @@ fn the_event_time_is_used_or_reported_but_never_passed_over() {
         ("order_time,signup_date", "1/13/24 10:00,2023-05-17", Err("--time-format")),
         ("order_time,signup_date", "1/2/2024,2023-05-17", Err("--date-order")),
         ("event_timestamp,signup_date", "Winter 2024,2023-05-17", Err("the text of `event_timestamp`")),
-        ("event_timestamp,signup_date", "45304.41,2023-05-17", Err("`event_timestamp` seems to say")),
+        ("event_timestamp,signup_date", "45304.41,2023-05-17", Err("`--time-format excel`")),
+        ("event_timestamp,signup_date", "4.41,2023-05-17", Err("`event_timestamp` seems to say")),
     ] {
         let found = event_time(format!("user_id,{header}\n1,{row}\n2,{row}\n"));
         match expected {

@@ -1,10 +1,13 @@
 //! Integration tests of the intake.
 
 mod as_saved;
+mod avro;
 mod columns;
+mod containers;
 mod dialects;
 mod events;
 mod exactness;
+mod exports;
 mod files;
 mod fuzz;
 mod hostile;
@@ -21,6 +24,7 @@ mod stored_rows;
 mod table_identity;
 mod text;
 mod typed;
+mod workbooks;
 
 use std::sync::Arc;
 

@@ -41,7 +41,7 @@ pub(crate) struct FileArguments {
     /// dmy (31/01/2024) or mdy (01/31/2024)
     #[arg(long, value_name = "ORDER")]
     date_order: Option<DateOrder>,
-    /// Such as '%d.%m.%y %H:%M'; can be repeated
+    /// Such as '%d.%m.%y %H:%M', or excel for day numbers; can be repeated
     #[arg(long = "time-format", value_name = "FORMAT")]
     time_formats: Vec<String>,
     /// The zone of times without one, such as Europe/Berlin
@@ -50,17 +50,31 @@ pub(crate) struct FileArguments {
     /// The number of lines above the header
     #[arg(long, value_name = "LINES")]
     skip_rows: Option<u32>,
+    /// The number of rows below the table, such as totals
+    #[arg(long, value_name = "ROWS")]
+    skip_footer: Option<u32>,
+    /// Of CSV that is not UTF-8, such as windows-1250
+    #[arg(long, value_name = "NAME")]
+    encoding: Option<String>,
+    /// The sheet of a workbook
+    #[arg(long, value_name = "NAME")]
+    sheet: Option<String>,
+    /// Two columns that are one time, such as Date,Time
+    #[arg(long, value_name = "PAIR")]
+    date_and_time: Option<String>,
 }
 
 impl FileArguments {
     /// # Errors
     /// An option is invalid.
     pub(crate) fn options(self) -> Result<FileOptions, Error> {
-        let Self { separator, nulls, decimal_mark, date_order, time_formats, time_zone, skip_rows } = self;
         let mut options = FileOptions::default();
-        (options.separator, options.nulls, options.skip_rows) = (separator, nulls, skip_rows);
-        (options.decimal_mark, options.date_order) = (decimal_mark, date_order);
-        (options.time_formats, options.time_zone) = (time_formats, time_zone);
+        (options.separator, options.nulls) = (self.separator, self.nulls);
+        (options.skip_rows, options.skip_footer) = (self.skip_rows, self.skip_footer);
+        (options.decimal_mark, options.date_order) = (self.decimal_mark, self.date_order);
+        (options.time_formats, options.time_zone) = (self.time_formats, self.time_zone);
+        (options.encoding, options.sheet) = (self.encoding, self.sheet);
+        options.date_and_time = self.date_and_time;
         lineate_intake::check_file_options(&options).map_err(|cause| Error::Usage(cause.to_string()))?;
         Ok(options)
     }
@@ -85,6 +99,10 @@ pub(crate) fn files_document(options: &v1::FileOptions) -> Value {
         "time_formats": options.time_formats,
         "time_zone": options.time_zone,
         "skip_rows": options.skip_rows,
+        "skip_footer": options.skip_footer,
+        "encoding": options.encoding,
+        "sheet": options.sheet,
+        "date_and_time": options.date_and_time,
     });
     if let Some(fields) = document.as_object_mut() {
         fields.retain(|_, value| !value.is_null() && value != "" && *value != json!([]));

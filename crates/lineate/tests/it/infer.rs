@@ -258,8 +258,7 @@ fn the_hour_of_a_row_is_no_key_but_a_part_of_its_time() {
     let joined = r#"df["date"] = pd.to_datetime(df["date"]) + pd.to_timedelta(df["hr"], unit="h")"#;
     assert!(why.error().1.contains(joined), "{}", why.stderr);
     let why = of_rows(&place, "b.csv", "Date,Time,CO", &|row| format!("{},{:02}:00,7", date(row), row % 24));
-    let joined = r#"df["Date"] = pd.to_datetime(df["Date"].astype(str) + " " + df["Time"])"#;
-    assert!(why.error().1.contains(joined), "{}", why.stderr);
+    assert!(why.error().1.contains("every time occurs once"), "{}", why.stderr);
     let day = run_in(place.path(), &["--format", "json", "infer", "a.csv", "--time", "date"], "");
     assert!(day.error().1.contains("no column certainly distinguishes"), "{}", day.stderr);
 }

@@ -18,17 +18,25 @@ pub(super) struct FileFields {
     decimal_mark: Option<String>,
     /// `dmy` or `mdy`. Default: detected.
     date_order: Option<String>,
-    /// Formats of times, as for `strptime`, such as `["%d.%m.%y %H:%M"]`.
+    /// Formats of times, as for `strptime`, such as `["%d.%m.%y %H:%M"]`, or `excel` for days as spreadsheets count them.
     #[serde(default)]
     time_formats: Vec<String>,
     /// The zone of times that have none, such as `Europe/Berlin` or `+01:00`.
     time_zone: Option<String>,
     /// The number of lines above the header. Default: detected.
     skip_rows: Option<u32>,
+    /// The number of rows below the table, such as totals. Default: none.
+    skip_footer: Option<u32>,
+    /// The encoding of CSV that is not UTF-8, such as `windows-1250`. Default: `windows-1252`, if the text looks like it.
+    encoding: Option<String>,
+    /// The sheet of a workbook. Default: the only one with values.
+    sheet: Option<String>,
+    /// A column with dates and the column with their times of day, such as `"Date,Time"`.
+    date_and_time: Option<String>,
 }
 
 impl FileFields {
-    /// Parses the options. Formats and zones are checked by the reader of files, when definitions are planned.
+    /// Parses the options. Formats, zones and encodings are checked by the reader of files, when definitions are planned.
     pub(super) fn options(self) -> Result<FileOptions, String> {
         let why = |cause: FileOptionError| cause.to_string();
         let mut options = FileOptions::default();
@@ -39,7 +47,9 @@ impl FileFields {
         let nulls: Option<Vec<String>> = self.nulls.into_iter().collect();
         options.nulls = nulls.ok_or("`nulls` has texts; put quotes around words such as \"NULL\"")?;
         (options.time_formats, options.time_zone) = (self.time_formats, self.time_zone);
-        options.skip_rows = self.skip_rows;
+        (options.skip_rows, options.skip_footer) = (self.skip_rows, self.skip_footer);
+        (options.encoding, options.sheet) = (self.encoding, self.sheet);
+        options.date_and_time = self.date_and_time;
         options.check().map_err(why)?;
         Ok(options)
     }
