@@ -14,6 +14,7 @@ import json
 import os
 import re
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -37,9 +38,12 @@ _UNIX = "unix:"
 _PLACE = "lineate-open-"
 """How the name of a directory begins in which `lineate.open` makes a socket."""
 _SOCKET = "socket"
+_SETTINGS = "settings.json"
+"""Beside the socket, until the server has read it. Other users could see secrets on a command line."""
 _SOCKET_PATH_BYTES = 100
 """What every system allows for the path of a socket."""
 _PROBE_TIMEOUT_S = 1.0
+_MEANWHILE_S = 0.2
 _IN_USE = " is in use by "
 """What the program says if another process has locked the store."""
 _LOCK_PATIENCE_S = 10.0
@@ -53,7 +57,7 @@ exec >&-
 read _
 kill $server 2>/dev/null
 wait $server
-rm -f "$0/{_SOCKET}"
+rm -f "$0/{_SOCKET}" "$0/{_SETTINGS}"
 rmdir "$0"
 """
 
@@ -71,15 +75,30 @@ def program() -> str:
     return found
 
 
-def run(*words: str) -> tuple[Any, list[str]]:
-    """Runs a command that needs no store, and returns its JSON document and its warnings."""
-    ended = subprocess.run(
-        [program(), *words, "--format", "json"], capture_output=True, env=_environment(), check=False
-    )
-    said = ended.stderr.decode(errors="replace")
-    if ended.returncode:
+def run(*words: str, meanwhile: Callable[[], None] = lambda: None) -> tuple[Any, list[str]]:
+    """Runs a command that needs no store, and returns its JSON document and its warnings. Calls `meanwhile` a few times
+    a second."""
+    command = [program(), *words, "--format", "json"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=_environment()) as process:
+        try:
+            while (printed := _printed(process)) is None:
+                meanwhile()
+        except BaseException:
+            # After an interrupt, it removes its temporary files and aborts its uploads.
+            process.send_signal(signal.SIGTERM if _IS_WINDOWS else signal.SIGINT)
+            raise
+    said = printed[1].decode(errors="replace")
+    if process.returncode:
         raise _error(said)
-    return json.loads(ended.stdout), _warnings(said)
+    return json.loads(printed[0]), _warnings(said)
+
+
+def _printed(process: subprocess.Popen[bytes]) -> tuple[bytes, bytes] | None:
+    """The standard output and error of a process, if it ends soon."""
+    try:
+        return process.communicate(timeout=_MEANWHILE_S)
+    except subprocess.TimeoutExpired:
+        return None
 
 
 class Server:
@@ -89,7 +108,7 @@ class Server:
     of the store decides which process does, and the others find the address in the directory.
     """
 
-    def __init__(self, directory: str) -> None:
+    def __init__(self, directory: str, settings: str | None = None) -> None:
         # A loopback port with a token in a private file would need a second kind of access beside grants, and another
         # way to end the server with its parent.
         if _IS_WINDOWS:
@@ -100,6 +119,9 @@ class Server:
             )
         # The process may change its working directory before it needs this again.
         self.directory = os.path.abspath(directory)
+        self._settings = settings
+        self.is_own = False
+        """Whether this object has started the server, and so with its settings."""
         self._own = _Own()
         self.stop = weakref.finalize(self, self._own.stop)
         with self._own.lock:
@@ -125,12 +147,15 @@ class Server:
         since_s = time.monotonic()
         while True:
             try:
-                return self._own.start(self.directory)
+                started = self._own.start(self.directory, self._settings)
+                self.is_own = True
+                return started
             except UnavailableError as error:
                 if _IN_USE not in error.message:
                     raise
                 address = _address_in(self.directory)
                 if address and not _has_ended(address):
+                    self.is_own = False
                     return address
                 # It starts or stops, or is a command without an address.
                 if time.monotonic() - since_s > _LOCK_PATIENCE_S:
@@ -150,7 +175,7 @@ class _Own:
         """Makes the lock, which is held while a server starts or stops."""
         self.lock = threading.Lock()
 
-    def start(self, directory: str) -> str:
+    def start(self, directory: str, settings: str | None) -> str:
         """Starts a server, and returns its address."""
         if self._is_closed:
             raise closed()
@@ -158,6 +183,9 @@ class _Own:
         found, place = program(), _private_directory()
         listen = f"unix:{place}/{_SOCKET}"
         words = [found, "serve", "--data-dir", directory, "--listen", listen, "--format", "json"]
+        if settings:
+            Path(place, _SETTINGS).write_text(settings, encoding="utf-8")
+            words += ["--config", f"{place}/{_SETTINGS}"]
         log = tempfile.TemporaryFile()
         process = subprocess.Popen(
             ["sh", "-c", _GUARD, place, *words],
@@ -169,6 +197,7 @@ class _Own:
         )
         assert process.stdout
         address = _address(process.stdout)
+        Path(place, _SETTINGS).unlink(missing_ok=True)
         self._end = functools.partial(_stop, process, log, os.getpid())
         if address is None:
             log.seek(0)

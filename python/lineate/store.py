@@ -29,6 +29,7 @@ from ._progress import Progress
 from ._push import Push, Pushed
 from ._rows import Data, RowsLike, labels_source, source, stored_rows
 from ._served import is_model, looked_up, served, split_schema
+from ._settings import settings_of
 from ._times import TimeLike, to_us
 from ._upload import Source, Uploaded, file_source
 from ._yaml import read_yaml
@@ -55,6 +56,7 @@ from .refreshes import Refresh
 from .report import VerifyReport
 from .rows import Rows
 from .runs import Files, Run
+from .sources import RetriedMessages, SourceStatus, _status_of, _wait
 from .training_set import TrainingSet, TrainingSetFacts
 from .withdrawals import Withdrawal, confirm_replacement, withdraw
 
@@ -141,9 +143,10 @@ class Store:
         """Applies definitions as one change, after printing what they change.
 
         Each is an `Entity`, `View`, `Aggregates` or `Service`, the path of a YAML file, or YAML. If callers of a
-        service would get other answers, or rows would be removed, this asks on the terminal or in the notebook; `yes`
-        confirms it before. `quiet` prints only a plan that has to be confirmed. New aggregates by another entity than
-        that of their events take until the store has copied the events. Checks and monitors are written in YAML.
+        service would get other answers, rows would be removed, or a source would start anew, this asks on the terminal
+        or in the notebook; `yes` confirms it before. `quiet` prints only a plan that has to be confirmed. New
+        aggregates by another entity than that of their events take until the store has copied the events. Checks and
+        monitors are written in YAML.
 
         The views that a `Service` holds as objects are applied with it, unless YAML is among the definitions.
 
@@ -240,6 +243,7 @@ class Store:
         columns: Mapping[str, str] | None = None,
         strict: bool = False,
         again: bool = False,
+        once: str | None = None,
         replace: str | None = None,
         reason: str = "",
         yes: bool = False,
@@ -256,15 +260,25 @@ class Store:
         is set. `columns` says which column of the data a column of the view is in, and `name` what the lineage calls
         data without a file. `replace` names a load that is withdrawn in the same step, as by `withdraw`.
 
-        `data` can also be the result of `sql`. The trace of the load then goes on into the views that the query reads.
+        A path can be a URL (`s3://`, `gs://`, `az://`), which is read with the credentials in the environment of this
+        process, or a Delta table, whose current version is read. `data` can also be the result of `sql`. The trace of
+        the load then goes on into the views that the query reads.
+
+        `once` names the load, for a job that can be retried: if the view has a load of this name, nothing is loaded,
+        whatever the data is. It excludes `again` and `replace`.
         """
-        check_texts(name=name, replace=replace, reason=reason)
+        check_texts(name=name, once=once, replace=replace, reason=reason)
         _check_columns(columns)
-        sources = _sources(data, name)
+        if once is not None:
+            if not once or again or replace:
+                raise InvalidError("`once` needs a name that is not empty, and excludes `again` and `replace`")
+            self._client.check_once()
+        sources = _sources(data, name, on_progress)
         self._edits.warn_if_edited(view)
         request = _wire.IngestRequest(
             view=self._client.reference(_name(view)),
             again=bool(again),
+            once=once or "",
             columns=columns,
             strict=bool(strict),
             file_options=self._client.file_options(files),
@@ -286,6 +300,8 @@ class Store:
                 )
         skipped = f"nothing was loaded: {report.view} has these rows already; "
         skipped += '`again=True` loads them again, unless the view has `identity="row"`'
+        if once:
+            skipped = f"nothing was loaded: {report.view} has a load named `{once}` already"
         warn(report.notices, [skipped] if report.already_loaded else report.warnings)
         _log_readers(report.view, report.live_models)
         return 0 if report.already_loaded else int(report.rows)
@@ -308,7 +324,7 @@ class Store:
         request = _wire.IngestRequest(
             view=reference, again=bool(again), columns=columns, strict=bool(strict), file_options=options
         )
-        sources = _sources(data, None)
+        sources = _sources(data, None, on_progress)
         self._edits.warn_if_edited(view)
         with advising(data):
             plan = _send_files(self._client, "Store.PlanIngest", request, sources, on_progress)
@@ -373,7 +389,7 @@ class Store:
                 raise InvalidError("`values` and `from_view` exclude each other; pass one of them")
             check_texts(name=name)
             _check_columns(columns)
-            reference, sources = self._client.reference(_name(view)), _sources(values, name)
+            reference, sources = self._client.reference(_name(view)), _sources(values, name, on_progress)
             options = self._client.file_options(files)
             wanted = _wire.FillValuesRequest(view=reference, columns=columns, strict=bool(strict), file_options=options)
             wanted.run = self._run_of(values, reference)
@@ -439,6 +455,50 @@ class Store:
         """
         check_texts(node=node, reason=reason)
         return withdraw(self._client, node, to_us(since), to_us(until), reason, plan=plan, yes=yes)
+
+    # Sources.
+
+    def sources(self) -> list[SourceStatus]:
+        """What the source of each view is doing, and how far it is. `View` has the parameter `source`."""
+        request = _wire.ListSourcesRequest(project=self._client.project or "")
+        return [_status_of(one) for one in self._client.connection.read("Sources.List", request).sources]
+
+    def wait_for_source(
+        self, view: str | View, timeout: float | Duration | None = None, *, on_progress: Progress | None = None
+    ) -> SourceStatus:
+        """Waits until all that the source of a view has now is committed or rejected, and returns its status then.
+
+        `timeout` is in seconds, or a duration such as `2m`. Without it, this also waits through any outage. A source
+        that is paused or stopped is an error at once.
+
+        Raises:
+            TimedOutError: It has not caught up in time. The message says what it is doing.
+        """
+        self._edits.warn_if_edited(view)
+        return _wait(self._client, _name(view), timeout, on_progress)
+
+    def pause_source(self, view: str | View) -> None:
+        """Stops reading the source of a view until it is resumed, also after a restart."""
+        request = _wire.PauseSourceRequest(view=self._client.reference(_name(view)))
+        self._client.connection.read("Sources.Pause", request)
+
+    def resume_source(self, view: str | View, accept_gap: bool = False) -> str | None:
+        """Lets a paused or stopped source go on at its position.
+
+        With `accept_gap`, it goes on although rows are lost or read again, and this returns which. That needs the role
+        `operate`, and is recorded in the ledger.
+        """
+        if not isinstance(accept_gap, bool):
+            raise unexpected(accept_gap, "True or False for `accept_gap`")
+        request = _wire.ResumeSourceRequest(view=self._client.reference(_name(view)), accept_gap=accept_gap)
+        return self._client.connection.read("Sources.Resume", request).gap or None
+
+    def retry_source(self, view: str | View, *, on_progress: Progress | None = None) -> RetriedMessages:
+        """Converts the messages and files in `VIEW_rejected` again, such as after the view was corrected."""
+        self._edits.warn_if_edited(view)
+        request = _wire.RetrySourceRequest(view=self._client.reference(_name(view)))
+        report = self._client.connection.follow_again("Sources.Retry", request, on_progress, Retry.PATIENT_ATTEMPTS)
+        return RetriedMessages(report.repaired, report.still_rejected)
 
     # Features out.
 
@@ -551,7 +611,7 @@ class Store:
         describe = functools.cache(lambda: self._describe("service", _name(service)).service)
         is_converted, is_bytes = converted_labels(describe, time), bytes_labels(describe)
         source_of = functools.partial(labels_source, is_converted=is_converted, is_bytes=is_bytes)
-        sources = _sources(labels, None if _queries.query_of(labels) else "labels", source_of)
+        sources = _sources(labels, None if _queries.query_of(labels) else "labels", on_progress, source_of)
         service_name = self._client.reference(_name(service))
         request = _wire.CreateDatasetRequest(
             name=self._client.reference(name or service_name.partition("@")[0]),
@@ -610,7 +670,7 @@ class Store:
         return flight.Query(self._client, statement)
 
     def export(self, view: str | View, path: str | os.PathLike[str]) -> None:
-        """Writes all rows of a view to a Parquet file."""
+        """Writes all rows of a view to a Parquet file, at a local path or a URL."""
         self.history(view).save(path)
 
     # Statistics and checks.
@@ -631,8 +691,8 @@ class Store:
     def check(
         self, node: Thing | None = None, *, at: TimeLike | None = None, on_progress: Progress | None = None
     ) -> checks.CheckReport:
-        """Runs checks now: all of them, one by its name, those of a view, or the monitor `model:churn@production`. For
-        a version such as `model:churn@v3`, it tries the gates.
+        """Runs checks now: all of them, one by its name, those of a view, `source:VIEW`, or the monitor
+        `model:churn@production`. For a version such as `model:churn@v3`, it tries the gates.
 
         `at` is the time for which monitors and `fresh` are computed. Without it, the results are recorded if the
         caller may write.
@@ -848,19 +908,30 @@ class Store:
         return f"<Store {place}at {self.address}>"
 
 
-def open_store(directory: str | os.PathLike[str], *, project: str | None = None) -> Store:
+def open_store(
+    directory: str | os.PathLike[str],
+    *,
+    project: str | None = None,
+    connections: Sequence[Mapping[str, Any]] | None = None,
+) -> Store:
     """Opens the store in a directory, and makes it if there is none. The program serves it while a process uses it.
     Other users of the machine cannot connect. On Windows that cannot be ensured, so it raises `UnsupportedError`.
 
     Several processes on this machine can open the same directory. They use one server, and if it ends with the process
     that started it, another one starts it again.
+
+    `connections` are the systems that the sources of views read, as in the settings of a server:
+    `[{"name": "lake", "projects": ["main"], "url": "s3://company/features"}]`. Those of the process that starts the
+    server count.
     """
     if not isinstance(directory, str | os.PathLike):
         raise unexpected(directory, "the path of a directory")
     if not os.fspath(directory):
         raise InvalidError("the path of the store is empty; name a directory")
     local_path(directory)
-    server = Server(os.fspath(directory))
+    server = Server(os.fspath(directory), settings_of(connections))
+    if connections and not server.is_own:
+        warn((), [f"a server has {directory} open already, and keeps its own `connections` as long as it runs"])
     if not server.is_of_package:
         return connect(server.address, project=project)
     client = _client(server.address, project, Access.of_environment(), address_now=server.address_now)
@@ -931,10 +1002,12 @@ def _definition_file(definition: str | os.PathLike[str]) -> Any:
     return _wire.DefinitionFile(name=text, yaml=read_yaml(file_source(text).path))
 
 
-def _sources(data: Data, name: str | None, in_memory: Callable[..., Source] = source) -> list[Source]:
+def _sources(
+    data: Data, name: str | None, on_progress: Progress | None, in_memory: Callable[..., Source] = source
+) -> list[Source]:
     """Files, or rows in memory."""
     if paths := paths_of(data):
-        return sources_of(paths)
+        return sources_of(paths, on_progress)
     rows = stored_rows(data)
     return [in_memory(data, name) if rows is None else _queries.RowsSource.of(rows, name)]
 

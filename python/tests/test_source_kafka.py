@@ -20,6 +20,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 DAY = datetime.datetime(2024, 1, 1, tzinfo=datetime.timezone.utc)
 # A view has the name of its topic.
 DEFINITIONS = """
+project: main
 entities: [{name: card, keys: [{name: id, type: int64}]}]
 views:
   - name: TOPIC

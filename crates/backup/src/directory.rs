@@ -158,7 +158,11 @@ impl BackupDirectory {
             make_directory(&blobs)?;
             make_directory(&tmp)?;
         }
-        Ok(Self { place: Place::local(path), blobs: Arc::new(DirBlobs::open(&blobs, &tmp)?), _lock: Some(lock) })
+        Ok(Self {
+            place: Place::local(path),
+            blobs: Arc::new(DirBlobs::open(&blobs, &tmp)?),
+            _lock: Some(lock),
+        })
     }
 
     /// The directory.
@@ -306,7 +310,10 @@ impl BackupDirectory {
     fn create(&self, name: &str, text: &str) -> Result<()> {
         let path = self.path().join(name);
         let Some(remote) = &self.place.remote else { return write_file(&self.path().join(TMP), &path, text) };
-        match remote.create(name, text.as_bytes()).map_err(|source| StorageError::io("write", path, source))? {
+        match remote
+            .create(name, text.as_bytes())
+            .map_err(|source| StorageError::io("write", path, source))?
+        {
             true => Ok(()),
             false => Err(Error::InUse { path: self.path().to_owned() }),
         }

@@ -68,8 +68,10 @@ impl RemoteBlobs {
     }
 
     fn listed(&self) -> Result<BTreeMap<Hash, u64>> {
-        let files =
-            self.remote.files_below(BLOBS).map_err(|source| Error::io("list", self.url.join(BLOBS), source))?;
+        let files = self
+            .remote
+            .files_below(BLOBS)
+            .map_err(|source| Error::io("list", self.url.join(BLOBS), source))?;
         let blobs = files.into_iter().filter_map(|file| {
             let hash: Hash = format!("b3:{}", file.name.rsplit('/').next()?).parse().ok()?;
             (blob_name(&hash) == format!("{BLOBS}/{}", file.name)).then_some((hash, file.bytes?))
@@ -84,8 +86,8 @@ impl RemoteBlobs {
 
 impl BlobStore for RemoteBlobs {
     fn writer(&self) -> Result<Box<dyn BlobWriter>> {
-        let file =
-            tempfile::tempfile().map_err(|source| Error::io("create a file in", std::env::temp_dir(), source))?;
+        let file = tempfile::tempfile()
+            .map_err(|source| Error::io("create a file in", std::env::temp_dir(), source))?;
         Ok(Box::new(Unfinished { blobs: self.clone(), file, hasher: Hasher::new(), bytes: 0 }))
     }
 
@@ -165,9 +167,11 @@ impl BlobFile for OpenBlob {
             let ahead = if continues { (2 * held).min(AHEAD_BYTES) } else { 0 };
             let range = offset..bytes.min(end.max(offset + ahead as u64));
             let read =
-                self.blobs.remote.read_range(&blob_name(&hash), range).map_err(|source| match source.kind() {
-                    io::ErrorKind::NotFound => not_found(&hash),
-                    _ => self.blobs.error("read", &hash, source),
+                self.blobs.remote.read_range(&blob_name(&hash), range).map_err(|source| {
+                    match source.kind() {
+                        io::ErrorKind::NotFound => not_found(&hash),
+                        _ => self.blobs.error("read", &hash, source),
+                    }
                 })?;
             *fetched = (offset, Bytes::from(read));
         }

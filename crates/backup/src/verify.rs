@@ -165,7 +165,10 @@ fn spliced(
 ) -> Result<Vec<Problem>> {
     let (mut logs, mut problems) = (LogCheck::new(directory.blobs()), Vec::new());
     let is_damaged = |file: &Hash| {
-        matches!(directory.blobs().verify(file), Err(StorageError::Corrupt { .. } | StorageError::NotFound { .. }))
+        matches!(
+            directory.blobs().verify(file),
+            Err(StorageError::Corrupt { .. } | StorageError::NotFound { .. })
+        )
     };
     for (position, Found { name, manifest }) in found.iter().enumerate() {
         let Ok(manifest) = manifest else { continue };

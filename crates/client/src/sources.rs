@@ -19,8 +19,10 @@ impl Client {
         self.retry()
             .read(|attempt| {
                 let mut sources = service!(attempt, sources_client::SourcesClient);
-                let request =
-                    ListSourcesRequest { project: self.listed(""), view: self.reference(view.unwrap_or_default()) };
+                let request = ListSourcesRequest {
+                    project: self.listed(""),
+                    view: self.reference(view.unwrap_or_default()),
+                };
                 async move { sources.list(request).await }
             })
             .await
@@ -72,7 +74,8 @@ impl Client {
         self.retry()
             .patient()
             .read(|attempt| {
-                let (mut sources, request) = (service!(attempt, sources_client::SourcesClient), request.clone());
+                let (mut sources, request) =
+                    (service!(attempt, sources_client::SourcesClient), request.clone());
                 async move { sources.resume(request).await }
             })
             .await
@@ -82,7 +85,11 @@ impl Client {
     ///
     /// # Errors
     /// The view has no source, or the server is unavailable.
-    pub async fn retry_source(&self, view: &str, on_progress: impl FnMut(Progress)) -> Result<RetriedMessages> {
+    pub async fn retry_source(
+        &self,
+        view: &str,
+        on_progress: impl FnMut(Progress),
+    ) -> Result<RetriedMessages> {
         let retry = || {
             let request = RetrySourceRequest { view: self.reference(view) };
             let mut sources = service!(self, sources_client::SourcesClient);

@@ -141,7 +141,11 @@ impl Client {
             let (mut store, options) = (service!(attempt, store_client::StoreClient), options.clone());
             async move {
                 let reply = store.check_file_options(options.clone()).await?;
-                if reply.get_ref().knows(&options) { Ok(reply) } else { Err(tonic::Status::unimplemented("")) }
+                if reply.get_ref().knows(&options) {
+                    Ok(reply)
+                } else {
+                    Err(tonic::Status::unimplemented(""))
+                }
             }
         };
         self.retry().read(checking).await.map(drop)

@@ -58,7 +58,8 @@ pub(crate) fn stored<T: DeserializeOwned>(request: &Request) -> Result<Option<T>
 
 /// A position to commit.
 pub(crate) fn position(state: &impl Serialize, shown: String) -> Position {
-    let state = serde_json::to_string(state).expect("invariant: the keys of maps in positions are numbers or texts");
+    let state =
+        serde_json::to_string(state).expect("invariant: the keys of maps in positions are numbers or texts");
     Position { state, shown }
 }
 

@@ -71,7 +71,8 @@ impl WrittenFile {
         match self.stored {
             Stored::Hidden(path) => {
                 let name = table.path.join(&self.add.path);
-                path.persist_noclobber(&name).map_err(|refused| Error::file("write", &name)(refused.error))?;
+                path.persist_noclobber(&name)
+                    .map_err(|refused| Error::file("write", &name)(refused.error))?;
             }
             Stored::Uploaded(mut uploaded) => drop(uploaded.name.take()),
         }

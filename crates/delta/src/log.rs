@@ -44,7 +44,10 @@ pub(crate) fn replay(
     read(table, first..end, |version, bytes| {
         let lines = bytes.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
         let actions: serde_json::Result<Vec<Action>> = lines.map(serde_json::from_slice).collect();
-        take(actions.map_err(|cause| Error::Damaged { path: path_of(table, version), why: cause.to_string() })?)
+        take(
+            actions
+                .map_err(|cause| Error::Damaged { path: path_of(table, version), why: cause.to_string() })?,
+        )
     })?;
     if gap.is_some() {
         let why = format!("removed version {end} from its log");
@@ -81,7 +84,8 @@ pub(crate) fn delete_before(table: &Path, version: u64) -> Result<()> {
         let number: Option<u64> = name.get(..DIGITS).and_then(|digits| digits.parse().ok());
         number.is_some_and(|number| number < version)
     };
-    let mut earlier: Vec<String> = directory::names(&Place::local(table), DIRECTORY)?.into_iter().filter(is_earlier).collect();
+    let mut earlier: Vec<String> =
+        directory::names(&Place::local(table), DIRECTORY)?.into_iter().filter(is_earlier).collect();
     earlier.sort_unstable();
     for name in earlier {
         let path = table.join(DIRECTORY).join(name);
@@ -150,7 +154,11 @@ pub(crate) fn forget_bounds(table: &Place, versions: u64, is_forgotten: impl Fn(
             return remote.upload(&key_of(version), entry.as_file()).map_err(&failed);
         }
         let written_at = fs::metadata(&path).and_then(|entry| entry.modified()).map_err(&failed)?;
-        entry.as_file().set_modified(written_at).and_then(|()| entry.as_file().sync_all()).map_err(&failed)?;
+        entry
+            .as_file()
+            .set_modified(written_at)
+            .and_then(|()| entry.as_file().sync_all())
+            .map_err(&failed)?;
         entry.persist(&path).map_err(|refused| failed(refused.error))?;
         has_changed = true;
         Ok(())

@@ -225,6 +225,7 @@ impl Source {
 
 /// Whether a directory has files that neither an unfinished first export nor a file manager left there.
 fn has_other_files(table: &Place) -> Result<bool> {
-    let is_other = |name: &str| name != log::DIRECTORY && !name.starts_with('.') && !directory::is_of_export(name);
+    let is_other =
+        |name: &str| name != log::DIRECTORY && !name.starts_with('.') && !directory::is_of_export(name);
     Ok(directory::names(table, "")?.iter().any(|name| is_other(name)))
 }

@@ -84,7 +84,7 @@ pub(crate) struct Global {
 /// Parses the command line of this process.
 ///
 /// # Errors
-/// It is invalid or asks for help, or a path in it or in the environment is a URL.
+/// It is invalid or asks for help, or has a URL in the place of a local path. So can the environment.
 pub(crate) fn parse() -> Result<Cli, clap::Error> {
     let mut matches = Cli::command().try_get_matches().or_else(|refusal| match refusal.kind() {
         // The help is only laid out if it is shown.
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn every_path_argument_refuses_urls() {
+    fn every_path_argument_takes_or_refuses_urls() {
         let (mut commands, mut paths) = (vec![(Cli::command(), Vec::new())], 0);
         while let Some((command, mut words)) = commands.pop() {
             words.push(command.get_name().to_owned());
@@ -177,8 +177,11 @@ mod tests {
                         .map(|_| "name".into())
                         .collect(),
                 };
-                for (path, is_url) in [
-                    ("s3://bucket/a.csv", true),
+                let takes_urls = local_path::takes_urls(&words[1..].join(" "), argument.get_id().as_str());
+                for (path, is_refused) in [
+                    ("s3://bucket/a.csv", !takes_urls),
+                    ("s3://key:secret@bucket/a.csv", true),
+                    ("https://host/a.csv", true),
                     ("gs:/a.csv", true),
                     ("./s3:/a.csv", false),
                     ("C:/a.csv", false),
@@ -186,7 +189,7 @@ mod tests {
                     let line = [&words[..], &before, &[path.to_owned()]].concat();
                     // Other required arguments are missing.
                     let matches = Cli::command().ignore_errors(true).get_matches_from(&line);
-                    assert_eq!(local_path::check_arguments(&matches).is_err(), is_url, "{line:?}");
+                    assert_eq!(local_path::check_arguments(&matches).is_err(), is_refused, "{line:?}");
                 }
                 paths += 1;
             }

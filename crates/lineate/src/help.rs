@@ -6,7 +6,7 @@ use clap::Command;
 const GROUPS: [(&str, &[&str]); 9] = [
     ("Get started", &["demo", "tutorial", "init", "serve", "ui"]),
     ("Define features", &["infer", "apply", "show", "search", "default-project", "retire", "remove"]),
-    ("Write rows", &["ingest", "push", "fill", "refresh", "withdraw"]),
+    ("Write rows", &["ingest", "push", "source", "fill", "refresh", "withdraw"]),
     ("Read features", &["get", "sql", "export"]),
     ("Train and monitor models", &["dataset", "model", "run", "check"]),
     ("Follow lineage", &["trace", "diff", "recall", "link"]),
@@ -45,7 +45,11 @@ mod tests {
     #[test]
     fn every_command_is_in_one_group() {
         let program = Cli::command();
-        let mut commands: Vec<&str> = program.get_subcommands().map(Command::get_name).collect();
+        let mut commands: Vec<&str> = program
+            .get_subcommands()
+            .filter(|command| !command.is_hide_set())
+            .map(Command::get_name)
+            .collect();
         let mut listed: Vec<&str> = names().collect();
         commands.sort_unstable();
         listed.sort_unstable();

@@ -24,6 +24,7 @@ mod inputs;
 mod local_path;
 mod objects;
 mod output;
+mod remote;
 mod rows;
 mod session;
 mod signing;

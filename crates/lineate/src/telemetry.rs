@@ -21,10 +21,8 @@ use opentelemetry_sdk::{
     trace::SdkTracerProvider,
 };
 use tonic::transport::Channel;
-use tracing::level_filters::LevelFilter;
-use tracing_subscriber::{
-    EnvFilter, Layer, filter::filter_fn, layer::SubscriberExt, registry, util::SubscriberInitExt,
-};
+use tracing::{level_filters::LevelFilter, subscriber::set_global_default};
+use tracing_subscriber::{EnvFilter, Layer, filter::filter_fn, layer::SubscriberExt, registry};
 
 use crate::error::Error;
 use variables::{Signal, Variable};
@@ -48,6 +46,7 @@ const CRATES: &[&str] = &[
     "lineate",
     "axum",
     "datafusion",
+    "delta_kernel",
     "h2",
     "hyper",
     "object_store",
@@ -88,7 +87,7 @@ pub(crate) fn quiet() {
     let filter = filter.unwrap_or_else(|| EnvFilter::new("error"));
     let logs = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(ansi());
     // A second subscriber in one process is of no use.
-    let _ = registry().with(logs.with_filter(filter)).try_init();
+    let _ = set_global_default(registry().with(logs.with_filter(without_delta(filter))));
 }
 
 /// Checks the words that stand alone in a log filter. The library takes each that is no level for a module, and then logs nothing else.
@@ -134,7 +133,7 @@ pub(crate) fn start(settings: &Settings) -> Result<Telemetry, Error> {
     });
     let logs = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(ansi());
     let logs = if settings.json { logs.json().boxed() } else { logs.boxed() };
-    let _ = registry().with(spans).with(logs.with_filter(filter)).try_init();
+    let _ = set_global_default(registry().with(spans).with(logs.with_filter(without_delta(filter))));
     for warning in warnings {
         tracing::warn!("{warning}");
     }
@@ -224,6 +223,14 @@ fn exporter<T>(
 
 fn ansi() -> bool {
     std::io::stderr().is_terminal() && env::var_os("NO_COLOR").is_none()
+}
+
+/// Silences the library for Delta tables, unless the filter names it. It logs each poll, and errors that its callers handle or report.
+fn without_delta(filter: EnvFilter) -> EnvFilter {
+    match "delta_kernel=off".parse() {
+        Ok(off) if !filter.to_string().contains("delta_kernel") => filter.add_directive(off),
+        _ => filter,
+    }
 }
 
 /// Repeats each directive of a log filter for the targets that it includes ([`INCLUDED_TARGETS`]). The given directives come last, so

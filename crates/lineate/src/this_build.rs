@@ -9,8 +9,13 @@ use lineate_sources::Connectors;
 
 /// What `--version` prints after the name: `0.10.0 (86c990c0, with SQL) with connectors`. Scripts may parse the parentheses, so these
 /// stay as they are.
-pub(crate) const VERSION: &str =
-    concat!(env!("CARGO_PKG_VERSION"), " (", env!("PROGRAM_BUILD_DESCRIPTION"), ") ", env!("PROGRAM_CONNECTORS"));
+pub(crate) const VERSION: &str = concat!(
+    env!("CARGO_PKG_VERSION"),
+    " (",
+    env!("PROGRAM_BUILD_DESCRIPTION"),
+    ") ",
+    env!("PROGRAM_CONNECTORS")
+);
 
 /// Its commit and its optional parts in one word: `86c990c0.sql`.
 pub(crate) const METADATA: &str = env!("PROGRAM_BUILD_METADATA");

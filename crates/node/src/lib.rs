@@ -10,7 +10,8 @@
 //! - `meta`: definitions and records;
 //! - `background`: sealing, compaction, removing old rows, erasing rows, truncating the log, Delta tables;
 //! - `node`: the facade and its handles;
-//! - `sql`, `refresh`: the interface to the query engine, and the derived views that need it.
+//! - `sql`, `refresh`: the interface to the query engine, and the derived views that need it;
+//! - `sources`: the commits and the status of sources.
 //!
 //! Invariants:
 //! - every change is a command in the log; nothing here changes the state directly;
@@ -29,6 +30,8 @@ mod node;
 pub mod refresh;
 #[cfg(test)]
 mod small_store;
+#[doc(hidden)]
+pub mod sources;
 pub mod sql;
 mod work;
 mod write;

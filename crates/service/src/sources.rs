@@ -42,7 +42,7 @@ pub async fn list(app: &App, request: &ListSourcesRequest) -> Result<SourceListi
             return Err(NodeError::NotFound(format!("project `{project}` does not exist")).into());
         }
     }
-    let all = app.node().sources().known_to_leader(project.as_ref()).await?;
+    let all = app.node().sources().known_to_leader(project.as_ref(), None).await?;
     let visible = all.into_iter().filter(|status| app.may_use(&status.project));
     Ok(SourceListing { sources: visible.map(|status| message(app, status)).collect() })
 }
@@ -86,7 +86,8 @@ pub async fn resume(app: &App, request: &ResumeSourceRequest) -> Result<ResumedS
     if request.accept_gap {
         app.check_operator(&project, "accepting a gap can lose or repeat rows")?;
     }
-    let resumed = app.sources().resume(app.node(), app.principal(), &project, &view, request.accept_gap).await?;
+    let resumed =
+        app.sources().resume(app.node(), app.principal(), &project, &view, request.accept_gap).await?;
     Ok(ResumedSource { source: Some(message(app, status(app, &project, &view).await?)), gap: resumed.gap })
 }
 
@@ -196,13 +197,15 @@ fn named(app: &App, text: &str) -> Result<(Name, Name)> {
 }
 
 async fn status(app: &App, project: &Name, view: &Name) -> Result<SourceStatus> {
-    let all = app.node().sources().known_to_leader(Some(project)).await?;
+    let all = app.node().sources().known_to_leader(Some(project), Some(view)).await?;
     all.into_iter().find(|status| status.view == *view).ok_or_else(|| no_source(view))
 }
 
 fn no_source(view: &Name) -> Error {
-    NodeError::NotFound(format!("view `{view}` has no `source`; `lineate source status` lists those that have one"))
-        .into()
+    NodeError::NotFound(format!(
+        "view `{view}` has no `source`; `lineate source status` lists those that have one"
+    ))
+    .into()
 }
 
 fn message(app: &App, status: SourceStatus) -> v1::SourceStatus {

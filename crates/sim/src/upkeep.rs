@@ -49,7 +49,7 @@ fn seal(id: HistoryId, history: &History, number: u64) -> Result<Option<Work>> {
     let Some((run, frozen)) = history.frozen.first_key_value() else { return Ok(None) };
     let Some((segment, file)) = rows::to_segment(id, &rows::of_run(frozen)?, true) else { return Ok(None) };
     let run = RunKey { history: id, run: *run };
-    let command = Command::Seal(Seal { run, segment, hashes: commitment(number, 0) });
+    let command = Command::Seal(Seal { run, segment, hashes: commitment(number, 0), sources: None });
     Ok(Some(Work { command, files: vec![file] }))
 }
 

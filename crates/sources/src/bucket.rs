@@ -61,13 +61,15 @@ pub fn open(url: &str, options: &BTreeMap<String, String>) -> Result<(Arc<dyn Ob
             .with_retry(RETRIES)
             .build()
             .map(shared),
-        "gs" => {
-            configured(GoogleCloudStorageBuilder::from_env(), GoogleCloudStorageBuilder::with_config, options)?
-                .with_bucket_name(bucket)
-                .with_retry(RETRIES)
-                .build()
-                .map(shared)
-        }
+        "gs" => configured(
+            GoogleCloudStorageBuilder::from_env(),
+            GoogleCloudStorageBuilder::with_config,
+            options,
+        )?
+        .with_bucket_name(bucket)
+        .with_retry(RETRIES)
+        .build()
+        .map(shared),
         _ => return Err(not_a_place(url)),
     };
     built.map(|store| (store, path)).map_err(|cause| unusable(&cause, options))
@@ -80,7 +82,8 @@ fn split(url: &str) -> Option<(&str, &str, &str)> {
     // A password can contain a slash.
     let has_user = bucket.contains('@') || (bucket.contains(':') && key.contains('@'));
     // Another `?` is a wildcard.
-    let has_query = key.split('/').any(|part| part.split_once('?').is_some_and(|(_, rest)| rest.contains('=')));
+    let has_query =
+        key.split('/').any(|part| part.split_once('?').is_some_and(|(_, rest)| rest.contains('=')));
     (!bucket.is_empty() && !bucket.contains(['?', '#']) && !has_user && !has_query)
         .then_some((scheme, bucket, key))
 }
@@ -116,7 +119,8 @@ fn unusable(cause: &object_store::Error, options: &BTreeMap<String, String>) -> 
         return format!("the environment has no usable object store: {cause}");
     }
     // The longest first, since one value can be part of another.
-    let mut values: Vec<&str> = options.values().map(String::as_str).filter(|value| !value.is_empty()).collect();
+    let mut values: Vec<&str> =
+        options.values().map(String::as_str).filter(|value| !value.is_empty()).collect();
     values.sort_by_key(|value| std::cmp::Reverse(value.len()));
     let cause = values.into_iter().fold(cause.to_string(), |text, value| text.replace(value, "…"));
     format!("the options and the environment give no usable object store: {cause}")
@@ -133,7 +137,9 @@ mod tests {
 
     #[test]
     fn the_key_is_what_follows_the_bucket() {
-        for (url, expected) in [("s3://b", ""), ("S3://b/a/", "a"), ("s3://b/u=a@b%2F/?#.csv", "u=a@b%2F/?#.csv")] {
+        for (url, expected) in
+            [("s3://b", ""), ("S3://b/a/", "a"), ("s3://b/u=a@b%2F/?#.csv", "u=a@b%2F/?#.csv")]
+        {
             assert_eq!(key(url, &[]).as_deref(), Ok(expected));
         }
     }

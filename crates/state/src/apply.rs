@@ -1,6 +1,7 @@
 //! Applies commands. Nothing else changes the state.
 
 mod release;
+pub(crate) mod source;
 
 use std::{
     collections::BTreeSet,
@@ -17,7 +18,10 @@ use lineate_types::{Hash, HistoryId, SessionPosition, ViewDefinition, ViewId};
 
 use crate::{
     Error, Position, Result, codec,
-    command::{Advance, ChangeObjects, Command, Import, Load, Reply, Request, ViewPosition, Withdraw, Write},
+    command::{
+        Advance, ChangeObjects, Command, Import, Load, Reply, Request, StreamedFrom, ViewPosition, Withdraw,
+        Write,
+    },
     level::Level,
     meta::Meta,
     row_erasure::erase_rows,
@@ -179,6 +183,8 @@ fn check_erasures(parts: &mut impl Parts, command: &Command, known: u64) -> Resu
         Command::Load(_) | Command::LoadAll(_) | Command::CompleteCopy(_) => {
             parts.rows().erasures().check_begun(known)
         }
+        // Those of a source.
+        Command::WriteAll(writes) if !writes.is_empty() => parts.rows().erasures().check_begun(known),
         // It has the rows of one moment. If some were erased since, the erasure does not find them in the training set.
         Command::CreateDataset(_) => parts.rows().erasures().check_changes(known),
         _ => Ok(()),
@@ -206,21 +212,29 @@ fn apply_writes(
 /// # Errors
 /// The state is damaged. The replica must stop.
 pub fn apply_write(parts: &mut impl Parts, at: Position, write: &PreparedWrite) -> Result<Answer> {
-    apply_once(parts, at, write.agent, write.position, |parts| {
-        // Before the first row is linked: all parts are written, or none.
-        parts.rows().check_write(write)?;
-        let copied = copied_parts(parts, write)?;
-        for part in write.parts.iter().chain(&copied) {
-            let rows = part.rows.rows();
-            for start in (0..rows).step_by(SLICE_ROWS) {
-                let slice = start..rows.min(start + SLICE_ROWS);
-                parts.rows().link(at, write.agent, part, slice.clone())?;
-                parts.linked(at, part, slice);
-            }
+    apply_once(parts, at, write.agent, write.position, |parts| link_write(parts, at, write, None))
+}
+
+/// Adds the rows of a write to the open runs. `streamed` says where a source has read them.
+fn link_write(
+    parts: &mut impl Parts,
+    at: Position,
+    write: &PreparedWrite,
+    streamed: Option<&StreamedFrom>,
+) -> Result<Reply> {
+    // Before the first row is linked: all parts are written, or none.
+    parts.rows().check_write(write)?;
+    let copied = copied_parts(parts, write)?;
+    for part in write.parts.iter().chain(&copied) {
+        let rows = part.rows.rows();
+        for start in (0..rows).step_by(SLICE_ROWS) {
+            let slice = start..rows.min(start + SLICE_ROWS);
+            parts.rows().link(at, write.agent, part, slice.clone(), streamed)?;
+            parts.linked(at, part, slice);
         }
-        let rows = write.parts.first().map_or(0, |part| part.rows.rows() as u64);
-        Ok(Reply::Written { commit_time: at.commit_time, rows })
-    })
+    }
+    let rows = write.parts.first().map_or(0, |part| part.rows.rows() as u64);
+    Ok(Reply::Written { commit_time: at.commit_time, rows })
 }
 
 /// Returns the rows of a write for the copies of its events.
@@ -405,7 +419,8 @@ fn change_objects(parts: &mut impl Parts, change: ChangeObjects, batch: &mut KvB
     meta.change_objects(change, &named, batch);
 }
 
-/// Adds or withdraws the rows of a refresh and stores its position, both or neither. Or adds those of a fill that has seen all writes.
+/// Adds or withdraws the rows of a refresh and stores its position, both or neither. Or adds those of a fill that has seen all writes,
+/// or those of a source.
 fn advance(
     parts: &mut impl Parts,
     at: Position,
@@ -413,6 +428,9 @@ fn advance(
     step: Advance,
     batch: &mut KvBatch,
 ) -> Result<Reply> {
+    if let ViewPosition::Source(next) = &step.next {
+        return source::execute(parts, at, agent, (step.view, next), *step.command, batch);
+    }
     if let ViewPosition::Unchanged { histories, since } = &step.next {
         release::check_unchanged(parts, histories, *since)?;
         return match *step.command {

@@ -8,6 +8,7 @@ mod reply;
 mod reports;
 mod row_erasure;
 mod source;
+mod source_step;
 mod withdraw;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +33,8 @@ pub use reply::Reply;
 pub use reports::{Import, LinkDraft, RecordSource, RunEventDraft, StartRun};
 pub use row_erasure::{DatasetErasure, ErasedSegment, HistoryErasure, RemainingRows, RowErasureStep};
 pub use source::SourceDraft;
+#[doc(hidden)]
+pub use source_step::{KnownFile, Offsets, SourceMode, SourcePosition, SourceStep, StreamedFrom};
 pub use withdraw::{Withdraw, WithdrawnRows};
 
 /// A command with its agent. It never contains the principal's name, because a name in the log could not be erased.
@@ -307,6 +310,9 @@ impl Request {
         if let Command::Withdraw(withdraw) = command {
             commitments.push(withdraw.note);
         }
+        if let Command::Advance(Advance { next: ViewPosition::Source(step), .. }) = &self.command {
+            commitments.extend(step.gap);
+        }
         commitments
     }
 
@@ -318,7 +324,9 @@ impl Request {
             }
             Command::Load(load) => load.commitments().collect(),
             Command::LoadAll(loads) => loads.iter().flat_map(Load::commitments).collect(),
-            Command::Seal(seal) => vec![seal.hashes],
+            Command::Seal(seal) => {
+                [seal.hashes].into_iter().chain(seal.sources.iter().flatten().copied()).collect()
+            }
             Command::CreateDataset(create) => {
                 create.sources().flatten().flat_map(SourceDraft::commitments).chain([create.hashes]).collect()
             }
@@ -398,6 +406,9 @@ pub struct Seal {
     /// The commitment to the logical hash of the rows.
     #[n(2)]
     pub hashes: Hash,
+    /// The commitments to where a source has read rows of the run. `None` if there are no such rows. Since level 10.
+    #[n(3)]
+    pub sources: Option<Vec<Hash>>,
 }
 
 /// Segments that were compacted.

@@ -37,8 +37,10 @@ impl Level {
     pub const REMAINING_ROWS: Self = Self(8);
     /// The level with revision 4, and with sessions of their own for predictions.
     pub const MIXED_NUMBERS: Self = Self(9);
+    /// The level with sources, and with further options of files.
+    pub const SOURCES: Self = Self(10);
     /// The greatest level that this release supports.
-    pub const SUPPORTED: Self = Self::MIXED_NUMBERS;
+    pub const SUPPORTED: Self = Self::SOURCES;
 }
 
 impl fmt::Display for Level {

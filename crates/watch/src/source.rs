@@ -6,7 +6,9 @@ use lineate_node::{
 };
 use lineate_types::{DurationUs, Name};
 
-use crate::{CheckResult, Finding, Present, Result, State, blocking, invalid, models, results, writers::Writers};
+use crate::{
+    CheckResult, Finding, Present, Result, State, blocking, invalid, models, results, writers::Writers,
+};
 
 /// How long a source may retry before its check fails.
 const RETRY_LIMIT: DurationUs = DurationUs(300_000_000);
@@ -25,8 +27,7 @@ pub(crate) async fn run(
     present: Present,
     result: &mut CheckResult,
 ) -> Result<()> {
-    let all = node.sources().known_to_leader(Some(&result.project)).await?;
-    let status = all.into_iter().find(|status| status.view == *view);
+    let status = node.sources().known_to_leader(Some(&result.project), Some(view)).await?.pop();
     let status = status.ok_or_else(|| invalid(format!("view `{view}` has no source any more")))?;
     // A new leader counts the time of retries from zero, which must not end a failure.
     let has_failed = status.state == SourceState::Retrying && {
@@ -47,7 +48,10 @@ pub(crate) async fn run(
 
 /// Whether a result was made before the leader had reached the source, or failed to.
 pub(crate) fn is_premature(result: &CheckResult) -> bool {
-    result.findings.iter().any(|finding| finding.column == STATE && finding.detail.as_deref() == Some(NOT_REACHED))
+    result
+        .findings
+        .iter()
+        .any(|finding| finding.column == STATE && finding.detail.as_deref() == Some(NOT_REACHED))
 }
 
 /// What is wrong. The state is last, because the cause is appended to its text.
@@ -62,7 +66,9 @@ fn findings(status: &SourceStatus, has_failed: bool) -> Vec<Finding> {
     let is_overdue = has_failed || status.retrying_for.is_some_and(|retrying| retrying.0 >= RETRY_LIMIT.0);
     let state = match status.state {
         SourceState::Stopped => Some((State::Failed, "it has stopped; `lineate check` says why")),
-        SourceState::Retrying if is_overdue => Some((State::Failed, "its retries keep failing; `lineate check` says why")),
+        SourceState::Retrying if is_overdue => {
+            Some((State::Failed, "its retries keep failing; `lineate check` says why"))
+        }
         SourceState::Paused => Some((State::Unknown, "it is paused")),
         SourceState::Following if !status.is_observed => Some((State::Unknown, NOT_REACHED)),
         SourceState::Following | SourceState::Retrying => None,
@@ -75,9 +81,11 @@ fn summary(status: &SourceStatus, findings: &[Finding]) -> Finding {
     let details: Vec<&str> = findings.iter().filter_map(|finding| finding.detail.as_deref()).collect();
     let summary = match findings.iter().map(|finding| finding.state).max() {
         Some(worst) => Finding::new("", worst, details.join("; ")),
-        None if status.state == SourceState::Retrying => {
-            Finding::new("", State::Passed, "it began to retry less than five minutes ago; `lineate check` says why")
-        }
+        None if status.state == SourceState::Retrying => Finding::new(
+            "",
+            State::Passed,
+            "it began to retry less than five minutes ago; `lineate check` says why",
+        ),
         None => Finding::new("", State::Passed, "it is following, and nothing is rejected"),
     };
     match status.lag {
@@ -124,8 +132,18 @@ mod tests {
             (in_state(SourceState::Stopped), false, State::Failed, "(state)"),
             (in_state(SourceState::Paused), false, State::Unknown, "(state)"),
             (SourceStatus { is_observed: false, ..following() }, false, State::Unknown, "(state)"),
-            (SourceStatus { doubt: Some("late rows".into()), ..following() }, false, State::Failed, "(doubt)"),
-            (SourceStatus { rejected: 2, ..in_state(SourceState::Paused) }, false, State::Failed, "(rejected)(state)"),
+            (
+                SourceStatus { doubt: Some("late rows".into()), ..following() },
+                false,
+                State::Failed,
+                "(doubt)",
+            ),
+            (
+                SourceStatus { rejected: 2, ..in_state(SourceState::Paused) },
+                false,
+                State::Failed,
+                "(rejected)(state)",
+            ),
         ] {
             let found = findings(&status, has_failed);
             let whole = summary(&status, &found);

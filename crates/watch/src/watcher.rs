@@ -90,7 +90,9 @@ impl Watcher {
             Watch::Monitor(monitor) => {
                 monitor::run(store, &self.baselines, monitor, times, &mut result).await
             }
-            Watch::Source(watch) => source::run(&store.node, &self.writers, &watch.view, present, &mut result).await,
+            Watch::Source(watch) => {
+                source::run(&store.node, &self.writers, &watch.view, present, &mut result).await
+            }
         };
         if let Err(error) = outcome {
             result.cause = error.to_string();

@@ -112,7 +112,8 @@ pub async fn restore_at(
     on_progress: OnProgress,
 ) -> Result<Restored> {
     let (target, node) = (request.target.clone(), request.node);
-    let making = tokio::task::spawn_blocking(move || make_store(&place, &request, trust.as_ref(), &on_progress));
+    let making =
+        tokio::task::spawn_blocking(move || make_store(&place, &request, trust.as_ref(), &on_progress));
     let (staging, mut restored, erased) = making.await.map_err(NodeError::from)??;
     open_once(&staging, erased, &mut restored).await?;
     if let Some(node) = node {

@@ -4,7 +4,9 @@ use std::convert::Infallible;
 
 use arrow::array::RecordBatch;
 use delta_kernel::SnapshotRef;
-use lineate_sources::reader::{Commit, Content, Envelope, Failure, Messages, Offsets, Progress, Request, Sink};
+use lineate_sources::reader::{
+    Commit, Content, Envelope, Failure, Messages, Offsets, Progress, Request, Sink,
+};
 use lineate_types::TimestampUs;
 
 use super::{
@@ -48,7 +50,10 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
         let began = sink.now();
         let latest = table.latest()?;
         if let Some(what) = replacement(&position, &latest) {
-            return Err(Failure::Stop(format!("the table {what}; {} reads it from its start", tables::accept_gap(request))));
+            return Err(Failure::Stop(format!(
+                "the table {what}; {} reads it from its start",
+                tables::accept_gap(request)
+            )));
         }
         let round = Round::begin(request, &table, &latest, sink)?;
         if let Some(last) = position.version.filter(|last| *last < latest.version()) {
@@ -65,12 +70,18 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
 
 impl<'a> Round<'a> {
     /// Chooses the columns, and has them checked.
-    fn begin(request: &'a Request, table: &'a Table, latest: &'a SnapshotRef, sink: &mut Sink) -> Result<Self, Failure> {
+    fn begin(
+        request: &'a Request,
+        table: &'a Table,
+        latest: &'a SnapshotRef,
+        sink: &mut Sink,
+    ) -> Result<Self, Failure> {
         let schema = latest.schema();
         let in_table: Vec<&str> = schema.fields().map(|field| field.name.as_str()).collect();
         let read = tables::selected(&request.columns.used, &in_table);
         let names: Vec<String> = read.iter().copied().map(String::from).collect();
-        let keys = tables::selected(&request.columns.keys_and_time, &read).into_iter().map(String::from).collect();
+        let keys =
+            tables::selected(&request.columns.keys_and_time, &read).into_iter().map(String::from).collect();
         sink.columns(arrow_schema(latest, &names)?)?;
         let notices = tables::left_out(&in_table, &read).into_iter().collect();
         Ok(Self { request, table, latest, names, keys, notices })
@@ -82,7 +93,8 @@ impl<'a> Round<'a> {
         (position.table, position.reread) = (id_of(self.latest).to_owned(), false);
         let prefix = format!("{}/{}/snapshot-{version}", position.table, position.pass);
         let mut rows = Rows { request: self.request, prefix, time, count: 0 };
-        let projection = Projection::new(self.table, self.latest, self.latest, &self.names, Files::Data).map_err(outage)?;
+        let projection = Projection::new(self.table, self.latest, self.latest, &self.names, Files::Data)
+            .map_err(outage)?;
         for part in self.table.parts(self.latest)? {
             projection.read(&part, &mut |batch| rows.send(&batch, sink))?;
         }
@@ -113,10 +125,18 @@ impl<'a> Round<'a> {
                 Some(snapshot) => snapshot,
                 None => self.table.first_of(&[version - 1, version], self.latest)?,
             };
-            let after = if changes.has_metadata { self.table.first_of(&[version], self.latest)? } else { before.clone() };
-            if let Err(failure) = self.read_version(&pending, version, &changes, [&before, &after], position, sink) {
+            let after = if changes.has_metadata {
+                self.table.first_of(&[version], self.latest)?
+            } else {
+                before.clone()
+            };
+            if let Err(failure) =
+                self.read_version(&pending, version, &changes, [&before, &after], position, sink)
+            {
                 // The libraries report a missing file in several ways.
-                let is_lost = !may_be_lost && matches!(failure, Failure::Outage(_)) && pending.drop_missing(&mut changes, sink)?;
+                let is_lost = !may_be_lost
+                    && matches!(failure, Failure::Outage(_))
+                    && pending.drop_missing(&mut changes, sink)?;
                 return Err(if is_lost { pending.stop_at_lost(version, position, sink) } else { failure });
             }
             reached = Some(after);
@@ -142,12 +162,18 @@ impl<'a> Round<'a> {
         let prefix = format!("{}/{}/{version}", position.table, position.pass);
         let mut rows = Rows { request: self.request, prefix, time, count: 0 };
         let files = Version { table: self.table, changes, before, after, latest: self.latest };
-        files.read(self.request.columns.identity, &self.names, &self.keys, &mut |batch| rows.send(&batch, sink))?;
+        files.read(self.request.columns.identity, &self.names, &self.keys, &mut |batch| {
+            rows.send(&batch, sink)
+        })?;
         sink.commit(commit(position, format!("{}, changes of version {version}", self.request.source)))
     }
 
     fn progress(&self, version: u64) -> Progress {
-        Progress { behind: Some(self.latest.version() - version), notices: self.notices.clone(), ..Progress::default() }
+        Progress {
+            behind: Some(self.latest.version() - version),
+            notices: self.notices.clone(),
+            ..Progress::default()
+        }
     }
 }
 
@@ -161,7 +187,11 @@ impl Rows<'_> {
             let slice = batch.slice(offset, most.min(length - offset));
             let envelope = |_| {
                 self.count += 1;
-                Envelope { place: format!("{}/{}", self.prefix, self.count), time: Some(self.time), ..Envelope::default() }
+                Envelope {
+                    place: format!("{}/{}", self.prefix, self.count),
+                    time: Some(self.time),
+                    ..Envelope::default()
+                }
             };
             let envelopes = (0..slice.num_rows()).map(envelope).collect();
             sink.rows(Messages { envelopes, content: Content::Arrow(slice) })?;

@@ -56,7 +56,11 @@ pub(crate) fn skip_gap(request: &Request) -> Result<Option<Gap>, Failure> {
             "{source} {what}, and is read from its start; changes of the old table after version {last} are lost; the rows that were read \
              stay, even if the table lacks them{twice}"
         );
-        let start = TablePosition { pass: position.pass.saturating_add(1), time: position.time, ..TablePosition::default() };
+        let start = TablePosition {
+            pass: position.pass.saturating_add(1),
+            time: position.time,
+            ..TablePosition::default()
+        };
         return Ok(Some(Gap { position: start.to_position(), description }));
     }
 
@@ -80,9 +84,12 @@ pub(crate) fn skip_gap(request: &Request) -> Result<Option<Gap>, Failure> {
         ),
     });
     position.reread |= lost.last().is_some() && !has_no_identity;
-    (position.lost, position.changed) = (position.lost.max(lost.last()), position.changed.max(changed.last()));
-    let description = [of_lost, of_changed].into_iter().flatten().reduce(|one, other| format!("{one}; {other}"));
-    Ok(description.map(|what| Gap { position: position.to_position(), description: format!("{source}: {what}") }))
+    (position.lost, position.changed) =
+        (position.lost.max(lost.last()), position.changed.max(changed.last()));
+    let description =
+        [of_lost, of_changed].into_iter().flatten().reduce(|one, other| format!("{one}; {other}"));
+    Ok(description
+        .map(|what| Gap { position: position.to_position(), description: format!("{source}: {what}") }))
 }
 
 /// What happened to the table, if it is not the one that a position is in.
@@ -95,7 +102,12 @@ pub(super) fn replacement(position: &TablePosition, latest: &Snapshot) -> Option
 }
 
 impl<'a> Pending<'a> {
-    pub(super) fn list(request: &'a Request, table: &'a Table, latest: &'a SnapshotRef, first: u64) -> Result<Self, Failure> {
+    pub(super) fn list(
+        request: &'a Request,
+        table: &'a Table,
+        latest: &'a SnapshotRef,
+        first: u64,
+    ) -> Result<Self, Failure> {
         Ok(Self { request, table, latest, entries: table.entries(first)? })
     }
 
@@ -112,7 +124,11 @@ impl<'a> Pending<'a> {
     }
 
     /// Removes the parts that cannot be read any more. Returns whether there were any.
-    pub(super) fn drop_missing(&self, changes: &mut Changes, heartbeat: &mut impl Heartbeat) -> Result<bool, Failure> {
+    pub(super) fn drop_missing(
+        &self,
+        changes: &mut Changes,
+        heartbeat: &mut impl Heartbeat,
+    ) -> Result<bool, Failure> {
         let is_partitioned = !self.latest.table_configuration().logical_partition_columns().is_empty();
         let mut has_missing = false;
         for parts in [&mut changes.feed, &mut changes.removed, &mut changes.added] {
@@ -129,10 +145,16 @@ impl<'a> Pending<'a> {
     }
 
     /// Whether a version updates or deletes rows, and the source does not follow that by itself.
-    pub(super) fn needs_consent(&self, changes: &Changes, heartbeat: &mut impl Heartbeat) -> Result<bool, Failure> {
+    pub(super) fn needs_consent(
+        &self,
+        changes: &Changes,
+        heartbeat: &mut impl Heartbeat,
+    ) -> Result<bool, Failure> {
         if self.request.columns.identity != Identity::Row {
             // With a feed, writers name no files of changes if they replace whole files.
-            return Ok(changes.rewrites && self.latest.table_properties().enable_change_data_feed != Some(true));
+            return Ok(
+                changes.rewrites && self.latest.table_properties().enable_change_data_feed != Some(true)
+            );
         }
         let mut has_old_rows = changes.rewrites;
         if !changes.feed.is_empty() {
@@ -147,7 +169,12 @@ impl<'a> Pending<'a> {
     }
 
     /// The stop at a version that is lost. It also names the later ones that are.
-    pub(super) fn stop_at_lost(&self, version: u64, position: &TablePosition, heartbeat: &mut impl Heartbeat) -> Failure {
+    pub(super) fn stop_at_lost(
+        &self,
+        version: u64,
+        position: &TablePosition,
+        heartbeat: &mut impl Heartbeat,
+    ) -> Failure {
         match self.obstacles(version, position, Duration::MAX, heartbeat) {
             Ok(Obstacles { lost, .. }) if lost.last().is_some() => Failure::Stop(format!(
                 "{lost} of the table cannot be read any more, because log entries have expired or files were vacuumed; {} goes on with \
@@ -225,7 +252,9 @@ impl fmt::Display for Versions {
         {
             return write!(f, "{count} of the versions {first} to {last}");
         }
-        let shown = |(first, last): &(u64, u64)| if first == last { first.to_string() } else { format!("{first} to {last}") };
+        let shown = |(first, last): &(u64, u64)| {
+            if first == last { first.to_string() } else { format!("{first} to {last}") }
+        };
         let ranges: Vec<String> = self.0.iter().map(shown).collect();
         write!(f, "{} {}", if count == 1 { "version" } else { "versions" }, ranges.join(", "))
     }

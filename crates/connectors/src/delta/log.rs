@@ -66,11 +66,13 @@ impl Changes {
         let changes_rows = |file: &FileAction| file.data_change != Some(false);
         for action in serde_json::Deserializer::from_slice(entry).into_iter::<Action>() {
             let action = action?;
-            changes.time_ms = action.commit_info.and_then(|info| info.in_commit_timestamp).unwrap_or(changes.time_ms);
+            changes.time_ms =
+                action.commit_info.and_then(|info| info.in_commit_timestamp).unwrap_or(changes.time_ms);
             changes.has_metadata |= action.meta_data.is_some();
             changes.feed.extend(action.cdc.map(Part::of));
             added.extend(action.add.filter(changes_rows).map(Part::of));
-            removed.extend(action.remove.filter(changes_rows).map(|file| (file.path.clone(), Part::of(file))));
+            removed
+                .extend(action.remove.filter(changes_rows).map(|file| (file.path.clone(), Part::of(file))));
         }
         if !changes.feed.is_empty() {
             return Ok(changes);
@@ -107,8 +109,11 @@ impl Part {
 
     /// The rows of the same file that are in one vector and not in another. `None` if there cannot be any.
     fn among(&self, only: &DvInfo, except: &DvInfo) -> Option<Self> {
-        (only.has_vector() && only != except)
-            .then(|| Self { only: Some(only.clone()), except: except.clone(), ..self.clone() })
+        (only.has_vector() && only != except).then(|| Self {
+            only: Some(only.clone()),
+            except: except.clone(),
+            ..self.clone()
+        })
     }
 }
 
@@ -118,7 +123,8 @@ mod tests {
 
     fn paths(entry: &str) -> [Vec<String>; 3] {
         let changes = Changes::parse(entry.as_bytes(), 0).expect("is an entry");
-        [changes.feed, changes.removed, changes.added].map(|parts| parts.into_iter().map(|part| part.path).collect())
+        [changes.feed, changes.removed, changes.added]
+            .map(|parts| parts.into_iter().map(|part| part.path).collect())
     }
 
     #[test]

@@ -13,5 +13,5 @@ mod storage;
 mod table;
 mod version;
 
-pub(crate) use self::{follower::read, gaps::skip_gap};
 pub use self::snapshot::Snapshot;
+pub(crate) use self::{follower::read, gaps::skip_gap};

@@ -31,13 +31,17 @@ impl TablePosition {
     /// Moves to a version, and returns the time of its rows. That always increases, so a later row wins even if the clock of a store is
     /// coarse or steps back.
     pub(super) fn advance(&mut self, version: u64, time_ms: i64) -> TimestampUs {
-        let time = time_ms.saturating_mul(1_000).max(self.time.map_or(i64::MIN, |last| last.saturating_add(1)));
+        let time =
+            time_ms.saturating_mul(1_000).max(self.time.map_or(i64::MIN, |last| last.saturating_add(1)));
         (self.version, self.time) = (Some(version), Some(time));
         TimestampUs(time)
     }
 
     pub(super) fn to_position(&self) -> Position {
-        tables::position(self, self.version.map_or_else(|| "at the start".to_owned(), |version| format!("version {version}")))
+        tables::position(
+            self,
+            self.version.map_or_else(|| "at the start".to_owned(), |version| format!("version {version}")),
+        )
     }
 }
 
@@ -49,10 +53,19 @@ mod tests {
     fn positions_keep_their_format() {
         let mut plain = TablePosition { table: "5fba".into(), ..TablePosition::default() };
         assert_eq!([plain.advance(6, 2), plain.advance(7, 1)], [TimestampUs(2_000), TimestampUs(2_001)]);
-        let after_gap = TablePosition { pass: 1, lost: Some(9), changed: Some(8), reread: true, ..TablePosition::default() };
+        let after_gap = TablePosition {
+            pass: 1,
+            lost: Some(9),
+            changed: Some(8),
+            reread: true,
+            ..TablePosition::default()
+        };
         for (position, golden) in [
             (plain, r#"{"table":"5fba","pass":0,"version":7,"time":2001}"#),
-            (after_gap, r#"{"table":"","pass":1,"version":null,"time":null,"lost":9,"changed":8,"reread":true}"#),
+            (
+                after_gap,
+                r#"{"table":"","pass":1,"version":null,"time":null,"lost":9,"changed":8,"reread":true}"#,
+            ),
         ] {
             assert_eq!(position.to_position().state, golden);
             assert_eq!(serde_json::from_str::<TablePosition>(golden).expect("is a position"), position);

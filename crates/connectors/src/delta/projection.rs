@@ -64,8 +64,10 @@ impl<'a> Projection<'a> {
     ) -> KernelResult<Self> {
         let (schema, configuration) = (then.schema(), then.table_configuration());
         let mode = configuration.column_mapping_mode();
-        let is_partition = |field: &StructField| configuration.logical_partition_columns().contains(&field.name);
-        let is_void = |field: &StructField| matches!(field.data_type, DataType::Primitive(PrimitiveType::Void));
+        let is_partition =
+            |field: &StructField| configuration.logical_partition_columns().contains(&field.name);
+        let is_void =
+            |field: &StructField| matches!(field.data_type, DataType::Primitive(PrimitiveType::Void));
         let mut logical: Vec<StructField> = Vec::new();
         let mut columns = Vec::new();
         for name in names {
@@ -85,7 +87,8 @@ impl<'a> Projection<'a> {
         if logical.is_empty() && files == Files::Data {
             logical.extend(schema.fields().find(|field| !is_partition(field) && !is_void(field)).cloned());
         }
-        let mut physical = logical.iter().map(|field| field.make_physical(mode)).collect::<KernelResult<Vec<_>>>()?;
+        let mut physical =
+            logical.iter().map(|field| field.make_physical(mode)).collect::<KernelResult<Vec<_>>>()?;
         if files == Files::Feed {
             columns.push((CHANGE_TYPE.to_owned(), Values::InFile(logical.len())));
             logical.push(StructField::nullable(CHANGE_TYPE, DataType::STRING));
@@ -94,17 +97,24 @@ impl<'a> Projection<'a> {
         let physical = Arc::new(StructType::try_new(physical)?);
         let same_columns = Arc::new(Expression::StructPatch(ExpressionStructPatch::default()));
         let output = DataType::from(StructType::try_new(logical)?);
-        let renamer = table.engine.evaluation_handler().new_expression_evaluator(physical.clone(), same_columns, output)?;
+        let renamer = table.engine.evaluation_handler().new_expression_evaluator(
+            physical.clone(),
+            same_columns,
+            output,
+        )?;
         Ok(Self { table, physical, renamer, columns })
     }
 
     /// Reads the rows of a part, in their order.
     pub(super) fn read(&self, part: &Part, take: &mut Take<'_>) -> Result<(), Failure> {
         let (engine, root) = (&self.table.engine, &self.table.root);
-        let rows_of = |vector: &DvInfo| vector.get_row_indexes(engine, root).map(Option::unwrap_or_default).map_err(outage);
+        let rows_of = |vector: &DvInfo| {
+            vector.get_row_indexes(engine, root).map(Option::unwrap_or_default).map_err(outage)
+        };
         let (except, only) = (rows_of(&part.except)?, part.only.as_ref().map(rows_of).transpose()?);
         let belongs = |row: u64| {
-            except.binary_search(&row).is_err() && only.as_ref().is_none_or(|only| only.binary_search(&row).is_ok())
+            except.binary_search(&row).is_err()
+                && only.as_ref().is_none_or(|only| only.binary_search(&row).is_ok())
         };
         let location = root.join(&part.path).map_err(outage)?;
         let file = match part.size {
@@ -112,7 +122,11 @@ impl<'a> Projection<'a> {
             None => engine.storage_handler().head(&location).map_err(outage)?,
         };
         let mut first = 0;
-        for data in engine.parquet_handler().read_parquet_files(&[file], self.physical.clone(), None).map_err(outage)? {
+        for data in engine
+            .parquet_handler()
+            .read_parquet_files(&[file], self.physical.clone(), None)
+            .map_err(outage)?
+        {
             let renamed = data.and_then(|data| self.renamer.evaluate(data.as_ref())).try_into_record_batch();
             let mut batch = renamed.map_err(outage)?;
             let rows = first..first + batch.num_rows() as u64;
@@ -137,7 +151,8 @@ impl<'a> Projection<'a> {
             let column: ArrayRef = match values {
                 Values::InFile(position) => in_file.column(*position).clone(),
                 Values::Partition(physical_name, data_type) => {
-                    let all = partition_values.ok_or_else(|| KernelError::MissingData("partition values".into()))?;
+                    let all = partition_values
+                        .ok_or_else(|| KernelError::MissingData("partition values".into()))?;
                     partition_value(all.get(physical_name), data_type)?.to_array(length)?
                 }
                 Values::Null => Arc::new(NullArray::new(length)),
@@ -146,7 +161,8 @@ impl<'a> Projection<'a> {
             columns.push(column);
         }
         let options = RecordBatchOptions::new().with_row_count(Some(length));
-        RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options).map_err(KernelError::Arrow)
+        RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options)
+            .map_err(KernelError::Arrow)
     }
 }
 

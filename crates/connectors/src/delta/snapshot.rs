@@ -68,7 +68,11 @@ impl Snapshot {
 
     /// Files differ in what they call the elements of lists and maps.
     fn with_own_schema(&self, batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
-        let columns = batch.columns().iter().zip(self.schema.fields()).map(|(column, field)| cast(column, field.data_type()));
+        let columns = batch
+            .columns()
+            .iter()
+            .zip(self.schema.fields())
+            .map(|(column, field)| cast(column, field.data_type()));
         RecordBatch::try_new(self.schema(), columns.collect::<Result<Vec<_>, _>>()?)
     }
 }
@@ -83,7 +87,8 @@ impl fmt::Debug for Snapshot {
 pub(super) fn arrow_schema(snapshot: &SnapshotRef, names: &[String]) -> Result<Schema, Failure> {
     let schema = snapshot.schema();
     let fields = names.iter().filter_map(|name| schema.field(name)).map(|field| {
-        DataType::try_from_kernel(&field.data_type).map(|data_type| Field::new(field.name.clone(), data_type, true))
+        DataType::try_from_kernel(&field.data_type)
+            .map(|data_type| Field::new(field.name.clone(), data_type, true))
     });
     Ok(Schema::new(fields.collect::<Result<Vec<_>, _>>().map_err(outage)?))
 }

@@ -8,8 +8,9 @@ use std::{io::ErrorKind, num::NonZero, path::PathBuf, sync::Arc};
 use bytes::Bytes;
 use delta_kernel::{
     Engine, EngineData, EvaluationHandler, FileDataReadResultIterator, FileMeta, FileSize, FileSlice,
-    FilteredEngineData, JsonHandler, KernelError, KernelResult, KernelResultIterator, KernelResultIteratorStatic,
-    ParquetFooter, ParquetHandler, PredicateRef, StorageHandler, schema::SchemaRef,
+    FilteredEngineData, JsonHandler, KernelError, KernelResult, KernelResultIterator,
+    KernelResultIteratorStatic, ParquetFooter, ParquetHandler, PredicateRef, StorageHandler,
+    schema::SchemaRef,
 };
 use delta_kernel_default_engine::{
     DefaultEngine, DefaultEngineBuilder,
@@ -76,12 +77,16 @@ impl Bounds {
     /// The path of a URL in the store.
     fn check(&self, url: &Url) -> KernelResult<Path> {
         let path = Path::from_url_path(url.path())?;
-        let is_in_store = url.as_str().starts_with(ROOT) || self.url.as_ref().is_none_or(|own| is_same_store(own, url));
+        let is_in_store =
+            url.as_str().starts_with(ROOT) || self.url.as_ref().is_none_or(|own| is_same_store(own, url));
         if is_in_store && path.prefix_matches(&self.prefix) && !self.leads_out(&path)? {
             return Ok(path);
         }
-        let allowed = if self.url.is_some() { "the `url` of the connection" } else { "the directory of the table" };
-        Err(KernelError::InvalidTableLocation(format!("`{path}` leads outside of {allowed}, and is not read")))
+        let allowed =
+            if self.url.is_some() { "the `url` of the connection" } else { "the directory of the table" };
+        Err(KernelError::InvalidTableLocation(format!(
+            "`{path}` leads outside of {allowed}, and is not read"
+        )))
     }
 
     fn leads_out(&self, path: &Path) -> KernelResult<bool> {
@@ -100,7 +105,11 @@ impl Storage {
     }
 
     fn checked_file(&self, file: &FileMeta) -> KernelResult<FileMeta> {
-        Ok(FileMeta { location: self.checked(&file.location)?, last_modified: file.last_modified, size: file.size })
+        Ok(FileMeta {
+            location: self.checked(&file.location)?,
+            last_modified: file.last_modified,
+            size: file.size,
+        })
     }
 
     fn checked_files(&self, files: &[FileMeta]) -> KernelResult<Vec<FileMeta>> {
@@ -181,7 +190,11 @@ impl ParquetHandler for Storage {
         self.engine.parquet_handler().read_parquet_footer(&self.checked_file(file)?)
     }
 
-    fn write_parquet_file(&self, _: Url, _: KernelResultIteratorStatic<Box<dyn EngineData>>) -> KernelResult<FileSize> {
+    fn write_parquet_file(
+        &self,
+        _: Url,
+        _: KernelResultIteratorStatic<Box<dyn EngineData>>,
+    ) -> KernelResult<FileSize> {
         Err(read_only())
     }
 }

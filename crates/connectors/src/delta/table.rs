@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeMap, fmt::Display, sync::Arc};
 
-use delta_kernel::{Engine, FileMeta, KernelError, KernelResult, Snapshot, SnapshotRef, scan::state::ScanFile};
+use delta_kernel::{
+    Engine, FileMeta, KernelError, KernelResult, Snapshot, SnapshotRef, scan::state::ScanFile,
+};
 use lineate_sources::{
     System,
     reader::{Failure, Origin, Request},
@@ -35,23 +37,27 @@ impl Table {
 
     /// The table of a source.
     pub(super) fn of(request: &Request) -> Result<Self, Failure> {
-        let (Origin::Delta { path }, System::Objects { url }) = (&request.source.origin, &request.connection.system) else {
+        let (Origin::Delta { path }, System::Objects { url }) =
+            (&request.source.origin, &request.connection.system)
+        else {
             return Err(Failure::Outage(format!("{} is not a Delta table", request.source)));
         };
         let (store, prefix) = request.connection.open_store().map_err(Failure::Outage)?;
-        let directory = request.connection.directory().map(std::fs::canonicalize).transpose().map_err(outage)?;
+        let directory =
+            request.connection.directory().map(std::fs::canonicalize).transpose().map_err(outage)?;
         let path = Path::parse(format!("{prefix}/{path}")).map_err(outage)?;
         Ok(Self::new(store, &path, Bounds { prefix, url: Url::parse(url).ok(), directory }))
     }
 
     /// The newest version. It is found from scratch, because the table may be another one by now.
     pub(super) fn latest(&self) -> Result<SnapshotRef, Failure> {
-        let latest = Snapshot::builder_for(self.root.as_str()).build(&self.engine).map_err(|cause| match cause {
-            KernelError::EmptyLog => {
-                Failure::Outage("there is no Delta table at this path; name the directory that has `_delta_log`".into())
-            }
-            cause => outage(cause),
-        })?;
+        let latest =
+            Snapshot::builder_for(self.root.as_str()).build(&self.engine).map_err(|cause| match cause {
+                KernelError::EmptyLog => Failure::Outage(
+                    "there is no Delta table at this path; name the directory that has `_delta_log`".into(),
+                ),
+                cause => outage(cause),
+            })?;
         // Refuses features of the protocol that the kernel cannot read.
         latest.clone().scan_builder().build().map_err(outage)?;
         Ok(latest)
@@ -72,7 +78,8 @@ impl Table {
     /// The files of a snapshot, oldest first. So of two rows with the same keys and times, the one that was appended later wins.
     pub(super) fn parts(&self, snapshot: &SnapshotRef) -> Result<Vec<Part>, Failure> {
         fn add(parts: &mut Vec<(i64, Part)>, file: ScanFile) {
-            let (size, partition_values) = (u64::try_from(file.size).ok(), Some(file.partition_values.into_iter().collect()));
+            let (size, partition_values) =
+                (u64::try_from(file.size).ok(), Some(file.partition_values.into_iter().collect()));
             let part = Part { path: file.path, size, partition_values, except: file.dv_info, only: None };
             parts.push((file.modification_time, part));
         }
@@ -92,8 +99,11 @@ impl Table {
         let mut entries = BTreeMap::new();
         for file in self.engine.storage_handler().list_from(&start).map_err(outage)? {
             let file = file.map_err(outage)?;
-            let name = file.location.as_str().strip_prefix(log.as_str()).and_then(|name| name.strip_suffix(".json"));
-            if let Some(version) = name.filter(|name| name.len() == 20).and_then(|name| name.parse::<u64>().ok()) {
+            let name =
+                file.location.as_str().strip_prefix(log.as_str()).and_then(|name| name.strip_suffix(".json"));
+            if let Some(version) =
+                name.filter(|name| name.len() == 20).and_then(|name| name.parse::<u64>().ok())
+            {
                 entries.insert(version, file);
             }
         }
@@ -106,11 +116,18 @@ impl Table {
         let mut read = storage.read_files(vec![(entry.location.clone(), None)]).map_err(outage)?;
         let bytes = read.next().transpose().map_err(outage)?.unwrap_or_default();
         let modified = storage.head(&entry.location).map_err(outage)?.last_modified;
-        if bytes.is_empty() || bytes.len() as u64 != entry.size || modified > entry.last_modified + TIME_TOLERANCE_MS {
-            return Err(outage(format_args!("its log entry {} is empty or has just changed", entry.location.path())));
+        if bytes.is_empty()
+            || bytes.len() as u64 != entry.size
+            || modified > entry.last_modified + TIME_TOLERANCE_MS
+        {
+            return Err(outage(format_args!(
+                "its log entry {} is empty or has just changed",
+                entry.location.path()
+            )));
         }
-        Changes::parse(&bytes, entry.last_modified)
-            .map_err(|cause| outage(format_args!("its log entry {} is damaged: {cause}", entry.location.path())))
+        Changes::parse(&bytes, entry.last_modified).map_err(|cause| {
+            outage(format_args!("its log entry {} is damaged: {cause}", entry.location.path()))
+        })
     }
 
     /// Whether the file of a part and its deletion vectors still exist.
@@ -147,7 +164,10 @@ fn is_of_storage(error: &KernelError) -> bool {
         KernelError::Backtraced { source, .. } => is_of_storage(source),
         other => matches!(
             other,
-            KernelError::ObjectStore(_) | KernelError::IOError(_) | KernelError::Parquet(_) | KernelError::FileNotFound(_)
+            KernelError::ObjectStore(_)
+                | KernelError::IOError(_)
+                | KernelError::Parquet(_)
+                | KernelError::FileNotFound(_)
         ),
     }
 }

@@ -75,7 +75,9 @@ impl Version<'_> {
         };
         let projection = Projection::new(self.table, then, self.latest, names, files).map_err(outage)?;
         for part in parts {
-            projection.read(part, &mut |batch| take(if files == Files::Feed { of_side(batch, side)? } else { batch }))?;
+            projection.read(part, &mut |batch| {
+                take(if files == Files::Feed { of_side(batch, side)? } else { batch })
+            })?;
         }
         Ok(())
     }
@@ -90,7 +92,9 @@ impl Version<'_> {
             self.read_side(Side::New, keys, &mut |batch| {
                 rows += batch.num_rows();
                 if passes > 1 || rows <= MOST_KEYS {
-                    replaced.extend(hasher.hashes(&batch, keys)?.into_iter().filter(|hash| hash % passes == pass));
+                    replaced.extend(
+                        hasher.hashes(&batch, keys)?.into_iter().filter(|hash| hash % passes == pass),
+                    );
                 }
                 take(batch.slice(0, 0))
             })?;
@@ -100,8 +104,11 @@ impl Version<'_> {
             }
             self.read_side(Side::Old, names, &mut |batch| {
                 let hashes = hasher.hashes(&batch, keys)?;
-                let vanished: Vec<bool> = hashes.iter().map(|hash| hash % passes == pass && !replaced.contains(hash)).collect();
-                take(as_deletions(filter_record_batch(&batch, &BooleanArray::from(vanished)).map_err(outage)?)?)
+                let vanished: Vec<bool> =
+                    hashes.iter().map(|hash| hash % passes == pass && !replaced.contains(hash)).collect();
+                take(as_deletions(
+                    filter_record_batch(&batch, &BooleanArray::from(vanished)).map_err(outage)?,
+                )?)
             })?;
             pass += 1;
         }
@@ -111,14 +118,20 @@ impl Version<'_> {
 
 impl KeyHasher {
     fn hashes(&self, batch: &RecordBatch, keys: &[String]) -> Result<Vec<u128>, Failure> {
-        let columns: Vec<ArrayRef> = keys.iter().filter_map(|name| batch.column_by_name(name)).cloned().collect();
+        let columns: Vec<ArrayRef> =
+            keys.iter().filter_map(|name| batch.column_by_name(name)).cloned().collect();
         if columns.is_empty() {
             return Ok(vec![0; batch.num_rows()]);
         }
         let fields = columns.iter().map(|column| SortField::new(column.data_type().clone())).collect();
-        let rows = RowConverter::new(fields).and_then(|converter| converter.convert_columns(&columns)).map_err(outage)?;
+        let rows = RowConverter::new(fields)
+            .and_then(|converter| converter.convert_columns(&columns))
+            .map_err(outage)?;
         let [high, low] = &self.0;
-        Ok(rows.iter().map(|row| (u128::from(high.hash_one(row)) << 64) | u128::from(low.hash_one(row))).collect())
+        Ok(rows
+            .iter()
+            .map(|row| (u128::from(high.hash_one(row)) << 64) | u128::from(low.hash_one(row)))
+            .collect())
     }
 }
 
@@ -132,7 +145,12 @@ fn of_side(mut batch: RecordBatch, side: Side) -> Result<RecordBatch, Failure> {
         Some("delete" | "update_preimage") => Ok(side == Side::Old),
         _ => Err(unknown()),
     };
-    let mask = kinds.as_string_opt::<i32>().ok_or_else(unknown)?.iter().map(belongs).collect::<Result<Vec<bool>, _>>()?;
+    let mask = kinds
+        .as_string_opt::<i32>()
+        .ok_or_else(unknown)?
+        .iter()
+        .map(belongs)
+        .collect::<Result<Vec<bool>, _>>()?;
     filter_record_batch(&batch, &BooleanArray::from(mask)).map_err(outage)
 }
 

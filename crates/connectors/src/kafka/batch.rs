@@ -14,7 +14,8 @@ const BUFFER_BYTES: usize = 256 * 1024;
 /// Room for `/PARTITION/OFFSET`.
 const PLACE_BYTES: usize = 24;
 /// Why a tombstone is rejected.
-pub(super) const NULL_VALUE: &str = "the message has no value; to delete a row, send its key and time with `__deleted`";
+pub(super) const NULL_VALUE: &str =
+    "the message has no value; to delete a row, send its key and time with `__deleted`";
 
 /// Takes the next messages of a commit.
 pub(super) type Emit<'a> = dyn FnMut(Messages) -> Result<(), Failure> + 'a;
@@ -55,7 +56,8 @@ impl Batch {
         let _ = write!(place, "{}/{partition}/{offset}", self.topic);
         let key = message.key().map(|key| self.copy(key));
         let value = message.payload().map(|value| self.copy(value));
-        self.bytes += key.as_ref().map_or(0, Bytes::len) + value.as_ref().map_or(0, Bytes::len).max(decoded_bytes);
+        self.bytes +=
+            key.as_ref().map_or(0, Bytes::len) + value.as_ref().map_or(0, Bytes::len).max(decoded_bytes);
         let envelope = Envelope { place, time: time_of(message), offset: Some((partition, offset)), key };
         self.messages.push(Message { envelope, value });
         self.offsets.entry(partition).or_insert((offset, offset)).1 = offset;
@@ -91,7 +93,11 @@ pub(super) fn emit_json(messages: &mut [Message], emit: &mut Emit<'_>) -> Result
     for run in messages.chunk_by_mut(|one, next| one.value.is_some() == next.value.is_some()) {
         let mut values = Vec::with_capacity(run.len());
         values.extend(run.iter_mut().filter_map(|message| message.value.take()));
-        emit(if values.is_empty() { unreadable(run, NULL_VALUE) } else { with_content(run, Content::Json(values)) })?;
+        emit(if values.is_empty() {
+            unreadable(run, NULL_VALUE)
+        } else {
+            with_content(run, Content::Json(values))
+        })?;
     }
     Ok(())
 }

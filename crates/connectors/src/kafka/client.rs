@@ -80,7 +80,10 @@ pub(super) struct Client {
 pub(super) enum Polled<'a> {
     Message(BorrowedMessage<'a>),
     /// All messages of a partition before this offset have been polled, except those of aborted transactions.
-    End { partition: i32, offset: i64 },
+    End {
+        partition: i32,
+        offset: i64,
+    },
 }
 
 /// What librdkafka has reported. It calls back inside of `poll`.
@@ -106,7 +109,9 @@ impl Topic {
         for (setting, value) in DEFAULTS {
             config.set(setting, value);
         }
-        for (setting, value) in options.into_iter().filter(|(setting, _)| !ALIASES.contains(&setting.as_str())) {
+        for (setting, value) in
+            options.into_iter().filter(|(setting, _)| !ALIASES.contains(&setting.as_str()))
+        {
             config.set(setting, value);
         }
         for (setting, value) in FORCED {
@@ -165,8 +170,10 @@ impl Client {
             Some(Ok(message)) => Ok(Some(Polled::Message(message))),
             Some(Err(KafkaError::PartitionEOF(partition))) => {
                 let text = self.consumer.context().replace_reason("");
-                let offset = word_after(&text, "end of partition at offset ").and_then(|word| word.parse().ok());
-                let offset = offset.ok_or_else(|| Failure::Outage(format!("librdkafka names no offset: {text}")))?;
+                let offset =
+                    word_after(&text, "end of partition at offset ").and_then(|word| word.parse().ok());
+                let offset =
+                    offset.ok_or_else(|| Failure::Outage(format!("librdkafka names no offset: {text}")))?;
                 Ok(Some(Polled::End { partition, offset }))
             }
             Some(Err(error)) if error.rdkafka_error_code().is_some_and(is_harmless) => Ok(None),
@@ -182,7 +189,8 @@ impl Client {
 
     /// Asks how many partitions the topic has.
     pub(super) fn partitions(&self) -> Result<usize, Failure> {
-        let metadata = self.ask(|| self.consumer.fetch_metadata(Some(self.topic.as_str()), REQUEST_TIMEOUT))?;
+        let metadata =
+            self.ask(|| self.consumer.fetch_metadata(Some(self.topic.as_str()), REQUEST_TIMEOUT))?;
         let code = match metadata.topics().first().map(|topic| (topic.error(), topic)) {
             Some((None, topic)) => return Ok(topic.partitions().len()),
             Some((Some(error), _)) => Code::from(error),
@@ -279,10 +287,16 @@ impl Client {
                 format!("Kafka has no topic `{topic}`; create it, or correct `topic`")
             }
             Some(Code::TopicAuthorizationFailed) => {
-                format!("Kafka refuses topic `{topic}` to the user of the connection; allow it the operation Read")
+                format!(
+                    "Kafka refuses topic `{topic}` to the user of the connection; allow it the operation Read"
+                )
             }
-            Some(Code::Authentication | Code::SSL | Code::BrokerTransportFailure | Code::OperationTimedOut) => {
-                format!("Kafka cannot be reached: {reason}; check the brokers, options and secrets of the connection")
+            Some(
+                Code::Authentication | Code::SSL | Code::BrokerTransportFailure | Code::OperationTimedOut,
+            ) => {
+                format!(
+                    "Kafka cannot be reached: {reason}; check the brokers, options and secrets of the connection"
+                )
             }
             _ => format!("topic `{topic}` cannot be read: {reason}"),
         })
@@ -380,6 +394,9 @@ mod tests {
         ];
         let given = BTreeMap::from(options.map(|(name, value)| (name.to_owned(), value.to_owned())));
         let config = Topic::new("a", "127.0.0.1:1", given).unwrap().config;
-        assert_eq!(options.map(|(name, _)| config.get(name)), [Some("read_committed"), None, None, Some("mine")]);
+        assert_eq!(
+            options.map(|(name, _)| config.get(name)),
+            [Some("read_committed"), None, None, Some("mine")]
+        );
     }
 }

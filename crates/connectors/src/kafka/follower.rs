@@ -134,18 +134,23 @@ impl<'a> Follower<'a> {
                 self.is_busy |= !self.batch.is_empty();
                 return Ok(());
             }
-            let (partition, offset, message) = match self.consumer.poll(wait_until.saturating_duration_since(now))? {
-                Some(Polled::Message(message)) => (message.partition(), message.offset(), Some(message)),
-                Some(Polled::End { partition, offset }) => (partition, offset, None),
-                None => return Ok(()),
+            let (partition, offset, message) =
+                match self.consumer.poll(wait_until.saturating_duration_since(now))? {
+                    Some(Polled::Message(message)) => (message.partition(), message.offset(), Some(message)),
+                    Some(Polled::End { partition, offset }) => (partition, offset, None),
+                    None => return Ok(()),
+                };
+            let next =
+                usize::try_from(partition).ok().and_then(|partition| self.position.next.get_mut(partition));
+            let Some(next) = next.filter(|next| **next <= offset) else {
+                return Err(self.consumer.changed());
             };
-            let next = usize::try_from(partition).ok().and_then(|partition| self.position.next.get_mut(partition));
-            let Some(next) = next.filter(|next| **next <= offset) else { return Err(self.consumer.changed()) };
             let Some(message) = message else {
                 *next = offset;
                 continue;
             };
-            let decoded_bytes = self.avro.as_mut().map_or(Ok(0), |avro| avro.decoded_bytes(message.payload()))?;
+            let decoded_bytes =
+                self.avro.as_mut().map_or(Ok(0), |avro| avro.decoded_bytes(message.payload()))?;
             *next = offset.saturating_add(1);
             if self.batch.is_empty() {
                 (wait_until, latest) = (self.committed_at + COMMIT_PAUSE, Instant::now() + COMMIT_DELAY);
@@ -169,7 +174,8 @@ impl<'a> Follower<'a> {
             Some(avro) => avro.emit(&mut messages, &mut emit)?,
             None => emit_json(&mut messages, &mut emit)?,
         }
-        let origin = format!("topic {} of {}", self.position.name(&self.topic.name), self.request.source.connection);
+        let origin =
+            format!("topic {} of {}", self.position.name(&self.topic.name), self.request.source.connection);
         self.sink.commit(Commit { position: self.position.to_stored(), origin, offsets, snapshot: None })?;
         self.committed.clone_from(&self.position);
         Ok(())
@@ -181,7 +187,11 @@ fn check(request: &Request, topic: &Topic, stored: &TopicPosition, extent: &Exte
 }
 
 /// Where each partition begins. One without a message since that time begins at an end that was known before it was searched.
-fn first_offsets(observer: &Client, extent: &Extent, since: Option<TimestampUs>) -> Result<Vec<i64>, Failure> {
+fn first_offsets(
+    observer: &Client,
+    extent: &Extent,
+    since: Option<TimestampUs>,
+) -> Result<Vec<i64>, Failure> {
     let Some(since) = since else { return Ok(extent.starts.clone()) };
     let found = observer.offsets_since(extent.ends.len(), since.0.saturating_add(999).div_euclid(1000))?;
     Ok(found.into_iter().zip(&extent.ends).map(|(found, end)| found.unwrap_or(*end)).collect())

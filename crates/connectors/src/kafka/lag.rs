@@ -22,11 +22,19 @@ pub(super) struct Lag {
 
 impl Lag {
     /// Adds a sample, and compares all with the committed offsets. A busy reader has a reason of its own to leave a partition behind.
-    pub(super) fn progress(&mut self, time: TimestampUs, ends: Vec<i64>, next: &[i64], is_busy: bool) -> Progress {
+    pub(super) fn progress(
+        &mut self,
+        time: TimestampUs,
+        ends: Vec<i64>,
+        next: &[i64],
+        is_busy: bool,
+    ) -> Progress {
         let behind: u64 = next.iter().zip(&ends).map(|(next, end)| end.max(next).abs_diff(*next)).sum();
-        self.held = self.held.filter(|(partition, offset, _)| !is_busy && next.get(*partition) == Some(offset));
+        self.held =
+            self.held.filter(|(partition, offset, _)| !is_busy && next.get(*partition) == Some(offset));
         self.held = self.held.or_else(|| {
-            let (partition, (next, _)) = next.iter().zip(&ends).enumerate().find(|(_, (next, end))| next < end)?;
+            let (partition, (next, _)) =
+                next.iter().zip(&ends).enumerate().find(|(_, (next, end))| next < end)?;
             Some((partition, *next, time))
         });
         let held = self.held.filter(|(_, _, since)| since.saturating_add(HELD_NOTICE_AFTER) <= time);

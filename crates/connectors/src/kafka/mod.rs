@@ -54,7 +54,8 @@ fn settings(request: &Request) -> Result<(Topic, Option<Avro>), Failure> {
         return Err(Failure::Outage(format!("connection `{}` is not one to Kafka", request.connection.name)));
     };
     let options = request.connection.read_options().map_err(Failure::Outage)?;
-    let (for_registry, for_brokers) = options.into_iter().partition(|(name, _)| name.starts_with(REGISTRY_PREFIX));
+    let (for_registry, for_brokers) =
+        options.into_iter().partition(|(name, _)| name.starts_with(REGISTRY_PREFIX));
     let avro = match format {
         MessageFormat::Json => None,
         MessageFormat::Avro => {

@@ -57,8 +57,12 @@ impl Obstacle {
     /// What [`Self::skip`] means.
     pub(super) fn outcome(&self, source: &Source) -> String {
         match self {
-            Self::Expired(offsets) => format!("{source} goes on without {offsets}, which expired before they were read"),
-            Self::Replaced(sign) => format!("{source} is read from its start, since it was recreated or truncated: {sign}"),
+            Self::Expired(offsets) => {
+                format!("{source} goes on without {offsets}, which expired before they were read")
+            }
+            Self::Replaced(sign) => {
+                format!("{source} is read from its start, since it was recreated or truncated: {sign}")
+            }
         }
     }
 
@@ -66,7 +70,8 @@ impl Obstacle {
     pub(super) fn skip(&self, stored: TopicPosition, extent: Extent) -> TopicPosition {
         match self {
             Self::Expired(_) => {
-                let next = with_new_partitions(&stored.next).zip(extent.starts).map(|(next, start)| next.max(start));
+                let next =
+                    with_new_partitions(&stored.next).zip(extent.starts).map(|(next, start)| next.max(start));
                 TopicPosition { next: next.collect(), ..stored }
             }
             Self::Replaced(_) => {
@@ -77,7 +82,11 @@ impl Obstacle {
     }
 }
 
-pub(super) fn find(topic: &Topic, stored: &TopicPosition, extent: &Extent) -> Result<Option<Obstacle>, Failure> {
+pub(super) fn find(
+    topic: &Topic,
+    stored: &TopicPosition,
+    extent: &Extent,
+) -> Result<Option<Obstacle>, Failure> {
     compare(stored, extent, |mark| read_at(topic, extent.id.as_deref(), mark))
 }
 
@@ -109,15 +118,21 @@ fn compare(
     if let Some(last) = stored.last.filter(|last| start_of(last).is_some_and(|start| start <= last.offset))
         && read_at(last)?.is_some_and(|found| found.offset == last.offset && found != last)
     {
-        return replaced(format!("partition {} has another message at offset {}", last.partition, last.offset));
+        return replaced(format!(
+            "partition {} has another message at offset {}",
+            last.partition, last.offset
+        ));
     }
     Ok(expired(&stored.next, &extent.starts).map(Obstacle::Expired))
 }
 
 /// `offsets 2 to 4 of partition 0, 7 to 9 of partition 1`. Compaction does not move the start of a partition.
 fn expired(next: &[i64], starts: &[i64]) -> Option<String> {
-    let mut lost = with_new_partitions(next).zip(starts).enumerate().filter(|(_, (next, start))| next < *start);
-    let range = |(partition, (next, start)): (usize, (i64, &i64))| format!("{next} to {} of partition {partition}", start - 1);
+    let mut lost =
+        with_new_partitions(next).zip(starts).enumerate().filter(|(_, (next, start))| next < *start);
+    let range = |(partition, (next, start)): (usize, (i64, &i64))| {
+        format!("{next} to {} of partition {partition}", start - 1)
+    };
     let named: Vec<String> = lost.by_ref().take(NAMED_PARTITIONS).map(range).collect();
     let more = match lost.count() {
         0 => String::new(),
@@ -136,7 +151,11 @@ fn read_at(topic: &Topic, id: Option<&str>, mark: Mark) -> Result<Option<Mark>, 
     while let Some(wait) = REREAD_TIMEOUT.checked_sub(since.elapsed()) {
         match consumer.poll(wait)? {
             Some(Polled::Message(found)) => {
-                return Ok(Some(Mark::new((found.partition(), found.offset()), time_of(&found), found.payload())));
+                return Ok(Some(Mark::new(
+                    (found.partition(), found.offset()),
+                    time_of(&found),
+                    found.payload(),
+                )));
             }
             Some(Polled::End { .. }) => return Ok(None),
             None => {}
@@ -161,7 +180,12 @@ mod tests {
     }
 
     fn stored() -> TopicPosition {
-        TopicPosition { next: vec![5, 2], id: Some("a".into()), last: Some(mark(4, 1, "x")), generation: None }
+        TopicPosition {
+            next: vec![5, 2],
+            id: Some("a".into()),
+            last: Some(mark(4, 1, "x")),
+            generation: None,
+        }
     }
 
     fn extent(id: Option<&str>, starts: &[i64], ends: &[i64]) -> Extent {
@@ -177,7 +201,10 @@ mod tests {
             assert_eq!(check(&without_id, found), Ok(None));
         }
         for found in [mark(4, 2, "x"), mark(4, 1, "y")] {
-            assert_eq!(check(&without_id, Some(found)), replaced("partition 0 has another message at offset 4"));
+            assert_eq!(
+                check(&without_id, Some(found)),
+                replaced("partition 0 has another message at offset 4")
+            );
         }
         assert_eq!(check(&extent(Some("a"), &[5, 2, 0], &[5, 2, 3]), Some(mark(4, 2, "not read"))), Ok(None));
         assert_eq!(check(&extent(Some("b"), &[0, 0], &[9, 2]), same), replaced("it has another id"));
@@ -195,6 +222,9 @@ mod tests {
         assert_eq!(gap.skip(stored(), now), TopicPosition { next: vec![8, 2, 1], ..stored() });
 
         let second = Obstacle::Replaced(String::new()).skip(stored(), extent(Some("b"), &[3], &[9]));
-        assert_eq!(second, TopicPosition { next: vec![3], id: Some("b".into()), last: None, generation: Some(2) });
+        assert_eq!(
+            second,
+            TopicPosition { next: vec![3], id: Some("b".into()), last: None, generation: Some(2) }
+        );
     }
 }

@@ -47,7 +47,9 @@ impl TopicPosition {
         let offsets: Vec<String> = self.next.iter().take(SHOWN_PARTITIONS).map(i64::to_string).collect();
         let shown = match self.next.len() {
             1 => format!("next offset {}", offsets.concat()),
-            all if all > SHOWN_PARTITIONS => format!("next offsets {}, ... ({all} partitions)", offsets.join(", ")),
+            all if all > SHOWN_PARTITIONS => {
+                format!("next offsets {}, ... ({all} partitions)", offsets.join(", "))
+            }
             _ => format!("next offsets {}", offsets.join(", ")),
         };
         let state = serde_json::to_string(self).expect("invariant: numbers and text can be written as JSON");
@@ -61,9 +63,18 @@ impl TopicPosition {
 }
 
 impl Mark {
-    pub(super) fn new((partition, offset): (i32, i64), time: Option<TimestampUs>, value: Option<&[u8]>) -> Self {
+    pub(super) fn new(
+        (partition, offset): (i32, i64),
+        time: Option<TimestampUs>,
+        value: Option<&[u8]>,
+    ) -> Self {
         let [high, low, ..] = *Hash::of(value.unwrap_or_default()).as_bytes();
-        Self { partition, offset, time_us: time.map(|time| time.0), checksum: u16::from_be_bytes([high, low]) }
+        Self {
+            partition,
+            offset,
+            time_us: time.map(|time| time.0),
+            checksum: u16::from_be_bytes([high, low]),
+        }
     }
 }
 

@@ -29,7 +29,10 @@ impl<'a> Batch<'a> {
         if json.len() > INTAKE_LINE_BYTES {
             self.flush(sink)?;
             let why = format!("the row takes more than {INTAKE_LINE_BYTES} bytes as JSON");
-            return sink.rows(Messages { envelopes: vec![envelope], content: Content::Unreadable(vec![(why, None)]) });
+            return sink.rows(Messages {
+                envelopes: vec![envelope],
+                content: Content::Unreadable(vec![(why, None)]),
+            });
         }
         self.envelopes.push(envelope);
         self.rows.push(Bytes::copy_from_slice(json.as_bytes()));

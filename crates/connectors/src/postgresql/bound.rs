@@ -68,10 +68,19 @@ impl Bound {
             let (since, name) = (get::<Option<Time>>(&activity, 5)?, get::<Option<&str>>(&activity, 6)?);
             let since = since.map(|since| since.0);
             let slow = since.zip(name).filter(|(since, _)| *since < now.saturating_sub(settle));
-            (since, slow.map(|(since, name)| format!("{name} has been open since {since}; later rows wait until it ends")))
+            (
+                since,
+                slow.map(|(since, name)| {
+                    format!("{name} has been open since {since}; later rows wait until it ends")
+                }),
+            )
         };
         let cursor = held_at.map_or(now, |time| time.min(now)).saturating_sub(settle);
-        Ok(Self { cursor, in_store: asked.saturating_sub(DurationUs(now.0.saturating_sub(cursor.0))), notice })
+        Ok(Self {
+            cursor,
+            in_store: asked.saturating_sub(DurationUs(now.0.saturating_sub(cursor.0))),
+            notice,
+        })
     }
 }
 
@@ -83,6 +92,8 @@ fn replayed(session: &Session, sink: &mut Sink) -> Result<Option<TimestampUs>, F
     };
     match get::<Option<Time>>(&row, 0)? {
         Some(time) => Ok(Some(time.0)),
-        None => Err(Failure::Outage("the database is a replica that has not heard from its primary since it started".into())),
+        None => Err(Failure::Outage(
+            "the database is a replica that has not heard from its primary since it started".into(),
+        )),
     }
 }

@@ -92,7 +92,8 @@ impl Cursor<'_> {
         let Some(mut position) = tables::stored::<CursorPosition>(self.request)? else { return Ok(None) };
         let session = Session::open(&self.request.connection, &mut ())?;
         let opened = self.open(&session, &mut ())?;
-        let (source, has_no_identity) = (&self.request.source, self.request.columns.identity == Identity::Row);
+        let (source, has_no_identity) =
+            (&self.request.source, self.request.columns.identity == Identity::Row);
         let description = if position.next().is_some() && !position.table.is_same(&opened.id) {
             position = CursorPosition::start(opened.id.clone(), position.pass.saturating_add(1));
             let twice = if has_no_identity { ", and those that the new one has too count twice" } else { "" };
@@ -106,7 +107,9 @@ impl Cursor<'_> {
             first.zip(self.describe(&missed)).map(|(first, rows)| {
                 if has_no_identity {
                     position.give_up(&missed);
-                    format!("{source} has {rows}; they are lost, because reading again would double the others")
+                    format!(
+                        "{source} has {rows}; they are lost, because reading again would double the others"
+                    )
                 } else {
                     position.rewind(first);
                     format!("{source} has {rows}; all rows from {} on are read again", start_of(first))
@@ -126,17 +129,24 @@ impl Cursor<'_> {
             true => Some(get::<String>(&session.query_one(CLUSTER, &[], heartbeat)?, 0)?),
             false => None,
         };
-        let id = TableId { cluster, database: get(&database, 0)?, oid: (table.kind != TableKind::View).then_some(table.oid) };
+        let id = TableId {
+            cluster,
+            database: get(&database, 0)?,
+            oid: (table.kind != TableKind::View).then_some(table.oid),
+        };
 
         let name = self.column;
         let Some(column) = table.columns.iter().find(|column| column.name == name) else {
-            return Err(Failure::Outage(format!("table {} has no column `{name}` for `cursor`; letter case matters", self.table)));
+            return Err(Failure::Outage(format!(
+                "table {} has no column `{name}` for `cursor`; letter case matters",
+                self.table
+            )));
         };
         let of_zone = match (column.kind, column.arrays) {
             (ValueKind::TimestampWithZone, 0) => None,
-            (ValueKind::Timestamp, 0) if get::<bool>(&database, 1)? => {
-                Some(format!("the cursor `{name}` has no time zone, and is read as UTC like the database's own times"))
-            }
+            (ValueKind::Timestamp, 0) if get::<bool>(&database, 1)? => Some(format!(
+                "the cursor `{name}` has no time zone, and is read as UTC like the database's own times"
+            )),
             // Local times repeat when clocks are set back, and nothing says whose they are.
             (ValueKind::Timestamp, 0) => {
                 return Err(Failure::Outage(format!(
@@ -155,8 +165,9 @@ impl Cursor<'_> {
             "the rows of a materialized view or foreign table are missed if they appear later than `settle` after their cursor value"
                 .to_owned()
         });
-        let of_policies =
-            table.has_row_security.then(|| "rows that row-level security hides from this role are not read".to_owned());
+        let of_policies = table
+            .has_row_security
+            .then(|| "rows that row-level security hides from this role are not read".to_owned());
         let notices = [of_zone, of_copy, of_policies, table.left_out(&self.request.columns, Some(name))];
         let cursor = column.reference();
         Ok(Opened { session, table, id, cursor, notices: notices.into_iter().flatten().collect() })
@@ -176,9 +187,11 @@ impl Cursor<'_> {
             return Ok(());
         }
         // Literals without a type get that of the cursor, so its index is used.
-        let (cursor, table, json) = (&opened.cursor, &opened.table.from, opened.table.json(&self.request.columns));
+        let (cursor, table, json) =
+            (&opened.cursor, &opened.table.from, opened.table.json(&self.request.columns));
         let lower = from.map(|from| format!(" AND {cursor} >= '{from}'")).unwrap_or_default();
-        let statement = format!("SELECT {cursor}, {json} FROM {table} WHERE {cursor} <= '{bound}'{lower} ORDER BY 1");
+        let statement =
+            format!("SELECT {cursor}, {json} FROM {table} WHERE {cursor} <= '{bound}'{lower} ORDER BY 1");
         let mut rows = opened.session.stream(&statement, sink)?;
 
         let mut batch = Batch::new(self.request);
@@ -202,7 +215,11 @@ impl Cursor<'_> {
             (count, bytes, number) = (count + 1, bytes + text.len(), number + 1);
             position.advance(time);
             let time = (time != TimestampUs::MIN).then_some(time);
-            batch.push(Envelope { place: format!("{prefix}/{number}"), time, ..Envelope::default() }, text, sink)?;
+            batch.push(
+                Envelope { place: format!("{prefix}/{number}"), time, ..Envelope::default() },
+                text,
+                sink,
+            )?;
         }
         batch.flush(sink)?;
         last.map_or(Ok(()), |last| sink.commit(self.commit(position, from, last)))
@@ -226,13 +243,23 @@ impl Cursor<'_> {
         let missed = self.missed(opened, position, sink)?;
         if position.doubt(&missed) {
             let origin = self.request.source.to_string();
-            sink.commit(Commit { position: position.to_position(), origin, offsets: Offsets::new(), snapshot: None })?;
+            sink.commit(Commit {
+                position: position.to_position(),
+                origin,
+                offsets: Offsets::new(),
+                snapshot: None,
+            })?;
         }
         let (cursor, table) = (&opened.cursor, &opened.table.from);
-        let statement = format!("SELECT FROM {table} WHERE {cursor} IS NULL OR {cursor} = 'infinity' LIMIT 1");
+        let statement =
+            format!("SELECT FROM {table} WHERE {cursor} IS NULL OR {cursor} = 'infinity' LIMIT 1");
         let has_nulls = opened.session.stream(&statement, sink)?.next_row(sink)?.is_some();
 
-        let remedy = if self.request.columns.identity == Identity::Row { "gives them up" } else { "reads that time again" };
+        let remedy = if self.request.columns.identity == Identity::Row {
+            "gives them up"
+        } else {
+            "reads that time again"
+        };
         let of_count = self.describe(&missed).map(|rows| {
             format!(
                 "the table has {rows}; they were committed later than `settle` allows, or with an old cursor value; set their cursor to \
@@ -240,8 +267,12 @@ impl Cursor<'_> {
                 tables::accept_gap(self.request)
             )
         });
-        let of_nulls = has_nulls
-            .then(|| format!("rows whose `{}` is null or infinity are never read; set it to `now()` in them", self.column));
+        let of_nulls = has_nulls.then(|| {
+            format!(
+                "rows whose `{}` is null or infinity are never read; set it to `now()` in them",
+                self.column
+            )
+        });
         Ok([of_count, of_nulls].into_iter().flatten().reduce(|one, other| format!("{one}; also, {other}")))
     }
 
@@ -262,7 +293,8 @@ impl Cursor<'_> {
         let mut present = BTreeMap::new();
         if !conditions.is_empty() {
             let hour = format!("floor(floor(extract(epoch FROM {cursor})) / 3600)::int8");
-            let statement = format!("SELECT {hour}, count(*) FROM {table} WHERE {} GROUP BY 1", conditions.join(" OR "));
+            let statement =
+                format!("SELECT {hour}, count(*) FROM {table} WHERE {} GROUP BY 1", conditions.join(" OR "));
             let mut rows = opened.session.stream(&statement, heartbeat)?;
             while let Some(row) = rows.next_row(heartbeat)? {
                 present.insert(get::<i64>(&row, 0)?, get::<i64>(&row, 1)?.unsigned_abs());

@@ -58,7 +58,8 @@ impl SnapshotPosition {
 impl TableId {
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let clusters = self.cluster.as_ref().zip(other.cluster.as_ref());
-        clusters.is_none_or(|(one, other)| one == other) && (self.database, self.oid) == (other.database, other.oid)
+        clusters.is_none_or(|(one, other)| one == other)
+            && (self.database, self.oid) == (other.database, other.oid)
     }
 }
 
@@ -179,6 +180,9 @@ mod tests {
     fn the_earliest_cursors_leave_a_position_that_the_server_parses() {
         let mut position = after(&[]);
         position.advance(TimestampUs::MIN);
-        assert_eq!(position.next().map(|next| next.to_string()).as_deref(), Some("0001-01-01T00:00:00.000001Z"));
+        assert_eq!(
+            position.next().map(|next| next.to_string()).as_deref(),
+            Some("0001-01-01T00:00:00.000001Z")
+        );
     }
 }

@@ -55,8 +55,10 @@ impl Session {
     /// Reads the secrets, and connects.
     pub(super) fn open(connection: &Connection, heartbeat: &mut impl Heartbeat) -> Result<Self, Failure> {
         let unusable = |why: String| Failure::Outage(format!("connection `{}`: {why}", connection.name));
-        let authorities = std::env::home_dir().map(|home| home.join(".postgresql/root.crt")).filter(|file| file.exists());
-        let settings = Settings::of(connection.read_options().map_err(Failure::Outage)?, authorities).map_err(unusable)?;
+        let authorities =
+            std::env::home_dir().map(|home| home.join(".postgresql/root.crt")).filter(|file| file.exists());
+        let settings = Settings::of(connection.read_options().map_err(Failure::Outage)?, authorities)
+            .map_err(unusable)?;
         let tls = settings.tls.connector().map_err(unusable)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|cause| unusable(cause.to_string()))?;
@@ -99,7 +101,11 @@ impl Session {
     }
 
     /// Starts a statement that can take long and have many rows.
-    pub(super) fn stream(&self, statement: &str, heartbeat: &mut impl Heartbeat) -> Result<Rows<'_>, Failure> {
+    pub(super) fn stream(
+        &self,
+        statement: &str,
+        heartbeat: &mut impl Heartbeat,
+    ) -> Result<Rows<'_>, Failure> {
         let parameters = std::iter::empty::<(&(dyn ToSql + Sync), Type)>();
         let stream = self.wait(LONG_LIMIT, self.client.query_typed_raw(statement, parameters), heartbeat)?;
         Ok(Rows { session: self, stream: Box::pin(stream) })
@@ -129,7 +135,9 @@ impl Session {
     /// Otherwise the server goes on with a statement until it has a row to send.
     fn cancel(&self) {
         let token = self.client.cancel_token();
-        let _ = self.runtime.block_on(async { timeout(FAREWELL_LIMIT, token.cancel_query(self.tls.clone())).await });
+        let _ = self
+            .runtime
+            .block_on(async { timeout(FAREWELL_LIMIT, token.cancel_query(self.tls.clone())).await });
     }
 }
 

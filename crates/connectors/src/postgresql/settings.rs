@@ -12,9 +12,14 @@ use super::tls::{Authorities, Tls};
 /// The name of our sessions. They never write, so they do not hold back the bound of other sources.
 pub(super) const APPLICATION: &str = "lineate source";
 /// With these, a host that has vanished is noticed within a minute.
-const DEFAULTS: [(&str, &str); 4] =
-    [("connect_timeout", "10"), ("keepalives_idle", "30"), ("keepalives_interval", "10"), ("keepalives_retries", "3")];
-const NO_URI: &str = "`uri` must be postgresql://USER:PASSWORD@HOST:PORT/DATABASE, with special characters written as %XX";
+const DEFAULTS: [(&str, &str); 4] = [
+    ("connect_timeout", "10"),
+    ("keepalives_idle", "30"),
+    ("keepalives_interval", "10"),
+    ("keepalives_retries", "3"),
+];
+const NO_URI: &str =
+    "`uri` must be postgresql://USER:PASSWORD@HOST:PORT/DATABASE, with special characters written as %XX";
 
 /// The settings of a client.
 pub(super) struct Settings {
@@ -79,7 +84,9 @@ fn take_tls(
     let mode = asked.as_deref().unwrap_or(if is_public { "verify-full" } else { "prefer" });
     let of_library = match mode {
         // These authorities sign for everyone, so only the name proves anything.
-        _ if is_public && mode != "verify-full" => return Err("`sslrootcert=system` needs `sslmode=verify-full`".into()),
+        _ if is_public && mode != "verify-full" => {
+            return Err("`sslrootcert=system` needs `sslmode=verify-full`".into());
+        }
         "disable" => return Ok(("disable", Tls::default())),
         "allow" | "prefer" => "prefer",
         "verify-ca" | "verify-full" if authorities.is_none() => {
@@ -120,8 +127,12 @@ mod tests {
             ("sslmode=verify-full&sslrootcert=/a+b%20c.pem", SslMode::Require, file(), true),
             ("sslrootcert=system", SslMode::Require, Some(Authorities::System), true),
         ] {
-            let Settings { config, tls } = settings(&format!("postgres://u:p?w@h/d?{query}"), &[]).expect(query);
-            assert_eq!((config.get_ssl_mode(), tls.authorities, tls.checks_name), (mode, authorities, checks_name));
+            let Settings { config, tls } =
+                settings(&format!("postgres://u:p?w@h/d?{query}"), &[]).expect(query);
+            assert_eq!(
+                (config.get_ssl_mode(), tls.authorities, tls.checks_name),
+                (mode, authorities, checks_name)
+            );
             assert_eq!((config.get_password(), config.get_dbname()), (Some(&b"p?w"[..]), Some("d")));
         }
         for (query, advice) in [

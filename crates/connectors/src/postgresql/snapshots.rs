@@ -18,7 +18,8 @@ const HIDDEN_ROWS: &str = "row-level security can hide rows of the table from th
 
 pub(super) fn follow(request: &Request, name: &str, sink: &mut Sink) -> Result<Infallible, Failure> {
     let mut last = tables::stored::<SnapshotPosition>(request)?.map(|stored| TimestampUs(stored.snapshot));
-    let left_us = last.map_or(0, |last| last.saturating_add(request.source.every).0.saturating_sub(sink.now().0));
+    let left_us =
+        last.map_or(0, |last| last.saturating_add(request.source.every).0.saturating_sub(sink.now().0));
     if left_us > 0 {
         let (session, table) = open(request, name, sink)?;
         session.close();
@@ -30,14 +31,17 @@ pub(super) fn follow(request: &Request, name: &str, sink: &mut Sink) -> Result<I
         let (session, table) = open(request, name, sink)?;
         // A policy below a view then causes an error, instead of hiding rows.
         session.execute("SET LOCAL row_security = off", sink)?;
-        let mut rows = session.stream(&format!("SELECT {} FROM {}", table.json(&request.columns), table.from), sink)?;
+        let mut rows =
+            session.stream(&format!("SELECT {} FROM {}", table.json(&request.columns), table.from), sink)?;
         let mut next = rows.next_row(sink)?;
         // Only now, so that no value has a time before its commit.
-        let time = sink.now().max(last.map_or(TimestampUs::MIN, |last| TimestampUs(last.0.saturating_add(1))));
+        let time =
+            sink.now().max(last.map_or(TimestampUs::MIN, |last| TimestampUs(last.0.saturating_add(1))));
         let (prefix, mut batch, mut number) = (format!("{name}/{time}"), Batch::new(request), 0_u64);
         while let Some(row) = next {
             number += 1;
-            let envelope = Envelope { place: format!("{prefix}/{number}"), time: Some(time), ..Envelope::default() };
+            let envelope =
+                Envelope { place: format!("{prefix}/{number}"), time: Some(time), ..Envelope::default() };
             batch.push(envelope, get::<&str>(&row, 0)?, sink)?;
             next = rows.next_row(sink)?;
         }

@@ -73,7 +73,11 @@ pub(super) enum ValueKind {
 
 impl Table {
     /// Locks and describes `SCHEMA.TABLE`, in a transaction.
-    pub(super) fn lock(session: &Session, name: &str, heartbeat: &mut impl Heartbeat) -> Result<Self, Failure> {
+    pub(super) fn lock(
+        session: &Session,
+        name: &str,
+        heartbeat: &mut impl Heartbeat,
+    ) -> Result<Self, Failure> {
         let name = name.splitn(2, '.').map(quoted).collect::<Vec<_>>().join(".");
         // `LOCK` refuses materialized views, and needs more rights.
         session.execute(&format!("SELECT FROM {name} LIMIT 0"), heartbeat)?;
@@ -95,7 +99,8 @@ impl Table {
 
     /// The columns that a view uses, with types that fit the same types of features as their JSON.
     pub(super) fn schema(&self, wanted: &Columns) -> Schema {
-        let fields = self.used(wanted).map(|column| Field::new(column.name.clone(), column.data_type(), true));
+        let fields =
+            self.used(wanted).map(|column| Field::new(column.name.clone(), column.data_type(), true));
         Schema::new(fields.collect::<Vec<_>>())
     }
 
@@ -109,10 +114,14 @@ impl Table {
 
     /// An expression for a row as the text of a JSON object. A row that intake would refuse for its size is cut just beyond that limit.
     pub(super) fn json(&self, wanted: &Columns) -> String {
-        let values: Vec<String> =
-            self.used(wanted).map(|column| format!("{} AS {}", column.value(), quoted(&column.name))).collect();
+        let values: Vec<String> = self
+            .used(wanted)
+            .map(|column| format!("{} AS {}", column.value(), quoted(&column.name)))
+            .collect();
         let (values, most) = (values.join(", "), INTAKE_LINE_BYTES + 1);
-        format!("pg_catalog.left((SELECT pg_catalog.row_to_json(r.*) FROM (SELECT {values}) r)::text, {most})")
+        format!(
+            "pg_catalog.left((SELECT pg_catalog.row_to_json(r.*) FROM (SELECT {values}) r)::text, {most})"
+        )
     }
 
     fn names(&self) -> Vec<&str> {

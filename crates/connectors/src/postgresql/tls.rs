@@ -12,7 +12,9 @@ use rustls::{
         verify_server_cert_signed_by_trust_anchor, verify_server_name,
     },
     crypto::{self, WebPkiSupportedAlgorithms},
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, SubjectPublicKeyInfoDer, UnixTime, pem::PemObject},
+    pki_types::{
+        CertificateDer, PrivateKeyDer, ServerName, SubjectPublicKeyInfoDer, UnixTime, pem::PemObject,
+    },
     server::ParsedCertificate,
 };
 use tokio_postgres_rustls::MakeRustlsConnect;
@@ -61,11 +63,16 @@ impl Tls {
             .with_safe_default_protocol_versions()
             .map_err(|cause| cause.to_string())?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Verifier { trusted, checks_name: self.checks_name, algorithms }));
+            .with_custom_certificate_verifier(Arc::new(Verifier {
+                trusted,
+                checks_name: self.checks_name,
+                algorithms,
+            }));
         let mut config = match &self.identity {
             Some((certificate, key)) => {
-                let key = PrivateKeyDer::from_pem_file(key)
-                    .map_err(|cause| format!("`sslkey` must be a file with a key in PEM, without a password: {cause}"))?;
+                let key = PrivateKeyDer::from_pem_file(key).map_err(|cause| {
+                    format!("`sslkey` must be a file with a key in PEM, without a password: {cause}")
+                })?;
                 let with_identity = builder.with_client_auth_cert(certificates("sslcert", certificate)?, key);
                 with_identity.map_err(|cause| format!("`sslcert` and `sslkey` cannot be used: {cause}"))?
             }
@@ -94,7 +101,13 @@ impl ServerCertVerifier for Verifier {
                 let mut roots = RootCertStore::empty();
                 roots.add_parsable_certificates(trusted.iter().cloned());
                 let parsed = ParsedCertificate::try_from(certificate)?;
-                verify_server_cert_signed_by_trust_anchor(&parsed, &roots, intermediates, now, self.algorithms.all)?;
+                verify_server_cert_signed_by_trust_anchor(
+                    &parsed,
+                    &roots,
+                    intermediates,
+                    now,
+                    self.algorithms.all,
+                )?;
             }
             None => {}
         }

@@ -44,6 +44,8 @@ impl Assertion {
     pub const RETIREMENT: &str = "retirement";
     /// The predicate of an assertion that rules, a check or a monitor of the project changed. The value describes them.
     pub const WATCH: &str = "watch";
+    /// The predicate of an assertion that the source of a view went on after a gap. The value says what was lost or read again.
+    pub const SOURCE_GAP: &str = "source_gap";
     /// The predicate of an assertion that a model version got an alias through a gate. The value is the report.
     pub const GATE: &str = "gate";
     /// The predicate of the hash of the rows that an erasure has left of a load or seal. They matched the hash before it.

@@ -40,8 +40,13 @@ pub(super) fn record(record: &Record) -> Result<()> {
                 return invalid(format!("it has {tombstones} tombstones, but only {rows} rows"));
             }
         }
-        Record::Seal(Seal { first_commit, last_commit, rows, agents, view, earlier_views, .. }) => {
-            edges("seal", earlier_views.len() + agents.len())?;
+        Record::Seal(Seal {
+            first_commit, last_commit, rows, agents, view, earlier_views, sources, ..
+        }) => {
+            edges("seal", earlier_views.len() + agents.len() + sources.as_ref().map_or(0, Vec::len))?;
+            if sources.as_ref().is_some_and(Vec::is_empty) {
+                return invalid("its list of sources is empty".to_owned());
+            }
             if earlier_views.contains(view) {
                 return invalid("its view is also in the earlier views".to_owned());
             }

@@ -110,6 +110,7 @@ pub(crate) const fn allowed(kind: Kind, role: Role) -> Option<&'static [Kind]> {
         (Kind::Source | Kind::Load | Kind::Dataset | Kind::Model, Role::WasGeneratedBy) => {
             Some(&[Kind::Run, Kind::RunEvent])
         }
+        (Kind::Seal, Role::WasDerivedFrom) => Some(&[Kind::Source]),
         (Kind::Dataset, Role::HadPlan) => Some(&[Kind::Service, Kind::View]),
         (Kind::Load | Kind::Dataset, Role::WasDerivedFrom) => {
             Some(&[Kind::Source, Kind::Load, Kind::Seal, Kind::Collection])
@@ -151,10 +152,11 @@ pub(super) fn of(record: &Record) -> Vec<Edge> {
             sources.iter().for_each(|source| add(Role::WasDerivedFrom, *source));
             run.iter().for_each(|run| add(Role::WasGeneratedBy, *run));
         }
-        Record::Seal(Seal { view, earlier_views, agents, .. }) => {
+        Record::Seal(Seal { view, earlier_views, agents, sources, .. }) => {
             add(Role::SpecializationOf, *view);
             earlier_views.iter().for_each(|view| add(Role::SpecializationOf, *view));
             agents.keys().for_each(|agent| add(Role::WasAttributedTo, agent.0));
+            sources.iter().flatten().for_each(|source| add(Role::WasDerivedFrom, *source));
         }
         Record::Dataset(Dataset { service, views, spine, inputs, run, .. }) => {
             add(Role::HadPlan, *service);

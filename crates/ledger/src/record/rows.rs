@@ -155,4 +155,7 @@ pub struct Seal {
     /// The commitment to the logical hash of the rows.
     #[n(7)]
     pub hashes: Commitment,
+    /// The records that say where a source has read some of the rows: a topic and its offsets. `None` if there are none. Since level 10.
+    #[n(8)]
+    pub sources: Option<Vec<Hash>>,
 }

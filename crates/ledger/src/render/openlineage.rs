@@ -182,6 +182,16 @@ pub fn openlineage_name(node: &Node, location: Option<&str>) -> (String, String)
         let origin = location.split_once(": offsets ").map_or(location, |(origin, _)| origin);
         return (NAMESPACE.to_owned(), origin.to_owned());
     }
+    // Other tools name an object or a table without its version.
+    let is_version = |text: &str| {
+        ["ETag ", "version ", "Delta version "].iter().any(|start| text.starts_with(start))
+            || text.contains(" bytes, ")
+    };
+    let versioned = location
+        .strip_suffix(')')
+        .and_then(|rest| rest.rsplit_once(" ("))
+        .filter(|(_, version)| is_version(version));
+    let location = versioned.map_or(location, |(name, _)| name);
     let authority = location.find("://").map(|at| at + "://".len());
     let is_file = node.rows.is_some() && authority.is_none();
     let from = authority.unwrap_or_default();

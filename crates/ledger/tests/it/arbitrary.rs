@@ -123,6 +123,7 @@ fn seal() -> impl Strategy<Value = Record> {
                 last_commit: one.max(other),
                 rows: agents.values().sum(),
                 agents,
+                sources: None,
                 hashes,
                 earlier_views,
             })

@@ -96,6 +96,7 @@ pub(crate) fn seal(view: Hash) -> Record {
         rows: 30,
         agents: BTreeMap::from([(sealed("ada"), 10), (sealed("grace"), 20)]),
         hashes: sealed("streamed rows"),
+        sources: None,
         earlier_views: BTreeSet::new(),
     })
 }

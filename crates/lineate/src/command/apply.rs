@@ -198,7 +198,8 @@ fn question(plan: &Plan) -> Option<String> {
         (plan.changed_answers.iter().any(is_source), "start these sources anew"),
         (!plan.old_rows.is_empty(), "remove these rows"),
     ];
-    let steps: Vec<&str> = steps.into_iter().filter(|(is_needed, _)| *is_needed).map(|(_, step)| step).collect();
+    let steps: Vec<&str> =
+        steps.into_iter().filter(|(is_needed, _)| *is_needed).map(|(_, step)| step).collect();
     let text = steps.join(", and ");
     text.split_at_checked(1).map(|(first, rest)| format!("{}{rest}?", first.to_uppercase()))
 }

@@ -40,7 +40,7 @@ const PROJECT: &str = "main";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
-    /// The data of one view: files, directories, patterns, or - for standard input
+    /// The data of one view: files, directories, patterns, URLs, a Delta table, or - for standard input
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// The column that says what a row is about; can be repeated
@@ -123,7 +123,9 @@ fn table_name(path: &Path) -> Option<String> {
     };
     let path = path.ancestors().find(is_name).filter(|path| !path.starts_with("/dev"))?;
     let is_packed = path.extension().is_some_and(|end| {
-        ["gz", "gzip", "zst", "zstd"].iter().any(|packed| end.eq_ignore_ascii_case(packed))
+        ["gz", "gzip", "zst", "zstd", "bz2", "xz", "zip"]
+            .iter()
+            .any(|packed| end.eq_ignore_ascii_case(packed))
     });
     let unpacked = if is_packed { Path::new(path.file_stem()?) } else { path };
     stem(&unpacked.file_stem()?.to_string_lossy())

@@ -99,7 +99,8 @@ pub(crate) async fn run(
     output: &mut Output,
 ) -> Result<Outcome, Error> {
     let started = Instant::now();
-    let Arguments { view, files, sql, again, once, plan, replace, reason, yes, run, reading, options } = arguments;
+    let Arguments { view, files, sql, again, once, plan, replace, reason, yes, run, reading, options } =
+        arguments;
     let (file_options, inputs) = (options.message()?, Inputs::find(&files).await?);
     if let Some(load) = replace.as_deref().filter(|_| !yes) {
         withdraw::confirm_load(client, load).await?;

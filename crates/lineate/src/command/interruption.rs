@@ -6,10 +6,13 @@ use std::pin::Pin;
 
 use tokio::sync::oneshot;
 
-use super::{Command, OPENING, PLANNING, access, cluster, confirm, dataset, ledger, model, run, signals};
+use super::{
+    Command, OPENING, PLANNING, access, cluster, confirm, dataset, ledger, model, run, signals, source,
+};
 use crate::{
     error::Error,
     output::{number, progress},
+    remote,
 };
 
 /// The exit code of an interrupted command: 128 plus the signal number, as in shells.
@@ -43,7 +46,8 @@ impl Interrupts {
     /// The work fails or is interrupted. No other part may be run after that.
     pub(super) async fn run<T>(&mut self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         tokio::select! {
-            ended = work => ended,
+            // A request to an object store blocks, and fails after an interrupt.
+            ended = work => ended.map_err(|error| if remote::is_stopped() { self.unfinished.error() } else { error }),
             () = self.first.as_mut() => Err(self.unfinished.error()),
         }
     }
@@ -93,10 +97,19 @@ impl Unfinished {
             Command::Infer(_) => always("no definition was printed, and nothing was changed"),
             Command::Export(arguments) => always(arguments.if_interrupted()),
             Command::Evidence(_)
+            | Command::Transfer(_)
             | Command::Dataset(dataset::Command::Certify(_))
             | Command::Model(model::Command::Pull(_)) => always("no file was written"),
             Command::Verify(_) | Command::Dataset(dataset::Command::Verify(_)) => {
                 always("the check is not complete")
+            }
+            Command::Source(source::Command::Status(_)) => always(UNCHANGED),
+            Command::Source(source::Command::Wait(_)) => always("the source goes on"),
+            Command::Source(source::Command::Pause(_) | source::Command::Resume(_)) => {
+                always("it may have taken effect; see `lineate source status`")
+            }
+            Command::Source(source::Command::Retry(_)) => {
+                always("the messages that were repaired stay so; run it again for the others")
             }
             Command::Check(_) => always("not all checks were run"),
             Command::Model(model::Command::Evaluate(_)) => {
@@ -164,7 +177,7 @@ impl Unfinished {
         match phase {
             OPENING | PLANNING => UNCHANGED,
             // A training set is written to a file after it was recorded.
-            "committing" | "recording" | "recovering" | "writing" => self.if_recording,
+            "committing" | "recording" | "recovering" | "writing" | "uploading" => self.if_recording,
             _ => self.outcome,
         }
     }
@@ -201,6 +214,7 @@ pub(super) fn interrupted() -> impl Future<Output = ()> {
         let Ok(mut interrupts) = listening else { return };
         interrupts.recv().await;
         if first.send(()).is_ok() {
+            remote::stop();
             interrupts.recv().await;
             std::process::exit(INTERRUPTED.into());
         }

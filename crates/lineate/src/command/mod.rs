@@ -46,9 +46,11 @@ mod serve;
 mod served_model;
 mod show;
 mod signals;
+mod source;
 mod sql;
 mod trace;
 mod trace_column;
+mod transfer;
 mod tutorial;
 mod ui;
 mod upgrade;
@@ -73,6 +75,7 @@ use crate::{
         Format, Output, progress,
         silence::{Claim, Watch},
     },
+    remote,
     session::Session,
     target::Target,
     telemetry,
@@ -113,6 +116,9 @@ pub(crate) enum Command {
     Withdraw(withdraw::Arguments),
     /// Stream rows into a feature view
     Push(push::Arguments),
+    /// Watch and steer the topics, files and tables that keep views current
+    #[command(subcommand)]
+    Source(source::Command),
     /// Write the whole history of a view to a file or a Delta table
     Export(export::Arguments),
     /// Look up features, now or as of a past time
@@ -156,7 +162,7 @@ pub(crate) enum Command {
     /// Sign the ledger, and prove what is in it
     #[command(subcommand)]
     Ledger(ledger::Command),
-    /// Back up the whole store to a directory, while it is in use
+    /// Back up the whole store to a directory or a URL, while it is in use
     Backup(backup::Arguments),
     /// Make a new store from a backup, as it was at any time that the backup covers
     Restore(restore::Arguments),
@@ -172,6 +178,9 @@ pub(crate) enum Command {
     AcceptClock(accept_clock::Arguments),
     /// Print a script that completes commands and options in a shell
     Completions(completions::Arguments),
+    /// Copy files for the Python package
+    #[command(subcommand, hide = true)]
+    Transfer(transfer::Command),
 }
 
 /// How a command ended, unless it failed with an error.
@@ -194,6 +203,7 @@ const CREATING: &str = "creating the store";
 pub(crate) fn run(cli: Cli) -> Result<Outcome, Error> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let outcome = runtime.block_on(dispatch(cli));
+    runtime.block_on(remote::finish());
     // A read of standard input cannot be interrupted; nothing else is left to wait for.
     runtime.shutdown_background();
     outcome
@@ -238,6 +248,7 @@ async fn run_interruptibly(command: Command, global: Global, output: &mut Output
         Command::Infer(arguments) => {
             interrupts.run(infer::run(arguments, project(global.project)?, output)).await
         }
+        Command::Transfer(command) => interrupts.run(transfer::run(command, output)).await,
         Command::Backup(arguments) if arguments.is_local() => {
             interrupts.run(backup::run_locally(arguments, output)).await
         }
@@ -276,6 +287,9 @@ async fn run_in_session(
     let outcome = match command {
         // It says what it wrote until then.
         Command::Push(arguments) => push::run(arguments, session.client(), output, interrupts.wait()).await,
+        Command::Source(command) => {
+            interrupts.run(source::run(command, timeout, session.client(), output)).await
+        }
         // An interrupt only stops a query.
         Command::Sql(arguments) if arguments.has_prompt() => {
             drop(interrupts);
@@ -353,7 +367,9 @@ async fn perform(command: Command, client: &Client, output: &mut Output) -> Resu
         | Command::Schema(_)
         | Command::Completions(_)
         | Command::Push(_)
+        | Command::Source(_)
         | Command::Restore(_)
+        | Command::Transfer(_)
         | Command::Upgrade(_) => Ok(Outcome::Done),
     }
 }

@@ -124,7 +124,9 @@ pub(crate) async fn run(
     output: &mut Output,
 ) -> Result<Outcome, Error> {
     match command {
-        Command::Status(StatusArguments { view }) => output.report(&client.list_sources(view.as_deref()).await?)?,
+        Command::Status(StatusArguments { view }) => {
+            output.report(&client.list_sources(view.as_deref()).await?)?
+        }
         Command::Wait(ViewArgument { view }) => {
             let mut bar = Bar::saying("reading the source");
             let status = client.wait_for_source(&view, timeout, |progress| bar.show(&progress)).await?;
@@ -163,7 +165,9 @@ async fn confirm_gap(client: &Client, view: &str) -> Result<(), Error> {
     }
     let mut page = Page::default();
     listing.text(&mut page);
-    match confirm::confirmed(format!("{}Go on, although rows may be lost or read again?", page.as_str())).await? {
+    match confirm::confirmed(format!("{}Go on, although rows may be lost or read again?", page.as_str()))
+        .await?
+    {
         true => Ok(()),
         false => Err(Error::Usage(format!("no gap was accepted, and the source of {view} stays as it is"))),
     }
@@ -227,7 +231,8 @@ impl Report for ResumedSource {
 impl Report for Retried {
     fn text(&self, page: &mut Page) {
         let RetriedMessages { repaired, still_rejected } = self.messages;
-        let counts = format!("{} repaired, {} still rejected", number::count(repaired), number::count(still_rejected));
+        let counts =
+            format!("{} repaired, {} still rejected", number::count(repaired), number::count(still_rejected));
         page.verdict(still_rejected == 0, &counts, "");
         if still_rejected > 0 {
             page.note(&format!("the view `{}_rejected` says why", self.view));
@@ -251,7 +256,14 @@ fn list(page: &mut Page, sources: &[SourceStatus]) {
     for status in sources {
         let behind = status.behind.map(number::count).unwrap_or_default();
         let rejected = number::count(status.rejected);
-        table.row([name(status), state(status).to_owned(), lag(status), behind, rejected, status.origin.clone()]);
+        table.row([
+            name(status),
+            state(status).to_owned(),
+            lag(status),
+            behind,
+            rejected,
+            status.origin.clone(),
+        ]);
     }
     page.table(&table);
     for status in sources {
@@ -279,7 +291,9 @@ fn facts(status: &SourceStatus) -> Vec<(&'static str, String)> {
 fn advise(page: &mut Page, status: &SourceStatus) {
     if status.rejected > 0 {
         let (view, name) = (&status.view, name(status));
-        page.note(&format!("`{view}_rejected` has them with their errors; `lineate source retry {name}` converts them again"));
+        page.note(&format!(
+            "`{view}_rejected` has them with their errors; `lineate source retry {name}` converts them again"
+        ));
     }
 }
 
@@ -336,11 +350,15 @@ mod tests {
             state: state.into(),
             ..SourceStatus::default()
         };
-        let stopped = SourceStatus { error: Some(error), lag_us: Some(7_500_000_000), ..of("payments", "stopped") };
+        let stopped =
+            SourceStatus { error: Some(error), lag_us: Some(7_500_000_000), ..of("payments", "stopped") };
         let mut page = Page::default();
         SourceListing { sources: vec![of("cards", "following"), stopped] }.text(&mut page);
         let text = page.as_str();
         assert!(text.contains("not reached yet") && !text.contains("following"), "{text}");
-        assert!(text.contains("2 h 05 min") && text.ends_with("the end\n") && !text.contains("\u{1b}[2J"), "{text}");
+        assert!(
+            text.contains("2 h 05 min") && text.ends_with("the end\n") && !text.contains("\u{1b}[2J"),
+            "{text}"
+        );
     }
 }

@@ -42,8 +42,11 @@ pub(crate) async fn run(command: Command, output: &mut Output) -> Result<Outcome
     let files = match command {
         Command::Get { files, into } => Inputs::find_in(&files, into).await?.keep(),
         Command::Put { file, output: url } => {
-            let mut content =
-                File::open(&file).map_err(|source| Error::File { action: "read", path: file.clone(), source })?;
+            let mut content = File::open(&file).map_err(|source| Error::File {
+                action: "read",
+                path: file.clone(),
+                source,
+            })?;
             let name = url.display().to_string();
             OutputFile::new(url, true).write(|object| io::copy(&mut content, object).map(drop))?;
             vec![(file, name)]
@@ -59,7 +62,8 @@ impl Report for Copied {
     }
 
     fn json(&self) -> Value {
-        let files = self.0.iter().map(|(path, name)| json!({"path": path.display().to_string(), "name": name}));
+        let files =
+            self.0.iter().map(|(path, name)| json!({"path": path.display().to_string(), "name": name}));
         json!({"files": files.collect::<Vec<_>>()})
     }
 }

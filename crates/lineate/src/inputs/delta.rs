@@ -30,7 +30,11 @@ const EXPORT_COLUMNS: [&str; 2] = ["__ordinal", "__load_time"];
 /// The table cannot be read or is the export of a view, or the disk is full.
 pub(super) fn copy(table: &Path, directory: &Path, show: &dyn Fn(Progress)) -> Result<LocalCopy, Error> {
     let failed = |why: String| {
-        Error::Input(format!("cannot read the Delta table {}: {}", table.display(), remote::without_response(&why)))
+        Error::Input(format!(
+            "cannot read the Delta table {}: {}",
+            table.display(),
+            remote::without_response(&why)
+        ))
     };
     let (store, key) = match remote::url_of(table) {
         Some(url) => bucket::open(url, &BTreeMap::new()).map_err(Error::Usage)?,
@@ -55,7 +59,8 @@ pub(super) fn copy(table: &Path, directory: &Path, show: &dyn Fn(Progress)) -> R
     let name = format!("{} (Delta version {})", shown.trim_end_matches(['/', '\\']), snapshot.version());
     let _cleanup = Cleanup::begin().map_err(|source| unreadable(table, source))?;
     let (file, path) = temporary_file(directory, &name)?;
-    let unwritten = |cause: ArrowError| format!("its rows cannot be written to {}: {cause}", directory.display());
+    let unwritten =
+        |cause: ArrowError| format!("its rows cannot be written to {}: {cause}", directory.display());
     let mut writer = IpcWriteOptions::default()
         .try_with_compression(Some(CompressionType::LZ4_FRAME))
         .and_then(|options| StreamWriter::try_new_with_options(BufWriter::new(file), &schema, options))

@@ -67,7 +67,9 @@ impl Finder {
             std::env::current_dir().ok().filter(|directory| directory.to_string_lossy().contains('='));
         let above = partition.unwrap_or_default();
         match found {
-            Found::DeltaTable => self.inputs.push_copy(copy_delta_table(&above.join(path), &self.directory, show)?),
+            Found::DeltaTable => {
+                self.inputs.push_copy(copy_delta_table(&above.join(path), &self.directory, show)?)
+            }
             Found::Files(files) => {
                 self.inputs.files.extend(files.into_iter().map(|file| UploadSource::File(above.join(file))));
             }

@@ -76,7 +76,8 @@ impl Inputs {
                 finder.inputs.add_copy(name_of(argument), tokio::io::stdin()).await?;
             } else {
                 let argument = argument.clone();
-                finder = progress::blocking(move |show| finder.add(&argument, show).map(|()| finder)).await??;
+                finder =
+                    progress::blocking(move |show| finder.add(&argument, show).map(|()| finder)).await??;
             }
         }
         Ok(finder.inputs)

@@ -12,7 +12,11 @@ use futures::{StreamExt, TryStreamExt, stream};
 use lineate_client::v1::{Progress, progress::Unit};
 use object_store::ObjectMeta;
 
-use super::{LocalCopy, is_pattern, temporary_file, tree::{Tree, unless_denied}, unreadable};
+use super::{
+    LocalCopy, is_pattern, temporary_file,
+    tree::{Tree, unless_denied},
+    unreadable,
+};
 use crate::{
     error::Error,
     remote::{self, Prefix},
@@ -67,15 +71,27 @@ impl Bucket {
         let on_bytes = |more: u64| {
             done.set(done.get() + more);
             let phase = "downloading".to_owned();
-            show(Progress { phase, done: done.get(), total, unit: Unit::Bytes.into(), ..Progress::default() });
+            show(Progress {
+                phase,
+                done: done.get(),
+                total,
+                unit: Unit::Bytes.into(),
+                ..Progress::default()
+            });
         };
         on_bytes(0);
         let copies = objects.iter().map(|object| self.copy(object, directory, &on_bytes));
         let copying = stream::iter(copies).buffered(DOWNLOADS_AT_ONCE).try_collect::<Vec<LocalCopy>>();
-        remote::wait(async { Ok(copying.await) }).map_err(|source| unreadable(Path::new(&self.url), source))?
+        remote::wait(async { Ok(copying.await) })
+            .map_err(|source| unreadable(Path::new(&self.url), source))?
     }
 
-    async fn copy(&self, object: &ObjectMeta, directory: &Path, on_bytes: &dyn Fn(u64)) -> Result<LocalCopy, Error> {
+    async fn copy(
+        &self,
+        object: &ObjectMeta,
+        directory: &Path,
+        on_bytes: &dyn Fn(u64),
+    ) -> Result<LocalCopy, Error> {
         let url = format!("{}/{}", self.url, object.location);
         let (file, path) = temporary_file(directory, &url)?;
         let downloaded = self.objects.download(object, &file, on_bytes).await;
@@ -131,7 +147,9 @@ impl Bucket {
             }
         }
         self.listings.borrow_mut().insert(directory.to_owned(), found.keys().map(OsString::from).collect());
-        self.entries.borrow_mut().extend(found.into_iter().map(|(name, entry)| (directory.join(name), entry)));
+        self.entries
+            .borrow_mut()
+            .extend(found.into_iter().map(|(name, entry)| (directory.join(name), entry)));
         Ok(())
     }
 }

@@ -8,7 +8,11 @@ use std::{
 
 use glob::Pattern;
 
-use super::{is_pattern, tree::{Tree, unless_denied}, unreadable};
+use super::{
+    is_pattern,
+    tree::{Tree, unless_denied},
+    unreadable,
+};
 use crate::error::Error;
 
 /// The most entries of directories that are looked at for one argument.
@@ -33,7 +37,8 @@ pub(super) enum Found {
 /// # Errors
 /// There is no file, a directory cannot be read or is not just the parts of a table, or there are too many entries.
 pub(super) fn find(tree: &dyn Tree, path: &Path) -> Result<Found, Error> {
-    let mut walk = Walk { tree, argument: path, files: BTreeSet::new(), checked: BTreeSet::new(), entries: 0 };
+    let mut walk =
+        Walk { tree, argument: path, files: BTreeSet::new(), checked: BTreeSet::new(), entries: 0 };
     let has_pattern = is_pattern(&path.to_string_lossy()) && !tree.exists(path)?;
     if has_pattern {
         walk.add_matches(PathBuf::new(), &path.iter().collect::<Vec<_>>())?;

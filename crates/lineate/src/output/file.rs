@@ -128,14 +128,17 @@ impl OutputFile {
         if object.as_ref().map_or_else(|| path.is_dir(), Prefix::is_bucket) {
             return Err(self.error(ErrorKind::IsADirectory.into()));
         }
-        if read.is_some_and(|read| lineate_os::is_same_file(read, path) || (object.is_some() && read == path)) {
+        if read.is_some_and(|read| lineate_os::is_same_file(read, path) || (object.is_some() && read == path))
+        {
             return Err(Error::Usage(format!(
                 "--output would replace {}, which this command reads; name another file",
                 path.display()
             )));
         }
         let exists = || match &object {
-            Some(object) => object.object("").map(|found| found.is_some()).map_err(|source| self.error(source)),
+            Some(object) => {
+                object.object("").map(|found| found.is_some()).map_err(|source| self.error(source))
+            }
             None => Ok(path.symlink_metadata().is_ok()),
         };
         if !replaces && exists()? {

@@ -47,7 +47,11 @@ struct Holder {
 
 impl Lock {
     /// Takes the lock if it is free, becomes free while it is watched, or is abandoned. `None` if its holder is alive.
-    pub(super) fn take(store: Arc<dyn ObjectStore>, key: Key, takeover: Duration) -> io::Result<Option<Self>> {
+    pub(super) fn take(
+        store: Arc<dyn ObjectStore>,
+        key: Key,
+        takeover: Duration,
+    ) -> io::Result<Option<Self>> {
         let cleanup = Cleanup::begin()?;
         let holder = Arc::new(Holder { store, key, id: Uuid::new_v4().to_string(), writing: Mutex::new(()) });
         let Some(condition) = wait(holder.condition_to_take(takeover))? else { return Ok(None) };
@@ -70,7 +74,9 @@ impl Lock {
     pub(super) async fn holding<T>(&self, change: impl Future<Output = io::Result<T>>) -> io::Result<T> {
         let changing = async {
             if !self.holder.replace_claim(self.holder.claim()).await? {
-                return Err(io::Error::other("another process has taken over the lock; run the command again"));
+                return Err(io::Error::other(
+                    "another process has taken over the lock; run the command again",
+                ));
             }
             change.await
         };

@@ -100,9 +100,12 @@ impl Prefix {
                 Err(_) => Err(io::Error::other("listing it takes more than two minutes; name a part of it")),
             }
         })?;
-        let directories = listed.common_prefixes.iter().filter_map(|inner| Some((name_in(&key, inner)?, None)));
-        let objects =
-            listed.objects.into_iter().filter_map(|object| Some((name_in(&key, &object.location)?, Some(object))));
+        let directories =
+            listed.common_prefixes.iter().filter_map(|inner| Some((name_in(&key, inner)?, None)));
+        let objects = listed
+            .objects
+            .into_iter()
+            .filter_map(|object| Some((name_in(&key, &object.location)?, Some(object))));
         Ok(directories.chain(objects).collect())
     }
 
@@ -119,13 +122,20 @@ impl Prefix {
 
     /// Copies a file to an object. Calls `on_bytes` with the bytes that were sent so far. Returns false if the object exists, unless
     /// that is replaced.
-    pub(crate) fn put(&self, name: &str, file: &File, replaces: bool, on_bytes: &dyn Fn(u64)) -> io::Result<bool> {
+    pub(crate) fn put(
+        &self,
+        name: &str,
+        file: &File,
+        replaces: bool,
+        on_bytes: &dyn Fn(u64),
+    ) -> io::Result<bool> {
         let (key, _cleanup) = (self.key_of(name)?, Cleanup::begin()?);
         complete(transfer::upload(self.store.as_ref(), &key, file, replaces, on_bytes))
     }
 
     fn key_of(&self, name: &str) -> io::Result<Key> {
-        Key::parse(format!("{}/{name}", self.key)).map_err(|cause| io::Error::new(io::ErrorKind::InvalidData, cause))
+        Key::parse(format!("{}/{name}", self.key))
+            .map_err(|cause| io::Error::new(io::ErrorKind::InvalidData, cause))
     }
 
     /// Makes a change that is only safe while the lock is held, if this has one. An interrupt lets it finish.
@@ -141,7 +151,9 @@ impl Prefix {
 impl RemoteDirectory for Prefix {
     fn children(&self, directory: &str) -> io::Result<Vec<RemoteEntry>> {
         let entries = self.entries(directory)?.into_iter();
-        Ok(entries.map(|(name, object)| RemoteEntry { name, bytes: object.map(|object| object.size) }).collect())
+        Ok(entries
+            .map(|(name, object)| RemoteEntry { name, bytes: object.map(|object| object.size) })
+            .collect())
     }
 
     fn files_below(&self, directory: &str) -> io::Result<Vec<RemoteEntry>> {
@@ -162,7 +174,8 @@ impl RemoteDirectory for Prefix {
     fn read(&self, names: &[String]) -> io::Result<Vec<Option<Vec<u8>>>> {
         let keys = names.iter().map(|name| self.key_of(name)).collect::<io::Result<Vec<Key>>>()?;
         let requests = stream::iter(&keys).map(|key| transfer::get(self.store.as_ref(), key));
-        let contents = requests.buffered(4 * AT_ONCE).map_ok(|found| found.map(|(content, _)| content.to_vec()));
+        let contents =
+            requests.buffered(4 * AT_ONCE).map_ok(|found| found.map(|(content, _)| content.to_vec()));
         wait(contents.try_collect())
     }
 
@@ -263,7 +276,8 @@ mod tests {
         paused.remove(&names).expect_err("is refused");
         paused.create("new", b"2").expect_err("is refused");
         drop(paused);
-        let found: Vec<String> = prefix.children("").expect("lists").into_iter().map(|entry| entry.name).collect();
+        let found: Vec<String> =
+            prefix.children("").expect("lists").into_iter().map(|entry| entry.name).collect();
         assert_eq!(found, ["LOCK", "kept"]);
         complete(other.holding(async { Ok(()) })).expect("is still held");
     }

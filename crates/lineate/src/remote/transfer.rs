@@ -69,7 +69,8 @@ async fn get_unchanged(
     object: &ObjectMeta,
     range: Range<u64>,
 ) -> io::Result<(Bytes, ObjectMeta)> {
-    let options = GetOptions { if_match: object.e_tag.clone(), range: Some(range.into()), ..GetOptions::default() };
+    let options =
+        GetOptions { if_match: object.e_tag.clone(), range: Some(range.into()), ..GetOptions::default() };
     let found = store.get_opts(&object.location, options).await.map_err(|cause| match cause {
         Error::Precondition { .. } | Error::NotFound { .. } => changed(),
         cause => failure(cause),
@@ -79,7 +80,12 @@ async fn get_unchanged(
 }
 
 /// Writes a small object on a condition. Returns whether it has this content now.
-pub(super) async fn put_if(store: &dyn ObjectStore, key: &Key, content: Bytes, mode: PutMode) -> io::Result<bool> {
+pub(super) async fn put_if(
+    store: &dyn ObjectStore,
+    key: &Key,
+    content: Bytes,
+    mode: PutMode,
+) -> io::Result<bool> {
     match store.put_opts(key, content.clone().into(), mode.into()).await {
         Ok(_) => return Ok(true),
         Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {}

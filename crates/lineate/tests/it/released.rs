@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::{
     erase::is_kept,
-    program::{Place, Run, command, run_command, serve},
+    program::{Place, Run, command, run_command, serve, serve_with},
 };
 
 /// Texts that were erased from every fixture.
@@ -323,7 +323,7 @@ fn store_and_backup_of_level_6_answer_as_they_did_and_keep_their_rules_and_gate(
 
 #[test]
 fn stores_and_backups_of_all_revisions_answer_as_they_did() {
-    for name in ["revision-1", "level-7", "level-8", "revision-3", "level-9"] {
+    for name in ["revision-1", "level-7", "level-8", "revision-3", "level-9", "level-10"] {
         let fixture = Fixture::named(name);
         fixture.json("--data-dir restored", "restore backup --no-later-erasures");
         for target in [EMBEDDED, "--data-dir restored"] {
@@ -332,6 +332,37 @@ fn stores_and_backups_of_all_revisions_answer_as_they_did() {
                 assert_eq!(fixture.json(target, line)["verified"], true, "{name}: {line}");
             }
         }
+    }
+}
+
+#[test]
+fn sources_of_level_10_go_on_at_their_positions() {
+    let fixture = Fixture::named("level-10");
+    let settings = format!(
+        "connections: [{{name: lake, projects: [shop], url: 'file://{}'}}]",
+        fixture.path("lake").display()
+    );
+    fs::write(fixture.path("server.yaml"), settings).expect("writes");
+    fs::write(fixture.path("lake/sales/new.csv"), "id,at,cents\n2,2024-01-01T05:00:00Z,7\nTotal,,7\n")
+        .expect("writes");
+    fs::write(fixture.path("again.csv"), "id,at,pages\n5,2024-01-01T05:00:00Z,50\n").expect("writes");
+    let server = serve_with(
+        fixture.place.path(),
+        &["--data-dir", "store", "--listen", "127.0.0.1:0", "--config", "server.yaml"],
+    );
+    let target = format!("--addr {}", server.address);
+    assert_eq!(fixture.json(&target, "ingest visits again.csv --once nightly")["already_loaded"], true);
+    for (view, rows) in [("sales", 2), ("visits", 3)] {
+        fixture.json(&target, &format!("source wait {view} --timeout 2m"));
+        fixture.json(&target, &format!("export {view} --output {view}.ndjson"));
+        assert_eq!(fixture.place.read(&format!("{view}.ndjson")).lines().count(), rows, "{view}");
+    }
+    // The training set seals the rest of the topic.
+    fixture.json(&target, "dataset create later --spine labels.csv --service churn");
+    let traced = fixture.json(&target, "trace dataset:later").to_string();
+    for offsets in ["topic clicks of events: offsets 0 to 2 of partition 0", "offsets 0 to 0 of partition 0"]
+    {
+        assert!(traced.contains(offsets), "{offsets}: {traced}");
     }
 }
 

@@ -3,6 +3,7 @@
 mod definitions;
 mod records;
 mod rows;
+mod sources;
 mod status;
 
 use std::{path::PathBuf, sync::Arc};
@@ -25,6 +26,8 @@ pub use rows::{
     CountedRows, EntityKeys, Filled, FilledSource, FilledValues, LoadFile, LoadReport, LoadRequest,
     LoadWithOptions, LoadedFile, PlannedLoad, RowsOfView, UploadInfo,
 };
+#[doc(hidden)]
+pub use sources::{Content, Envelope, Messages, SourceState, SourceStatus};
 pub use status::{AcceptedClock, Fault, FileStatus, NodeStatus, ObjectStatus, StoreCheck, Unfinished};
 
 /// Options for opening a node.

@@ -42,12 +42,21 @@ pub struct LoadRequest {
 pub struct LoadWithOptions {
     request: LoadRequest,
     pub(crate) options: FileOptions,
+    pub(crate) once: Option<String>,
+}
+
+impl LoadWithOptions {
+    /// Gives the load a name. If the view has a load with this name, nothing is loaded, whatever the files contain. If not, all are.
+    #[must_use]
+    pub fn once(self, name: Option<String>) -> Self {
+        Self { once: name, ..self }
+    }
 }
 
 impl LoadRequest {
     /// Says how the files are read. The options of the view count for what is not stated.
     pub fn with_options(self, options: FileOptions) -> LoadWithOptions {
-        LoadWithOptions { request: self, options }
+        LoadWithOptions { request: self, options, once: None }
     }
 }
 

@@ -13,7 +13,7 @@ use lineate_segment::{
 };
 use lineate_state::{
     Refusal,
-    command::{Command, RunKey, Seal},
+    command::{Command, RunKey, Seal, StreamedFrom},
     rows::StreamRun,
 };
 use lineate_types::{Hash, HistoryId, TimestampUs};
@@ -132,6 +132,8 @@ impl Sealer {
         let is_copy = self.replica.meta().catalog().every_copy().any(|copy| copy.history == history);
         let lease = blobs.lease();
         let writer = lease.clone();
+        let streamed = run.summary.streamed.iter().flatten().filter(|_| !is_copy);
+        let streamed: Vec<String> = streamed.map(StreamedFrom::description).collect();
         let (segment, hash) = spawn_low_priority(move || {
             let mut hasher = TableHasher::new(&schema.stored(true))?;
             let rows = run.rows.freeze()?;
@@ -145,13 +147,15 @@ impl Sealer {
         span.record("rows", segment.rows.cast_signed()).record("bytes", segment.segment_bytes.cast_signed());
         tracing::debug!(%history, %number, rows = segment.rows, "run sealed");
         let text = (!is_copy).then(|| ContentHashes::new([hash]).encode());
-        let texts = commands.store_texts(&system(), text.as_deref().as_slice()).await?;
-        let hashes = match *texts.commitments() {
-            [hashes] => hashes,
-            [] if is_copy => UNRECORDED,
+        let texts: Vec<&[u8]> =
+            text.as_deref().into_iter().chain(streamed.iter().map(String::as_bytes)).collect();
+        let texts = commands.store_texts(&system(), &texts).await?;
+        let (hashes, sources) = match texts.commitments() {
+            [hashes, sources @ ..] => (*hashes, (!sources.is_empty()).then(|| sources.to_vec())),
+            [] if is_copy => (UNRECORDED, None),
             _ => return Err(Error::Internal("a text has no commitment".into())),
         };
-        let seal = Command::Seal(Seal { run: key, segment, hashes });
+        let seal = Command::Seal(Seal { run: key, segment, hashes, sources });
         match commands.propose_with_texts(texts.with(&lease), None, seal).await {
             // Another task sealed it meanwhile.
             Err(Error::Refused(Refusal::RunNotFrozen { .. })) => Ok(()),

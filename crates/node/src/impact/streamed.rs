@@ -45,7 +45,9 @@ pub fn streamed_from(meta: &Meta, source: Hash) -> Result<Option<StreamedRows>> 
     if ledger.entry(&source).is_none_or(|entry| entry.kind != Kind::Source) {
         return Ok(None);
     }
-    let is_seal = |user: &Relation| (user.kind, user.role, user.is_learned) == (Kind::Seal, Role::WasDerivedFrom, false);
+    let is_seal = |user: &Relation| {
+        (user.kind, user.role, user.is_learned) == (Kind::Seal, Role::WasDerivedFrom, false)
+    };
     let found = ledger.graph().relations(source, Direction::Down, ledger.size()).find(is_seal);
     let Some(Relation { far: own, .. }) = found else { return Ok(None) };
     let Some(Record::Seal(seal)) = ledger.record(&own)? else { return Ok(None) };

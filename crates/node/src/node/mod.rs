@@ -28,7 +28,7 @@ use uuid::Uuid;
 use crate::{
     Result,
     background::{Background, Compactor, OldRowRemover, Sealer},
-    work::{Work, running::WorkList},
+    work::{Work, running::WorkList, sources::Observations},
     write::{FairQueue, Pauses, RecentNotices, Uploads},
 };
 
@@ -52,6 +52,7 @@ struct Inner {
     notices: RecentNotices,
     fair_queue: FairQueue,
     pauses: Pauses,
+    observations: Observations,
     files: StoredFiles,
     work: Work,
     running: Arc<WorkList>,
@@ -209,6 +210,10 @@ impl Node {
 
     pub(crate) fn replica(&self) -> &Replica {
         &self.inner.replica
+    }
+
+    pub(crate) fn observations(&self) -> &Observations {
+        &self.inner.observations
     }
 
     pub(crate) fn sealer(&self) -> &Sealer {

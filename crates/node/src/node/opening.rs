@@ -226,6 +226,7 @@ impl Inner {
             notices: RecentNotices::default(),
             fair_queue: FairQueue::default(),
             pauses: Pauses::default(),
+            observations: Default::default(),
             files,
             work,
             running,

@@ -3,6 +3,7 @@
 //! their segments from the same reading of the files.
 
 mod files;
+mod of_source;
 mod plan;
 mod recognition;
 mod sources;
@@ -18,19 +19,24 @@ use lineate_replica::{Cancellation, ErasedKeys, Replica};
 use lineate_segment::{schema::ViewSchema, segment::SegmentInfo};
 use lineate_state::{
     Refusal,
-    command::{CopiedRows, Load, SourceDraft},
+    command::{Command, CopiedRows, Load, SourceDraft},
     level::Level,
 };
 use lineate_storage::blob::Lease;
 use lineate_types::{EventIdentity, Hash, Requester, SessionPosition, ViewDefinition, ViewId};
 
 pub(super) use self::files::without_created_time;
+pub use self::of_source::SourceFile;
 use self::{
     files::{Files, LoadedRows},
     recognition::recognise,
     sources::{Source, Sources},
 };
-pub(crate) use self::{plan::plan, values::ValueFill};
+pub(crate) use self::{
+    of_source::{SourceLoad, SourceRows},
+    plan::plan,
+    values::ValueFill,
+};
 use super::{
     earlier_version::{EarlierVersion, Receiver, receivers},
     known_files::{self, has_all_columns, loaded_without_features, replaces_its_rows},
@@ -119,6 +125,8 @@ pub(crate) async fn ingest(
     let requested =
         requested.map(|file| RequestedFile { path: &file.path, hash: file.hash(), identity: file.identity });
     let requested: Vec<RequestedFile<'_>> = requested.collect();
+    // A load with the same name can have had other files, so only the first one is looked for.
+    let known = if request.once.is_some() { requested.get(..1).unwrap_or_default() } else { &requested };
     // Each round but the last skips a file that another load added meanwhile, follows an erasure of rows, or is one of a few
     // attempts. So the loop ends.
     loop {
@@ -137,7 +145,7 @@ pub(crate) async fn ingest(
             // The position is that of the load that was asked for. If only earlier versions lack files, there is none.
             let is_new = written.first().is_some_and(|written| written.view == asked_for.view.id);
             let position = requester.position.filter(|_| is_new);
-            let committed = match loading.commit(written, position).await {
+            let committed = match loading.commit(written, position, |command| command).await {
                 Err(Error::Refused(Refusal::CatalogChanged)) if attempt < ATTEMPTS => {
                     (receivers, attempt) = (find_receivers()?, attempt + 1);
                     continue;
@@ -156,9 +164,11 @@ pub(crate) async fn ingest(
         return match report_if_repeated(replica, notices, requester, request).await? {
             Some(report) => Ok(report),
             None => {
-                let report = report_already_loaded(&replica.meta(), &asked_for.view, &requested)?;
-                let files = requested.iter().map(|file| file.identity).collect();
-                let notices = [assumed, known_files::notices(replica, &asked_for.view, &files)].concat();
+                let report = report_already_loaded(&replica.meta(), &asked_for.view, known)?;
+                let files = known.iter().map(|file| file.identity).collect();
+                let of_files =
+                    request.once.is_none().then(|| known_files::notices(replica, &asked_for.view, &files));
+                let notices = [assumed, of_files.unwrap_or_default()].concat();
                 Ok(LoadReport { notices, ..report })
             }
         };
@@ -192,6 +202,12 @@ impl Loading<'_> {
         }
         if self.request.again {
             return Ok((sources.files.iter().collect(), identities.collect()));
+        }
+        if sources.is_named {
+            let is_known =
+                |first: &Source| self.replica.meta().load_of_file(view.history, &first.identity).is_some();
+            let read = if sources.files.first().is_some_and(is_known) { &[] } else { &sources.files[..] };
+            return Ok((read.iter().collect(), BTreeSet::new()));
         }
         let without_features = {
             let meta = self.replica.meta();
@@ -272,11 +288,13 @@ impl Loading<'_> {
     }
 
     /// Commits and records the written rows, with the erasable paths and hashes of the files. Returns `None` if another
-    /// load brought one of them meanwhile, or if rows were erased. Then nothing is committed.
+    /// load brought one of them meanwhile, or if rows were erased. Then nothing is committed. `wrap` makes the command of the loads
+    /// a part of another one.
     async fn commit(
         &self,
         written: Vec<Written<'_>>,
         position: Option<SessionPosition>,
+        wrap: impl FnOnce(Command) -> Command,
     ) -> Result<Option<Answered>> {
         (self.progress)(Progress { phase: "committing", done: 0, total: None, unit: "", rows: 0 });
         let commands = &self.replica.commands;
@@ -303,7 +321,7 @@ impl Loading<'_> {
             Some(load) => load.command(commitments.next(), Some(command))?,
             None => command,
         };
-        match commands.propose_with_texts(texts, position, command).await {
+        match commands.propose_with_texts(texts, position, wrap(command)).await {
             Err(Error::Refused(Refusal::FileAlreadyLoaded | Refusal::RowsErased)) => Ok(None),
             answered => answered.map(Some),
         }

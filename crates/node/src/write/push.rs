@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use arrow::array::{BooleanBufferBuilder, RecordBatch};
 use bytes::Bytes;
-use futures::FutureExt;
+use futures::{FutureExt, future::Either};
 use lineate_bulk::{Screen, Screened};
 use lineate_intake::{Intake, Notice, Reading};
 use lineate_replica::{ErasedEntities, Replica, RequestMemory, notice_of_erased, rules::Breaches};
@@ -17,8 +17,8 @@ use lineate_segment::{
     schema::{CanonicalRows, ViewSchema},
 };
 use lineate_state::{
-    PreparedPart, PreparedWrite, codec,
-    command::{Command, Reply, Request, Write},
+    PreparedPart, PreparedStep, PreparedWrite, codec,
+    command::{Command, Reply, Request, SourceStep, Write},
 };
 use lineate_types::{
     FileOptions, HistoryId, Principal, SessionPosition, TimestampUs, ViewDefinition, ViewId, limits,
@@ -80,17 +80,19 @@ pub struct Pusher {
 
 /// A view version that gets the rows.
 #[derive(Clone)]
-struct Target {
-    view: ViewDefinition,
-    intake: Intake,
+pub(super) struct Target {
+    pub(super) view: ViewDefinition,
+    pub(super) intake: Intake,
     /// `None` for the version that the caller named.
-    earlier: Option<EarlierVersion>,
+    pub(super) earlier: Option<EarlierVersion>,
 }
 
 /// Prepared rows.
 pub struct Push {
     command: Bytes,
     write: PreparedWrite,
+    /// The view and the step, if they are from its source.
+    step: Option<(ViewId, SourceStep)>,
     notices: Vec<Notice>,
     /// Counts the command and its rows until they are queued. `None` if they are small.
     memory: Option<RequestMemory>,
@@ -181,8 +183,9 @@ impl Pusher {
         let (screen, breaches) = (first.transpose()?.unwrap_or_default(), self.breaches.clone());
         let prepare = move || {
             let _memory = memory;
-            let batch = Batch { rows, first_row, breaches };
-            let (prepared, notices) = batch.prepare(targets.iter().zip(&of_views), screen)?;
+            let rows_of = |intake: &Intake| Ok(canonical(intake, rows.clone(), first_row)?.into_batch());
+            let (prepared, notices) =
+                Batch { first_row, breaches }.prepare(targets.iter().zip(&of_views), screen, rows_of)?;
             let (mut writes, parts): (Vec<Write>, Vec<PreparedPart>) = prepared.into_iter().unzip();
             let command = match writes.pop() {
                 Some(write) if writes.is_empty() => Command::Write(write),
@@ -202,10 +205,56 @@ impl Pusher {
                 memory: (!is_small).then(|| RequestMemory::in_use(2 * command.len())),
                 command: command.into(),
                 write: PreparedWrite { agent, position, erasures, parts },
+                step: None,
                 notices,
             })
         };
         if is_small { prepare() } else { spawn_computation(bytes, prepare).await? }
+    }
+
+    /// Encodes the step of a source, with the canonical rows for each version, and those for the view with its rejected messages. Returns
+    /// `None` if that is too large for a command.
+    ///
+    /// # Errors
+    /// This node does not lead, or the rules were changed.
+    pub(crate) async fn prepare_step(
+        &self,
+        rows: Vec<RecordBatch>,
+        (of_rejected, rejected): (ViewDefinition, RecordBatch),
+        step: SourceStep,
+    ) -> Result<Option<Push>> {
+        let (replica, targets) = (&self.replica, self.targets.clone());
+        let (agent, erased) = (replica.commands.agent(&self.principal).await?, replica.erased_keys().await?);
+        let newest =
+            self.view().ok_or_else(|| Error::Internal("no view version gets the rows of a source".into()))?;
+        let (view, screen) = (newest.id, Screen::of(replica, newest, &erased)?);
+        let of_views: Vec<ErasedEntities> =
+            targets.iter().map(|target| erased.of_view(replica, &target.view)).collect();
+        let erased_in_rejected = erased.of_view(replica, &of_rejected);
+        let bytes = rows.iter().chain([&rejected]).map(batch_bytes).sum();
+        let prepare = move || {
+            let (batch, mut rows) = (Batch { first_row: 0, breaches: Arc::default() }, rows.into_iter());
+            let rows_of =
+                |_: &Intake| rows.next().ok_or_else(|| Error::Internal("a version has no rows".into()));
+            let (mut prepared, notices) = batch.prepare(targets.iter().zip(&of_views), screen, rows_of)?;
+            let schema = ViewSchema::of(&of_rejected);
+            prepared.push(part(of_rejected.id, erased_in_rejected.leave_out(rejected, &schema)?.0, &schema)?);
+            prepared.retain(|(_, part)| part.rows.rows() > 0);
+            let (writes, parts): (Vec<Write>, Vec<PreparedPart>) = prepared.into_iter().unzip();
+            let (erasures, command) =
+                (erased.erasures().begun(), step.clone().command(view, Some(Command::WriteAll(writes))));
+            let known = Some(erasures).filter(|known| *known > 0);
+            let command =
+                codec::encode(&Request { agent, position: None, command, texts: None, erasures: known });
+            Ok((command.len() <= limits::COMMAND_BYTES).then(|| Push {
+                memory: Some(RequestMemory::in_use(2 * command.len())),
+                command: command.into(),
+                write: PreparedWrite { agent, position: None, erasures, parts },
+                step: Some((view, step)),
+                notices,
+            }))
+        };
+        spawn_computation(bytes, prepare).await?
     }
 
     /// Waits for the memory to prepare so many rows and bytes. Nulls and absent columns take memory, too.
@@ -240,17 +289,17 @@ impl Pusher {
     /// Returns an error if the disk is nearly full, or if rows arrive faster than they can be sealed. Then nothing was
     /// queued. The future returns an error if the rows are rejected, or if it is unknown whether they are committed.
     pub async fn write(&self, push: Push) -> Result<impl Future<Output = Result<Written>> + Send + use<>> {
-        let Push { command, write, notices, memory: _memory } = push;
+        let Push { command, write, step, notices, memory: _memory } = push;
         let answered = if FairQueue::is_needed(command.len()) {
             // Spawned so that a stalled client cannot hold the permit.
-            let queuing = tokio::spawn(self.clone().queue_with_permit(command, write).in_current_span());
+            let queuing =
+                tokio::spawn(self.clone().queue_with_permit(command, write, step).in_current_span());
             let answering = AbortOnDropHandle::new(queuing).await??;
             async move { answering.await? }.right_future()
         } else {
             self.wait_for_sealing().await?;
             self.wait_while_paused(Instant::now()).await;
-            self.replica.commands.check_space()?;
-            self.replica.commands.submit_write(command, write)?.left_future()
+            self.submit(command, write, step)?.left_future()
         };
         Ok(async move {
             let answered = answered.await?;
@@ -268,6 +317,7 @@ impl Pusher {
         self,
         command: Bytes,
         write: PreparedWrite,
+        step: Option<(ViewId, SourceStep)>,
     ) -> Result<JoinHandle<Result<Answered>>> {
         let since = Instant::now();
         let permit = loop {
@@ -279,9 +329,23 @@ impl Pusher {
                 break permit;
             }
         };
-        self.replica.commands.check_space()?;
-        let answered = self.replica.commands.submit_write(command, write)?;
-        Ok(tokio::spawn(answered.inspect(move |_| drop(permit))))
+        Ok(tokio::spawn(self.submit(command, write, step)?.inspect(move |_| drop(permit))))
+    }
+
+    fn submit(
+        &self,
+        command: Bytes,
+        write: PreparedWrite,
+        step: Option<(ViewId, SourceStep)>,
+    ) -> Result<impl Future<Output = Result<Answered>> + Send + use<>> {
+        let commands = &self.replica.commands;
+        commands.check_space()?;
+        Ok(match step {
+            None => Either::Left(commands.submit_write(command, write)?),
+            Some((view, step)) => {
+                Either::Right(commands.submit_step(command, PreparedStep { view, step, write })?)
+            }
+        })
     }
 
     /// Whether a push that has waited since some time must wait on for a fill or a release.
@@ -325,7 +389,12 @@ impl Pusher {
 }
 
 impl Target {
-    fn of(replica: &Replica, receiver: Receiver, reading: &Reading, options: &FileOptions) -> Self {
+    pub(super) fn of(
+        replica: &Replica,
+        receiver: Receiver,
+        reading: &Reading,
+        options: &FileOptions,
+    ) -> Self {
         let Receiver { view, earlier, second_keys } = receiver;
         let reading = EarlierVersion::reading(earlier.as_ref(), &view, reading);
         let intake = Intake::new(&view)
@@ -341,7 +410,6 @@ impl Target {
 
 /// One batch of a push.
 struct Batch {
-    rows: InputRows,
     first_row: u64,
     /// Those of the whole push.
     breaches: Arc<Mutex<Breaches>>,
@@ -352,18 +420,20 @@ type Part = (Write, PreparedPart);
 
 impl Batch {
     /// Returns the rows for each version and then the held ones, with the notices of the version that was asked for. Its rules decide for all.
+    /// `rows_of` returns the canonical rows for one version after the other.
     fn prepare<'t>(
         &self,
         targets: impl Iterator<Item = (&'t Target, &'t ErasedEntities)>,
         mut screen: Screen,
+        mut rows_of: impl FnMut(&Intake) -> Result<RecordBatch>,
     ) -> Result<(Vec<Part>, Vec<Notice>)> {
         let (mut parts, mut of_held, mut notices) = (Vec::new(), None, Vec::new());
         let mut stopped = BooleanBufferBuilder::new(0);
         for (target, erased) in targets {
             let intake = target.intake.anew();
-            let rows = canonical(&intake, self.rows.clone(), self.first_row);
-            let rows = rows.map_err(|error| EarlierVersion::explain(target.earlier.as_ref(), error))?;
-            let Screened { kept, held, breaches } = screen.next(rows.into_batch(), &mut stopped)?;
+            let rows =
+                rows_of(&intake).map_err(|error| EarlierVersion::explain(target.earlier.as_ref(), error))?;
+            let Screened { kept, held, breaches } = screen.next(rows, &mut stopped)?;
             let (rows, left_out) = erased.leave_out(kept, intake.schema())?;
             if parts.is_empty() {
                 notices = intake.notices().of_file("");

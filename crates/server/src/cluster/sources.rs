@@ -13,7 +13,11 @@ use super::Network;
 use crate::transport::origin::write_sender;
 
 /// Sends `Sources.List` in the name of this node, which may see all projects. The caller leaves out what its own client may not see.
-pub(super) async fn list(network: &Network, leader: PeerId, project: Option<Name>) -> Result<Vec<SourceStatus>, Status> {
+pub(super) async fn list(
+    network: &Network,
+    leader: PeerId,
+    project: Option<Name>,
+) -> Result<Vec<SourceStatus>, Status> {
     let (channel, envelope) = network.channel_to(leader)?;
     let project = project.map(|project| project.to_string()).unwrap_or_default();
     let mut request = Request::new(ListSourcesRequest { project, view: String::new() });

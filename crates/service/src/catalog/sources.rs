@@ -16,7 +16,9 @@ pub(crate) const NEEDS_SERVER: &str =
 pub(super) fn check(app: &App, file: &Definitions) -> Result<()> {
     for view in file.views.iter().filter(|_| !app.is_embedded()) {
         // The plan says what is wrong with the definition itself.
-        let Some(Ok(source)) = view.source.as_ref().map(|source| source.resolve(&view.name)) else { continue };
+        let Some(Ok(source)) = view.source.as_ref().map(|source| source.resolve(&view.name)) else {
+            continue;
+        };
         let checked = app.sources().check(&file.project, &source);
         checked.map_err(|why| Error::Invalid(format!("view `{}`: source: {why}", view.name)))?;
     }
@@ -35,7 +37,8 @@ pub(super) fn warn(app: &App, file: &Definitions, plan: &mut Plan) {
 
 /// A source with the settings of its kind.
 pub(super) fn message(source: &Source) -> view::Source {
-    let authored::Source { files, topic, format, table, cursor, delta, every, .. } = authored::Source::from(source);
+    let authored::Source { files, topic, format, table, cursor, delta, every, .. } =
+        authored::Source::from(source);
     let format = format.map(|format| match format {
         MessageFormat::Json => "json",
         MessageFormat::Avro => "avro",

@@ -10,7 +10,7 @@ use lineate_types::{NameError, VersionedName};
 
 use super::{
     live_models::{self, Readers, Written},
-    withdrawals,
+    sourced, withdrawals,
 };
 use crate::{
     App, Error, Result,
@@ -29,17 +29,29 @@ use crate::{
 /// One is invalid, or a node runs an earlier release.
 pub async fn check_file_options(app: &App, options: v1::FileOptions) -> Result<v1::CheckFileOptionsReply> {
     app.node().writes().check_file_options(&lineate_proto::file_options(Some(options))?).await?;
-    Ok(v1::CheckFileOptionsReply {})
+    Ok(v1::CheckFileOptionsReply::CURRENT)
 }
 
 /// Loads files. Streams progress, then the report.
 pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> {
-    let IngestRequest { view, files, again, position, run, columns, strict, file_options, replace, reason } =
-        request;
+    let IngestRequest {
+        view,
+        files,
+        again,
+        position,
+        run,
+        columns,
+        strict,
+        file_options,
+        replace,
+        reason,
+        once,
+    } = request;
+    let once = name_of_load(once, again, &replace)?;
     let requester = parse::requester(app.principal(), position)?;
     let reading = Reading { columns, is_strict: strict };
     let request = LoadRequest { again, ..load_request(app, &view, &files, &run, reading)? };
-    let (request, named) = (request.with_options(parse::file_options(file_options)?), view);
+    let (request, named) = (request.with_options(parse::file_options(file_options)?).once(once), view);
     let worker = app.clone();
     work::run(
         app,
@@ -84,6 +96,7 @@ pub fn plan(app: &App, request: IngestRequest) -> Result<Events<IngestPlanEvent>
         file_options,
         replace,
         reason: _,
+        once,
     } = request;
     if !replace.is_empty() {
         return Err(Error::Invalid(
@@ -92,7 +105,8 @@ pub fn plan(app: &App, request: IngestRequest) -> Result<Events<IngestPlanEvent>
     }
     let reading = Reading { columns, is_strict: strict };
     let request = LoadRequest { again, ..load_request(app, &view, &files, &run, reading)? };
-    let request = request.with_options(parse::file_options(file_options)?);
+    let request =
+        request.with_options(parse::file_options(file_options)?).once(name_of_load(once, again, &replace)?);
     let worker = app.clone();
     work::run(
         app,
@@ -155,6 +169,7 @@ pub fn fill(app: &App, request: FillRequest) -> Result<Events<FillEvent>> {
     trace::about("view", &view);
     let (project, view) = (app.project(reference.project)?, reference.name);
     results::check_write(app, project.as_ref(), &view.name)?;
+    sourced::check_load(app, project.as_ref(), &view.name)?;
     let from = match from_view.as_str() {
         "" => {
             (from_version > 0).then(|| VersionedName { name: view.name.clone(), version: Some(from_version) })
@@ -176,6 +191,17 @@ pub fn fill(app: &App, request: FillRequest) -> Result<Events<FillEvent>> {
     )
 }
 
+/// Checks the name of a load that is to happen once. It is empty if there is none.
+fn name_of_load(once: String, again: bool, replace: &str) -> Result<Option<String>> {
+    match once.is_empty() {
+        true => Ok(None),
+        false if again || !replace.is_empty() => Err(Error::Invalid(
+            "`once` says whether the files are loaded, so it does not go with `again` or `replace`; choose a new name instead".into(),
+        )),
+        false => Ok(Some(once)),
+    }
+}
+
 /// Checks the parts of a request with files, and the role of the caller in its project.
 fn load_request(
     app: &App,
@@ -189,6 +215,7 @@ fn load_request(
     let files = files.iter().map(load_file).collect::<Result<Vec<_>>>()?;
     let (project, view, run) = (app.project(reference.project)?, reference.name, app.checked_run(run)?);
     results::check_write(app, project.as_ref(), &view.name)?;
+    sourced::check_load(app, project.as_ref(), &view.name)?;
     Ok(LoadRequest { project, view, files, again: false, run, reading })
 }
 

@@ -15,6 +15,8 @@ mod retired;
 mod revised_queries;
 mod revisions;
 mod service_change;
+#[doc(hidden)]
+pub mod sources;
 pub mod watches;
 
 use std::{

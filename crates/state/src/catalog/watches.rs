@@ -7,7 +7,10 @@ use std::collections::BTreeMap;
 use lineate_types::{DurationUs, Hash, Name, ViewDefinition};
 use minicbor::{Decode, Encode};
 
-use super::Catalog;
+use super::{
+    Catalog,
+    sources::{self, Source},
+};
 pub use lineate_types::watch::{Action, Expectation, Metric, Rule};
 
 /// The end of the name of a view with held rows.
@@ -29,6 +32,9 @@ pub enum Watch {
     Check(#[n(0)] Check),
     #[n(2)]
     Monitor(#[n(0)] Monitor),
+    /// Since level 10.
+    #[n(3)]
+    Source(#[n(0)] Source),
 }
 
 /// What a view says about its rows.
@@ -160,6 +166,7 @@ impl Watch {
             Self::View(watch) => format!("view:{}", watch.view),
             Self::Check(check) => check.name.to_string(),
             Self::Monitor(Monitor { model, alias, .. }) => format!("model:{model}@{alias}"),
+            Self::Source(source) => sources::watch_name(&source.view),
         }
     }
 
@@ -182,6 +189,7 @@ impl Watch {
                 };
                 rules.iter().map(rule).chain(fresh.map(|fresh| format!("fresh: {fresh}"))).collect()
             }
+            Self::Source(source) => source.lines(),
             Self::Check(Check { every, fails, .. }) => {
                 vec![format!("every: {every}"), format!("fails: {fails}")]
             }
@@ -284,7 +292,9 @@ impl Catalog {
     pub(crate) fn orphaned_watches(&self) -> Vec<(Name, String)> {
         let projects = self.projects();
         let is_orphan = |DefinedWatch { project, watch, .. }: &DefinedWatch| match watch {
-            Watch::View(watch) => self.view_versions(project, &watch.view).is_empty(),
+            Watch::View(ViewWatch { view, .. }) | Watch::Source(Source { view, .. }) => {
+                self.view_versions(project, view).is_empty()
+            }
             _ => !projects.contains(&project),
         };
         self.watches.iter().filter(|(_, watch)| is_orphan(watch)).map(|(key, _)| key.clone()).collect()

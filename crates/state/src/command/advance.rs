@@ -3,7 +3,7 @@
 use lineate_types::{HistoryId, TimestampUs, ViewId};
 use minicbor::{Decode, Encode};
 
-use super::Command;
+use super::{Command, SourceStep};
 use crate::LoadId;
 
 /// Carries out a command only if the history of a view has a position, and moves it to the next one. So retries and former leaders change
@@ -19,7 +19,8 @@ pub struct Advance {
     /// The position afterwards.
     #[n(2)]
     pub next: ViewPosition,
-    /// The command that adds the rows up to there: a load into the view version. Since level 7, also the withdrawal of a refresh.
+    /// The command that adds the rows up to there: a load into the view version. Since level 7, also the withdrawal of a refresh. A
+    /// source has loads, or `WriteAll` with any number of writes.
     #[n(3)]
     pub command: Box<Command>,
 }
@@ -46,6 +47,10 @@ pub enum ViewPosition {
         #[n(1)]
         since: TimestampUs,
     },
+    /// A step of the source of the view, which says itself what it expects. Only for [`Advance::next`]. Since level 10.
+    #[doc(hidden)]
+    #[n(3)]
+    Source(#[n(0)] SourceStep),
 }
 
 /// What a command does to the refreshes of a derived view.
@@ -82,6 +87,14 @@ pub enum RefreshChange {
     },
 }
 
+impl SourceStep {
+    /// The command that makes this step of the source of a view, with the command that has its rows, if there are any.
+    pub fn command(self, view: ViewId, rows: Option<Command>) -> Command {
+        let command = Box::new(rows.unwrap_or(Command::WriteAll(Vec::new())));
+        Command::Advance(Advance { view, expected: None, next: ViewPosition::Source(self), command })
+    }
+}
+
 impl ViewPosition {
     /// The position that is stored.
     pub(crate) fn refresh(&self) -> RefreshPosition {
@@ -90,6 +103,9 @@ impl ViewPosition {
             // No refresh has the number 0, so this position would be refused.
             Self::Unchanged { since, .. } => {
                 RefreshPosition { number: 0, at: *since, up_to: *since, period: None }
+            }
+            Self::Source(_) => {
+                RefreshPosition { number: 0, at: TimestampUs::MIN, up_to: TimestampUs::MIN, period: None }
             }
         }
     }

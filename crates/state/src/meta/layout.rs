@@ -58,6 +58,10 @@ pub(super) const REFRESH_LOAD: u8 = b'D';
 pub(super) const WITHDRAWAL: u8 = b'w';
 /// `W` project `/` name → a rule, check or monitor.
 pub(super) const WATCH: u8 = b'W';
+/// `N` project `/` view → how far its source is committed.
+pub(super) const SOURCE: u8 = b'N';
+/// `K` project `/` view `/` tag of a path → a file that its source has read.
+pub(super) const SOURCE_FILE: u8 = b'K';
 /// `V` commit time → an evaluation that a server has computed.
 pub(super) const EVALUATION: u8 = b'V';
 /// `L` → the level of the store, and a release that supports it.
@@ -107,6 +111,16 @@ pub(super) fn withdrawal(at: TimestampUs) -> Vec<u8> {
 
 pub(super) fn watch(project: &Name, name: &str) -> Vec<u8> {
     text(WATCH, &format!("{project}/{name}"))
+}
+
+pub(super) fn source((project, view): &(Name, Name)) -> Vec<u8> {
+    text(SOURCE, &format!("{project}/{view}"))
+}
+
+pub(super) fn source_file((project, view): &(Name, Name), path: &Hash) -> Vec<u8> {
+    let mut key = text(SOURCE_FILE, &format!("{project}/{view}/"));
+    key.extend(path.as_bytes());
+    key
 }
 
 pub(super) fn evaluation(at: TimestampUs) -> Vec<u8> {

@@ -12,6 +12,7 @@ mod objects;
 mod refreshes;
 mod removal;
 mod restore;
+mod sources;
 mod texts;
 
 use std::{
@@ -52,6 +53,8 @@ pub use removal::erase::Text;
 pub use removal::remaining_rows::RowsHash;
 pub use removal::withdrawals::Withdrawal;
 use removal::withdrawals::WithdrawalIndex;
+#[doc(hidden)]
+pub use sources::StoredSource;
 pub use texts::{SpillFile, SpillWriter, Texts};
 
 /// The definitions and records of a store.
@@ -69,6 +72,7 @@ pub struct Meta {
     seals: BTreeMap<RunKey, (Hash, TimestampUs)>,
     refreshes: BTreeMap<HistoryId, Refreshes>,
     refresh_loads: refreshes::RefreshLoads,
+    sources: sources::Sources,
     withdrawals: WithdrawalIndex,
     datasets: BTreeMap<(Name, Name), Vec<DatasetState>>,
     models: BTreeMap<(Name, Name), Vec<ModelState>>,

@@ -53,6 +53,7 @@ impl Meta {
         meta.restore_watches(kv, tree)?;
         meta.restore_evaluations(kv, tree)?;
         meta.restore_refreshes(kv, tree)?;
+        meta.restore_sources(kv, tree)?;
         meta.restore_withdrawals(kv, tree)?;
         meta.restore_clock_corrections(kv, tree)?;
         meta.restore_texts_and_files(kv, tree, blobs, on_progress)?;

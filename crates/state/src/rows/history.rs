@@ -10,7 +10,7 @@ use lineate_types::{Hash, TimestampUs, ViewId, limits};
 use minicbor::{Decode, Encode};
 
 use super::ErasedRows;
-use crate::{LoadId, RunNumber};
+use crate::{LoadId, RunNumber, command::StreamedFrom};
 
 /// The rows of one history.
 #[derive(Debug, Default)]
@@ -112,6 +112,10 @@ pub struct RunSummary {
     /// The size of the encoded rows in the log.
     #[n(5)]
     pub bytes: u64,
+    /// Where a source has read some of them. Since level 10.
+    #[doc(hidden)]
+    #[n(6)]
+    pub streamed: Option<Vec<StreamedFrom>>,
 }
 
 impl RunSummary {
@@ -124,6 +128,7 @@ impl RunSummary {
             last_commit: first_commit,
             agents: BTreeMap::new(),
             bytes: 0,
+            streamed: None,
         }
     }
 

@@ -32,7 +32,7 @@ pub use stored::UnstoredRows;
 
 use crate::{
     Error, LoadId, Position, PreparedPart, Refusal, Result, codec,
-    command::{Compact, RemoveOldRows, RunKey, Seal},
+    command::{Compact, RemoveOldRows, RunKey, Seal, StreamedFrom},
 };
 
 /// The rows of a store.
@@ -72,6 +72,8 @@ pub struct RunToSeal {
     pub rows: u64,
     /// The commitment to the logical hash of its rows.
     pub hashes: Hash,
+    /// See [`Seal::sources`].
+    pub(crate) sources: Vec<Hash>,
 }
 
 impl Rows {
@@ -137,6 +139,7 @@ impl Rows {
         agent: Hash,
         write: &PreparedPart,
         rows: Range<usize>,
+        streamed: Option<&StreamedFrom>,
     ) -> Result<()> {
         let view = self.views.get(&write.view).ok_or_else(|| Error::no_view(write.view))?;
         let id = view.definition.history;
@@ -151,6 +154,9 @@ impl Rows {
         if is_first {
             let (rows, bytes) = (write.rows.rows() as u64, write.bytes as u64);
             run.summary.add(write.view, agent, rows, bytes, at.commit_time);
+            if let Some(streamed) = streamed {
+                streamed.add_to(run.summary.streamed.get_or_insert_default());
+            }
         }
         self.unsealed_bytes = (self.unsealed_bytes + run.rows.bytes()).saturating_sub(before);
         if is_last && run.is_full() {
@@ -191,6 +197,7 @@ impl Rows {
             summary: frozen.summary.clone(),
             rows: rows as u64,
             hashes: seal.hashes,
+            sources: seal.sources.clone().unwrap_or_default(),
         })
     }
 

@@ -92,6 +92,7 @@ fn commands() -> Vec<Command> {
             run: RunKey { history: HistoryId(2), run: RunNumber(6) },
             segment: segment(2, 1, 5),
             hashes: hash(22),
+            sources: None,
         }),
         Command::Load(Load {
             view: ViewId(3),

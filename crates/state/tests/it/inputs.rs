@@ -27,7 +27,7 @@ impl Host {
             let commit = lineate_segment::segment::SegmentCommit::Column(times);
             let segment = lineate_segment::SegmentInfo { commit, ..segment(history, 1, 1) };
             let run = RunKey { history: HistoryId(history), run: RunNumber(number) };
-            assert_eq!(self.apply(Command::Seal(Seal { run, segment, hashes })), Reply::Done);
+            assert_eq!(self.apply(Command::Seal(Seal { run, segment, hashes, sources: None })), Reply::Done);
         }
     }
 

@@ -27,6 +27,7 @@ mod retirement;
 mod row_erasure;
 mod runs;
 mod signing_key;
+mod sources;
 mod splits;
 mod state_hash;
 mod stored;

@@ -39,7 +39,7 @@ fn rejected_commands_leave_no_rows() {
         host.apply(damaged(vec![])),
         host.apply(damaged(vec![0; 64])),
         host.apply(damaged(encoded(&[("a", 1, 1)])[..40].to_vec())),
-        host.apply(Command::Seal(Seal { run, segment: output, hashes: Hash::of(b"rows") })),
+        host.apply(Command::Seal(Seal { run, segment: output, hashes: Hash::of(b"rows"), sources: None })),
         host.apply(Command::Compact(compact)),
         host.apply(Command::Freeze(vec![HistoryId(1)])),
     ];

@@ -119,7 +119,7 @@ pub(crate) fn dataset() -> CreateDataset {
     }
 }
 
-fn sealed(byte: u8, rows: u64) -> lineate_segment::segment::SegmentInfo {
+pub(crate) fn sealed(byte: u8, rows: u64) -> lineate_segment::segment::SegmentInfo {
     let times = TimeRange { min: TimestampUs(40), max: TimestampUs(1_001) };
     lineate_segment::segment::SegmentInfo { commit: SegmentCommit::Column(times), ..segment(1, byte, rows) }
 }
@@ -138,7 +138,7 @@ fn scripted_host() -> Host {
     host.write(1, &[("a", 3, 3)]);
     host.apply(Command::Freeze(vec![HistoryId(1)]));
     let run = RunKey { history: HistoryId(1), run: RunNumber(0) };
-    host.apply(Command::Seal(Seal { run, segment: sealed(20, 3), hashes: hash(60) }));
+    host.apply(Command::Seal(Seal { run, segment: sealed(20, 3), hashes: hash(60), sources: None }));
     host.load(1, &[1, 2], false);
     host.load(1, &[3], false);
     host.apply(Command::Compact(Compact {

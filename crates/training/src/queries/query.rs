@@ -216,7 +216,9 @@ fn is_statement(tokens: Tokens<'_>) -> bool {
     match tokens.as_slice() {
         [_] | [_, Token::Symbol('/' | '\\' | '.'), ..] => false,
         // The record of a source, `table public.accounts of crm`.
-        [table, _, Token::Symbol('.'), _, of, ..] if is_word_of(table, "table") && is_word_of(of, "of") => false,
+        [table, _, Token::Symbol('.'), _, of, ..] if is_word_of(table, "table") && is_word_of(of, "of") => {
+            false
+        }
         [.., Token::Symbol('.'), last] if is_word_of(last, EXTENSIONS) => has("select") && has("from"),
         // The end of `values 2.csv`.
         [.., Token::Number(last)] => {

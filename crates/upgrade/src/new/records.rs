@@ -291,6 +291,7 @@ impl<'a> Converter<'a> {
             rows: agents.values().sum(),
             agents,
             hashes: self.seal_hashes([seal.logical])?,
+            sources: None,
         });
         let id = self.append(&record, commit_time)?;
         let count = self.seals.entry(seal.history).or_default();

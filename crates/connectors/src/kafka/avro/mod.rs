@@ -29,7 +29,8 @@ use super::batch::{Emit, Message, NULL_VALUE, unreadable, with_content};
 
 /// The most schemas that are kept.
 const MOST_SCHEMAS: usize = 64;
-const NOT_FRAMED: &str = "the message is not Avro from a schema registry: it does not begin with a zero and the id of a schema";
+const NOT_FRAMED: &str =
+    "the message is not Avro from a schema registry: it does not begin with a zero and the id of a schema";
 
 pub(super) struct Avro {
     registry: Registry,
@@ -46,7 +47,11 @@ struct Schema {
 }
 
 impl Avro {
-    pub(super) fn new(url: &str, options: BTreeMap<String, String>, runtime: Handle) -> Result<Self, Failure> {
+    pub(super) fn new(
+        url: &str,
+        options: BTreeMap<String, String>,
+        runtime: Handle,
+    ) -> Result<Self, Failure> {
         let registry = Registry::new(url, options, runtime).map_err(Failure::Outage)?;
         Ok(Self { registry, schemas: BTreeMap::new() })
     }
@@ -83,7 +88,9 @@ impl Avro {
             Entry::Vacant(unknown) => unknown.insert(match self.registry.schema(id) {
                 Ok(texts) => Schema::new(id, &texts),
                 Err(Missing::Unusable(why)) => Err(why),
-                Err(Missing::Outage(why)) => return Err(Failure::Outage(format!("the schema registry {why}"))),
+                Err(Missing::Outage(why)) => {
+                    return Err(Failure::Outage(format!("the schema registry {why}")));
+                }
             }),
         })
     }
@@ -138,7 +145,8 @@ impl Schema {
             }
             decoder.flush()
         });
-        let batch = decoded?.map_err(|cause| cause.to_string())?.filter(|batch| batch.num_rows() == messages.len());
+        let batch =
+            decoded?.map_err(|cause| cause.to_string())?.filter(|batch| batch.num_rows() == messages.len());
         let batch = batch.ok_or("it is not one record")?;
         self.decoder = Some(decoder);
         Ok(batch)
@@ -176,7 +184,8 @@ mod tests {
 
     use super::*;
 
-    const SHOP: &str = r#"{"type": "record", "name": "bank.Shop", "fields": [{"name": "name", "type": "string"}]}"#;
+    const SHOP: &str =
+        r#"{"type": "record", "name": "bank.Shop", "fields": [{"name": "name", "type": "string"}]}"#;
     const PAYMENT: &str = r#"{"type": "record", "name": "Payment", "namespace": "bank", "fields": [
         {"name": "id", "type": {"type": "string", "logicalType": "uuid"}},
         {"name": "at", "type": {"type": "long", "logicalType": "local-timestamp-millis"}},
@@ -195,10 +204,16 @@ mod tests {
         let mut emit = |messages: Messages| -> Result<(), Failure> {
             let first = match messages.content {
                 Content::Arrow(batch) => {
-                    let values = batch.columns().iter().take(3).map(|column| array_value_to_string(column, 0).unwrap());
+                    let values = batch
+                        .columns()
+                        .iter()
+                        .take(3)
+                        .map(|column| array_value_to_string(column, 0).unwrap());
                     values.collect::<Vec<_>>().join(" ")
                 }
-                Content::Unreadable(rejected) => rejected[0].0.replace("the message does not fit schema 7: ", ""),
+                Content::Unreadable(rejected) => {
+                    rejected[0].0.replace("the message does not fit schema 7: ", "")
+                }
                 Content::Json(_) => panic!("not Avro"),
             };
             lines.push(format!("{} x {first}", messages.envelopes.len()));
@@ -226,14 +241,18 @@ mod tests {
         }
         let not_text: &[u8] = b"\x02\xff\x02\x00\x00";
         let found = chunks(&[GOOD, GOOD, not_text, GOOD]);
-        assert_eq!((&found[0], found[1].to_lowercase().contains("utf"), &found[2]), (&good(2), true, &good(1)));
+        assert_eq!(
+            (&found[0], found[1].to_lowercase().contains("utf"), &found[2]),
+            (&good(2), true, &good(1))
+        );
     }
 
     #[test]
     fn a_schema_that_cannot_be_decoded_says_why() {
         let refusal = |texts: &[String]| Schema::new(1, texts).err().unwrap();
         let pair = |name: &str, of: &str| {
-            let fields = [("a", of), ("b", of)].map(|(name, of)| serde_json::json!({"name": name, "type": of}));
+            let fields =
+                [("a", of), ("b", of)].map(|(name, of)| serde_json::json!({"name": name, "type": of}));
             serde_json::json!({"type": "record", "name": name, "fields": fields}).to_string()
         };
         assert_eq!(refusal(&[r#""string""#.into()]), "it is not a record");

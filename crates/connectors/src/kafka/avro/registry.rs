@@ -54,12 +54,19 @@ struct Reference {
 }
 
 impl Registry {
-    pub(super) fn new(url: &str, mut options: BTreeMap<String, String>, runtime: Handle) -> Result<Self, String> {
+    pub(super) fn new(
+        url: &str,
+        mut options: BTreeMap<String, String>,
+        runtime: Handle,
+    ) -> Result<Self, String> {
         let url = Url::parse(url).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
         let url = url.ok_or("`registry` of the connection must begin with https:// or http://")?;
-        let [username, password, authorities] = [USERNAME, PASSWORD, AUTHORITIES].map(|name| options.remove(name));
+        let [username, password, authorities] =
+            [USERNAME, PASSWORD, AUTHORITIES].map(|name| options.remove(name));
         if let Some(other) = options.keys().next() {
-            return Err(format!("there is no option `{other}`, only `{USERNAME}`, `{PASSWORD}` and `{AUTHORITIES}`"));
+            return Err(format!(
+                "there is no option `{other}`, only `{USERNAME}`, `{PASSWORD}` and `{AUTHORITIES}`"
+            ));
         }
         if password.is_some() && username.is_none() {
             return Err(format!("`{PASSWORD}` needs the option `{USERNAME}`"));
@@ -68,21 +75,30 @@ impl Registry {
         let client = Client::builder().redirect(Policy::none()).timeout(TIMEOUT).user_agent("lineate");
         let client = client.tls_built_in_root_certs(url.scheme() == "https" && authorities.is_none());
         let authorities = authorities.as_deref().map(read_authorities).transpose()?.unwrap_or_default();
-        let client = authorities.into_iter().fold(client, |client, authority| client.add_root_certificate(authority));
-        let client = client.build().map_err(|cause| format!("no client for the schema registry: {}", root_cause(&cause)))?;
+        let client =
+            authorities.into_iter().fold(client, |client, authority| client.add_root_certificate(authority));
+        let client = client
+            .build()
+            .map_err(|cause| format!("no client for the schema registry: {}", root_cause(&cause)))?;
         Ok(Self { url, username, password, client, runtime })
     }
 
     /// Returns the text of a schema, after those of the schemas that it refers to. Blocks.
     pub(super) fn schema(&self, id: u32) -> Result<Vec<String>, Missing> {
         let registered = self.get(self.request(&["schemas", "ids", &id.to_string()]))?;
-        let registered = registered.ok_or_else(|| Missing::Unusable("the registry does not know it".into()))?;
+        let registered =
+            registered.ok_or_else(|| Missing::Unusable("the registry does not know it".into()))?;
         let mut texts = Vec::new();
         self.add(registered, &mut BTreeSet::new(), &mut texts)?;
         Ok(texts)
     }
 
-    fn add(&self, registered: Registered, seen: &mut BTreeSet<Reference>, texts: &mut Vec<String>) -> Result<(), Missing> {
+    fn add(
+        &self,
+        registered: Registered,
+        seen: &mut BTreeSet<Reference>,
+        texts: &mut Vec<String>,
+    ) -> Result<(), Missing> {
         if let Some(other) = registered.schema_type.filter(|kind| kind != "AVRO") {
             return Err(Missing::Unusable(format!("it has the type {other:.50}, not AVRO")));
         }
@@ -96,7 +112,9 @@ impl Registry {
             let Reference { subject, version } = reference;
             let request = self.request(&["subjects", &subject, "versions", &version.to_string()]);
             let Some(referred) = self.get(request.query(&[("deleted", "true")]))? else {
-                let why = format!("it refers to version {version} of `{subject:.200}`, which the registry does not know");
+                let why = format!(
+                    "it refers to version {version} of `{subject:.200}`, which the registry does not know"
+                );
                 return Err(Missing::Unusable(why));
             };
             self.add(referred, seen, texts)?;
@@ -110,7 +128,8 @@ impl Registry {
         if let Ok(mut segments) = url.path_segments_mut() {
             segments.pop_if_empty().extend(path);
         }
-        let request = self.client.get(url).header(ACCEPT, "application/vnd.schemaregistry.v1+json, application/json");
+        let request =
+            self.client.get(url).header(ACCEPT, "application/vnd.schemaregistry.v1+json, application/json");
         match &self.username {
             Some(username) => request.basic_auth(username, self.password.as_ref()),
             None => request,
@@ -130,7 +149,9 @@ impl Registry {
                 Err(_) => " without a schema; check `registry` of the connection".to_owned(),
             },
             StatusCode::NOT_FOUND if code().is_some_and(|code| UNKNOWN.contains(&code)) => return Ok(None),
-            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => format!("; check `{USERNAME}` and `{PASSWORD}`"),
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
+                format!("; check `{USERNAME}` and `{PASSWORD}`")
+            }
             _ if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => String::new(),
             _ => "; check `registry` of the connection".to_owned(),
         };
@@ -143,7 +164,9 @@ async fn answer(request: RequestBuilder) -> Result<(StatusCode, Vec<u8>), String
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(unanswered)? {
         if body.len() + chunk.len() > ANSWER_BYTES {
-            return Err(format!("answers with more than {ANSWER_BYTES} bytes; check `registry` of the connection"));
+            return Err(format!(
+                "answers with more than {ANSWER_BYTES} bytes; check `registry` of the connection"
+            ));
         }
         body.extend_from_slice(&chunk);
     }
@@ -162,7 +185,8 @@ fn root_cause(error: &(dyn Error + 'static)) -> String {
 }
 
 fn read_authorities(path: &str) -> Result<Vec<Certificate>, String> {
-    let pem = std::fs::read(path).map_err(|cause| format!("the file for `{AUTHORITIES}` cannot be read: {cause}"))?;
+    let pem = std::fs::read(path)
+        .map_err(|cause| format!("the file for `{AUTHORITIES}` cannot be read: {cause}"))?;
     let authorities = Certificate::from_pem_bundle(&pem).ok().filter(|authorities| !authorities.is_empty());
     authorities.ok_or_else(|| format!("the file for `{AUTHORITIES}` has no certificate in PEM"))
 }

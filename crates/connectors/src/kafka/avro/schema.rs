@@ -64,7 +64,9 @@ impl<'a> Inliner<'a> {
                 Ok((json!({"type": "map", "values": values}), Shape::Blocks(Box::new(entry))))
             }
             (Value::Object(_), _) => match self.inline(&schema["type"], namespace, depth)? {
-                (Value::String(primitive), shape) if primitive != "string" && schema["logicalType"].is_string() => {
+                (Value::String(primitive), shape)
+                    if primitive != "string" && schema["logicalType"].is_string() =>
+                {
                     Ok((self.with_logical_type(json!({"type": primitive}), schema)?, shape))
                 }
                 inner => Ok(inner),
@@ -82,8 +84,10 @@ impl<'a> Inliner<'a> {
             "double" => Shape::Fixed(8),
             "bytes" | "string" => Shape::Bytes,
             _ => {
-                let defined = self.defined.get(&full_name(name, namespace)).or_else(|| self.defined.get(name)).cloned();
-                let (schema, around) = defined.ok_or_else(|| format!("it does not define the type `{name:.200}`"))?;
+                let defined =
+                    self.defined.get(&full_name(name, namespace)).or_else(|| self.defined.get(name)).cloned();
+                let (schema, around) =
+                    defined.ok_or_else(|| format!("it does not define the type `{name:.200}`"))?;
                 return self.inline(schema, &around, depth);
             }
         };
@@ -139,7 +143,8 @@ impl<'a> Inliner<'a> {
 
     fn spend(&mut self, bytes: usize) -> Result<(), String> {
         let left = self.bytes_left.checked_sub(bytes);
-        self.bytes_left = left.ok_or("it is too large once each name of a type is replaced by its definition")?;
+        self.bytes_left =
+            left.ok_or("it is too large once each name of a type is replaced by its definition")?;
         Ok(())
     }
 }

@@ -21,7 +21,10 @@ pub(super) enum Shape {
     /// An array. A map is one of records with a key and a value.
     Blocks(Box<Shape>),
     Record(Vec<Shape>),
-    Union { branches: Vec<Shape>, null_bytes: usize },
+    Union {
+        branches: Vec<Shape>,
+        null_bytes: usize,
+    },
 }
 
 /// A walk through one message.
@@ -49,7 +52,9 @@ impl Shape {
     fn null_bytes(&self) -> usize {
         match self {
             Self::Fixed(size) => VALUE_BYTES.saturating_add(*size),
-            Self::Record(fields) => fields.iter().map(Self::null_bytes).fold(VALUE_BYTES, usize::saturating_add),
+            Self::Record(fields) => {
+                fields.iter().map(Self::null_bytes).fold(VALUE_BYTES, usize::saturating_add)
+            }
             Self::Union { null_bytes, .. } => *null_bytes,
             _ => VALUE_BYTES,
         }

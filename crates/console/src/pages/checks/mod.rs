@@ -95,7 +95,9 @@ pub(crate) async fn list(visit: Visit) -> Result<Reply> {
     for state in results::STATES.into_iter().filter(|_| !all.is_empty()) {
         page = page.figure(&words::label(state), Cell::number(count(&all, state)));
     }
-    Ok(Reply::Page(page.wide(Section::new("Last results", table)).wide(sources.table()).elsewhere(last_elsewhere())))
+    Ok(Reply::Page(
+        page.wide(Section::new("Last results", table)).wide(sources.table()).elsewhere(last_elsewhere()),
+    ))
 }
 
 fn last_elsewhere() -> Section {

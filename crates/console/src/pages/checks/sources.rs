@@ -24,7 +24,8 @@ impl Sources {
 
     /// That of a view which has one.
     pub(in crate::pages) async fn of_view(app: &App, project: &str, view: &str) -> Self {
-        Self::read(app, ListSourcesRequest { project: String::new(), view: format!("{project}/{view}") }).await
+        Self::read(app, ListSourcesRequest { project: String::new(), view: format!("{project}/{view}") })
+            .await
     }
 
     async fn read(app: &App, request: ListSourcesRequest) -> Self {
@@ -49,7 +50,8 @@ impl Sources {
                 "stopped" => notices.push(Notice::bad(state)),
                 _ => notices.push(Notice::warning(state)),
             }
-            let doubt = status.doubt.as_ref().map(|doubt| format!("its source may have missed rows: {doubt}"));
+            let doubt =
+                status.doubt.as_ref().map(|doubt| format!("its source may have missed rows: {doubt}"));
             notices.extend(doubt.map(|doubt| Notice::bad(Cell::message(&doubt))));
             let rejects = || Notice::warning(Cell::from("Its source has rejected").and(rejected(status)));
             notices.extend((status.rejected > 0).then(rejects));
@@ -72,7 +74,8 @@ impl Sources {
             .add("Doubt", status.doubt.as_deref().map(Cell::remark))
             .add_all(status.notices.iter().map(|notice| ("Notice", Cell::remark(notice))));
         let check = format!("source:{view}");
-        let mut section = Section::new("Source", facts).beside(Cell::link(&check, links::check(project, &check)));
+        let mut section =
+            Section::new("Source", facts).beside(Cell::link(&check, links::check(project, &check)));
         if status.rejected > 0 && app.has_sql() {
             let query = format!("SELECT * FROM \"{project}\".\"{view}_rejected\" LIMIT 100");
             section = section.and(Block::text(Cell::link("Query the rejected messages", links::sql(&query))));
@@ -99,7 +102,8 @@ impl Sources {
             ]
         };
         let table = Table::new(&["State", "View", "Lag", "Position", "Rejected", "Error"]);
-        (!self.statuses.is_empty()).then(|| Section::new("Sources", table.rows(self.statuses.iter().map(row))))
+        (!self.statuses.is_empty())
+            .then(|| Section::new("Sources", table.rows(self.statuses.iter().map(row))))
     }
 }
 

@@ -107,7 +107,9 @@ impl Arguments {
 
     /// Warns if the backup is to be inside of the directory of an embedded store.
     pub(super) fn warn_if_inside(&self, store: &Path, format: Format) {
-        if let Some(directory) = self.directory.as_deref().filter(|path| remote::url_of(path).is_none() && is_inside(path, store)) {
+        if let Some(directory) =
+            self.directory.as_deref().filter(|path| remote::url_of(path).is_none() && is_inside(path, store))
+        {
             let text = format!(
                 "{} is inside of the store's directory, so it would be lost with the store; back up to another disk",
                 directory.display()

@@ -327,7 +327,9 @@ impl Report for Certified {
             page.note("this server is too old to compare the rows with their hashes, so only the script does: run it");
         }
         for (view, time) in &self.gaps {
-            page.note(&format!("{view} may lack or repeat rows, because a gap in its source was accepted at {time}"));
+            page.note(&format!(
+                "{view} may lack or repeat rows, because a gap in its source was accepted at {time}"
+            ));
         }
         if self.was_clock_ahead {
             page.note("it lacks the corrections of the store's clock, and reports values as wrong that depend on them");
@@ -336,7 +338,8 @@ impl Report for Certified {
 
     fn json(&self) -> Value {
         let Self { dataset, directory, rows, views, corrected, not_recomputed, was_clock_ahead, .. } = self;
-        let gaps = self.gaps.iter().map(|(view, time)| json!({"view": view, "accepted_at": time.to_string()}));
+        let gaps =
+            self.gaps.iter().map(|(view, time)| json!({"view": view, "accepted_at": time.to_string()}));
         json!({
             "dataset": dataset,
             "directory": directory.display().to_string(),

@@ -65,7 +65,9 @@ fn connection(item: Connection) -> Result<lineate_sources::Connection, String> {
         (None, Some(brokers), None) => System::Kafka { brokers, registry },
         (None, None, Some(kind)) if kind.eq_ignore_ascii_case("postgresql") => System::Postgresql,
         (None, None, Some(_)) => {
-            return Err("`database` must be `postgresql`; its address belongs in `secret_files: {uri: FILE}`".into());
+            return Err(
+                "`database` must be `postgresql`; its address belongs in `secret_files: {uri: FILE}`".into(),
+            );
         }
         _ => return Err("name exactly one of `url`, `kafka` and `database`".into()),
     };

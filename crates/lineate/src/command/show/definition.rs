@@ -334,7 +334,9 @@ fn source_document(source: &Source) -> Value {
         // Only a view with a created time may state it.
         ("known", Some(source.known.clone()).filter(|known| known != "arrival")),
     ];
-    Value::Object(settings.into_iter().filter_map(|(name, value)| Some((name.to_owned(), json!(value?)))).collect())
+    Value::Object(
+        settings.into_iter().filter_map(|(name, value)| Some((name.to_owned(), json!(value?)))).collect(),
+    )
 }
 
 fn aggregate_document(aggregate: &Aggregate) -> Value {

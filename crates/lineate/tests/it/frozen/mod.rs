@@ -13,16 +13,20 @@ mod level_8;
 #[rustfmt::skip]
 #[allow(warnings, clippy::all, reason = "frozen")]
 mod level_9;
+#[rustfmt::skip]
+#[allow(warnings, clippy::all, reason = "frozen")]
+mod level_10;
 
 use lineate_server::Release;
 use lineate_types::Hash;
 
 /// The level, the source and its hash.
-const PROGRAMS: [(u32, &str, &str); 4] = [
+const PROGRAMS: [(u32, &str, &str); 5] = [
     (6, include_str!("level_6.rs"), "27476f4a08e2f63440b2d58edfc09a9a95bafa900ddf21532228522bdcb2f540"),
     (7, include_str!("level_7.rs"), "d61192ed87ddebb8189dc5885a587bb909e2a3f39b7b315239a5b1a7cd86f085"),
     (8, include_str!("level_8.rs"), "d57e82ecd480ac0d625d9d800aa8e7a4a38f66790e1ea655012cfdb3c6de18ca"),
     (9, include_str!("level_9.rs"), "5fb18f781f702b370bdcf6d893f0bd76e2e699063c501e970cf8d729cd6ea951"),
+    (10, include_str!("level_10.rs"), "HASH10"),
 ];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -47,6 +51,12 @@ async fn the_program_of_level_8_works() {
 async fn the_program_of_level_9_works() {
     let directory = tempfile::tempdir().expect("a directory");
     Box::pin(level_9::main(directory.path())).await.expect("works");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_program_of_level_10_works() {
+    let directory = tempfile::tempdir().expect("a directory");
+    Box::pin(level_10::main(directory.path())).await.expect("works");
 }
 
 #[test]

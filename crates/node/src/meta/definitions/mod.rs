@@ -17,10 +17,11 @@ use lineate_state::{
     Refusal,
     catalog::{
         AlsoWritten, Change, ChangedAnswers, MovedWrites, Plan, Resolved, Revising, authored,
-        watches::WatchChange,
+        watches::{Watch, WatchChange},
     },
     command::{Command, Define, Reply},
     level::Level,
+    meta::Meta,
 };
 use lineate_types::{HistoryId, Name, Requester, ServiceDefinition};
 
@@ -264,6 +265,29 @@ fn of_writers(moved: &MovedWrites, has_rows: impl Fn(HistoryId) -> bool) -> Vec<
     has_rows(*from_history).then_some(running).into_iter().chain(also.iter().map(of_version)).collect()
 }
 
+/// The sources that have read something, and would start anew with something else.
+fn new_positions(meta: &Meta, resolved: &Resolved) -> Vec<ChangedAnswers> {
+    let new_position = |change: &WatchChange| {
+        let Some(Watch::Source(source)) = &change.watch else { return None };
+        let old =
+            meta.source(&change.project, &source.view).filter(|old| !old.source.shares_position(source))?;
+        let has_read =
+            old.position.is_some() || meta.files_of_source(&change.project, &source.view).is_some();
+        let difference = format!(
+            "it reads {source} from the start, and forgets how far it has read {}; the rows of the view stay",
+            old.source
+        );
+        let (from, to) = (change.name.clone(), change.name.clone());
+        has_read.then(|| ChangedAnswers {
+            from,
+            to,
+            differences: vec![difference],
+            histories: BTreeSet::new(),
+        })
+    };
+    resolved.watches.iter().flatten().filter_map(new_position).collect()
+}
+
 fn planned(
     replica: &Replica,
     file: &authored::Definitions,
@@ -306,6 +330,7 @@ fn planned(
         }
     }
     drop(rows);
+    plan.changed_answers.extend(new_positions(&replica.meta(), &plan.resolved));
     let updates = annotation_updates(replica, &file.project, &plan.changes, &plan.notes);
     add_to_plan(&mut plan.changes, &updates);
     let mut old_rows = Vec::new();

@@ -54,7 +54,8 @@ impl<'a> WritesHandle<'a> {
     /// An option is invalid, some nodes run an earlier release or do not answer, or this node does not lead.
     pub async fn check_file_options(self, options: &FileOptions) -> Result<()> {
         lineate_intake::check_file_options(options)?;
-        self.node.inner.replica.require_level(Level::FILES).await
+        let level = if options.needs_level_10() { Level::SOURCES } else { Level::FILES };
+        self.node.inner.replica.require_level(level).await
     }
 
     /// Loads files into a view atomically. Skips files that the history of the view already contains, unless the
@@ -85,6 +86,10 @@ impl<'a> WritesHandle<'a> {
         progress: OnProgress,
     ) -> Result<LoadReport> {
         let request = request.into();
+        if request.once.is_some() {
+            // An earlier release would ignore the name if it became the leader.
+            self.node.inner.replica.require_level(Level::SOURCES).await?;
+        }
         if replaced.is_some() {
             self.node.inner.replica.require_level(Level::WITHDRAWALS).await?;
         }
@@ -281,10 +286,16 @@ impl<'a> WritesHandle<'a> {
 
     /// Writes rows of a view version.
     pub fn pusher(self, principal: &Principal, view: &ViewDefinition) -> Pusher {
+        self.pusher_of(
+            principal,
+            vec![Receiver { view: view.clone(), earlier: None, second_keys: Vec::new() }],
+        )
+    }
+
+    pub(crate) fn pusher_of(self, principal: &Principal, receivers: Vec<Receiver>) -> Pusher {
         let Inner { replica, fair_queue, pauses, .. } = self.node.inner.as_ref();
-        let receiver = Receiver { view: view.clone(), earlier: None, second_keys: Vec::new() };
         let (fair_queue, reading) = (fair_queue.clone(), Reading::default());
-        Pusher::new(replica.clone(), fair_queue, pauses.clone(), principal.clone(), vec![receiver], &reading)
+        Pusher::new(replica.clone(), fair_queue, pauses.clone(), principal.clone(), receivers, &reading)
     }
 
     /// Writes rows of a view. If no version is named, those go to the newest one, and to earlier versions that a service still

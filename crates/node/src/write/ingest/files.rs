@@ -82,7 +82,10 @@ impl Files<'_> {
                 Counted { read, held: 0, untimed: without_created_time(schema, &rows), erased, breaches };
             Ok((slicer.slice(&rows)?, held, counted))
         };
-        let opened = files.iter().map(|file| intake.open(&file.open()?));
+        let opened = files.iter().map(|file| match file.may_lack_created_times {
+            true => intake.clone().known_at(file.known).open(&file.open()?),
+            false => intake.open(&file.open()?),
+        });
         read_ahead(opened, prepare, |read| {
             cancellation.check()?;
             let Source { path, upload, .. } =

@@ -42,6 +42,9 @@ pub(super) async fn recognise(
     replaced: Option<&WithdrawRequest>,
     cancellation: &Cancellation,
 ) -> Result<(Sources, Vec<Notice>)> {
+    if sources.is_named {
+        return Ok((sources, Vec::new()));
+    }
     let view = asked_for(receivers)?.view.clone();
     let recognition = Recognition {
         replica: replica.clone(),
@@ -87,7 +90,7 @@ impl Recognition {
         let may_be_table = files.len() == 1 && self.replica.meta().level() >= Level::REVISIONS;
         let would_count_twice = !replaces_its_rows(self.replica.meta().catalog(), &self.view);
         let mut by_content: BTreeMap<Hash, Vec<&mut Source>> = BTreeMap::new();
-        for file in files.iter_mut().filter(|file| !self.is_known(&file.identity)) {
+        for file in files.iter_mut().filter(|file| !file.is_sheet && !self.is_known(&file.identity)) {
             by_content.entry(file.hash()).or_default().push(file);
         }
         let (mut loaded, mut notices) =

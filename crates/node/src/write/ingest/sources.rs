@@ -5,7 +5,7 @@ use std::sync::Arc;
 use lineate_intake::{ForeignFile, Intake, Reading};
 use lineate_replica::Replica;
 use lineate_state::{command::SourceDraft, level::Level};
-use lineate_types::{FileOptions, Hash, Name, ViewDefinition, limits};
+use lineate_types::{FileOptions, Hash, Name, TimestampUs, ViewDefinition, limits};
 
 use crate::{
     Error, Result,
@@ -15,6 +15,11 @@ use crate::{
 
 /// The context of the hash that identifies a file with values in its path (`docs/formats/state.md`).
 const IDENTITY_DOMAIN: &str = "lineate 2026 partitioned file v1";
+/// The context of the hash that stands for the content of one of several sheets.
+const SHEET_DOMAIN: &str = "lineate 2026 sheet of a workbook v1";
+
+/// The context of the hash that identifies a file by the name of its load and its position in it.
+const ONCE_DOMAIN: &str = "lineate 2026 named load v1";
 
 /// The stored columns that come from the path of a file, with their values.
 pub(super) type PathValues = Vec<(Name, Option<String>)>;
@@ -28,12 +33,19 @@ pub(super) struct Source {
     /// What loads know it by: the hash of its bytes, and of the values in its path if the view takes any. Recognising it can change that.
     pub(super) identity: Hash,
     pub(super) values: PathValues,
+    /// Whether it is one of several sheets of a workbook. Then equal bytes do not mean equal rows.
+    pub(super) is_sheet: bool,
+    /// Whether the source of the view has read it. Then rows without a created time get `known`.
+    pub(super) may_lack_created_times: bool,
+    pub(super) known: Option<TimestampUs>,
 }
 
 /// All files of a request.
 #[derive(Clone)]
 pub(super) struct Sources {
     pub(super) files: Arc<[Source]>,
+    /// Whether the request has a name, which decides instead of the content whether a view has the files.
+    pub(super) is_named: bool,
     /// Those of the request and of the version that it names. Earlier versions use them too, so that all get the same values.
     options: FileOptions,
     replica: Replica,
@@ -69,11 +81,17 @@ impl Sources {
             files.map(|(file, upload)| Source::of(&view, &intake, file, upload?)).collect()
         });
         let files: Result<Arc<[Source]>> = opening.await?;
-        let files = files?;
+        let mut files = files?;
+        if let Some(name) = &request.once {
+            for (position, file) in (0_u64..).zip(Arc::make_mut(&mut files)) {
+                file.identity =
+                    Hash::in_domain(ONCE_DOMAIN, &[&position.to_le_bytes(), name.as_bytes()].concat());
+            }
+        }
         if files.iter().any(|file| file.identity != file.hash()) {
             replica.require_level(Level::FILES).await?;
         }
-        Ok(Self { files, options, replica: replica.clone() })
+        Ok(Self { files, is_named: request.once.is_some(), options, replica: replica.clone() })
     }
 
     /// How a version of the view reads these files. Those that are skipped can still settle what is ambiguous in the others.
@@ -101,7 +119,21 @@ impl Source {
         let opened = ForeignFile::open_as(upload.path(), &file.path)?;
         let format = opened.format()?.family();
         let values = path_values(view, intake, &opened)?;
-        Ok(Self { path: file.path, upload, format, identity: identity(hash, values.iter()), values })
+        let sheet = intake.sheet_used(&opened)?;
+        let of_sheet =
+            |name: &String| Hash::in_domain(SHEET_DOMAIN, &[&hash.as_bytes()[..], name.as_bytes()].concat());
+        let (identity, is_sheet) =
+            (identity(sheet.as_ref().map_or(hash, of_sheet), values.iter()), sheet.is_some());
+        Ok(Self {
+            path: file.path,
+            upload,
+            format,
+            identity,
+            values,
+            is_sheet,
+            may_lack_created_times: false,
+            known: None,
+        })
     }
 
     pub(super) fn open(&self) -> lineate_intake::Result<ForeignFile> {

@@ -58,7 +58,8 @@ impl ViewTable {
         session.catalog.check_has_rows(&view)?;
         let events_at = (name.shows == Shows::Events).then(|| session.present());
         if events_at.is_some() && view.identity.is_none() {
-            let is_written_by_users = holds_rows_of(&view).or(rejects_of(&view)).is_none() && view.derived().is_none();
+            let is_written_by_users =
+                holds_rows_of(&view).or(rejects_of(&view)).is_none() && view.derived().is_none();
             let give_one = if is_written_by_users { "give it one, or " } else { "" };
             return Err(Error::NotFound(format!(
                 "there is no table `{name}`, because {view} has no `identity`; {give_one}read all its rows from `{}__history`, which \

@@ -69,8 +69,10 @@ impl MessageSearch {
             }
         }
         for row in 0..rows.num_rows() {
-            let contents = columns.iter().filter(|column| column.is_valid(row)).map(|column| column.value(row));
-            let contents: Vec<&[u8]> = contents.filter(|content| *content != ERASED_MESSAGE.as_bytes()).collect();
+            let contents =
+                columns.iter().filter(|column| column.is_valid(row)).map(|column| column.value(row));
+            let contents: Vec<&[u8]> =
+                contents.filter(|content| *content != ERASED_MESSAGE.as_bytes()).collect();
             self.visit_message(&contents, &mut |key| visit(row, key));
         }
         Ok(())
@@ -80,7 +82,8 @@ impl MessageSearch {
     fn visit_message(&self, contents: &[&[u8]], visit: &mut dyn FnMut(&[u8])) {
         let texts: Option<Vec<&str>> = contents.iter().copied().map(as_text).collect();
         let Some(pieces) = texts.and_then(|texts| pieces_of(&texts)) else { return visit(ForeignKey::ANY) };
-        let columns: Vec<Values> = self.types.iter().map(|key_type| self.values(&pieces, *key_type)).collect();
+        let columns: Vec<Values> =
+            self.types.iter().map(|key_type| self.values(&pieces, *key_type)).collect();
         match columns.iter().map(Values::len).fold(1, usize::saturating_mul) {
             0 => {}
             1..=COMBINATIONS => combine(&mut vec![KEY_FORMAT_VERSION], &columns, visit),
@@ -260,8 +263,10 @@ mod tests {
 
     #[test]
     fn the_row_that_stands_for_an_erased_message_has_no_key() {
-        let errors: ArrayRef = Arc::new(StringArray::from(vec![Some(ERASED_MESSAGE), Some("error"), None, None]));
-        let keys: ArrayRef = Arc::new(BinaryArray::from_opt_vec(vec![None, None, Some(b"error".as_slice()), None]));
+        let errors: ArrayRef =
+            Arc::new(StringArray::from(vec![Some(ERASED_MESSAGE), Some("error"), None, None]));
+        let keys: ArrayRef =
+            Arc::new(BinaryArray::from_opt_vec(vec![None, None, Some(b"error".as_slice()), None]));
         let rows = RecordBatch::try_from_iter([("error", errors), ("message_key", keys)]).expect("fits");
         let search = MessageSearch::new(rows.schema().fields().to_vec(), vec![KeyType::String]);
         let mut with_keys = BTreeSet::new();

@@ -14,7 +14,8 @@ const NUMBER_BYTES: usize = 64;
 
 /// Calls `visit` with each value of a type that a piece can stand for.
 pub(super) fn visit_values(piece: &str, key_type: KeyType, visit: impl FnMut(KeyValue<'_>)) {
-    let decoded = if matches!(key_type, KeyType::Bytes | KeyType::Uuid) { decoded(piece) } else { Vec::new() };
+    let decoded =
+        if matches!(key_type, KeyType::Bytes | KeyType::Uuid) { decoded(piece) } else { Vec::new() };
     let values: Vec<KeyValue<'_>> = match key_type {
         // They have too many spellings.
         KeyType::Bool => vec![KeyValue::Bool(false), KeyValue::Bool(true)],
@@ -24,7 +25,10 @@ pub(super) fn visit_values(piece: &str, key_type: KeyType, visit: impl FnMut(Key
         }
         KeyType::Uuid => {
             let of_bytes = decoded.iter().filter_map(|bytes| Uuid::from_slice(bytes).ok());
-            of_bytes.chain(Uuid::try_parse(piece).ok()).map(|uuid| KeyValue::Uuid(uuid.into_bytes())).collect()
+            of_bytes
+                .chain(Uuid::try_parse(piece).ok())
+                .map(|uuid| KeyValue::Uuid(uuid.into_bytes()))
+                .collect()
         }
         _ if !may_be_number_or_time(piece) => Vec::new(),
         KeyType::Int64 => whole::<i64>(piece).map(KeyValue::Int64).into_iter().collect(),
@@ -37,7 +41,8 @@ pub(super) fn visit_values(piece: &str, key_type: KeyType, visit: impl FnMut(Key
 
 /// A quick test that every number, date and time passes.
 pub(super) fn may_be_number_or_time(text: &str) -> bool {
-    text.len() <= NUMBER_BYTES && text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first))
+    text.len() <= NUMBER_BYTES
+        && text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first))
 }
 
 /// The bytes that a text stands for in base64 and in hexadecimal digits.
@@ -49,9 +54,11 @@ fn decoded(text: &str) -> Vec<Vec<u8>> {
 
 /// Reads `17`, `017`, `17.0` and `1.7e1`.
 fn whole<T: TryFrom<i128>>(text: &str) -> Option<T> {
-    let without_zeros = text.split_once('.').filter(|(_, fraction)| fraction.bytes().all(|digit| digit == b'0'));
+    let without_zeros =
+        text.split_once('.').filter(|(_, fraction)| fraction.bytes().all(|digit| digit == b'0'));
     let exact = without_zeros.map_or(text, |(digits, _)| digits).parse::<i128>().ok();
-    let of_float = || text.parse::<f64>().ok().filter(|float| float.fract() == 0.0).map(|float| float as i128);
+    let of_float =
+        || text.parse::<f64>().ok().filter(|float| float.fract() == 0.0).map(|float| float as i128);
     T::try_from(exact.or_else(of_float)?).ok()
 }
 
@@ -73,7 +80,8 @@ fn times_us(text: &str) -> Vec<i64> {
         return vec![(seconds * 1e6).round() as i64];
     }
     let read = |spelling: String| {
-        let exact = spelling.parse::<TimestampUs>().or_else(|_| format!("{spelling}Z").parse::<TimestampUs>());
+        let exact =
+            spelling.parse::<TimestampUs>().or_else(|_| format!("{spelling}Z").parse::<TimestampUs>());
         exact.ok().map(|time| time.0).or_else(|| TimestampMicrosecondType::parse(&spelling))
     };
     spellings(text).into_iter().filter_map(read).collect()

@@ -8,8 +8,8 @@ use std::{
 use bytes::Bytes;
 use lineate_consensus::{BoxError, Checkpointing, Command, LogPosition, StateMachine};
 use lineate_state::{
-    Parts, Position, PreparedPart, PreparedWrite, Refusal, apply, apply_write, codec, command::Reply,
-    level::Release, meta::Meta, rows::Rows, sessions::Sessions,
+    Parts, Position, PreparedPart, PreparedStep, PreparedWrite, Refusal, apply, apply_step, apply_write,
+    codec, command::Reply, level::Release, meta::Meta, rows::Rows, sessions::Sessions,
 };
 use lineate_storage::kv::KvBatch;
 use lineate_types::TimestampUs;
@@ -124,14 +124,18 @@ impl Machine {
 impl StateMachine for Machine {
     fn apply(&mut self, command: Command, at: LogPosition) -> Result<Bytes, BoxError> {
         let position = Position { index: command.index, commit_time: command.commit_time };
-        let prepared = command.local.and_then(|local| local.downcast::<PreparedWrite>().ok());
+        let local = command.local.as_deref();
+        let step = local.and_then(|local| local.downcast_ref::<PreparedStep>());
+        let prepared =
+            local.and_then(|local| local.downcast_ref::<PreparedWrite>()).or(step.map(|step| &step.write));
         let payload = self.release.read(command.payload);
         let mut parts =
             Locked { state: &self.state, observers: &self.observers, slices: 0, is_to_be_hashed: false };
         self.is_whole = false;
-        let answer = match &prepared {
-            Some(write) => apply_write(&mut parts, position, write)?,
-            None => apply(&mut parts, position, &payload, &mut self.batch)?,
+        let answer = match (step, prepared) {
+            (Some(step), _) => apply_step(&mut parts, position, step, &mut self.batch)?,
+            (None, Some(write)) => apply_write(&mut parts, position, write)?,
+            (None, None) => apply(&mut parts, position, &payload, &mut self.batch)?,
         };
         let is_to_be_hashed = parts.is_to_be_hashed;
         self.is_whole = true;

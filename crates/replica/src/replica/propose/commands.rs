@@ -13,7 +13,7 @@ use lineate_consensus::{
 };
 use lineate_segment::segment::SegmentInfo;
 use lineate_state::{
-    Answer, PreparedWrite, Refusal, codec,
+    Answer, PreparedStep, PreparedWrite, Refusal, codec,
     command::{Command, Reply, Request, TextBlob},
     level::Release,
     meta::Meta,
@@ -279,6 +279,19 @@ impl Commands {
         write: PreparedWrite,
     ) -> Result<impl Future<Output = Result<Answered>> + Send + use<>> {
         Ok(answered(self.submit(None, command, Some(Box::new(write)))?))
+    }
+
+    /// Like [`Self::submit_write`], for the write of a source. Internal.
+    ///
+    /// # Errors
+    /// Returns an error if too many commands are in flight. Then nothing is queued.
+    #[doc(hidden)]
+    pub fn submit_step(
+        &self,
+        command: Bytes,
+        step: PreparedStep,
+    ) -> Result<impl Future<Output = Result<Answered>> + Send + use<>> {
+        Ok(answered(self.submit(None, command, Some(Box::new(step)))?))
     }
 
     /// Queues a command; with a term, for that term only.

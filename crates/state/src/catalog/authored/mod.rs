@@ -5,6 +5,7 @@ mod derived;
 mod files;
 #[cfg(test)]
 mod schema;
+mod source;
 mod view_fields;
 mod watches;
 
@@ -18,6 +19,7 @@ use serde::{
 
 pub use aggregates::{Aggregate, Aggregates, BucketValue, Fraction, Identity};
 pub use derived::{Derived, QueryColumn, QueryPlan, Refresh};
+pub use source::Source;
 use view_fields::ViewFields;
 pub use watches::{Check, Gate, Limit, Monitor};
 
@@ -183,6 +185,8 @@ pub struct View {
     pub rules: Vec<Rule>,
     /// How old its newest event time may be, such as `2h`.
     pub fresh: Option<String>,
+    /// Where a server reads its rows.
+    pub source: Option<Source>,
 }
 
 /// How the store computes the features of a view.

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::{
     Aggregate, Aggregates, Computation, CreatedTime, Derived, Feature, Identity, NaiveTimes, Refresh, Rule,
-    View, files::FileFields,
+    Source, View, files::FileFields,
 };
 
 /// The event time of a computed view that names none.
@@ -70,6 +70,8 @@ pub(super) struct ViewFields {
     rules: Vec<Rule>,
     /// Adds a check that fails if the newest event time is older than this, such as `2h`.
     fresh: Option<String>,
+    /// Where a server reads its rows: files, a topic or a table.
+    source: Option<Source>,
 }
 
 impl TryFrom<ViewFields> for View {
@@ -100,6 +102,7 @@ impl TryFrom<ViewFields> for View {
             files,
             rules: fields.rules,
             fresh: fields.fresh,
+            source: fields.source,
         })
     }
 }
@@ -145,6 +148,7 @@ impl ViewFields {
             ("from", !self.from.is_empty()),
             ("identity", self.identity.is_some()),
             ("files", self.files.is_some()),
+            ("source", self.source.is_some()),
             ("events", self.events.is_some()),
             ("aggregates", self.aggregates.is_some()),
         ];
@@ -170,6 +174,7 @@ impl ViewFields {
             ("identity", self.identity.is_some()),
             ("rules", !self.rules.is_empty()),
             ("fresh", self.fresh.is_some()),
+            ("source", self.source.is_some()),
         ];
         fields.into_iter().find(|(_, is_given)| *is_given).map(|(field, _)| field)
     }

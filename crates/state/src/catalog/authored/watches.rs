@@ -137,6 +137,7 @@ impl Definitions {
             files: None,
             rules: Vec::new(),
             fresh: None,
+            source: None,
         };
         Self { entities: vec![entity], views: vec![view], ..Self::of_project(project) }
     }

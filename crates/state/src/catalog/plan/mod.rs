@@ -7,6 +7,7 @@ mod entity;
 mod queries;
 mod service;
 mod size;
+mod source;
 mod view;
 mod view_change;
 mod watches;
@@ -30,7 +31,7 @@ use super::{
     on_demand::{self, CheckExpression},
     retention,
     revisions::{ExpressionEngine, OnlyCheck, Reviewer, Revising},
-    watches::WatchChange,
+    watches::{Watch, WatchChange},
 };
 use crate::{Error, level::Level};
 pub use queries::{PlanQuery, QueryOutcome};
@@ -74,6 +75,12 @@ pub struct Resolved {
 impl Resolved {
     /// The level of the store that these definitions need.
     pub fn level(&self) -> Level {
+        if self.views.iter().filter_map(|view| view.files.as_ref()).any(|files| files.needs_level_10()) {
+            return Level::SOURCES;
+        }
+        if self.watches.iter().flatten().any(|change| matches!(change.watch, Some(Watch::Source(_)))) {
+            return Level::SOURCES;
+        }
         let of_views = self.views.iter().map(|view| view.revision);
         match of_views.chain(self.services.iter().map(|service| service.revision)).max() {
             None | Some(Revision::FIRST) => {}

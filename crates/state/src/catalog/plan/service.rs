@@ -10,7 +10,7 @@ use lineate_types::{
 use super::{ChangeKind, Planner, check_limit, count, entity::show_keys};
 use crate::{
     Error,
-    catalog::{answers, authored, on_demand, service_change, watches::holds_rows_of},
+    catalog::{answers, authored, on_demand, service_change, sources::rejects_of, watches::holds_rows_of},
 };
 
 impl Planner<'_> {
@@ -88,6 +88,13 @@ impl Planner<'_> {
             return Err(Error::Invalid(format!(
                 "{view} has the rows that rules keep out of `{original}`, so no service may read it; `lineate fill {original} --from {}` releases them",
                 view.name
+            )));
+        }
+        let mut inputs = self.catalog.with_inputs(view).into_iter();
+        if let Some((view, original)) = inputs.find_map(|input| Some((input, rejects_of(input)?))) {
+            return Err(Error::Invalid(format!(
+                "{view} has the messages that the source of `{original}` has rejected, so no service may read it; \
+                 `lineate source retry {original}` converts them again"
             )));
         }
         for key in selection.keys.keys().chain(selection.key_features.keys()) {

@@ -49,8 +49,9 @@ impl Planner<'_> {
             }
             self.add_watch("monitor", name, Watch::Monitor(monitor));
         }
-        let has_results =
-            !checks.is_empty() || !monitors.is_empty() || views.iter().any(|view| view.fresh.is_some());
+        let has_results = !checks.is_empty()
+            || !monitors.is_empty()
+            || views.iter().any(|view| view.fresh.is_some() || view.source.is_some());
         let is_watched = has_results
             || self.before.watches().any(|known| known.project == self.project && known.watch.has_results());
         if is_watched && views.iter().any(|view| view.name.as_str() == RESULTS) {
@@ -72,7 +73,7 @@ impl Planner<'_> {
     }
 
     /// Adds, replaces or removes a watch. Returns what differs.
-    fn set_watch(&mut self, name: String, watch: Option<Watch>) -> (ChangeKind, Vec<String>) {
+    pub(super) fn set_watch(&mut self, name: String, watch: Option<Watch>) -> (ChangeKind, Vec<String>) {
         let present = self.before.watch(&self.project, &name).map(|defined| &defined.watch);
         if present == watch.as_ref() {
             return (ChangeKind::Unchanged, Vec::new());
@@ -122,7 +123,7 @@ impl Planner<'_> {
         if holds || self.catalog.held_versions(&view).last().is_some_and(|held| !is_in_file(held)) {
             self.held_view(authored)?;
         }
-        Ok(())
+        self.source(authored, &view)
     }
 
     /// Returns what a valid rule probably does not mean as it is written.
@@ -224,6 +225,7 @@ impl Planner<'_> {
             files: None,
             rules: Vec::new(),
             fresh: None,
+            source: None,
             ..of.clone()
         };
         self.own_view(&held)
@@ -243,7 +245,7 @@ impl Planner<'_> {
     }
 
     /// Plans a view that only the store writes, so there is no advice for its writers.
-    fn own_view(&mut self, view: &authored::View) -> Result<(), Error> {
+    pub(super) fn own_view(&mut self, view: &authored::View) -> Result<(), Error> {
         self.any_view(view)?;
         self.changes.last_mut().into_iter().for_each(|change| change.breaks.clear());
         Ok(())

@@ -91,6 +91,7 @@ impl Meta {
         for (assertion, predicate) in assertions.into_iter().zip(predicates) {
             self.assert(at, agent, assertion, predicate, batch)?;
         }
+        self.define_sources(&resolved, batch);
         self.change_watches(at, agent, resolved.watches.unwrap_or_default(), batch)?;
         Ok(Reply::Done)
     }

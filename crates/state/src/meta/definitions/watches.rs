@@ -6,7 +6,7 @@ use lineate_types::{Hash, Name};
 
 use crate::{
     Error, Position, Result,
-    catalog::watches::{DefinedWatch, WatchChange},
+    catalog::watches::{DefinedWatch, Watch, WatchChange},
     codec,
     level::Level,
     meta::{Meta, layout, ledger::ledger_state::erasable, unrecorded},
@@ -18,6 +18,9 @@ impl Meta {
     pub(super) fn check_watches(&self, changes: &[WatchChange]) -> Result<()> {
         for WatchChange { name, watch, note, .. } in changes {
             self.check_level(Level::WATCHES, "a rule, check or monitor")?;
+            if matches!(watch, Some(Watch::Source(_))) {
+                self.check_level(Level::SOURCES, "a source")?;
+            }
             if note.is_none() || watch.as_ref().is_some_and(|watch| watch.name() != *name) {
                 return Err(Error::Invalid(format!(
                     "the change of `{name}` lacks its description, or is of another watch"

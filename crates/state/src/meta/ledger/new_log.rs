@@ -18,12 +18,13 @@ use super::ledger_state::StoredRecord;
 use crate::{
     Error, Result, codec,
     command::ObjectName,
-    meta::{LedgerState, layout},
+    meta::{LedgerState, layout, sources},
     scan::scan_kind,
 };
 
 /// Begins a new ledger in the stored state of a tree, which has the entries of `ledger`. They are stored as pairs again, because
-/// ledger files depend on the places of their entries. The new store has no objects. If this is interrupted, the tree is unusable.
+/// ledger files depend on the places of their entries. The new store has no objects, and its sources are paused.
+/// If this is interrupted, the tree is unusable.
 ///
 /// # Errors
 /// The ledger has no first record yet, it is damaged, or the tree cannot be written.
@@ -53,6 +54,7 @@ pub fn begin_new_log(
         batch.delete(layout::announced_object(name.term));
         Ok(())
     })?;
+    sources::pause_all(kv, tree, &mut batch)?;
     let mut of_file = 0;
     for file in ledger.files() {
         batch.delete(layout::ledger_file(of_file));

@@ -276,13 +276,25 @@ impl Meta {
         run_to_seal: RunToSeal,
         batch: &mut KvBatch,
     ) -> Result<()> {
-        let RunToSeal { run, summary, rows, hashes } = run_to_seal;
+        let RunToSeal { run, summary, rows, hashes, sources } = run_to_seal;
         let RunSummary { view, earlier_views, first_commit, last_commit, agents, .. } = summary;
         if self.catalog.view_by_id(view).is_some_and(|view| view.copy().is_some()) {
             return Ok(());
         }
         let (project, view) = self.project_and_record(view)?;
         let earlier_views = earlier_views.iter().map(|view| Ok(self.project_and_record(*view)?.1));
+        let source = |path| {
+            let (project, path) = (project.clone(), erasable(path));
+            Record::Source(record::Source {
+                project,
+                path,
+                file: None,
+                foreign: None,
+                run: None,
+                read_as: None,
+            })
+        };
+        let sources: Vec<Record> = sources.into_iter().map(source).collect();
         let record = Record::Seal(record::Seal {
             project,
             view,
@@ -292,7 +304,15 @@ impl Meta {
             rows,
             agents: agents.into_iter().map(|(agent, rows)| (erasable(agent), rows)).collect(),
             hashes: erasable(hashes),
+            sources: (!sources.is_empty()).then(|| sources.iter().map(Record::id).collect()),
         });
+        if !sources.is_empty() {
+            self.check_level(Level::SOURCES, "a seal of a source")?;
+            record.check()?;
+        }
+        for source in &sources {
+            self.ledger.append(source, at.commit_time, batch)?;
+        }
         let id = self.ledger.append(&record, at.commit_time, batch)?;
         batch.put(layout::seal(run), codec::encode(&(id, first_commit)));
         self.seals.insert(run, (id, first_commit));

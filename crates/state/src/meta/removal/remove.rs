@@ -18,7 +18,7 @@ use lineate_types::{
 
 use crate::{
     Error, Position, Refusal, Result,
-    catalog::watches::holds_rows_of,
+    catalog::{sources::rejects_of, watches::holds_rows_of},
     codec,
     command::{Remove, RemoveEntity, Reply},
     meta::unrecorded,
@@ -173,6 +173,7 @@ impl Meta {
             batch.put(layout::erased(), codec::encode(&at.index));
         }
         self.forget_orphaned_watches(batch);
+        self.forget_orphaned_sources(batch);
         self.catalog.changed();
         self.put_catalog(batch);
         Ok(Removed { reply: Reply::Recorded { record: last }, histories: unread })
@@ -318,8 +319,11 @@ impl Meta {
                 let computed = self.catalog.views().filter(|other| other.inputs().contains(&view.id));
                 let versions = self.catalog.view_versions(&view.project, &view.name);
                 let is_last = versions.iter().all(|version| !stays(self.view_record(version.id)));
-                let computed =
-                    computed.chain(self.catalog.held_versions(view).into_iter().filter(|_| is_last));
+                let beside = [
+                    self.catalog.held_versions(view),
+                    self.catalog.rejected_versions(&view.project, &view.name),
+                ];
+                let computed = computed.chain(beside.concat().into_iter().filter(|_| is_last));
                 let computed = computed.filter(|other| stays(self.view_record(other.id)));
                 let computed = computed.map(|other| format!("view:{other}"));
                 services.map(|service| format!("service:{service}")).chain(computed).collect()
@@ -375,7 +379,7 @@ impl Meta {
         let mut titles_of_views = Vec::new();
         // A view comes after its inputs, and is removed before them.
         for view in self.catalog.views() {
-            let original = holds_rows_of(view).and_then(|name| Name::new(name).ok());
+            let original = holds_rows_of(view).or(rejects_of(view)).and_then(|name| Name::new(name).ok());
             let originals =
                 original.map(|name| self.catalog.view_versions(&view.project, &name)).unwrap_or_default();
             let is_orphaned =

@@ -27,7 +27,7 @@ pub(super) const SOURCES: SystemTable = SystemTable {
 
 fn sources(session: &Session) -> Result<Vec<Row>> {
     let node = session.served.node.clone();
-    let all = session.served.wait(async move { node.sources().known_to_leader(None).await })??;
+    let all = session.served.wait(async move { node.sources().known_to_leader(None, None).await })??;
     let visible = all.into_iter().filter(|status| session.may_read(Some(&status.project)));
     let rows = visible.map(|status| {
         row![

@@ -1,0 +1,39 @@
+//! What the readers of sources hand over, and what is known about a source.
+
+use arrow::array::RecordBatch;
+use bytes::Bytes;
+pub use lineate_replica::api::{SourceState, SourceStatus};
+use lineate_types::TimestampUs;
+
+/// Messages or rows of a source, in its order. There is an envelope for each.
+#[derive(Debug, Clone)]
+pub struct Messages {
+    /// Where each is from.
+    pub envelopes: Vec<Envelope>,
+    /// What each says.
+    pub content: Content,
+}
+
+/// The content of some messages.
+#[derive(Debug, Clone)]
+pub enum Content {
+    /// What should be one JSON object each. Anything else is rejected.
+    Json(Vec<Bytes>),
+    /// One row each. A boolean column `__deleted` marks deletions.
+    Arrow(RecordBatch),
+    /// They are rejected: why, and their bytes if they have any.
+    Unreadable(Vec<(String, Option<Bytes>)>),
+}
+
+/// What a source knows about a message beside its content.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Envelope {
+    /// Its key in the view of rejected messages. No other message of the source has it. That of a topic ends with `/PARTITION/OFFSET`.
+    pub place: String,
+    /// The timestamp of the message, the cursor of the row, or the time of its snapshot or table version.
+    pub time: Option<TimestampUs>,
+    /// Its partition and its offset, if it is from a topic.
+    pub offset: Option<(i32, i64)>,
+    /// Its key, if it is from a topic and has one.
+    pub key: Option<Bytes>,
+}

@@ -1,0 +1,190 @@
+//! Commits what sources have read, and says how far they are (`docs/design/sources.md`). `lineate-sources` runs their tasks. Internal.
+
+mod leader;
+mod rejected;
+mod retry;
+mod spool;
+mod writer;
+
+use std::collections::BTreeMap;
+
+use lineate_state::{
+    catalog::sources::{Origin, Source},
+    command::{SourceMode, SourceStep},
+    meta::{Meta, StoredSource},
+};
+use lineate_types::{DurationUs, Hash, Name, Principal, TimestampUs, VersionedName, ViewId};
+
+use crate::{
+    Error, Node, Result,
+    api::{ForeignName, SourceState, SourceStatus},
+};
+pub use crate::{work::sources::Observation, write::SourceFile};
+pub use retry::Retried;
+pub use spool::SpooledRows;
+pub use writer::{FileOutcome, SourceWriter};
+
+/// The sources of views. Returned by [`Node::sources`].
+#[derive(Clone, Copy)]
+pub struct SourcesHandle<'a> {
+    node: &'a Node,
+}
+
+impl Node {
+    /// The sources of views. Internal.
+    #[doc(hidden)]
+    pub fn sources(&self) -> SourcesHandle<'_> {
+        SourcesHandle { node: self }
+    }
+}
+
+impl SourcesHandle<'_> {
+    /// The sources of a project or of all, or the source of one view. Only the leader knows more than what is stored.
+    async fn status(self, project: Option<&Name>, view: Option<&Name>) -> Result<Vec<SourceStatus>> {
+        // Before the state is read, so that what an observation calls complete is in it.
+        let observations = self.node.observations().lock().clone();
+        let up_to = rejected::read_point(self.node).await?;
+        let mut all = self.without_counts(project, &observations);
+        all.retain(|status| view.is_none_or(|view| *view == status.view));
+        for status in &mut all {
+            status.rejected = rejected::count(self.node, &status.project, &status.view, up_to).await?;
+        }
+        Ok(all)
+    }
+
+    /// The lag of each source that has one, with its project and view. Empty unless this node leads.
+    pub fn lags(self) -> Vec<(Name, Name, DurationUs)> {
+        if !self.node.health().log().leads {
+            return Vec::new();
+        }
+        let observations = self.node.observations().lock().clone();
+        let all = self.without_counts(None, &observations).into_iter();
+        // What is stored is outdated if the source was quiet.
+        let all = all.filter(|status| status.is_observed || status.state != SourceState::Following);
+        all.filter_map(|status| Some((status.project, status.view, status.lag?))).collect()
+    }
+
+    /// What is stored about the source of a view.
+    ///
+    /// # Errors
+    /// The view does not exist, or has no source.
+    pub fn stored(self, project: &Name, view: &Name) -> Result<StoredSource> {
+        stored_in(&self.node.meta().read(), project, view).map(|(_, stored)| stored.clone())
+    }
+
+    /// What the task of a source has seen, if it runs here.
+    pub fn observation(self, project: &Name, view: &Name) -> Option<Observation> {
+        self.node.observations().lock().get(&(project.clone(), view.clone())).cloned()
+    }
+
+    /// Changes what the task of a source has seen.
+    pub fn observe(self, project: &Name, view: &Name, change: impl FnOnce(&mut Observation)) {
+        change(self.node.observations().lock().entry((project.clone(), view.clone())).or_default());
+    }
+
+    /// Forgets it, because the task has ended.
+    pub fn forget(self, project: &Name, view: &Name) {
+        self.node.observations().lock().remove(&(project.clone(), view.clone()));
+    }
+
+    /// Commits a step without rows. `gap` describes one that the principal accepts, for the ledger.
+    ///
+    /// # Errors
+    /// The view has no source, the step is outdated, or this node does not lead.
+    pub async fn step(
+        self,
+        principal: &Principal,
+        (project, view): (&Name, &Name),
+        step: SourceStep,
+        gap: Option<&str>,
+    ) -> Result<()> {
+        let id = stored_in(&self.node.meta().read(), project, view)?.0;
+        let (node, principal, gap) = (self.node.clone(), principal.clone(), gap.map(str::to_owned));
+        let commit = |_| async move {
+            let commands = &node.replica().commands;
+            let texts =
+                commands.store_texts(&principal, gap.as_deref().map(str::as_bytes).as_slice()).await?;
+            let step = SourceStep { gap: texts.commitments().first().copied(), ..step };
+            commands.propose_with_texts(texts, None, step.command(id, None)).await.map(drop)
+        };
+        self.node.tasks().work(commit).await
+    }
+
+    /// The tags under which the state knows texts about files. They can only be computed with the secret of the store.
+    ///
+    /// # Errors
+    /// This node does not lead.
+    pub async fn tags(self, texts: &[String]) -> Result<Vec<Hash>> {
+        let names: Vec<_> =
+            texts.iter().map(|text| ForeignName::new("file of a source", [text.as_str()])).collect();
+        self.node.replica().import_tags(&names).await
+    }
+
+    fn without_counts(
+        self,
+        project: Option<&Name>,
+        observations: &BTreeMap<(Name, Name), Observation>,
+    ) -> Vec<SourceStatus> {
+        let (now, leads) = (self.node.time().now(), self.node.health().log().leads);
+        let meta = self.node.meta().read();
+        let wanted = meta.catalog().sources().filter(|(of, _)| project.is_none_or(|project| project == *of));
+        let status = |(project, source): (&Name, &Source)| {
+            let stored = meta.source(project, &source.view)?;
+            let observed = observations.get(&(project.clone(), source.view.clone())).filter(|_| leads);
+            Some(status_of(&meta, stored, observed, now))
+        };
+        wanted.filter_map(status).collect()
+    }
+}
+
+/// The newest version of a view, and what is stored about its source.
+fn stored_in<'m>(meta: &'m Meta, project: &Name, view: &Name) -> Result<(ViewId, &'m StoredSource)> {
+    let id = meta.catalog().view(project, &VersionedName { name: view.clone(), version: None })?.id;
+    match meta.source(project, view).filter(|_| meta.catalog().source(project, view).is_some()) {
+        Some(stored) => Ok((id, stored)),
+        None => Err(Error::NotFound(format!("view `{view}` has no source; add `source` to its definition"))),
+    }
+}
+
+fn status_of(
+    meta: &Meta,
+    stored: &StoredSource,
+    observed: Option<&Observation>,
+    now: TimestampUs,
+) -> SourceStatus {
+    let StoredSource { project, source, mode, position, .. } = stored;
+    let seen = observed.cloned().unwrap_or_default();
+    let failure = seen.failure.filter(|_| *mode == SourceMode::Running);
+    let (state, error) = match (mode, &failure) {
+        (SourceMode::Paused, _) => (SourceState::Paused, None),
+        (SourceMode::Stopped(why), _) => (SourceState::Stopped, Some(why.clone())),
+        (SourceMode::Running, Some((why, _))) => (SourceState::Retrying, Some(why.clone())),
+        (SourceMode::Running, None) => (SourceState::Following, None),
+    };
+    let position = match (&source.origin, meta.files_of_source(project, &source.view).map(BTreeMap::len)) {
+        (Origin::Files { .. }, Some(1)) => "1 file".to_owned(),
+        (Origin::Files { .. }, Some(files)) => format!("{files} files"),
+        _ => position.as_ref().map(|position| position.shown.clone()).unwrap_or_default(),
+    };
+    let microseconds = |since: std::time::Instant| {
+        DurationUs(i64::try_from(since.elapsed().as_micros()).unwrap_or(i64::MAX))
+    };
+    SourceStatus {
+        project: project.clone(),
+        view: source.view.clone(),
+        origin: source.to_string(),
+        state,
+        is_observed: observed.is_some(),
+        position,
+        behind: seen.behind.filter(|_| state == SourceState::Following),
+        lag: seen
+            .complete_until
+            .max(stored.complete_until)
+            .map(|time| DurationUs(now.0.saturating_sub(time.0).max(0))),
+        rejected: 0,
+        error,
+        retrying_for: failure.map(|(_, since)| microseconds(since)),
+        doubt: seen.doubt,
+        notices: [seen.of_reader, seen.of_rows].concat(),
+    }
+}

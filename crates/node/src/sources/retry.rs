@@ -1,0 +1,221 @@
+//! Converts rejected messages again. One command adds the rows of those that fit now, and deletes them from the rejected ones.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
+
+use arrow::{
+    array::{ArrayRef, AsArray, BooleanArray, RecordBatch},
+    compute::{filter_record_batch, max, min},
+    datatypes::TimestampMicrosecondType,
+};
+use lineate_intake::values;
+use lineate_replica::read::WantedRows;
+use lineate_segment::{
+    schema::{EntityKeys, ViewSchema},
+    segment::TimeRange,
+};
+use lineate_state::{
+    catalog::sources::Origin,
+    command::{Offsets, SourceStep, StreamedFrom},
+};
+use lineate_types::{BucketRange, EntityKey, EventIdentity, KeyType, KeyValue, TimestampUs, ViewDefinition};
+
+use super::{SourceWriter, rejected};
+use crate::{
+    Error, Result,
+    api::{Content, Messages},
+    write::{Converted, Rejected, RejectedChange},
+};
+
+/// The most bytes of payloads in one command.
+const PAYLOAD_BYTES: usize = 1024 * 1024;
+/// The most messages in one command.
+const MESSAGES: usize = 1_024;
+/// The error of a message that fits, but must not win over a later one.
+const SUPERSEDED: &str = "it fits now, but a row with the same keys and times was written since, which may be its correction; \
+                          push it yourself if it should win, and discard it here";
+
+/// What a retry has done.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Retried {
+    /// The messages or files that are no longer rejected.
+    pub repaired: u64,
+    /// The others.
+    pub still_rejected: u64,
+}
+
+/// A rejected message with a payload, without its content.
+struct Listed {
+    rejected_at: TimestampUs,
+    place: String,
+    bytes: usize,
+}
+
+impl SourceWriter<'_> {
+    /// The number of messages that are rejected now.
+    ///
+    /// # Errors
+    /// The cluster has no leader, or a segment is damaged.
+    pub async fn count_rejected(&self) -> Result<u64> {
+        let up_to = rejected::read_point(self.node).await?;
+        rejected::count(self.node, &self.stored.project, &self.stored.source.view, up_to).await
+    }
+
+    /// Converts the rejected messages again that have a payload of text, in the order in which they were read. Returns how many fit.
+    ///
+    /// # Errors
+    /// Those of [`Self::write`]. Some may be repaired then.
+    pub async fn retry(&mut self) -> Result<u64> {
+        let (up_to, view) = (rejected::read_point(self.node).await?, self.targets.rejected.clone());
+        let list = |all: &mut Vec<Listed>, rows: RecordBatch| {
+            let listed = |Rejected { envelope, payload, rejected_at, .. }| {
+                let bytes = payload?.len() + envelope.key.map_or(0, |key| key.len());
+                Some(Listed { rejected_at, place: envelope.place, bytes })
+            };
+            all.extend(Rejected::of_rows(&rows)?.into_iter().filter_map(listed));
+            Ok(())
+        };
+        let mut all = rejected::read(self.node, &view, up_to, None, Rejected::COLUMNS, list).await?;
+        all.sort_by(|a, b| {
+            a.rejected_at.cmp(&b.rejected_at).then_with(|| numbered(&a.place).cmp(numbered(&b.place)))
+        });
+        let (mut repaired, mut rest) = (0, all.as_slice());
+        while !rest.is_empty() {
+            let mut bytes = 0;
+            let fits = |one: &&Listed| {
+                bytes += one.bytes;
+                bytes <= PAYLOAD_BYTES
+            };
+            let count = rest.iter().take(MESSAGES.min(self.most_messages())).take_while(fits).count().max(1);
+            let some;
+            (some, rest) = rest.split_at(count);
+            let key = |one: &Listed| EntityKey::encode(&[KeyValue::String(&one.place)]).ok();
+            let keys = Some(some.iter().filter_map(key).collect());
+            let add = |found: &mut BTreeMap<String, Rejected>, rows: RecordBatch| {
+                found.extend(
+                    Rejected::of_rows(&rows)?.into_iter().map(|one| (one.envelope.place.clone(), one)),
+                );
+                Ok(())
+            };
+            // At the present, since some may have been erased or discarded meanwhile.
+            let present = rejected::read_point(self.node).await?;
+            let mut found = rejected::read(self.node, &view, present, keys, Rejected::COLUMNS, add).await?;
+            let messages =
+                some.iter().filter_map(|one| found.remove(&one.place)).filter(|one| one.payload.is_some());
+            repaired += self.retry_some(messages.collect(), up_to).await?;
+        }
+        Ok(repaired)
+    }
+
+    async fn retry_some(&mut self, old: Vec<Rejected>, up_to: TimestampUs) -> Result<u64> {
+        let envelopes = old.iter().map(|one| one.envelope.clone()).collect();
+        let content = Content::Json(old.iter().map(|one| one.payload.clone().unwrap_or_default()).collect());
+        let Converted { rows, rejected, .. } = self.convert(vec![Messages { envelopes, content }]).await?;
+        let mut errors: BTreeMap<usize, String> =
+            rejected.into_iter().map(|(at, one)| (at, one.error)).collect();
+        let mut written = match rows.first() {
+            Some(rows) => self.last_written(rows, up_to).await?.into_iter(),
+            None => Vec::new().into_iter(),
+        };
+        let (mut changes, mut stays, mut offsets) = (Vec::new(), Vec::new(), Offsets::new());
+        for (at, one) in old.into_iter().enumerate() {
+            let error = errors.remove(&at).or_else(|| {
+                let is_superseded = written.next().flatten().is_some_and(|time| time >= one.rejected_at);
+                stays.push(!is_superseded);
+                is_superseded.then(|| SUPERSEDED.to_owned())
+            });
+            match error {
+                Some(error) if error == one.error => {}
+                Some(error) => changes.push(RejectedChange::Add(Rejected { error, ..one })),
+                None => {
+                    if let (Some((partition, offset)), Origin::Topic { .. }) =
+                        (one.envelope.offset, &self.stored.source.origin)
+                    {
+                        let range = offsets.entry(partition).or_insert((offset, offset));
+                        *range = (range.0.min(offset), range.1.max(offset));
+                    }
+                    changes.push(RejectedChange::Remove(one.envelope.place.clone(), one.sent_at()));
+                }
+            }
+        }
+        if changes.is_empty() {
+            return Ok(0);
+        }
+        let stays = BooleanArray::from(stays);
+        let rows = rows.iter().map(|rows| Ok(filter_record_batch(rows, &stays)?)).collect::<Result<_>>()?;
+        let streamed =
+            Some(StreamedFrom { origin: format!("retried messages of {}", self.stored.source), offsets });
+        match self.write_rows(rows, &changes, SourceStep { streamed, ..SourceStep::default() }).await? {
+            true => Ok(stays.true_count() as u64),
+            false => Err(Error::ResourceExhausted(
+                "the rows of some rejected messages are too large for one command".into(),
+            )),
+        }
+    }
+
+    /// For each canonical row of the newest version, the time of day at which the last one was committed that it would replace.
+    async fn last_written(&self, rows: &RecordBatch, up_to: TimestampUs) -> Result<Vec<Option<TimestampUs>>> {
+        let (view, schema) = (&self.targets.newest, ViewSchema::of(&self.targets.newest));
+        let times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
+        let Some(((first, last), mut columns)) = min(times).zip(max(times)).zip(identifying(view, &schema))
+        else {
+            return Ok(vec![None; rows.num_rows()]);
+        };
+        let own = rows.project(&columns)?;
+        let keys: Vec<(&ArrayRef, KeyType)> =
+            rows.columns().iter().zip(view.keys.iter().map(|key| key.key_type)).collect();
+        let keys = Some(EntityKeys::of_rows(&keys, rows.num_rows())?.all()?.into_iter().flatten().collect());
+        let event_times = TimeRange { min: TimestampUs(first), max: TimestampUs(last) };
+        let wanted = WantedRows { keys, event_times, ..WantedRows::EVERYTHING };
+        let stored =
+            self.node.reads().open_rows(Arc::new(view.clone()), up_to, wanted, Arc::default()).await?;
+        // The commit time follows the tombstone mark.
+        columns.push(schema.deleted() + 1);
+        let reading = tokio::task::spawn_blocking(move || {
+            let count = own.num_columns();
+            let names: Vec<_> = (0..own.num_rows()).map(|row| name_of(&own, count, row)).collect();
+            let mut last: HashMap<&[serde_json::Value], Option<TimestampUs>> =
+                names.iter().map(|name| (&name[..], None)).collect();
+            for range in BucketRange::all() {
+                stored.read(range.buckets(), &columns, None, &mut |batch| {
+                    let commits = batch.column(count).as_primitive::<TimestampMicrosecondType>();
+                    for (row, time) in commits.values().iter().enumerate() {
+                        let name = name_of(&batch, count, row);
+                        if let Some((known, before)) =
+                            last.get_key_value(&name[..]).map(|(known, before)| (*known, *before))
+                        {
+                            last.insert(known, before.max(Some(TimestampUs(*time))));
+                        }
+                    }
+                    Ok(())
+                })?;
+            }
+            Ok(names.iter().map(|name| last.get(&name[..]).copied().flatten()).collect())
+        });
+        reading.await?
+    }
+}
+
+/// The columns in which rows are equal if only their commits decide which one wins. `None` if no row replaces another.
+fn identifying(view: &ViewDefinition, schema: &ViewSchema) -> Option<Vec<usize>> {
+    let ids = match &view.identity {
+        Some(EventIdentity::Row) => return None,
+        Some(EventIdentity::Columns(ids)) => ids.as_slice(),
+        None => &[],
+    };
+    let ids = ids.iter().filter_map(|id| schema.arrow().index_of(id.as_str()).ok());
+    Some((0..schema.features().start).chain(ids).collect())
+}
+
+/// The values in the first columns of a row.
+fn name_of(rows: &RecordBatch, columns: usize, row: usize) -> Vec<serde_json::Value> {
+    let columns = rows.schema_ref().fields().iter().zip(rows.columns()).take(columns);
+    columns.map(|(field, column)| values::json(field, column, row)).collect()
+}
+
+/// The parts of a place, such that numbers are in order.
+fn numbered(place: &str) -> impl Iterator<Item = (usize, &str)> {
+    place.split('/').map(|part| (part.len(), part))
+}

@@ -1,0 +1,238 @@
+//! Keeps the converted rows of a table on disk until they are committed as one load, so that it can be larger than memory.
+
+use std::{collections::HashSet, sync::Arc};
+
+use arrow::{
+    array::{ArrayRef, AsArray, BooleanArray, RecordBatch, RecordBatchOptions},
+    compute::filter_record_batch,
+    datatypes::{DataType as ArrowType, Field, Schema, SchemaRef, TimestampMicrosecondType},
+    ipc::writer::StreamWriter,
+};
+use lineate_replica::read::{WantedRows, WantedVersions, history_schema};
+use lineate_segment::schema::{DELETED_COLUMN, EntityKeys, ViewSchema};
+use lineate_state::command::SourceStep;
+use lineate_types::{BucketRange, Hash, KeyType, Name, TimestampUs, ViewDefinition};
+
+use super::{SourceFile, SourceWriter, rejected};
+use crate::{
+    Error, Node, Result, UploadSink,
+    api::{Content, Envelope, Messages},
+    write::{Converted, RejectedChange, SourceRows, rejected_rows},
+};
+
+/// A time after that of any row.
+const END_OF_TIME: TimestampUs = TimestampUs(i64::MAX / 2);
+
+/// The rows of a source since its last commit.
+pub struct SpooledRows<'a> {
+    /// One for each version.
+    rows: Vec<Spool<'a>>,
+    rejected: Spool<'a>,
+    /// For a snapshot: the fingerprints of its keys.
+    keys: Option<HashSet<u128>>,
+}
+
+/// Canonical rows of a view in an upload, under the names that it expects in data.
+pub(super) struct Spool<'a> {
+    node: &'a Node,
+    schema: SchemaRef,
+    encoder: StreamWriter<Vec<u8>>,
+    /// `None` until there is a row.
+    sink: Option<UploadSink<'a>>,
+}
+
+impl<'a> SourceWriter<'a> {
+    /// Begins a load of messages.
+    ///
+    /// # Errors
+    /// The columns cannot be encoded.
+    pub fn begin_load(&self) -> Result<SpooledRows<'a>> {
+        Ok(SpooledRows {
+            rows: self.views().map(|view| Spool::new(self.node, view)).collect::<Result<_>>()?,
+            rejected: Spool::new(self.node, &self.targets.rejected)?,
+            keys: self.stored.source.reads_snapshots().then(HashSet::new),
+        })
+    }
+
+    /// Adds messages to a load.
+    ///
+    /// # Errors
+    /// The disk is full.
+    pub async fn spool(&self, load: &mut SpooledRows<'a>, messages: Messages) -> Result<()> {
+        let Converted { rows, rejected, rejected_keys, .. } = self.convert(vec![messages]).await?;
+        if let Some(keys) = &mut load.keys {
+            // The key of a rejected row has not vanished.
+            for rows in rows.first().into_iter().chain(&rejected_keys) {
+                keys.extend(fingerprints(rows, &self.targets.newest)?);
+            }
+        }
+        for (spool, rows) in load.rows.iter_mut().zip(&rows) {
+            spool.add(rows).await?;
+        }
+        let rejected: Vec<_> = rejected.into_iter().map(|(_, one)| RejectedChange::Add(one)).collect();
+        load.rejected.add(&rejected_rows(&self.targets.rejected, &rejected)?).await
+    }
+
+    /// Commits a load with a step. The lineage calls its rows `origin`. If they are a snapshot at some time, the keys that they lack are
+    /// deleted, and so are the rejected rows of earlier snapshots.
+    ///
+    /// # Errors
+    /// Those of [`Self::write`].
+    pub async fn commit_load(
+        &mut self,
+        mut load: SpooledRows<'a>,
+        origin: &str,
+        snapshot: Option<TimestampUs>,
+        step: SourceStep,
+    ) -> Result<()> {
+        if let Some(at) = snapshot {
+            let up_to = rejected::read_point(self.node).await?;
+            self.delete_vanished(&mut load, at, up_to).await?;
+            self.delete_rejected(&mut load.rejected, up_to).await?;
+        }
+        let mut files = Vec::with_capacity(load.rows.len());
+        for spool in load.rows {
+            files.extend(spool.finish(origin.to_owned()).await?);
+        }
+        let rejected = load.rejected.finish(format!("rejected rows of {origin}")).await?;
+        self.load(SourceRows::Converted(files), rejected, step).await
+    }
+
+    /// Adds a deletion for each key that a version has and the snapshot lacks. Keeps those of one range of buckets in memory.
+    async fn delete_vanished(
+        &self,
+        load: &mut SpooledRows<'a>,
+        at: TimestampUs,
+        up_to: TimestampUs,
+    ) -> Result<()> {
+        let mut seen = load.keys.take().unwrap_or_default();
+        for view in self.views().cloned().collect::<Vec<_>>() {
+            if view.keys != self.targets.newest.keys {
+                return Err(Error::Invalid(format!(
+                    "{view} has other keys than the newest version; `lineate retire view:{view}` ends its use"
+                )));
+            }
+            // Also rows that have expired or are not known yet, since a label can see them.
+            let wanted =
+                WantedRows { versions: WantedVersions::LatestAt(END_OF_TIME), ..WantedRows::EVERYTHING };
+            let view = Arc::new(ViewDefinition { ttl: None, ..view });
+            let rows = self.node.reads().open_rows(view.clone(), up_to, wanted, Arc::default()).await?;
+            for range in BucketRange::all() {
+                let (rows, view) = (rows.clone(), view.clone());
+                let finding = tokio::task::spawn_blocking(move || {
+                    let (mut vanished, columns) = (Vec::new(), (0..=view.keys.len()).collect::<Vec<_>>());
+                    rows.read(range.buckets(), &columns, None, &mut |batch| {
+                        let is_new: Vec<bool> =
+                            fingerprints(&batch, &view)?.into_iter().map(|key| seen.insert(key)).collect();
+                        let batch = filter_record_batch(&batch, &BooleanArray::from(is_new))?;
+                        vanished.extend(
+                            (batch.num_rows() > 0).then(|| deletions(&batch, &view, at)).transpose()?,
+                        );
+                        Ok(())
+                    })?;
+                    Ok::<_, Error>((vanished, seen))
+                });
+                let vanished;
+                (vanished, seen) = finding.await??;
+                for messages in vanished {
+                    let Converted { rows, rejected, .. } = self.convert(vec![messages]).await?;
+                    if let Some((_, first)) = rejected.first() {
+                        return Err(Error::Invalid(format!(
+                            "a key that has vanished cannot be deleted: {}",
+                            first.error
+                        )));
+                    }
+                    for (spool, rows) in load.rows.iter_mut().zip(&rows) {
+                        spool.add(rows).await?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn delete_rejected(&self, spool: &mut Spool<'a>, up_to: TimestampUs) -> Result<()> {
+        let view = self.targets.rejected.clone();
+        let add = move |all: &mut Vec<RecordBatch>, rows: RecordBatch| {
+            let (places, times) = (
+                rows.column(0).as_string::<i32>(),
+                rows.column(1).as_primitive::<TimestampMicrosecondType>(),
+            );
+            let removal =
+                |(place, time): (&str, &i64)| RejectedChange::Remove(place.to_owned(), TimestampUs(*time));
+            all.push(rejected_rows(
+                &view,
+                &places.iter().flatten().zip(times.values()).map(removal).collect::<Vec<_>>(),
+            )?);
+            Ok(())
+        };
+        for rows in rejected::read(self.node, &self.targets.rejected, up_to, None, 2, add).await? {
+            spool.add(&rows).await?;
+        }
+        Ok(())
+    }
+}
+
+impl<'a> Spool<'a> {
+    pub(super) fn new(node: &'a Node, view: &ViewDefinition) -> Result<Self> {
+        let (shown, columns) = (history_schema(view), ViewSchema::of(view).arrow().fields().len());
+        let fields = shown.fields().iter().take(columns).map(|field| in_data(field, view));
+        let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+        Ok(Self { node, encoder: StreamWriter::try_new(Vec::new(), &schema)?, schema, sink: None })
+    }
+
+    pub(super) async fn add(&mut self, rows: &RecordBatch) -> Result<()> {
+        if rows.num_rows() == 0 {
+            return Ok(());
+        }
+        self.encoder.write(&RecordBatch::try_new(self.schema.clone(), rows.columns().to_vec())?)?;
+        let mut sink = match self.sink.take() {
+            Some(sink) => sink,
+            None => self.node.writes().upload().await?,
+        };
+        sink.write(std::mem::take(self.encoder.get_mut()).into()).await?;
+        self.sink = Some(sink);
+        Ok(())
+    }
+
+    /// Returns the file, unless it has no rows.
+    pub(super) async fn finish(self, name: String) -> Result<Option<SourceFile>> {
+        let Some(mut sink) = self.sink else { return Ok(None) };
+        sink.write(self.encoder.into_inner()?.into()).await?;
+        let upload = self.node.writes().uploads().take(sink.finish().await?.id)?;
+        // Directories with `=` would be taken for partitions.
+        Ok(Some(SourceFile { name: name.replace('=', "%3D"), upload, known: None, is_again: true }))
+    }
+}
+
+/// A column of a view under its name in the data.
+fn in_data(field: &Field, view: &ViewDefinition) -> Field {
+    let from = Name::new(field.name().as_str()).ok().and_then(|name| view.source_of(&name));
+    field.clone().with_name(from.unwrap_or(field.name()))
+}
+
+/// The fingerprints of the keys of rows, whose first columns they are.
+fn fingerprints(rows: &RecordBatch, view: &ViewDefinition) -> Result<Vec<u128>> {
+    let columns: Vec<(&ArrayRef, KeyType)> =
+        rows.columns().iter().zip(view.keys.iter().map(|key| key.key_type)).collect();
+    let (keys, mut key) = (EntityKeys::of_rows(&columns, rows.num_rows())?, Vec::new());
+    let fingerprint = |row| {
+        key.clear();
+        keys.encode_into(row, &mut key)?;
+        Ok(Hash::of(&key).as_bytes().first_chunk().map_or(0, |half| u128::from_le_bytes(*half)))
+    };
+    (0..rows.num_rows()).map(fingerprint).collect()
+}
+
+/// Deletions of the keys of rows, as a snapshot would have them.
+fn deletions(rows: &RecordBatch, view: &ViewDefinition, at: TimestampUs) -> Result<Messages> {
+    let keys = rows.schema_ref().fields().iter().zip(rows.columns()).take(view.keys.len());
+    let marks: ArrayRef = Arc::new(BooleanArray::from(vec![true; rows.num_rows()]));
+    let marks = (Field::new(DELETED_COLUMN, ArrowType::Boolean, false), marks);
+    let (fields, columns): (Vec<_>, Vec<_>) =
+        keys.map(|(field, keys)| (in_data(field, view), keys.clone())).chain([marks]).unzip();
+    let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
+    let deletions = RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options)?;
+    let envelopes = vec![Envelope { time: Some(at), ..Envelope::default() }; rows.num_rows()];
+    Ok(Messages { envelopes, content: Content::Arrow(deletions) })
+}

@@ -1,0 +1,310 @@
+//! Commits the steps of one source, one after the other.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use arrow::{array::RecordBatch, datatypes::SchemaRef};
+use lineate_intake::Notice;
+use lineate_replica::{Cancellation, ERASED_MESSAGE, ErasedEntities, system};
+use lineate_segment::{row_bytes::least_row_bytes, run::batch_bytes, schema::ViewSchema};
+use lineate_state::{command::SourceStep, meta::StoredSource};
+use lineate_types::{ErrorKind, HasKind, Name, TimestampUs, VersionedName, ViewDefinition};
+
+use super::{SourceFile, rejected, spool::Spool, stored_in};
+use crate::{
+    Error, Node, Result,
+    api::{Content, Envelope, Messages, OnProgress},
+    work::low_priority::spawn_computation,
+    write::{
+        self, Converted, Converter, Receiver, Rejected, RejectedChange, SourceLoad, SourceRows, rejected_rows,
+    },
+};
+
+/// The most messages of a batch.
+const MESSAGES: usize = 16_384;
+/// The most bytes that the rows of a batch take in all versions, without their texts and lists.
+const FIXED_BYTES: u64 = 8 * 1024 * 1024;
+/// The most notices that are shown for a source.
+const NOTICES: usize = 16;
+
+/// Commits the steps of a source from a stored position on. After any error it is unknown what was committed, and another one is needed.
+pub struct SourceWriter<'a> {
+    pub(super) node: &'a Node,
+    /// As it was when this was opened, with the number of the last step since.
+    pub(super) stored: StoredSource,
+    pub(super) targets: Arc<Targets>,
+}
+
+/// Where the messages go, as of a version of the catalog.
+pub(super) struct Targets {
+    catalog_version: u64,
+    /// The newest version first.
+    pub(super) receivers: Vec<Receiver>,
+    pub(super) newest: ViewDefinition,
+    pub(super) rejected: ViewDefinition,
+    pub(super) converter: Converter,
+}
+
+/// What became of a file, for the view with rejected messages.
+#[derive(Debug, Clone)]
+pub enum FileOutcome {
+    /// The file at this path, which was modified at this time, is rejected with this error.
+    Rejected(String, TimestampUs, String),
+    /// The file at this path was rejected, and no longer is.
+    Repaired(String),
+}
+
+impl<'a> SourceWriter<'a> {
+    /// Reads the position of the source of a view.
+    ///
+    /// # Errors
+    /// The cluster has no leader, the view has no source, or its rules cannot be compiled.
+    pub async fn open(node: &'a Node, project: &Name, view: &Name) -> Result<Self> {
+        rejected::read_point(node).await?;
+        // Before the definitions are read. If these change in between, so does the number.
+        let stored = stored_in(&node.meta().read(), project, view)?.1.clone();
+        Ok(Self { node, targets: Arc::new(Targets::of(node, &stored)?), stored })
+    }
+
+    /// The source, and its position when this was opened.
+    pub fn stored(&self) -> &StoredSource {
+        &self.stored
+    }
+
+    /// The versions that get its rows, the newest first.
+    pub fn views(&self) -> impl Iterator<Item = &ViewDefinition> {
+        self.targets.receivers.iter().map(|receiver| &receiver.view)
+    }
+
+    /// How many messages a batch should have at most.
+    pub fn most_messages(&self) -> usize {
+        let row_bytes: u64 = self.views().map(|view| least_row_bytes(ViewSchema::of(view).arrow())).sum();
+        usize::try_from(FIXED_BYTES / row_bytes.max(1)).unwrap_or(MESSAGES).clamp(1, MESSAGES)
+    }
+
+    /// Whether its next step would be refused, or other versions get rows by now. These can need other columns.
+    pub fn is_outdated(&self) -> bool {
+        let StoredSource { project, source, number, .. } = &self.stored;
+        let catalog_version = {
+            let meta = self.node.meta().read();
+            if meta.source(project, &source.view).is_none_or(|now| now.number != *number) {
+                return true;
+            }
+            meta.catalog().version()
+        };
+        let is_same = |now: Vec<Receiver>| now.iter().map(|receiver| &receiver.view).eq(self.views());
+        catalog_version != self.targets.catalog_version
+            && !receivers(self.node, &self.stored).is_ok_and(is_same)
+    }
+
+    /// Takes over changes of the catalog that leave it current.
+    ///
+    /// # Errors
+    /// It is outdated.
+    pub fn check_current(&mut self) -> Result<()> {
+        if self.is_outdated() {
+            return Err(lineate_state::Refusal::PositionChanged.into());
+        }
+        if self.node.meta().read().catalog().version() != self.targets.catalog_version {
+            let targets = Targets::of(self.node, &self.stored)?;
+            if !targets.receivers.iter().map(|receiver| &receiver.view).eq(self.views()) {
+                return Err(lineate_state::Refusal::PositionChanged.into());
+            }
+            self.targets = Arc::new(targets);
+        }
+        Ok(())
+    }
+
+    /// Checks that a table has the columns of all versions, in types that can fit.
+    ///
+    /// # Errors
+    /// It does not.
+    pub fn check_columns(&self, table: SchemaRef) -> Result<()> {
+        self.targets.converter.check_columns(table)
+    }
+
+    /// Commits a step without rows.
+    ///
+    /// # Errors
+    /// It is outdated, or this node does not lead.
+    pub async fn step(&mut self, step: SourceStep) -> Result<()> {
+        let StoredSource { project, source, .. } = &self.stored;
+        self.node.sources().step(&system(), (project, &source.view), self.next(step), None).await?;
+        self.stored.number += 1;
+        Ok(())
+    }
+
+    /// Commits messages as streamed rows, with a step. Returns false if they are too large for one command. Then nothing was committed.
+    ///
+    /// # Errors
+    /// The step is outdated, the disk is full, or this node does not lead.
+    pub async fn write(&mut self, messages: Vec<Messages>, step: SourceStep) -> Result<bool> {
+        let Converted { rows, rejected, .. } = self.convert(messages).await?;
+        let rejected: Vec<_> = rejected.into_iter().map(|(_, one)| RejectedChange::Add(one)).collect();
+        self.write_rows(rows, &rejected, step).await
+    }
+
+    /// Loads files, and commits what became of others, with a step.
+    ///
+    /// # Errors
+    /// Those of [`Self::write`], or a file does not fit ([`Self::is_about_content`]). In that case nothing was committed, and this
+    /// writer can go on.
+    pub async fn load_files(
+        &mut self,
+        files: Vec<SourceFile>,
+        outcomes: &[FileOutcome],
+        step: SourceStep,
+    ) -> Result<()> {
+        let (now, view) = (self.node.time().now(), &self.targets.rejected);
+        let (erased, schema) = (self.erased_in(view).await?, ViewSchema::of(view));
+        let change = |outcome: &FileOutcome| {
+            let (place, modified, error) = match outcome.clone() {
+                FileOutcome::Repaired(place) => return Ok(RejectedChange::Remove(place, now)),
+                FileOutcome::Rejected(place, modified, error) => (place, modified, error),
+            };
+            // A path comes back with older times, so its rows have the present one. But an erasure since the file was written counts.
+            let rejected = Rejected {
+                envelope: Envelope { place, ..Envelope::default() },
+                error,
+                payload: None,
+                rejected_at: now,
+            };
+            let as_written = rejected_rows(
+                view,
+                &[RejectedChange::Add(Rejected { rejected_at: modified, ..rejected.clone() })],
+            )?;
+            Ok(RejectedChange::Add(match erased.staying(&as_written, &schema)? {
+                Some(_) => Rejected { error: ERASED_MESSAGE.to_owned(), ..rejected },
+                None => rejected,
+            }))
+        };
+        let changes: Vec<RejectedChange> = outcomes.iter().map(change).collect::<Result<_>>()?;
+        let mut rejected = Spool::new(self.node, view)?;
+        rejected.add(&rejected_rows(view, &changes)?).await?;
+        let rejected = rejected.finish(format!("rejected {}", self.stored.source)).await?;
+        self.load(SourceRows::Files(files), rejected, step).await
+    }
+
+    /// Whether an error of [`Self::load_files`] says that a file does not fit its view.
+    pub fn is_about_content(error: &Error) -> bool {
+        fn is_beyond_limit(error: &lineate_segment::Error) -> bool {
+            match error {
+                lineate_segment::Error::InFile { cause, .. } => is_beyond_limit(cause),
+                error => matches!(error, lineate_segment::Error::LimitExceeded { .. }),
+            }
+        }
+        match error {
+            Error::Segment(error) => error.kind() == ErrorKind::Invalid || is_beyond_limit(error),
+            Error::Invalid(_) | Error::EarlierVersion { .. } => true,
+            _ => false,
+        }
+    }
+
+    pub(super) async fn convert(&self, messages: Vec<Messages>) -> Result<Converted> {
+        let (targets, now) = (self.targets.clone(), self.node.time().now());
+        let erased = self.erased_in(&targets.newest).await?;
+        let bytes = messages.iter().map(|some| match &some.content {
+            Content::Json(all) => all.iter().map(|message| message.len()).sum(),
+            Content::Arrow(rows) => batch_bytes(rows),
+            Content::Unreadable(all) => all.len(),
+        });
+        let converted =
+            spawn_computation(bytes.sum(), move || targets.converter.convert(&messages, &erased, now))
+                .await??;
+        if converted.rows.iter().any(|rows| rows.num_rows() > 0) {
+            self.show(&converted.notices);
+        }
+        Ok(converted)
+    }
+
+    /// Like [`Self::write`], for the rows of each version.
+    pub(super) async fn write_rows(
+        &mut self,
+        rows: Vec<RecordBatch>,
+        rejected: &[RejectedChange],
+        step: SourceStep,
+    ) -> Result<bool> {
+        let Targets { receivers, rejected: view, .. } = self.targets.as_ref();
+        let pusher = self.node.writes().pusher_of(&system(), receivers.clone());
+        let rejected = (view.clone(), rejected_rows(view, rejected)?);
+        let Some(push) = pusher.prepare_step(rows, rejected, self.next(step)).await? else {
+            return Ok(false);
+        };
+        pusher.write(push).await?.await?;
+        self.stored.number += 1;
+        Ok(true)
+    }
+
+    pub(super) async fn load(
+        &mut self,
+        rows: SourceRows,
+        rejected: Option<SourceFile>,
+        step: SourceStep,
+    ) -> Result<()> {
+        let Targets { receivers, newest, rejected: view, .. } = self.targets.as_ref();
+        let has_files = matches!(&rows, SourceRows::Files(files) if !files.is_empty());
+        let rejected = rejected.map(|file| (view.clone(), file));
+        let load = SourceLoad { receivers: receivers.clone(), rows, rejected, step: self.next(step) };
+        let listed = self.node.tasks().list_work("load", Some(newest.project.clone()), newest.to_string());
+        let (node, progress): (_, OnProgress) = (self.node.clone(), listed.following(Arc::new(|_| ())));
+        let loading = |cancellation: Cancellation| async move {
+            load.run(node.replica(), node.writes().notices(), &progress, &cancellation).await
+        };
+        let notices = self.node.tasks().work(loading).await?;
+        self.stored.number += 1;
+        if has_files {
+            self.show(&notices);
+        }
+        Ok(())
+    }
+
+    async fn erased_in(&self, view: &ViewDefinition) -> Result<ErasedEntities> {
+        Ok(self.node.replica().erased_keys().await?.of_view(self.node.replica(), view))
+    }
+
+    fn next(&self, step: SourceStep) -> SourceStep {
+        SourceStep { expected: Some(self.stored.number), ..step }
+    }
+
+    /// Shows notices in the status, if a task follows the source.
+    fn show<'n>(&self, notices: impl IntoIterator<Item = &'n Notice>) {
+        let line = |Notice { column, message, .. }: &Notice| match column.is_empty() {
+            true => message.clone(),
+            false => format!("`{column}`: {message}"),
+        };
+        let lines: BTreeSet<String> = notices.into_iter().map(line).collect();
+        let key = (self.stored.project.clone(), self.stored.source.view.clone());
+        if let Some(observation) = self.node.observations().lock().get_mut(&key) {
+            observation.of_rows = lines.into_iter().take(NOTICES).collect();
+        }
+    }
+}
+
+impl Targets {
+    fn of(node: &Node, stored: &StoredSource) -> Result<Self> {
+        let StoredSource { project, source, .. } = stored;
+        let (catalog_version, rejected) = {
+            let meta = node.meta().read();
+            (meta.catalog().version(), meta.catalog().rejected_versions(project, &source.view).pop().cloned())
+        };
+        let rejected = rejected.ok_or_else(|| {
+            Error::Invalid(format!(
+                "the view `{}_rejected` was replaced; remove it, and apply the source again",
+                source.view
+            ))
+        })?;
+        let receivers = receivers(node, stored)?;
+        let newest = receivers.first().map(|receiver| receiver.view.clone());
+        let newest =
+            newest.ok_or_else(|| Error::Internal("no view version gets the rows of a source".into()))?;
+        let converter = Converter::new(node.replica(), &receivers, source)?;
+        Ok(Self { catalog_version, receivers, newest, rejected, converter })
+    }
+}
+
+fn receivers(node: &Node, StoredSource { project, source, .. }: &StoredSource) -> Result<Vec<Receiver>> {
+    write::receivers(
+        node.replica(),
+        Some(project),
+        &VersionedName { name: source.view.clone(), version: None },
+    )
+}

@@ -1,0 +1,148 @@
+//! The loads of a source. One command commits them with its rejected messages and its step.
+
+use std::sync::Arc;
+
+use lineate_intake::{Notice, Reading};
+use lineate_replica::{Cancellation, Replica, system};
+use lineate_state::{Refusal, command::SourceStep};
+use lineate_types::{Hash, Requester, TimestampUs, VersionedName, ViewDefinition};
+
+use super::{Loading, asked_for, recognition::recognise, sources::Sources};
+use crate::{
+    Result,
+    api::{LoadFile, LoadRequest, LoadWithOptions, OnProgress},
+    write::{Receiver, RecentNotices, Upload},
+};
+
+/// The context of the hash that identifies rows of a source which no other load can have (`docs/formats/state.md`).
+const IDENTITY_DOMAIN: &str = "lineate 2026 rows of a source v1";
+
+/// A file that a source has downloaded.
+#[derive(Debug, Clone)]
+pub struct SourceFile {
+    /// What the lineage calls it: its path and its version.
+    pub name: String,
+    /// Its bytes.
+    pub upload: Arc<Upload>,
+    /// The created time of rows that lack one. `None` leaves it to the commit.
+    pub known: Option<TimestampUs>,
+    /// Whether it is loaded even if the view has a file with these bytes.
+    pub is_again: bool,
+}
+
+/// What a source loads.
+pub(crate) struct SourceLoad {
+    /// The versions that get the rows.
+    pub(crate) receivers: Vec<Receiver>,
+    pub(crate) rows: SourceRows,
+    /// The view for rejected messages, and a file with its new rows.
+    pub(crate) rejected: Option<(ViewDefinition, SourceFile)>,
+    pub(crate) step: SourceStep,
+}
+
+pub(crate) enum SourceRows {
+    /// Files that all versions read.
+    Files(Vec<SourceFile>),
+    /// The same rows, converted for each version. Empty if there are none.
+    Converted(Vec<SourceFile>),
+}
+
+impl SourceLoad {
+    /// Writes and commits it, and returns the notices of the newest version.
+    ///
+    /// # Errors
+    /// A file does not fit, the disk is full, or the step is outdated. Then nothing is committed.
+    pub(crate) async fn run(
+        self,
+        replica: &Replica,
+        notices: &RecentNotices,
+        progress: &OnProgress,
+        cancellation: &Cancellation,
+    ) -> Result<Vec<Notice>> {
+        let Self { receivers, rows, rejected, step } = self;
+        let view = &asked_for(&receivers)?.view;
+        let (request, requester) = (request_for(view, &[]), Requester::from(&system()));
+        let unique = Hash::in_domain(
+            IDENTITY_DOMAIN,
+            format!("{:?} {}", step.expected, replica.commands.now().0).as_bytes(),
+        );
+        let mut of_receivers = Vec::new();
+        match &rows {
+            SourceRows::Files(files) if files.is_empty() => {}
+            SourceRows::Files(files) => {
+                let sources = sources_of(replica, view, files).await?;
+                let (sources, _) =
+                    recognise(replica, sources, &request, &receivers, None, cancellation).await?;
+                of_receivers = vec![marked(sources, files, unique); receivers.len()];
+            }
+            SourceRows::Converted(files) => {
+                for (Receiver { view, .. }, file) in receivers.iter().zip(files.chunks(1)) {
+                    of_receivers.push(marked(sources_of(replica, view, file).await?, file, unique));
+                }
+            }
+        }
+        let mut of_rejected = None;
+        if let Some((view, file)) = rejected {
+            let file = [file];
+            let sources = marked(sources_of(replica, &view, &file).await?, &file, unique);
+            of_rejected = Some((Receiver { view, earlier: None, second_keys: Vec::new() }, sources));
+        }
+
+        let (requester, request, erased) = (&requester, &*request, replica.erased_keys().await?);
+        let loading = Loading {
+            replica,
+            notices,
+            requester,
+            request,
+            replaced: None,
+            run: None,
+            erased,
+            progress,
+            cancellation,
+        };
+        let (mut written, mut stopped) = (Vec::new(), None);
+        for (receiver, sources) in receivers.iter().zip(&of_receivers) {
+            written.extend(loading.write(receiver, sources, &mut stopped).await?);
+        }
+        let noticed = written.first().map(|written| written.rows.notices.clone()).unwrap_or_default();
+        if let Some((receiver, sources)) = &of_rejected {
+            written.extend(loading.write(receiver, sources, &mut None).await?);
+        }
+        cancellation.check()?;
+        if written.is_empty() {
+            replica.commands.propose(&system(), None, step.command(view.id, None)).await?;
+        } else {
+            let committed = loading.commit(written, None, |loads| step.command(view.id, Some(loads))).await?;
+            // Another load has brought one of the files, or rows were erased.
+            committed.ok_or(Refusal::PositionChanged)?;
+        }
+        Ok(noticed)
+    }
+}
+
+fn request_for(view: &ViewDefinition, files: &[SourceFile]) -> LoadWithOptions {
+    let file =
+        |file: &SourceFile| LoadFile { path: file.name.clone(), upload: file.upload.info.id, hash: None };
+    let (project, view) =
+        (Some(view.project.clone()), VersionedName { name: view.name.clone(), version: None });
+    let files = files.iter().map(file).collect();
+    LoadRequest { project, view, files, again: false, run: None, reading: Reading::default() }.into()
+}
+
+async fn sources_of(replica: &Replica, view: &ViewDefinition, files: &[SourceFile]) -> Result<Sources> {
+    let uploads = files.iter().map(|file| Ok(file.upload.clone())).collect();
+    Sources::of(replica, &request_for(view, files), view, uploads).await
+}
+
+/// Lets the files lack created times, and gives those that are loaded in any case an identity that no load has. It is the same for all
+/// versions, so that the rules of the newest one decide for the others.
+fn marked(mut sources: Sources, files: &[SourceFile], unique: Hash) -> Sources {
+    for (position, (source, file)) in (0_u64..).zip(Arc::make_mut(&mut sources.files).iter_mut().zip(files)) {
+        (source.may_lack_created_times, source.known) = (true, file.known);
+        if file.is_again {
+            source.identity =
+                Hash::in_domain(IDENTITY_DOMAIN, &[&unique.as_bytes()[..], &position.to_le_bytes()].concat());
+        }
+    }
+    sources
+}

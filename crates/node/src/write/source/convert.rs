@@ -1,0 +1,229 @@
+//! Converts messages to the rows of all versions that get them. Those that do not fit one of them, or break a rule with `reject`, are
+//! found by halving.
+
+use std::{collections::BTreeSet, ops::Range, sync::Arc};
+
+use arrow::{
+    array::{ArrayRef, AsArray, RecordBatch, TimestampMicrosecondArray},
+    compute::concat_batches,
+    datatypes::{SchemaRef, TimestampMicrosecondType},
+};
+use bytes::Bytes;
+use lineate_intake::{Intake, Notice, Reading, values};
+use lineate_replica::{ErasedEntities, Replica, rules::Rules};
+use lineate_segment::schema::ViewSchema;
+use lineate_state::catalog::sources::{Known, Source};
+use lineate_types::{TimestampUs, ViewDefinition};
+
+use super::{Rejected, envelopes::EnvelopeColumns};
+use crate::{
+    Error, Result,
+    api::{Content, Envelope, Messages},
+    write::{
+        earlier_version::{EarlierVersion, Receiver},
+        push::Target,
+    },
+};
+
+/// The most distinct notices about one batch.
+const NOTICES: usize = 16;
+
+/// Converts the messages of a source. Blocks.
+pub(crate) struct Converter {
+    targets: Vec<Target>,
+    /// Those of the newest version.
+    rules: Option<Arc<Rules>>,
+    known: Known,
+    /// For snapshots: the newest version without anything but its keys and event time.
+    keys: Option<Target>,
+}
+
+/// What became of some messages.
+pub(crate) struct Converted {
+    /// The canonical rows for each version, in the order of the messages. Rules have not held any yet.
+    pub(crate) rows: Vec<RecordBatch>,
+    /// The other messages, with their positions.
+    pub(crate) rejected: Vec<(usize, Rejected)>,
+    /// For snapshots: the keys of those that have one, as first columns.
+    pub(crate) rejected_keys: Vec<RecordBatch>,
+    pub(crate) notices: BTreeSet<Notice>,
+}
+
+impl Converter {
+    /// For the versions that get the rows of a view, the newest first.
+    ///
+    /// # Errors
+    /// Its rules cannot be compiled.
+    pub(crate) fn new(replica: &Replica, receivers: &[Receiver], source: &Source) -> Result<Self> {
+        let newest = receivers.first().map(|receiver| &receiver.view);
+        let options = newest.and_then(|view| view.files.clone()).unwrap_or_default();
+        let target = |receiver: &Receiver| {
+            let target = Target::of(replica, receiver.clone(), &Reading::default(), &options);
+            Target { intake: target.intake.clone().known_at(None).allowing_absent_fields(true), ..target }
+        };
+        let rules = newest.map(|view| replica.rules_of(view)).transpose()?.flatten();
+        let keys = newest.filter(|_| source.reads_snapshots()).map(|view| {
+            let view =
+                ViewDefinition { features: Vec::new(), created_time: None, identity: None, ..view.clone() };
+            target(&Receiver { view, earlier: None, second_keys: Vec::new() })
+        });
+        Ok(Self { targets: receivers.iter().map(target).collect(), rules, known: source.known, keys })
+    }
+
+    /// Checks that a table has all columns, in types that can fit.
+    ///
+    /// # Errors
+    /// It does not.
+    pub(crate) fn check_columns(&self, table: SchemaRef) -> Result<()> {
+        let rows = RecordBatch::new_empty(table);
+        self.targets.iter().try_for_each(|Target { view, intake, earlier }| {
+            let rows = EnvelopeColumns::of(view, &[])?.add_to(&rows)?;
+            let checked = intake.anew().allowing_absent_fields(false).check_schema(rows.schema_ref());
+            checked.map_err(|error| EarlierVersion::explain(earlier.as_ref(), error.into()))
+        })
+    }
+
+    /// Converts the messages of one commit. `erased` is for the newest version, and `now` is the time of day.
+    ///
+    /// # Errors
+    /// The rows are too large for one batch.
+    pub(crate) fn convert(
+        &self,
+        all: &[Messages],
+        erased: &ErasedEntities,
+        now: TimestampUs,
+    ) -> Result<Converted> {
+        let (mut pieces, mut rejected, mut notices) =
+            (vec![Vec::new(); self.targets.len()], Vec::new(), BTreeSet::new());
+        let (mut before, mut rejected_keys) = (0, Vec::new());
+        for messages in all {
+            let mut pending = Vec::from([Range { start: 0, end: messages.envelopes.len() }]);
+            while let Some(range) = pending.pop().filter(|range| !range.is_empty()) {
+                match self.rows_of(messages, range.clone(), erased, now) {
+                    Ok((rows, noticed)) => {
+                        pieces.iter_mut().zip(rows).for_each(|(pieces, rows)| pieces.push(rows));
+                        notices.extend(noticed.into_iter().take(NOTICES.saturating_sub(notices.len())));
+                    }
+                    Err(error) if range.len() == 1 => {
+                        rejected.push((before + range.start, rejection(messages, range.start, &error, now)));
+                        rejected_keys.extend(self.key_of(messages, range));
+                    }
+                    Err(_) => {
+                        let middle = range.start + range.len() / 2;
+                        pending.extend([middle..range.end, range.start..middle]);
+                    }
+                }
+            }
+            before += messages.envelopes.len();
+        }
+        let joined = self.targets.iter().zip(pieces).map(|(target, pieces)| match pieces.as_slice() {
+            [only] => Ok(only.clone()),
+            pieces => Ok(concat_batches(target.intake.schema().arrow(), pieces)?),
+        });
+        Ok(Converted { rows: joined.collect::<Result<_>>()?, rejected, rejected_keys, notices })
+    }
+
+    fn key_of(&self, messages: &Messages, one: Range<usize>) -> Option<RecordBatch> {
+        let Target { view, intake, .. } = self.keys.as_ref()?;
+        canonical(&intake.anew(), view, &messages.content, messages.envelopes.get(one.clone())?, one).ok()
+    }
+
+    /// The rows of some messages for each version, and the notices of the newest one.
+    fn rows_of(
+        &self,
+        messages: &Messages,
+        range: Range<usize>,
+        erased: &ErasedEntities,
+        now: TimestampUs,
+    ) -> Result<(Vec<RecordBatch>, Vec<Notice>)> {
+        let (mut all, mut notices) = (Vec::with_capacity(self.targets.len()), Vec::new());
+        let envelopes = messages.envelopes.get(range.clone()).unwrap_or_default();
+        for Target { view, intake, earlier } in &self.targets {
+            let intake = intake.anew();
+            let rows = canonical(&intake, view, &messages.content, envelopes, range.clone());
+            let mut rows = rows.map_err(|error| EarlierVersion::explain(earlier.as_ref(), error))?;
+            if self.known == Known::Source {
+                rows = with_created_times(rows, intake.schema(), envelopes, now)?;
+            }
+            if all.is_empty() {
+                notices = intake.notices().of_file("");
+                if let Some(rules) = &self.rules {
+                    // A row of an erased key is left out later. If it were rejected, its payload would stay.
+                    let (staying, _) = erased.leave_out(rows.clone(), intake.schema())?;
+                    rules.check(&rules.judge(staying)?.breaches, true, "")?;
+                }
+            }
+            all.push(rows);
+        }
+        Ok((all, notices))
+    }
+}
+
+fn canonical(
+    intake: &Intake,
+    view: &ViewDefinition,
+    content: &Content,
+    envelopes: &[Envelope],
+    range: Range<usize>,
+) -> Result<RecordBatch> {
+    let columns = EnvelopeColumns::of(view, envelopes)?;
+    let rows = match content {
+        Content::Json(messages) => {
+            intake.rows_of_ndjson(columns.lines(messages.get(range).unwrap_or_default())?, 0)?
+        }
+        Content::Arrow(rows) => {
+            intake.rows_of_batch(&columns.add_to(&rows.slice(range.start, range.len()))?, 0)?
+        }
+        Content::Unreadable(messages) => {
+            return Err(Error::Invalid(
+                messages.get(range.start).map(|(why, _)| why.clone()).unwrap_or_default(),
+            ));
+        }
+    };
+    match rows.batch().num_rows() == envelopes.len() {
+        true => Ok(rows.into_batch()),
+        false => Err(Error::Invalid("a message must be exactly one row".into())),
+    }
+}
+
+/// Gives rows without a created time that of their message, but none in the future.
+fn with_created_times(
+    rows: RecordBatch,
+    schema: &ViewSchema,
+    envelopes: &[Envelope],
+    now: TimestampUs,
+) -> Result<RecordBatch> {
+    let mut columns = rows.columns().to_vec();
+    let Some(created) = schema.created_time().and_then(|position| columns.get_mut(position)) else {
+        return Ok(rows);
+    };
+    let stated = created.as_primitive::<TimestampMicrosecondType>().iter();
+    let times: TimestampMicrosecondArray =
+        stated.zip(envelopes).map(|(stated, one)| stated.or(one.time.map(|time| time.min(now).0))).collect();
+    *created = Arc::new(times.with_timezone("UTC")) as ArrayRef;
+    Ok(RecordBatch::try_new(rows.schema(), columns)?)
+}
+
+fn rejection(messages: &Messages, at: usize, error: &Error, now: TimestampUs) -> Rejected {
+    let payload = match &messages.content {
+        Content::Json(all) => all.get(at).cloned(),
+        Content::Unreadable(all) => all.get(at).and_then(|(_, bytes)| bytes.clone()),
+        Content::Arrow(rows) => {
+            let columns = rows.schema_ref().fields().iter().zip(rows.columns());
+            let fields =
+                columns.map(|(field, column)| (field.name().clone(), values::json(field, column, at)));
+            Some(Bytes::from(serde_json::Value::Object(fields.collect()).to_string()))
+        }
+    };
+    let envelope = messages.envelopes.get(at).cloned().unwrap_or_default();
+    Rejected { envelope, error: without_position(&error.to_string()), payload, rejected_at: now }
+}
+
+/// Removes the number of the row from an error about only one.
+fn without_position(error: &str) -> String {
+    if let Some(rest) = error.strip_prefix("row 1 ") {
+        return format!("it {rest}");
+    }
+    let mut positions = ["line 1, ", "line 1: ", "row 1, ", "row 1: "].into_iter();
+    positions.find_map(|position| error.strip_prefix(position)).unwrap_or(error).to_owned()
+}

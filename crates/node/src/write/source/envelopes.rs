@@ -1,0 +1,146 @@
+//! Puts messages into the forms that `lineate-intake` reads, with the columns that a view takes from their envelopes.
+
+use std::sync::Arc;
+
+use arrow::{
+    array::{
+        ArrayRef, BinaryArray, Int32Array, Int64Array, RecordBatch, RecordBatchOptions, StringArray,
+        TimestampMicrosecondArray,
+    },
+    datatypes::{Field, FieldRef, Schema},
+};
+use bytes::Bytes;
+use lineate_intake::values;
+use lineate_state::catalog::sources::{KEY, OFFSET, PARTITION, TIMESTAMP};
+use lineate_types::{DataType, ViewDefinition};
+
+use crate::{Error, Result, api::Envelope};
+
+/// The columns that a view takes from envelopes, under their names in the data.
+pub(super) struct EnvelopeColumns(Vec<(FieldRef, ArrayRef)>);
+
+impl EnvelopeColumns {
+    /// Takes them from the envelopes of some messages.
+    ///
+    /// # Errors
+    /// A key does not fit its column.
+    pub(super) fn of(view: &ViewDefinition, envelopes: &[Envelope]) -> Result<Self> {
+        let (mut columns, all) = (Vec::new(), || envelopes.iter());
+        for (name, from) in view.sources.iter().flatten() {
+            let column: ArrayRef = match from.as_str() {
+                TIMESTAMP => {
+                    let times: TimestampMicrosecondArray =
+                        all().map(|one| one.time.map(|time| time.0)).collect();
+                    Arc::new(times.with_timezone("UTC"))
+                }
+                PARTITION => Arc::new(all().map(|one| Some(one.offset?.0)).collect::<Int32Array>()),
+                OFFSET => Arc::new(all().map(|one| Some(one.offset?.1)).collect::<Int64Array>()),
+                KEY => keys(envelopes, view.stored_column(name.as_str()).map(|(_, data_type)| data_type))?,
+                _ => continue,
+            };
+            columns.push((Arc::new(Field::new(from, column.data_type().clone(), true)), column));
+        }
+        Ok(Self(columns))
+    }
+
+    /// Returns a batch with these columns, too.
+    ///
+    /// # Errors
+    /// It has another number of rows.
+    pub(super) fn add_to(self, rows: &RecordBatch) -> Result<RecordBatch> {
+        let own = rows.schema_ref().fields().iter().cloned().zip(rows.columns().iter().cloned());
+        let (fields, columns): (Vec<_>, Vec<_>) = own.chain(self.0).unzip();
+        let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
+        Ok(RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options)?)
+    }
+
+    /// Returns one line for each message, with these columns as further fields.
+    ///
+    /// # Errors
+    /// A message is not a JSON object.
+    pub(super) fn lines(&self, messages: &[Bytes]) -> Result<Bytes> {
+        let mut text = Vec::with_capacity(messages.iter().map(|message| message.len() + 1).sum());
+        for (row, message) in messages.iter().enumerate() {
+            let object = message.strip_prefix("\u{feff}".as_bytes()).unwrap_or(message).trim_ascii();
+            let fields = object.strip_prefix(b"{").ok_or_else(not_an_object)?;
+            text.push(b'{');
+            for (field, column) in &self.0 {
+                text.extend(format!("\"{}\":{},", field.name(), values::json(field, column, row)).bytes());
+            }
+            if !self.0.is_empty() && fields.trim_ascii_start().starts_with(b"}") {
+                text.pop();
+            }
+            push_as_one_line(fields, &mut text)?;
+            text.push(b'\n');
+        }
+        Ok(text.into())
+    }
+}
+
+/// Appends JSON with spaces in place of its line breaks. One inside a string is an error, which a space would hide.
+fn push_as_one_line(json: &[u8], text: &mut Vec<u8>) -> Result<()> {
+    if !json.contains(&b'\n') && !json.contains(&b'\r') {
+        text.extend_from_slice(json);
+        return Ok(());
+    }
+    let (mut is_in_string, mut is_escaped) = (false, false);
+    for byte in json {
+        let is_break = matches!(byte, b'\n' | b'\r');
+        if is_break && is_in_string {
+            return Err(Error::Invalid(
+                "expected one JSON object: a string has a line break that is not escaped".into(),
+            ));
+        }
+        is_in_string ^= *byte == b'"' && !is_escaped;
+        is_escaped = is_in_string && *byte == b'\\' && !is_escaped;
+        text.push(if is_break { b' ' } else { *byte });
+    }
+    Ok(())
+}
+
+fn not_an_object() -> Error {
+    Error::Invalid("expected one JSON object, which begins with `{`".into())
+}
+
+/// The keys of messages for a column: their bytes, or else their text.
+fn keys(envelopes: &[Envelope], data_type: Option<DataType>) -> Result<ArrayRef> {
+    let keys = envelopes.iter().map(|one| one.key.as_deref());
+    if data_type == Some(DataType::Bytes) {
+        return Ok(Arc::new(keys.collect::<BinaryArray>()));
+    }
+    let wrong = |what| {
+        Error::Invalid(format!("the key of the message is not {what}; a column of `bytes` takes any key"))
+    };
+    let texts = keys.map(|key| key.map(std::str::from_utf8).transpose().map_err(|_| wrong("text")));
+    let texts: Vec<Option<&str>> = texts.collect::<Result<_>>()?;
+    if !matches!(data_type, Some(DataType::Int32 | DataType::Int64)) {
+        return Ok(Arc::new(StringArray::from(texts)));
+    }
+    let number = |text: Option<&str>| {
+        text.map(str::parse::<i64>).transpose().map_err(|_| wrong("a whole number in digits"))
+    };
+    Ok(Arc::new(texts.into_iter().map(number).collect::<Result<Int64Array>>()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_is_one_line_whatever_line_breaks_it_has() {
+        let offsets: ArrayRef = Arc::new(Int64Array::from(vec![7]));
+        let columns =
+            EnvelopeColumns(vec![(Arc::new(Field::new(OFFSET, offsets.data_type().clone(), true)), offsets)]);
+        let line = |message: &'static str| {
+            columns.lines(&[message.into()]).ok().map(|text| String::from_utf8_lossy(&text).into_owned())
+        };
+        assert_eq!(
+            line("{\r\n\"a\": \"\\\"\\\\\"\n}\n").as_deref(),
+            Some("{\"__offset\":7,  \"a\": \"\\\"\\\\\" }\n")
+        );
+        assert_eq!(line("\u{feff} { }").as_deref(), Some("{\"__offset\":7 }\n"));
+        for wrong in ["", "[{}]", "null", "{\"a\": \"x\ny\"}", "{\"a\": \"\\\"\n\"}"] {
+            assert_eq!(line(wrong), None, "{wrong}");
+        }
+    }
+}

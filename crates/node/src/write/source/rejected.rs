@@ -1,0 +1,175 @@
+//! The rows of a view with rejected messages.
+//!
+//! A message gets two rows with the same key and time: a bare one, and then the one that wins. An erasure removes only the second, so the
+//! place of the message stays known.
+
+use std::sync::Arc;
+
+use arrow::{
+    array::{
+        ArrayRef, AsArray, BinaryArray, BooleanArray, RecordBatch, StringArray, TimestampMicrosecondArray,
+    },
+    datatypes::TimestampMicrosecondType,
+};
+use bytes::Bytes;
+use lineate_replica::ERASED_MESSAGE;
+use lineate_segment::schema::ViewSchema;
+use lineate_types::{TimestampUs, ViewDefinition, limits};
+
+use crate::{Error, Result, api::Envelope};
+
+/// The most bytes of an error or a place that are kept.
+const TEXT_BYTES: usize = 1_800;
+/// The most bytes of a payload and its key that are kept. The row must have room for its other columns.
+const PAYLOAD_BYTES: usize = limits::ROW_BYTES - 8 * 1024;
+
+/// A message that is not in its view.
+#[derive(Debug, Clone)]
+pub(crate) struct Rejected {
+    pub(crate) envelope: Envelope,
+    pub(crate) error: String,
+    pub(crate) payload: Option<Bytes>,
+    /// The time of day at which it was first rejected. Rows that were committed since then can be later in the source.
+    pub(crate) rejected_at: TimestampUs,
+}
+
+/// A change of the rejected messages of a view.
+#[derive(Debug, Clone)]
+pub(crate) enum RejectedChange {
+    Add(Rejected),
+    /// Deletes what was sent to a place up to a time.
+    Remove(String, TimestampUs),
+}
+
+/// A row of the view.
+#[derive(Default)]
+struct Row<'a> {
+    place: &'a str,
+    sent_at: i64,
+    error: Option<String>,
+    payload: Option<&'a str>,
+    payload_bytes: Option<&'a [u8]>,
+    key: Option<&'a [u8]>,
+    time: Option<i64>,
+    rejected_at: Option<i64>,
+    is_deleted: bool,
+}
+
+impl Rejected {
+    /// The number of columns that [`Self::of_rows`] needs, from the first one on.
+    pub(crate) const COLUMNS: usize = 8;
+
+    /// The event time of its rows. It is that of the message, so that an erasure covers it as it would cover its row.
+    pub(crate) fn sent_at(&self) -> TimestampUs {
+        self.envelope.time.map_or(self.rejected_at, |time| time.min(self.rejected_at))
+    }
+
+    /// Reads rows of the view. Only payloads that are text are taken.
+    ///
+    /// # Errors
+    /// They have other columns.
+    pub(crate) fn of_rows(rows: &RecordBatch) -> Result<Vec<Self>> {
+        let read = || {
+            let [place, sent_at, error, payload, _, key, time, rejected_at, ..] = rows.columns() else {
+                return None;
+            };
+            let (place, error) = (place.as_string_opt::<i32>()?, error.as_string_opt::<i32>()?);
+            let (payload, key) = (payload.as_string_opt::<i32>()?, key.as_binary_opt::<i32>()?);
+            let [sent_at, time, rejected_at] = [sent_at, time, rejected_at]
+                .map(|times| times.as_primitive_opt::<TimestampMicrosecondType>());
+            let texts = place.iter().zip(error).zip(payload).zip(key);
+            let all = texts.zip(sent_at?.values().iter().zip(time?).zip(rejected_at?));
+            let all = all.map(|((((place, error), payload), key), ((sent_at, time), rejected_at))| Self {
+                envelope: Envelope {
+                    place: place.unwrap_or_default().to_owned(),
+                    time: time.map(TimestampUs),
+                    offset: place.and_then(offset_in),
+                    key: key.map(Bytes::copy_from_slice),
+                },
+                error: error.unwrap_or_default().to_owned(),
+                payload: payload.map(|text| Bytes::copy_from_slice(text.as_bytes())),
+                rejected_at: TimestampUs(rejected_at.unwrap_or(*sent_at)),
+            });
+            Some(all.collect())
+        };
+        read().ok_or_else(other_columns)
+    }
+
+    fn rows(&self) -> [Row<'_>; 2] {
+        let Self { envelope: Envelope { place, time, key, .. }, error, payload, rejected_at } = self;
+        let bare = || Row {
+            place: shortened(place),
+            sent_at: self.sent_at().0,
+            error: Some(ERASED_MESSAGE.to_owned()),
+            time: time.map(|time| time.0),
+            rejected_at: Some(rejected_at.0),
+            ..Row::default()
+        };
+        let bytes = payload.iter().chain(key).map(Bytes::len).sum::<usize>();
+        if bytes > PAYLOAD_BYTES {
+            let error = format!("{} (its {bytes} bytes are too many to be kept here)", shortened(error));
+            return [bare(), Row { error: Some(error), ..bare() }];
+        }
+        let text = payload
+            .as_deref()
+            .and_then(|bytes| std::str::from_utf8(bytes).ok())
+            .filter(|text| !text.contains('\0'));
+        let payload_bytes = payload.as_deref().filter(|_| text.is_none());
+        let error = Some(shortened(error).to_owned());
+        [bare(), Row { error, payload: text, payload_bytes, key: key.as_deref(), ..bare() }]
+    }
+}
+
+/// The canonical rows for some changes.
+///
+/// # Errors
+/// The view has other columns than the store gave it.
+pub(crate) fn rejected_rows(view: &ViewDefinition, changes: &[RejectedChange]) -> Result<RecordBatch> {
+    let mut rows = Vec::with_capacity(2 * changes.len());
+    for change in changes {
+        match change {
+            RejectedChange::Add(rejected) => rows.extend(rejected.rows()),
+            RejectedChange::Remove(place, sent_at) => {
+                rows.push(Row {
+                    place: shortened(place),
+                    sent_at: sent_at.0,
+                    is_deleted: true,
+                    ..Row::default()
+                });
+            }
+        }
+    }
+    let times = |time: fn(&Row<'_>) -> Option<i64>| -> ArrayRef {
+        Arc::new(rows.iter().map(time).collect::<TimestampMicrosecondArray>().with_timezone("UTC"))
+    };
+    let columns: Vec<ArrayRef> = vec![
+        Arc::new(StringArray::from_iter_values(rows.iter().map(|row| row.place))),
+        times(|row| Some(row.sent_at)),
+        Arc::new(rows.iter().map(|row| row.error.as_deref()).collect::<StringArray>()),
+        Arc::new(rows.iter().map(|row| row.payload).collect::<StringArray>()),
+        Arc::new(rows.iter().map(|row| row.payload_bytes).collect::<BinaryArray>()),
+        Arc::new(rows.iter().map(|row| row.key).collect::<BinaryArray>()),
+        times(|row| row.time),
+        times(|row| row.rejected_at),
+        Arc::new(BooleanArray::from(rows.iter().map(|row| row.is_deleted).collect::<Vec<_>>())),
+    ];
+    RecordBatch::try_new(ViewSchema::of(view).arrow().clone(), columns).map_err(|_| other_columns())
+}
+
+fn other_columns() -> Error {
+    Error::Invalid(
+        "the view for rejected messages has other columns than the store gave it; apply the source again"
+            .into(),
+    )
+}
+
+fn shortened(text: &str) -> &str {
+    text.get(..text.floor_char_boundary(TEXT_BYTES)).unwrap_or(text)
+}
+
+/// The partition and the offset in `TOPIC/PARTITION/OFFSET`.
+fn offset_in(place: &str) -> Option<(i32, i64)> {
+    let mut parts = place.rsplit('/');
+    let offset = parts.next()?.parse().ok()?;
+    Some((parts.next()?.parse().ok()?, offset))
+}

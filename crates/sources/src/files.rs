@@ -1,0 +1,229 @@
+//! Watches files: lists the whole pattern in each period, so that late names are found, and loads what is new or overwritten.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    convert::Infallible,
+    time::{Duration, Instant},
+};
+
+use lineate_node::sources::{FileOutcome, SourceFile, SourceWriter};
+use lineate_state::{
+    catalog::sources::Known,
+    command::{KnownFile, SourceStep},
+};
+use lineate_types::{EventIdentity, Hash, TimestampUs};
+use tokio::time::sleep;
+
+use crate::{
+    listing::{FilePattern, ListedFile, Place},
+    reader::{Failure, is_sleep_over},
+    task::{TICK, Task},
+};
+
+/// The most files of one load.
+const LOAD_FILES: usize = 1_024;
+/// The bytes at which a load ends earlier. Its files are on the disk until it is committed.
+const LOAD_BYTES: u64 = 4 * 1024 * 1024 * 1024;
+/// Why an overwritten file of events is rejected.
+const WOULD_COUNT_TWICE: &str = "the file was loaded before with other bytes, and the view has `identity: row`, so its events would count \
+                                 twice; put new events into a new file, or withdraw its load and give it another name";
+
+/// A file that the source has not read in this version.
+struct Changed {
+    file: ListedFile,
+    /// The tags of its path and its version.
+    path: Hash,
+    version: Hash,
+    before: Option<KnownFile>,
+}
+
+/// Such a file with its bytes.
+struct Downloaded {
+    changed: Changed,
+    file: SourceFile,
+    /// The tag of its bytes.
+    content: Hash,
+}
+
+/// What a step says about files.
+#[derive(Default, Clone)]
+struct Decisions {
+    known: Vec<(Hash, KnownFile)>,
+    outcomes: Vec<FileOutcome>,
+}
+
+/// Watches the files until that fails.
+pub(crate) async fn follow(
+    task: &Task,
+    writer: &mut SourceWriter<'_>,
+    pattern: &str,
+) -> Result<Infallible, Failure> {
+    let (source, pattern) =
+        (writer.stored().source.clone(), FilePattern::new(pattern).map_err(Failure::Outage)?);
+    let place = Place::of(task.connection(&source)?).await?;
+    // When the previous listing began, and the versions of the files that it left unread.
+    let (mut listed_at, mut unread) = (None, BTreeMap::<Hash, Hash>::new());
+    loop {
+        let now = task.node.time().now();
+        let mut files = place.list(&pattern).await?;
+        let mut notices = Vec::from_iter(files.is_empty().then(|| "no file matches its pattern".to_owned()));
+        files.retain(|file| source.since.is_none_or(|since| file.modified >= since));
+        let changed = changed(task, files).await?;
+        // A local file can be seen while it is written.
+        let is_settled =
+            |one: &Changed| matches!(place, Place::Bucket(..)) || unread.get(&one.path) == Some(&one.version);
+        let (settled, mut left): (Vec<_>, Vec<_>) = changed.into_iter().partition(is_settled);
+        let mut settled = VecDeque::from(settled);
+        while !settled.is_empty() {
+            task.observe(|seen| seen.behind = Some((settled.len() + left.len()) as u64));
+            let downloaded = download(task, writer, &place, &mut settled, &mut left).await?;
+            load(task, writer, downloaded).await?;
+        }
+
+        let changing = left.iter().find(|one| unread.contains_key(&one.path));
+        notices
+            .extend(changing.map(|one| format!("`{}` keeps changing, so it is not read yet", one.file.path)));
+        let complete_until =
+            if left.is_empty() { Some(now) } else { listed_at.filter(|_| changing.is_none()) };
+        writer.check_current()?;
+        task.observe(|seen| {
+            seen.complete_until = complete_until.max(seen.complete_until);
+            (seen.behind, seen.of_reader) = (Some(left.len() as u64), notices);
+            // After a failure, local files are only read at the second listing.
+            if left.is_empty() || listed_at.is_some() {
+                seen.failure = None;
+            }
+        });
+        (listed_at, unread) = (Some(now), left.into_iter().map(|one| (one.path, one.version)).collect());
+
+        let (since, every) = (Instant::now(), Duration::from_micros(source.every.0.unsigned_abs()));
+        let complete_until = task.complete_until().unwrap_or(TimestampUs(0));
+        while !is_sleep_over(since, every, &task.control.wanted, complete_until) {
+            sleep(TICK).await;
+            writer.check_current()?;
+        }
+    }
+}
+
+async fn changed(task: &Task, files: Vec<ListedFile>) -> Result<Vec<Changed>, Failure> {
+    let texts =
+        files.iter().flat_map(|file| [format!("path {}", file.path), format!("version {}", file.version())]);
+    let tags = task.node.sources().tags(&texts.collect::<Vec<_>>()).await?;
+    let changed = |(file, [path, version]): (ListedFile, &[Hash; 2])| {
+        // The lock is taken for each file, so that a long list delays no command.
+        let before = task
+            .node
+            .meta()
+            .read()
+            .files_of_source(&task.project, &task.view)
+            .and_then(|known| known.get(path).copied());
+        before.is_none_or(|known| known.version != Some(*version)).then_some(Changed {
+            file,
+            path: *path,
+            version: *version,
+            before,
+        })
+    };
+    Ok(files.into_iter().zip(tags.as_chunks().0).filter_map(changed).collect())
+}
+
+/// Downloads the files of the next load. Those that have changed again are `left`.
+async fn download(
+    task: &Task,
+    writer: &mut SourceWriter<'_>,
+    place: &Place,
+    settled: &mut VecDeque<Changed>,
+    left: &mut Vec<Changed>,
+) -> Result<Vec<Downloaded>, Failure> {
+    let (node, source) = (&task.node, writer.stored().source.clone());
+    let (mut all, mut bytes) = (Vec::new(), 0);
+    while all.len() < LOAD_FILES
+        && bytes < LOAD_BYTES
+        && let Some(changed) = settled.pop_front()
+    {
+        writer.check_current()?;
+        let mut sink = node.writes().upload().await?;
+        if !place.download(&changed.file, &mut sink).await? {
+            left.push(changed);
+            continue;
+        }
+        let upload = node.writes().uploads().take(sink.finish().await?.id)?;
+        let content = node.sources().tags(&[format!("bytes {}", upload.info.hash)]).await?.pop();
+        let content = content.expect("invariant: each text has a tag");
+        // An empty file is refused or not by the end of its name.
+        let version =
+            if changed.file.bytes == 0 { String::new() } else { format!(" ({})", changed.file.version()) };
+        let name = format!("{}/{}{version}", source.connection, changed.file.path);
+        let known = (source.known == Known::Source).then(|| changed.file.modified.min(node.time().now()));
+        let is_again = changed.before.is_some_and(|known| known.loaded.is_some());
+        bytes += changed.file.bytes;
+        all.push(Downloaded { changed, file: SourceFile { name, upload, known, is_again }, content });
+    }
+    Ok(all)
+}
+
+/// Loads the files that fit, and rejects the others.
+async fn load(
+    task: &Task,
+    writer: &mut SourceWriter<'_>,
+    downloaded: Vec<Downloaded>,
+) -> Result<(), Failure> {
+    let counts_rows = writer.views().any(|view| view.identity == Some(EventIdentity::Row));
+    let (mut decided, mut files, mut later) = (Decisions::default(), Vec::new(), Vec::new());
+    for one in downloaded {
+        match one.changed.before.and_then(|known| known.loaded) {
+            Some(content) if content == one.content => decided.accept(&one),
+            Some(_) if counts_rows => decided.reject(&one, WOULD_COUNT_TWICE.to_owned()),
+            _ => files.push(one),
+        }
+    }
+    // Each round commits, rejects or sets aside at least one file.
+    while !files.is_empty() || !decided.known.is_empty() {
+        let mut all = decided.clone();
+        files.iter().for_each(|one| all.accept(one));
+        let step = SourceStep { files: all.known, ..task.step() };
+        let _turn = task.control.turn.lock().await;
+        writer.check_current()?;
+        let error = match writer
+            .load_files(files.iter().map(|one| one.file.clone()).collect(), &all.outcomes, step)
+            .await
+        {
+            Err(error) if !files.is_empty() && SourceWriter::is_about_content(&error) => error.to_string(),
+            outcome => {
+                outcome?;
+                (decided, files) = (Decisions::default(), std::mem::take(&mut later));
+                continue;
+            }
+        };
+        let named = files.iter().enumerate().filter(|(_, one)| error.contains(&one.file.name));
+        let named = named.max_by_key(|(_, one)| one.file.name.len()).map(|(position, _)| position);
+        match named.or((files.len() == 1).then_some(0)) {
+            Some(wrong) => {
+                let wrong = files.remove(wrong);
+                let error = error.strip_prefix(&format!("{}: ", wrong.file.name)).unwrap_or(&error);
+                decided.reject(&wrong, error.to_owned());
+            }
+            None => drop(later.splice(..0, files.split_off(files.len() / 2))),
+        }
+    }
+    Ok(())
+}
+
+impl Decisions {
+    fn accept(&mut self, Downloaded { changed, content, .. }: &Downloaded) {
+        self.known.push((
+            changed.path,
+            KnownFile { version: Some(changed.version), loaded: Some(*content), is_rejected: false },
+        ));
+        if changed.before.is_some_and(|known| known.is_rejected) {
+            self.outcomes.push(FileOutcome::Repaired(changed.file.path.clone()));
+        }
+    }
+
+    fn reject(&mut self, Downloaded { changed, .. }: &Downloaded, error: String) {
+        let loaded = changed.before.and_then(|known| known.loaded);
+        self.known
+            .push((changed.path, KnownFile { version: Some(changed.version), loaded, is_rejected: true }));
+        self.outcomes.push(FileOutcome::Rejected(changed.file.path.clone(), changed.file.modified, error));
+    }
+}

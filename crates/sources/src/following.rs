@@ -1,0 +1,242 @@
+//! Follows a topic or a table: runs its reader on a thread, and commits what it hands over.
+
+use std::{
+    collections::BTreeSet,
+    convert::Infallible,
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use lineate_node::{
+    Node,
+    sources::{SourceWriter, SpooledRows},
+};
+use lineate_state::{
+    catalog::sources::ENVELOPE,
+    command::{SourceStep, StreamedFrom},
+};
+use lineate_types::{EventIdentity, Name, TimestampUs, ViewDefinition};
+use tokio::{
+    runtime::Handle,
+    sync::{mpsc, oneshot},
+    time::timeout,
+};
+
+use crate::{
+    Connectors,
+    reader::{Columns, Commit, Event, Failure, Gap, Identity, Messages, Origin, Progress, Request, Sink},
+    task::{TICK, Task, WITHOUT_CONNECTORS},
+};
+
+/// How many events of a reader can wait. With [`BATCH_BYTES`], this bounds the memory of a source.
+const EVENTS: usize = 4;
+/// The bytes of the messages in a batch, for all versions together.
+const BATCH_BYTES: usize = 4 * 1024 * 1024;
+/// How long a reader may be silent.
+const STALL: Duration = Duration::from_secs(300);
+/// How long finding a gap may take.
+const GAP_TIMEOUT: Duration = Duration::from_secs(120);
+/// The column that marks deletions.
+const DELETED: &str = "__deleted";
+
+/// The rows since the last commit.
+enum Pending<'a> {
+    /// Of a topic. They become streamed rows.
+    Messages(Vec<Messages>),
+    /// Of a table. They become a load.
+    Rows(SpooledRows<'a>),
+}
+
+/// The clock of the store for a reader. That must not hold the node, because it can outlive its task.
+#[derive(Clone)]
+struct Clock {
+    start: Instant,
+    /// The time of day at the start, as far as the present time says.
+    start_us: Arc<AtomicI64>,
+}
+
+/// Runs the reader from the position of the writer on, until one of them fails.
+pub(crate) async fn follow(task: &Task, writer: &mut SourceWriter<'_>) -> Result<Infallible, Failure> {
+    let (request, read) = (request(task, writer)?, connectors(task)?.read);
+    let (most_messages, clock) = (request.most_messages, Clock::of(&task.node));
+    let ((events, mut received), (end, ended)) = (mpsc::channel(EVENTS), oneshot::channel());
+    let (wanted, of_reader) = (task.control.wanted.clone(), clock.clone());
+    let complete_until = task.complete_until().unwrap_or(TimestampUs(0));
+    let mut sink = Sink { events, clock: Box::new(move || of_reader.now()), wanted, complete_until };
+    spawn(move || drop(end.send(read(&request, &mut sink))))?;
+
+    let (mut pending, mut heard) = (Pending::of(writer)?, Instant::now());
+    loop {
+        let event = timeout(TICK, received.recv()).await;
+        // Also before progress counts, which can be that of an earlier definition.
+        writer.check_current()?;
+        clock.set(&task.node);
+        match event {
+            Err(_) if heard.elapsed() < STALL => continue,
+            Err(_) => {
+                return Err(Failure::Outage(format!(
+                    "its reader got no answer for {} seconds",
+                    STALL.as_secs()
+                )));
+            }
+            Ok(None) => {
+                return Err(ended.await.unwrap_or_else(|_| Failure::Outage("its reader has crashed".into())));
+            }
+            Ok(Some(Event::Alive)) => {}
+            Ok(Some(Event::Columns(table))) => writer.check_columns(table)?,
+            Ok(Some(Event::Progress(progress))) => report(task, progress),
+            Ok(Some(Event::Rows(messages))) => {
+                task.observe(|_| ());
+                match &mut pending {
+                    Pending::Messages(all) => all.push(messages),
+                    Pending::Rows(load) => writer.spool(load, messages).await?,
+                }
+            }
+            Ok(Some(Event::Commit(end))) => {
+                if !commit(task, writer, pending, end).await? {
+                    return Err(halve(task, most_messages));
+                }
+                task.observe(|seen| seen.failure = None);
+                pending = Pending::of(writer)?;
+            }
+        }
+        heard = Instant::now();
+    }
+}
+
+/// Asks the reader where a stopped source can go on.
+pub(crate) async fn skip_gap(task: &Task, writer: &SourceWriter<'_>) -> Result<Option<Gap>, Failure> {
+    let (request, skip_gap, (end, ended)) =
+        (request(task, writer)?, connectors(task)?.skip_gap, oneshot::channel());
+    spawn(move || drop(end.send(skip_gap(&request))))?;
+    let answer = timeout(GAP_TIMEOUT, ended).await.ok().and_then(Result::ok);
+    answer.unwrap_or_else(|| Err(Failure::Outage("its reader got no answer".into())))
+}
+
+/// Returns false if the rows are too large for a command.
+async fn commit<'a>(
+    task: &Task,
+    writer: &mut SourceWriter<'a>,
+    pending: Pending<'a>,
+    end: Commit,
+) -> Result<bool, Failure> {
+    let Commit { position, origin, offsets, snapshot } = end;
+    let step = SourceStep { position: Some(position), ..task.step() };
+    let _turn = task.control.turn.lock().await;
+    writer.check_current()?;
+    Ok(match pending {
+        Pending::Messages(all) => {
+            let streamed = (!all.is_empty()).then_some(StreamedFrom { origin, offsets });
+            writer.write(all, SourceStep { streamed, ..step }).await?
+        }
+        Pending::Rows(load) => writer.commit_load(load, &origin, snapshot, step).await.map(|()| true)?,
+    })
+}
+
+/// Lets the next reader make smaller batches.
+fn halve(task: &Task, most_messages: usize) -> Failure {
+    if most_messages == 1 {
+        return Failure::Outage(
+            "the rows of one message are too large for a command; retire earlier versions of the view".into(),
+        );
+    }
+    task.control.halvings.fetch_add(1, Ordering::Relaxed);
+    Failure::Closed
+}
+
+fn report(task: &Task, Progress { behind, complete_until, doubt, notices }: Progress) {
+    task.observe(|seen| {
+        // With a backlog, only a commit shows that what has failed works again.
+        if behind.is_none_or(|behind| behind == 0) {
+            seen.failure = None;
+        }
+        seen.complete_until = complete_until.max(seen.complete_until);
+        (seen.behind, seen.doubt, seen.of_reader) = (behind, doubt, notices);
+    });
+}
+
+fn connectors(task: &Task) -> Result<Connectors, Failure> {
+    task.connectors.ok_or_else(|| Failure::Outage(WITHOUT_CONNECTORS.into()))
+}
+
+fn spawn(read: impl FnOnce() + Send + 'static) -> Result<(), Failure> {
+    let spawned = std::thread::Builder::new().name("source".to_owned()).spawn(read);
+    spawned.map(drop).map_err(|cause| Failure::Outage(format!("a thread cannot be started: {cause}")))
+}
+
+fn request(task: &Task, writer: &SourceWriter<'_>) -> Result<Request, Failure> {
+    let stored = writer.stored();
+    Ok(Request {
+        source: stored.source.clone(),
+        connection: task.connection(&stored.source)?.clone(),
+        position: stored.position.as_ref().map(|position| position.state.clone()),
+        columns: columns(&writer.views().collect::<Vec<_>>()),
+        most_messages: (writer.most_messages() >> task.control.halvings.load(Ordering::Relaxed)).max(1),
+        most_bytes: BATCH_BYTES / writer.views().count().max(1),
+        runtime: Handle::current(),
+    })
+}
+
+/// What some versions of a view need, the newest first.
+fn columns(views: &[&ViewDefinition]) -> Columns {
+    fn in_data<'v>(view: &ViewDefinition, columns: impl Iterator<Item = &'v Name>) -> Vec<Vec<String>> {
+        let is_in_envelope = |name: &&Name| view.source_of(name).is_some_and(|from| ENVELOPE.contains(&from));
+        let names = |name: &Name| {
+            view.source_of(name).into_iter().chain([name.as_str()]).map(str::to_owned).collect()
+        };
+        columns.filter(|name| !is_in_envelope(name)).map(names).collect()
+    }
+    fn keys_and_time(view: &ViewDefinition) -> impl Iterator<Item = &Name> {
+        view.keys.iter().map(|key| &key.name).chain([&view.event_time])
+    }
+    let (mut used, mut identifying) = (BTreeSet::from([vec![DELETED.to_owned()]]), BTreeSet::new());
+    for view in views {
+        let features = view.features.iter().map(|feature| &feature.name);
+        used.extend(in_data(view, keys_and_time(view).chain(&view.created_time).chain(features)));
+        identifying.extend(in_data(view, keys_and_time(view)));
+    }
+    let identity = match views
+        .iter()
+        .filter_map(|view| view.identity.as_ref())
+        .max_by_key(|one| **one == EventIdentity::Row)
+    {
+        None => Identity::KeysAndTime,
+        Some(EventIdentity::Columns(_)) => Identity::Event,
+        Some(EventIdentity::Row) => Identity::Row,
+    };
+    Columns { used: used.into_iter().collect(), keys_and_time: identifying.into_iter().collect(), identity }
+}
+
+impl<'a> Pending<'a> {
+    fn of(writer: &SourceWriter<'a>) -> Result<Self, Failure> {
+        Ok(match writer.stored().source.origin {
+            Origin::Topic { .. } => Self::Messages(Vec::new()),
+            _ => Self::Rows(writer.begin_load()?),
+        })
+    }
+}
+
+impl Clock {
+    fn of(node: &Node) -> Self {
+        let clock = Self { start: Instant::now(), start_us: Arc::default() };
+        clock.set(node);
+        clock
+    }
+
+    /// In this order, it is never ahead.
+    fn set(&self, node: &Node) {
+        let now = node.time().now();
+        self.start_us.store(now.0.saturating_sub(self.elapsed_us()), Ordering::Relaxed);
+    }
+
+    fn now(&self) -> TimestampUs {
+        TimestampUs(self.start_us.load(Ordering::Relaxed).saturating_add(self.elapsed_us()))
+    }
+
+    fn elapsed_us(&self) -> i64 {
+        i64::try_from(self.start.elapsed().as_micros()).unwrap_or(i64::MAX)
+    }
+}

@@ -1,0 +1,352 @@
+//! Lists and downloads the files of a connection that match a pattern.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, Metadata},
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::UNIX_EPOCH,
+};
+
+use futures::{StreamExt, TryStreamExt};
+use glob::{MatchOptions, Pattern};
+use lineate_node::UploadSink;
+use lineate_types::TimestampUs;
+use object_store::{GetOptions, ObjectMeta, ObjectStore, path::Path as ObjectPath};
+use tokio::io::AsyncReadExt;
+
+use crate::{Connection, reader::Failure};
+
+/// The most files below the part of a pattern that has no wildcard.
+const MOST_FILES: usize = 200_000;
+/// How many files are looked at to tell whether a directory is the log of a table.
+const LOG_FILES: usize = 1_000;
+/// The directories in which tables have their logs.
+const LOGS: [&str; 3] = ["_delta_log", ".hoodie", "metadata"];
+/// The bytes of one request, which has a time limit.
+const PIECE_BYTES: u64 = 8 * 1024 * 1024;
+
+/// A pattern of files. As in `lineate ingest`, a directory stands for the files below it.
+pub(crate) struct FilePattern {
+    /// The parts before the first wildcard, without the last one.
+    directory: String,
+    pattern: Pattern,
+}
+
+/// Where the files of a connection are.
+pub(crate) enum Place {
+    /// It is not read through `object_store`, which follows symbolic links out of it.
+    Directory(PathBuf),
+    Bucket(Arc<dyn ObjectStore>, ObjectPath),
+}
+
+/// A file as it was listed.
+#[derive(Debug, Clone)]
+pub(crate) struct ListedFile {
+    /// Relative to the connection.
+    pub(crate) path: String,
+    pub(crate) bytes: u64,
+    pub(crate) modified: TimestampUs,
+    /// `None` for a local one.
+    e_tag: Option<String>,
+}
+
+impl FilePattern {
+    pub(crate) fn new(text: &str) -> Result<Self, String> {
+        let pattern = Pattern::new(text)
+            .map_err(|cause| format!("`{text}` is not a pattern of files: {}", cause.msg))?;
+        let literal = text.split(['*', '?', '[']).next().unwrap_or_default();
+        Ok(Self {
+            directory: literal.rsplit_once('/').map_or("", |(directory, _)| directory).to_owned(),
+            pattern,
+        })
+    }
+
+    fn matches(&self, ListedFile { path, bytes, .. }: &ListedFile) -> bool {
+        let below = path.get(self.directory.len()..).unwrap_or_default();
+        let (directories, name) = below.rsplit_once('/').unwrap_or(("", below));
+        // A partition such as `_day=1` is not hidden.
+        let is_hidden = |directory: &str| {
+            directory.starts_with('.') || (directory.starts_with('_') && !directory.contains('='))
+        };
+        // Some tools stand for a directory by an empty object.
+        let is_marker = name.ends_with("_$folder$") || (*bytes == 0 && !name.contains('.'));
+        let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
+        let mut candidates = directories_of(path).chain([path.as_str()]);
+        !(name.starts_with(['.', '_']) || is_marker || directories.split('/').any(is_hidden))
+            && candidates
+                .any(|candidate| !candidate.is_empty() && self.pattern.matches_with(candidate, options))
+    }
+}
+
+impl Place {
+    pub(crate) async fn of(connection: &Connection) -> Result<Self, Failure> {
+        if let Some(directory) = connection.directory() {
+            return Ok(Self::Directory(directory));
+        }
+        let connection = connection.clone();
+        let (store, prefix) = blocking(move || connection.open_store()).await?;
+        Ok(Self::Bucket(store, prefix))
+    }
+
+    /// The files that match a pattern, oldest first.
+    pub(crate) async fn list(&self, pattern: &FilePattern) -> Result<Vec<ListedFile>, Failure> {
+        let mut files = self.files_below(&pattern.directory, MOST_FILES + 1).await?;
+        if files.len() > MOST_FILES {
+            return Err(Failure::Stop(format!(
+                "there are more than {MOST_FILES} files below the first wildcard of its pattern; move loaded ones away or narrow the \
+                 pattern, and run `lineate source resume`"
+            )));
+        }
+        let mut logs = Vec::new();
+        for above in directories_of(&pattern.directory).filter(|_| !pattern.directory.is_empty()) {
+            for log in LOGS {
+                logs.extend(self.files_below(&joined(above, log), LOG_FILES).await?);
+            }
+        }
+        let tables: BTreeMap<String, &str> =
+            files.iter().chain(&logs).filter_map(|file| table_of(&file.path)).collect();
+        files.retain(|file| pattern.matches(file));
+        if let Some(format) =
+            files.iter().flat_map(|file| directories_of(&file.path)).find_map(|above| tables.get(above))
+        {
+            return Err(Failure::Stop(format!(
+                "its pattern matches files in a table of {format}, whose rows can be deleted or replaced; name other files, or a Delta \
+                 table with `delta`, and run `lineate source resume`"
+            )));
+        }
+        files.sort_by(|a, b| (a.modified, &a.path).cmp(&(b.modified, &b.path)));
+        Ok(files)
+    }
+
+    /// Copies a file. Returns false if it has changed or vanished since it was listed.
+    pub(crate) async fn download(
+        &self,
+        file: &ListedFile,
+        sink: &mut UploadSink<'_>,
+    ) -> Result<bool, Failure> {
+        let failed = |cause: &dyn std::fmt::Display| {
+            Failure::Outage(format!("`{}` cannot be read: {cause}", file.path))
+        };
+        let pieces = (0..file.bytes.div_ceil(PIECE_BYTES)).map(|piece| piece * PIECE_BYTES);
+        let pieces = pieces.map(|start| start..file.bytes.min(start + PIECE_BYTES));
+        match self {
+            Self::Directory(root) => {
+                let mut opened = match tokio::fs::File::open(root.join(&file.path)).await {
+                    Err(cause) if cause.kind() == io::ErrorKind::NotFound => return Ok(false),
+                    opened => opened.map_err(|cause| failed(&cause))?,
+                };
+                for piece in pieces {
+                    let mut bytes = vec![0; usize::try_from(piece.end - piece.start).unwrap_or_default()];
+                    match opened.read_exact(&mut bytes).await {
+                        Err(cause) if cause.kind() == io::ErrorKind::UnexpectedEof => return Ok(false),
+                        read => read.map_err(|cause| failed(&cause))?,
+                    };
+                    sink.write(bytes.into()).await?;
+                }
+                let after = opened.metadata().await.map_err(|cause| failed(&cause))?;
+                Ok(ListedFile::local(file.path.clone(), &after).version() == file.version())
+            }
+            Self::Bucket(store, root) => {
+                let location = location(root, &file.path)?;
+                for piece in pieces {
+                    let options = GetOptions {
+                        if_match: file.e_tag.clone(),
+                        range: Some(piece.into()),
+                        ..GetOptions::default()
+                    };
+                    let answer = match store.get_opts(&location, options).await {
+                        Err(
+                            object_store::Error::NotFound { .. } | object_store::Error::Precondition { .. },
+                        ) => return Ok(false),
+                        answer => answer.map_err(|cause| failed(&cause))?,
+                    };
+                    if answer.meta.size != file.bytes {
+                        return Ok(false);
+                    }
+                    sink.write(answer.bytes().await.map_err(|cause| failed(&cause))?).await?;
+                }
+                Ok(true)
+            }
+        }
+    }
+
+    /// At most so many files below a directory, also hidden ones.
+    async fn files_below(&self, directory: &str, most: usize) -> Result<Vec<ListedFile>, Failure> {
+        let failed = |cause: &dyn std::fmt::Display| format!("its files cannot be listed: {cause}");
+        match self {
+            Self::Directory(root) => {
+                let (root, directory) = (root.clone(), directory.to_owned());
+                blocking(move || walk(&root, directory, most).map_err(|cause| failed(&cause))).await
+            }
+            Self::Bucket(store, root) => {
+                let listing = store.list(Some(&location(root, directory)?)).take(most);
+                let objects: Vec<ObjectMeta> =
+                    listing.try_collect().await.map_err(|cause| Failure::Outage(failed(&cause)))?;
+                let file = |ObjectMeta { location, last_modified, size, e_tag, .. }: ObjectMeta| {
+                    let path =
+                        location.as_ref().strip_prefix(root.as_ref())?.trim_start_matches('/').to_owned();
+                    Some(ListedFile {
+                        path,
+                        bytes: size,
+                        modified: TimestampUs(last_modified.timestamp_micros()),
+                        e_tag,
+                    })
+                };
+                Ok(objects.into_iter().filter_map(file).collect())
+            }
+        }
+    }
+}
+
+impl ListedFile {
+    fn local(path: String, metadata: &Metadata) -> Self {
+        let age = metadata
+            .modified()
+            .ok()
+            .and_then(|time| time.duration_since(UNIX_EPOCH).ok())
+            .unwrap_or_default();
+        let modified = TimestampUs(i64::try_from(age.as_micros()).unwrap_or(i64::MAX));
+        Self { path, bytes: metadata.len(), modified, e_tag: None }
+    }
+
+    /// What changes when it is overwritten. It has no `/`, so it is not taken for a part of the path.
+    pub(crate) fn version(&self) -> String {
+        match &self.e_tag {
+            Some(e_tag) => {
+                format!("{} bytes, ETag {}", self.bytes, e_tag.trim_matches('"').replace('/', "%2F"))
+            }
+            None => format!("{} bytes, modified {}", self.bytes, self.modified),
+        }
+    }
+}
+
+/// Like [`Place::files_below`], without following symbolic links. Blocks.
+fn walk(root: &Path, directory: String, most: usize) -> io::Result<Vec<ListedFile>> {
+    let naming = |path: &str, cause: io::Error| io::Error::new(cause.kind(), format!("`{path}`: {cause}"));
+    fs::read_dir(root)
+        .map_err(|cause| io::Error::new(cause.kind(), format!("the directory of its connection: {cause}")))?;
+    let is_gone =
+        |cause: &io::Error| matches!(cause.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory);
+    if directories_of(&directory)
+        .chain([directory.as_str()])
+        .any(|path| !path.is_empty() && root.join(path).is_symlink())
+    {
+        return Ok(Vec::new());
+    }
+    let (mut files, mut pending, mut directories) = (Vec::new(), vec![directory], 0);
+    while let Some(directory) = pending.pop() {
+        let is_hidden = directory.split('/').any(|part| part.starts_with(['.', '_']) || part == "lost+found");
+        let entries = match fs::read_dir(root.join(&directory)) {
+            Err(cause)
+                if is_gone(&cause) || (is_hidden && cause.kind() == io::ErrorKind::PermissionDenied) =>
+            {
+                continue;
+            }
+            entries => entries.map_err(|cause| naming(&directory, cause))?,
+        };
+        for entry in entries {
+            let entry = entry.map_err(|cause| naming(&directory, cause))?;
+            let name = entry.file_name().into_string();
+            let name = name
+                .map_err(|_| naming(&directory, io::Error::other("a name in it is not UTF-8; rename it")))?;
+            let path = joined(&directory, &name);
+            match entry.metadata() {
+                Ok(metadata) if metadata.is_file() => files.push(ListedFile::local(path, &metadata)),
+                Ok(metadata) if metadata.is_dir() => {
+                    directories += 1;
+                    pending.push(path);
+                }
+                Err(cause) if !is_gone(&cause) => return Err(naming(&path, cause)),
+                _ => {}
+            }
+            if directories > MOST_FILES {
+                return Err(io::Error::other(format!(
+                    "there are more than {MOST_FILES} directories; narrow the pattern"
+                )));
+            }
+            if files.len() == most {
+                return Ok(files);
+            }
+        }
+    }
+    Ok(files)
+}
+
+/// The directories above a path, from the empty one on.
+fn directories_of(path: &str) -> impl Iterator<Item = &str> {
+    [""].into_iter().chain(path.match_indices('/').filter_map(|(end, _)| path.get(..end)))
+}
+
+/// If a file is in the log of a table, returns the directory of the table and its format.
+fn table_of(path: &str) -> Option<(String, &'static str)> {
+    let (directory, name) = path.rsplit_once('/')?;
+    let (table, log) = directory.rsplit_once('/').unwrap_or(("", directory));
+    let is_numbered =
+        || name.strip_prefix('v').unwrap_or(name).starts_with(|first: char| first.is_ascii_digit());
+    let format = match log {
+        "_delta_log" => "Delta Lake",
+        ".hoodie" => "Hudi",
+        "metadata" if name.ends_with(".metadata.json") && is_numbered() => "Iceberg",
+        _ => return None,
+    };
+    Some((table.to_owned(), format))
+}
+
+fn joined(directory: &str, name: &str) -> String {
+    if directory.is_empty() { name.to_owned() } else { format!("{directory}/{name}") }
+}
+
+fn location(root: &ObjectPath, path: &str) -> Result<ObjectPath, Failure> {
+    ObjectPath::parse(joined(root.as_ref(), path)).map_err(|cause| Failure::Outage(cause.to_string()))
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, Failure> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .unwrap_or_else(|cause| Err(cause.to_string()))
+        .map_err(Failure::Outage)
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_pattern_matches_data_files_and_never_leaves_its_directory() {
+        let (root, outside) =
+            (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+        let files = "t/a.csv t/_SUCCESS t/.a.csv t/_temporary/c.csv t/_d=1/e.csv t/f/g.gz top.csv \
+                     delta/_delta_log/0.json delta/d=1/k.csv ice/metadata/v1.metadata.json ice/data/l.csv";
+        for file in
+            files.split_whitespace().map(|file| root.path().join(file)).chain([outside.path().join("x.csv")])
+        {
+            fs::create_dir_all(file.parent().expect("a directory")).expect("creates");
+            fs::write(file, "x").expect("writes");
+        }
+        std::os::unix::fs::symlink(outside.path(), root.path().join("t/out")).expect("links");
+        std::os::unix::fs::symlink(outside.path().join("x.csv"), root.path().join("t/x.csv")).expect("links");
+        let place = Place::Directory(root.path().to_owned());
+        for (pattern, expected) in [
+            ("t/*.csv", "t/a.csv"),
+            ("t/**/*.csv", "t/_d=1/e.csv t/a.csv"),
+            ("t", "t/_d=1/e.csv t/a.csv t/f/g.gz"),
+            ("*.csv", "top.csv"),
+            ("t/out/*.csv", ""),
+            ("missing/*.csv", ""),
+            ("delta/d=1/*.csv", "stopped"),
+            ("ice/data/*", "stopped"),
+            ("**/*.csv", "stopped"),
+        ] {
+            let mut found = match place.list(&FilePattern::new(pattern).expect("a pattern")).await {
+                Err(Failure::Stop(_)) => vec!["stopped".to_owned()],
+                found => found.expect("lists").into_iter().map(|file| file.path).collect(),
+            };
+            found.sort();
+            assert_eq!(found.join(" "), expected, "{pattern}");
+        }
+    }
+}

@@ -1,0 +1,255 @@
+//! Runs the tasks of sources, and what people do to a source.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
+    time::Duration,
+};
+
+use lineate_node::{
+    Error, Node, Result,
+    sources::{Retried, SourceWriter},
+};
+use lineate_state::{
+    catalog::sources::{Origin, Source},
+    command::{KnownFile, SourceMode, SourceStep},
+};
+use lineate_types::{Name, Principal};
+use tokio::time::sleep;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+
+use crate::{
+    Connections, Connectors, following,
+    listing::FilePattern,
+    reader::Failure,
+    task::{Control, Task, WITHOUT_CONNECTORS},
+};
+
+/// How often the leader looks which sources should run.
+const SUPERVISION_PAUSE: Duration = Duration::from_millis(250);
+/// How often a waiting caller looks at its source.
+const WAIT_PAUSE: Duration = Duration::from_millis(20);
+/// The most files in one step that has them read again.
+const FILES_IN_STEP: usize = 16_384;
+
+/// A project and a view.
+type Key = (Name, Name);
+
+/// The sources of a server. Clones share their tasks.
+#[derive(Clone, Default)]
+pub struct Sources {
+    connections: Connections,
+    connectors: Option<Connectors>,
+    controls: Arc<Mutex<BTreeMap<Key, Arc<Control>>>>,
+}
+
+/// How a source was resumed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Resumed {
+    /// What is lost or read again, if a gap was accepted.
+    pub gap: Option<String>,
+}
+
+impl Sources {
+    /// Without `connectors`, only files can be read.
+    pub fn new(connections: Connections, connectors: Option<Connectors>) -> Self {
+        Self { connections, connectors, controls: Arc::default() }
+    }
+
+    /// Checks that this server could follow a source, without connecting.
+    ///
+    /// # Errors
+    /// Its settings or its build do not allow it.
+    pub fn check(&self, project: &Name, source: &Source) -> std::result::Result<(), String> {
+        self.connections.of(project, source)?;
+        match &source.origin {
+            Origin::Files { pattern } => FilePattern::new(pattern).map(drop),
+            _ => self.connectors.map(drop).ok_or_else(|| WITHOUT_CONNECTORS.to_owned()),
+        }
+    }
+
+    /// Follows the sources that are neither paused nor stopped while the node leads, until `stop` is cancelled.
+    pub async fn run(self, node: Node, stop: CancellationToken) {
+        let (mut tasks, mut term) = (BTreeMap::<Key, AbortOnDropHandle<()>>::new(), 0);
+        loop {
+            let is_stopping = stop.run_until_cancelled(sleep(SUPERVISION_PAUSE)).await.is_none();
+            let log = node.health().log();
+            let wanted = if log.leads && !is_stopping { running(&node) } else { Vec::new() };
+            let has_ended = |key: &Key, task: &mut AbortOnDropHandle<()>| {
+                log.term != term || wanted.binary_search(key).is_err() || task.is_finished()
+            };
+            for ((project, view), task) in tasks.extract_if(.., has_ended).collect::<Vec<_>>() {
+                task.abort();
+                if task.await.is_err_and(|error| error.is_panic()) {
+                    tracing::error!(%project, %view, "the task of a source failed, and starts again");
+                }
+                node.sources().forget(&project, &view);
+            }
+            if is_stopping {
+                return;
+            }
+            term = log.term;
+            for key in wanted {
+                tasks.entry(key).or_insert_with_key(|(project, view)| {
+                    AbortOnDropHandle::new(tokio::spawn(self.task(&node, project, view).run()))
+                });
+            }
+        }
+    }
+
+    /// Waits until all that a source has now is committed or rejected.
+    ///
+    /// # Errors
+    /// It is or becomes paused or stopped, the view has none, or this node does not lead.
+    pub async fn wait(&self, node: &Node, project: &Name, view: &Name) -> Result<()> {
+        node.sources().stored(project, view)?;
+        let wanted = node.time().now();
+        self.control(project, view).wanted.fetch_max(wanted.0, Ordering::Relaxed);
+        loop {
+            check_running(node, project, view)?;
+            if node.sources().observation(project, view).and_then(|seen| seen.complete_until) >= Some(wanted)
+            {
+                return Ok(());
+            }
+            sleep(WAIT_PAUSE).await;
+        }
+    }
+
+    /// Pauses a source. Nothing that it has read is committed afterwards. One that is stopped stays so.
+    ///
+    /// # Errors
+    /// The view has none, or this node does not lead.
+    pub async fn pause(&self, node: &Node, principal: &Principal, project: &Name, view: &Name) -> Result<()> {
+        if node.sources().stored(project, view)?.mode != SourceMode::Running {
+            return Ok(());
+        }
+        let complete_until = node.sources().observation(project, view).and_then(|seen| seen.complete_until);
+        let step = SourceStep { mode: Some(SourceMode::Paused), complete_until, ..SourceStep::default() };
+        node.sources().step(principal, (project, view), step, None).await
+    }
+
+    /// Lets a source run again. With `accept_gap`, it goes on behind what has stopped it, and the ledger records that.
+    ///
+    /// # Errors
+    /// The view has none, its system cannot be reached to find the gap, or this node does not lead.
+    pub async fn resume(
+        &self,
+        node: &Node,
+        principal: &Principal,
+        project: &Name,
+        view: &Name,
+        accept_gap: bool,
+    ) -> Result<Resumed> {
+        let stored = node.sources().stored(project, view)?;
+        if stored.mode == SourceMode::Running {
+            return Ok(Resumed::default());
+        }
+        let (mut step, mut gap) =
+            (SourceStep { mode: Some(SourceMode::Running), ..SourceStep::default() }, None);
+        if accept_gap && !matches!(stored.source.origin, Origin::Files { .. }) {
+            let (task, writer) =
+                (self.task(node, project, view), SourceWriter::open(node, project, view).await?);
+            let found = following::skip_gap(&task, &writer).await.map_err(|failure| match failure {
+                Failure::Outage(why) | Failure::Stop(why) => {
+                    conflict(format!("the gap cannot be skipped: {}", task.without_secrets(&why)))
+                }
+                Failure::Closed => Error::Cancelled,
+            })?;
+            (step.position, gap) = found.map(|found| (found.position, found.description)).unzip();
+            step.expected = Some(writer.stored().number);
+        }
+        node.sources().step(principal, (project, view), step, gap.as_deref()).await?;
+        Ok(Resumed { gap })
+    }
+
+    /// Converts the rejected messages of a source again, or reads its rejected files again.
+    ///
+    /// # Errors
+    /// The view has no source, one of files does not run, or this node does not lead. Some may be repaired then.
+    pub async fn retry(
+        &self,
+        node: &Node,
+        _principal: &Principal,
+        project: &Name,
+        view: &Name,
+    ) -> Result<Retried> {
+        node.sources().stored(project, view)?;
+        let control = self.control(project, view);
+        // The task cannot commit meanwhile. It starts again afterwards.
+        let turn = control.turn.lock().await;
+        let mut writer = SourceWriter::open(node, project, view).await?;
+        if !matches!(writer.stored().source.origin, Origin::Files { .. }) {
+            let repaired = writer.retry().await?;
+            return Ok(Retried { repaired, still_rejected: writer.count_rejected().await? });
+        }
+        check_running(node, project, view)?;
+        let rejected = rejected_files(node, project, view);
+        for some in rejected.chunks(FILES_IN_STEP) {
+            let files =
+                some.iter().map(|(path, file)| (*path, KnownFile { version: None, ..*file })).collect();
+            writer.step(SourceStep { files, ..SourceStep::default() }).await?;
+        }
+        drop(turn);
+        if !rejected.is_empty() {
+            self.wait(node, project, view).await?;
+        }
+        let left: BTreeMap<_, _> = rejected_files(node, project, view).into_iter().collect();
+        let repaired = rejected.iter().filter(|(path, _)| !left.contains_key(path)).count() as u64;
+        Ok(Retried { repaired, still_rejected: writer.count_rejected().await? })
+    }
+
+    fn control(&self, project: &Name, view: &Name) -> Arc<Control> {
+        let mut controls = self.controls.lock().unwrap_or_else(PoisonError::into_inner);
+        controls.retain(|_, control| {
+            Arc::strong_count(control) > 1 || control.wanted.load(Ordering::Relaxed) > 0
+        });
+        controls.entry((project.clone(), view.clone())).or_default().clone()
+    }
+
+    fn task(&self, node: &Node, project: &Name, view: &Name) -> Task {
+        Task {
+            node: node.clone(),
+            project: project.clone(),
+            view: view.clone(),
+            connections: self.connections.clone(),
+            connectors: self.connectors,
+            control: self.control(project, view),
+        }
+    }
+}
+
+/// The sources that should run, in order.
+fn running(node: &Node) -> Vec<Key> {
+    let meta = node.meta().read();
+    let runs = |(project, source): &(&Name, &Source)| {
+        meta.source(project, &source.view).is_some_and(|stored| stored.mode == SourceMode::Running)
+    };
+    let all =
+        meta.catalog().sources().filter(runs).map(|(project, source)| (project.clone(), source.view.clone()));
+    let mut all: Vec<Key> = all.collect();
+    all.sort_unstable();
+    all
+}
+
+fn check_running(node: &Node, project: &Name, view: &Name) -> Result<()> {
+    if !node.health().log().leads {
+        return Err(Error::NotReady);
+    }
+    match node.sources().stored(project, view)?.mode {
+        SourceMode::Running => Ok(()),
+        SourceMode::Paused => Err(conflict(format!(
+            "the source of `{view}` is paused; `lineate source resume {view}` lets it go on"
+        ))),
+        SourceMode::Stopped(why) => Err(conflict(format!("the source of `{view}` is stopped: {why}"))),
+    }
+}
+
+fn rejected_files(node: &Node, project: &Name, view: &Name) -> Vec<(lineate_types::Hash, KnownFile)> {
+    let meta = node.meta().read();
+    let files = meta.files_of_source(project, view).into_iter().flatten();
+    files.filter(|(_, file)| file.is_rejected).map(|(path, file)| (*path, *file)).collect()
+}
+
+fn conflict(why: String) -> Error {
+    lineate_state::Error::Conflict(why).into()
+}

@@ -1,0 +1,217 @@
+//! What a reader of a topic or a table gets, and what it hands over.
+//!
+//! A reader has no state of its own. It runs on a thread, from a position on, until it fails or its [`Sink`] is closed. After any refusal or
+//! unknown outcome, a new one starts at the stored position.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use arrow::datatypes::{Schema, SchemaRef};
+use lineate_intake::folded;
+use lineate_types::TimestampUs;
+use tokio::{runtime::Handle, sync::mpsc::Sender};
+
+pub use lineate_node::api::{Content, Envelope, Messages};
+pub use lineate_state::{
+    catalog::sources::{MessageFormat, Origin, Source},
+    command::{Offsets, SourcePosition as Position},
+};
+
+use crate::Connection;
+
+/// How often a sleeping reader checks whether it should go on.
+const WAKE_PAUSE: Duration = Duration::from_millis(50);
+/// The shortest sleep, also while a caller waits for the source.
+const LEAST_SLEEP: Duration = Duration::from_secs(1);
+/// How often a sleeping reader shows that it has not stalled.
+const HEARTBEAT: Duration = Duration::from_secs(30);
+
+/// The readers that need large libraries. The program passes them to the server, if it is built with them.
+#[derive(Debug, Clone, Copy)]
+pub struct Connectors {
+    /// Reads a topic or a table until that fails. Blocks.
+    pub read: fn(&Request, &mut Sink) -> Failure,
+    /// Returns the position at which a stopped source can go on, and says what is lost by that. `None` if nothing is in its way. Blocks.
+    pub skip_gap: fn(&Request) -> Result<Option<Gap>, Failure>,
+}
+
+/// What to read.
+#[derive(Debug, Clone)]
+pub struct Request {
+    /// The source. Its origin is not [`Origin::Files`].
+    pub source: Source,
+    /// Its connection, which allows it.
+    pub connection: Connection,
+    /// The [`Position::state`] of the last commit. `None` before the first one.
+    pub position: Option<String>,
+    /// What the view needs.
+    pub columns: Columns,
+    /// The most messages in one call of [`Sink::rows`], and for a topic in one commit.
+    pub most_messages: usize,
+    /// The bytes at which these end earlier.
+    pub most_bytes: usize,
+    /// For libraries that are asynchronous.
+    pub runtime: Handle,
+}
+
+/// The columns of a view. Each has the names that it can have in the data, the preferred one first.
+#[derive(Debug, Clone, Default)]
+pub struct Columns {
+    /// Those of all versions that get rows, and `__deleted`. Others are left out.
+    pub used: Vec<Vec<String>>,
+    /// The keys and the event time, except those that come from the envelope.
+    pub keys_and_time: Vec<Vec<String>>,
+    /// What tells its rows apart.
+    pub identity: Identity,
+}
+
+/// What tells the rows of a view apart.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Identity {
+    /// Their keys and event time.
+    #[default]
+    KeysAndTime,
+    /// They are events. A deletion needs all values of its event.
+    Event,
+    /// Nothing: every row is an event, so none can be changed or deleted.
+    Row,
+}
+
+/// Why a reader has ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Failure {
+    /// Its sink is closed.
+    Closed,
+    /// It may work later, also after a person has changed something. The text says what is wrong, and what to do.
+    Outage(String),
+    /// Going on would lose or repeat rows. The text says which, and what to do. It is stored, so it has no value of a row.
+    Stop(String),
+}
+
+/// The end of the rows that are committed together.
+#[derive(Debug, Clone)]
+pub struct Commit {
+    /// The position after them.
+    pub position: Position,
+    /// Where they are from, for the lineage: `topic payments of events`, or `Delta table customers of lake, version 7`.
+    pub origin: String,
+    /// For a topic: the first and the last offset of each partition among them.
+    pub offsets: Offsets,
+    /// If they are a whole snapshot: its time, which all their envelopes have. Keys that it lacks are deleted.
+    pub snapshot: Option<TimestampUs>,
+}
+
+/// How far a reader is, once its commits so far are applied.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// The offsets or versions that are left, if that is known.
+    pub behind: Option<u64>,
+    /// All that the source had at this time is committed. It is by [`Sink::now`], and `None` keeps the last one.
+    pub complete_until: Option<TimestampUs>,
+    /// Why rows may be missing. It fails the check of the source and is recorded, so it has no value of a row.
+    pub doubt: Option<String>,
+    /// What a person should know, such as what causes lag. They replace the last ones.
+    pub notices: Vec<String>,
+}
+
+/// Where a stopped source goes on.
+#[derive(Debug, Clone)]
+pub struct Gap {
+    /// The new position.
+    pub position: Position,
+    /// What is lost or read again, for the ledger.
+    pub description: String,
+}
+
+pub(crate) enum Event {
+    Columns(SchemaRef),
+    Rows(Messages),
+    Commit(Commit),
+    Progress(Progress),
+    Alive,
+}
+
+/// Takes what a reader has read. Its methods block while the store is busy, and fail with [`Failure::Closed`] when the reader should end.
+/// A reader that calls none for five minutes has stalled, and is replaced.
+pub struct Sink {
+    pub(crate) events: Sender<Event>,
+    pub(crate) clock: Box<dyn Fn() -> TimestampUs + Send>,
+    /// Up to when a waiting caller wants the source to be complete.
+    pub(crate) wanted: Arc<AtomicI64>,
+    pub(crate) complete_until: TimestampUs,
+}
+
+impl Sink {
+    /// Checks that a table has the columns of the view, in types that can fit. If not, the source retries, and skips nothing. A column of
+    /// the type `Null` fits everything.
+    pub fn columns(&mut self, schema: Schema) -> Result<(), Failure> {
+        self.send(Event::Columns(Arc::new(schema)))
+    }
+
+    /// Adds rows to the next commit.
+    pub fn rows(&mut self, messages: Messages) -> Result<(), Failure> {
+        self.send(Event::Rows(messages))
+    }
+
+    /// Commits the rows since the last commit, if there are any, and a position. An idle source should not commit.
+    pub fn commit(&mut self, commit: Commit) -> Result<(), Failure> {
+        self.send(Event::Commit(commit))
+    }
+
+    /// Says that the source was reached, and how far it is read. It ends the state `retrying`, so it follows what can fail again.
+    pub fn progress(&mut self, progress: Progress) -> Result<(), Failure> {
+        self.complete_until = progress.complete_until.unwrap_or(self.complete_until);
+        self.send(Event::Progress(progress))
+    }
+
+    /// Shows that the reader has not stalled, and checks that it should go on.
+    pub fn alive(&mut self) -> Result<(), Failure> {
+        self.send(Event::Alive)
+    }
+
+    /// Sleeps. While a caller waits for rows that are not complete, it does so for only a second.
+    pub fn sleep(&mut self, duration: Duration) -> Result<(), Failure> {
+        let (since, mut beat) = (Instant::now(), Instant::now());
+        while !is_sleep_over(since, duration, &self.wanted, self.complete_until) {
+            if self.events.is_closed() || beat.elapsed() > HEARTBEAT {
+                self.alive()?;
+                beat = Instant::now();
+            }
+            std::thread::sleep(WAKE_PAUSE);
+        }
+        Ok(())
+    }
+
+    /// The time of day by the clock of the store.
+    pub fn now(&self) -> TimestampUs {
+        (self.clock)()
+    }
+
+    fn send(&mut self, event: Event) -> Result<(), Failure> {
+        self.events.blocking_send(event).map_err(|_| Failure::Closed)
+    }
+}
+
+pub(crate) fn is_sleep_over(
+    since: Instant,
+    duration: Duration,
+    wanted: &AtomicI64,
+    complete_until: TimestampUs,
+) -> bool {
+    let is_awaited = wanted.load(Ordering::Relaxed) > complete_until.0;
+    since.elapsed() >= if is_awaited { duration.min(LEAST_SLEEP) } else { duration }
+}
+
+/// The position of a column of the view among the columns of a table. Names can differ in case and punctuation.
+pub fn position_of(column: &[String], in_table: &[&str]) -> Option<usize> {
+    let exact = column.iter().find_map(|name| in_table.iter().position(|other| other == name));
+    exact.or_else(|| {
+        let own = folded(column.last()?);
+        in_table.iter().position(|other| folded(other) == own)
+    })
+}

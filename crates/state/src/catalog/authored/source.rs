@@ -1,0 +1,216 @@
+//! The source of a view in a file, and the view for its rejected messages.
+
+use std::collections::BTreeMap;
+
+use lineate_types::{DurationUs, Name, TimestampUs};
+use serde::Deserialize;
+
+use super::{Entity, Feature, TypedName, View};
+use crate::{
+    Error,
+    catalog::sources::{self, ERROR, FROM_SOURCE, Known, MessageFormat, Origin, REJECTED},
+};
+
+const SECOND: DurationUs = DurationUs(1_000_000);
+/// The default of `every` and `settle`.
+const MINUTE: DurationUs = DurationUs(60 * SECOND.0);
+/// The most bytes of a pattern, path or name.
+const NAME_BYTES: usize = 1_024;
+
+/// Where a server reads the rows of a view. It names one of `files`, `topic`, `table` and `delta`.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Source {
+    /// One of `connections` in the settings of the server.
+    #[cfg_attr(test, schemars(with = "super::schema::Name"))]
+    pub connection: Name,
+    /// A pattern below the URL of the connection, such as `sales/**/*.csv`.
+    pub files: Option<String>,
+    /// A topic of Kafka.
+    pub topic: Option<String>,
+    /// How the messages of the topic are encoded. Default: `json`.
+    pub format: Option<MessageFormat>,
+    /// A table or view of PostgreSQL, such as `public.accounts`.
+    pub table: Option<String>,
+    /// The timestamp column that says when a row of the table was last changed. Without it, each period reads a whole snapshot.
+    pub cursor: Option<String>,
+    /// The directory of a Delta table below the URL of the connection.
+    pub delta: Option<String>,
+    /// How often files and tables are looked at. Default: `1m`.
+    pub every: Option<String>,
+    /// How old a cursor value must be before its row is read. Default: `1m`.
+    pub settle: Option<String>,
+    /// Skips older messages, files or cursor values: a date, or a time with its zone.
+    pub since: Option<String>,
+    /// When a row without a created time became known: at its commit (`arrival`), or at the time of its message, file, cursor or table
+    /// version (`source`). The view needs a `created_time`. Default: `arrival`.
+    pub known: Option<Known>,
+}
+
+impl Source {
+    /// Checks it as the source of a view, and fills in the defaults.
+    ///
+    /// # Errors
+    /// A field is invalid, or does not fit the others.
+    pub fn resolve(&self, view: &Name) -> Result<sources::Source, Error> {
+        let resolve = || {
+            let origin = self.origin()?;
+            self.check_fields(&origin)?;
+            Ok(sources::Source {
+                view: view.clone(),
+                connection: self.connection.clone(),
+                origin,
+                known: self.known.unwrap_or(Known::Arrival),
+                since: self.since.as_deref().map(time).transpose()?,
+                every: period("every", self.every.as_deref())?,
+            })
+        };
+        resolve().map_err(|why: String| Error::Invalid(format!("source: {why}")))
+    }
+
+    fn origin(&self) -> Result<Origin, String> {
+        let texts = [&self.files, &self.topic, &self.table, &self.cursor, &self.delta];
+        let is_odd =
+            |text: &&String| text.is_empty() || text.len() > NAME_BYTES || text.contains(char::is_control);
+        if texts.into_iter().flatten().any(|text| is_odd(&text)) {
+            return Err(format!("a name or path has 1 to {NAME_BYTES} bytes, and no control characters"));
+        }
+        match (&self.files, &self.topic, &self.table, &self.delta) {
+            (Some(pattern), None, None, None) => Ok(Origin::Files { pattern: relative_path("files", pattern)? }),
+            (None, Some(topic), None, None) => {
+                if !topic.chars().all(|next| next.is_ascii_alphanumeric() || "._-".contains(next)) {
+                    return Err(format!("`{topic}` is not the name of a topic, which has letters, digits, `.`, `_` and `-`"));
+                }
+                Ok(Origin::Topic { topic: topic.clone(), format: self.format.unwrap_or(MessageFormat::Json) })
+            }
+            (None, None, Some(table), None) => match table.split('.').collect::<Vec<_>>()[..] {
+                [schema, name] if !schema.is_empty() && !name.is_empty() => {
+                    let settle = period("settle", self.settle.as_deref())?;
+                    Ok(Origin::Table { table: table.clone(), cursor: self.cursor.clone(), settle })
+                }
+                _ => Err("`table` is a schema and a table, such as `public.accounts`; for a query, make a view in the database".into()),
+            },
+            (None, None, None, Some(path)) => Ok(Origin::Delta { path: relative_path("delta", path)? }),
+            _ => Err("name exactly one of `files`, `topic`, `table` and `delta`".into()),
+        }
+    }
+
+    /// Refuses fields that would have no effect.
+    fn check_fields(&self, origin: &Origin) -> Result<(), String> {
+        let is_topic = matches!(origin, Origin::Topic { .. });
+        let has_cursor = matches!(origin, Origin::Table { cursor: Some(_), .. });
+        let has_times = is_topic || has_cursor || matches!(origin, Origin::Files { .. });
+        let fields = [
+            ("format", self.format.is_some() && !is_topic, "a `topic`; the format of files is detected"),
+            ("every", self.every.is_some() && is_topic, "files and tables; a topic is read all the time"),
+            ("cursor", self.cursor.is_some() && !has_cursor, "a `table`"),
+            ("settle", self.settle.is_some() && !has_cursor, "a `table` with a `cursor`"),
+            ("since", self.since.is_some() && !has_times, "`files`, a `topic`, or a `table` with a `cursor`"),
+        ];
+        let wrong = fields.into_iter().find(|(_, is_wrong, _)| *is_wrong);
+        wrong.map_or(Ok(()), |(field, _, only)| Err(format!("`{field}` is only for {only}")))
+    }
+}
+
+/// The definition that resolves to a source.
+impl From<&sources::Source> for Source {
+    fn from(source: &sources::Source) -> Self {
+        let common = Self {
+            connection: source.connection.clone(),
+            files: None,
+            topic: None,
+            format: None,
+            table: None,
+            cursor: None,
+            delta: None,
+            every: Some(source.every.to_string()),
+            settle: None,
+            since: source.since.map(|since| since.to_string()),
+            known: (source.known == Known::Source).then_some(Known::Source),
+        };
+        match source.origin.clone() {
+            Origin::Files { pattern } => Self { files: Some(pattern), ..common },
+            Origin::Topic { topic, format } => {
+                Self { topic: Some(topic), format: Some(format), every: None, ..common }
+            }
+            Origin::Table { table, cursor, settle } => Self {
+                table: Some(table),
+                settle: cursor.as_ref().map(|_| settle.to_string()),
+                cursor,
+                ..common
+            },
+            Origin::Delta { path } => Self { delta: Some(path), ..common },
+        }
+    }
+}
+
+impl View {
+    /// The view for the rejected messages of this one, and its entity. `lineate_node` writes its columns in this order.
+    ///
+    /// # Errors
+    /// Its name would be too long.
+    pub(in crate::catalog) fn of_rejected(&self) -> Result<(Entity, Self), Error> {
+        let name = |text: &str| Name::new(text).expect("invariant: lower-case letters and `_` are a name");
+        let place = TypedName { name: name("place"), data_type: "string".to_owned(), description: None };
+        let entity = Entity { name: name("rejected_message"), keys: vec![place], description: None };
+        let error = Feature { from: Some(FROM_SOURCE.to_owned()), ..Feature::new(name(ERROR), "string") };
+        let others = [
+            ("payload", "string"),
+            ("payload_bytes", "bytes"),
+            ("message_key", "bytes"),
+            ("message_time", "timestamp"),
+            ("rejected_at", "timestamp"),
+        ];
+        let others = others.map(|(feature, data_type)| Feature::new(name(feature), data_type));
+        let view = Self {
+            name: Name::new(format!("{}{REJECTED}", self.name))
+                .map_err(|cause| Error::Invalid(format!("the view for its rejected messages: {cause}")))?,
+            entity: Some(entity.name.clone()),
+            event_time: name("sent_at"),
+            created_time: None,
+            ttl: self.retention.clone(),
+            retention: self.retention.clone(),
+            naive_times: None,
+            from: BTreeMap::new(),
+            features: [error].into_iter().chain(others).collect(),
+            owner: self.owner.clone(),
+            description: Some(format!("The messages that the source of {} could not convert", self.name)),
+            tags: BTreeMap::new(),
+            identity: None,
+            computation: None,
+            files: None,
+            rules: Vec::new(),
+            fresh: None,
+            source: None,
+        };
+        Ok((entity, view))
+    }
+}
+
+/// Checks that a path cannot leave the URL of its connection.
+fn relative_path(field: &str, text: &str) -> Result<String, String> {
+    let path = text.strip_suffix('/').unwrap_or(text);
+    let is_plain =
+        |part: &str| !["", ".", ".."].contains(&part) && !part.contains('\\') && !part.ends_with(':');
+    match path.split('/').all(is_plain) {
+        true => Ok(path.to_owned()),
+        false => Err(format!(
+            "`{field}` is a path below the URL of the connection, so it has no `..`, no leading `/` and no URL"
+        )),
+    }
+}
+
+fn period(field: &str, text: Option<&str>) -> Result<DurationUs, String> {
+    match text.map_or(Ok(MINUTE), str::parse::<DurationUs>) {
+        Ok(period) if period.0 >= SECOND.0 => Ok(period),
+        Ok(_) => Err(format!("{field}: it must be at least 1s")),
+        Err(cause) => Err(format!("{field}: {cause}")),
+    }
+}
+
+fn time(text: &str) -> Result<TimestampUs, String> {
+    let of_date = |cause| format!("{text}T00:00:00Z").parse().map_err(|_| format!("since: {cause}"));
+    text.parse::<TimestampUs>().or_else(of_date)
+}

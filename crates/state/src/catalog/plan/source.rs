@@ -1,0 +1,114 @@
+//! Plans the source of a view, and the view for its rejected messages.
+
+use lineate_types::ViewDefinition;
+
+use super::{ChangeKind, Planner};
+use crate::{
+    Error,
+    catalog::{
+        authored,
+        sources::{ENVELOPE, Known, Origin, Source, TIMESTAMP, rejects_of, watch_name},
+        watches::Watch,
+    },
+};
+
+impl Planner<'_> {
+    /// Adds, replaces or removes the source of a view that is planned already.
+    pub(super) fn source(&mut self, authored: &authored::View, view: &ViewDefinition) -> Result<(), Error> {
+        let name = watch_name(&view.name);
+        if let Some(written) = &authored.source {
+            let source = written.resolve(&view.name)?;
+            check_view(view, &source, written.known.is_some())
+                .map_err(|why| Error::Invalid(format!("source: {why}")))?;
+            let (shown, consequences) = (format!("{} from {source}", view.name), consequences(view, &source));
+            let (kind, details) = self.set_watch(name, Some(Watch::Source(source)));
+            let consequences = if kind == ChangeKind::Unchanged { Vec::new() } else { consequences };
+            let details =
+                if kind == ChangeKind::New { details.into_iter().skip(1).collect() } else { details };
+            self.push_change(kind, "source", shown, details, consequences);
+        } else if let (ChangeKind::Changed, details) = self.set_watch(name, None) {
+            let ends = "it is not read any more; its position stays, in case it is defined again".to_owned();
+            self.push_change(ChangeKind::Changed, "source", view.name.to_string(), details, vec![ends]);
+        }
+        // Rejected messages outlive their source, and keep following the retention of the view.
+        let rejected = self.catalog.rejected_versions(&self.project, &view.name);
+        let has_rejected = rejected.last().is_some_and(|rejected| !self.in_file.contains_key(&rejected.name));
+        if authored.source.is_some() || has_rejected { self.rejected_view(authored) } else { Ok(()) }
+    }
+
+    fn rejected_view(&mut self, of: &authored::View) -> Result<(), Error> {
+        let (entity, view) = of.of_rejected()?;
+        let present = self.catalog.view_versions(&self.project, &view.name).pop();
+        let keys = self.catalog.find_entity(&self.project, &entity.name).map(|present| {
+            let keys =
+                present.keys.iter().map(|key| (key.name.clone(), key.key_type.data_type().to_string()));
+            keys.eq(entity.keys.iter().map(|key| (key.name.clone(), key.data_type.clone())))
+        });
+        let is_taken =
+            self.in_file.contains_key(&view.name) || present.is_some_and(|other| rejects_of(other).is_none());
+        if is_taken || keys == Some(false) {
+            return Err(Error::Invalid(format!(
+                "a source defines the view `{}` of the entity `{}`; rename the view or entity that has this name",
+                view.name, entity.name
+            )));
+        }
+        if keys.is_none() {
+            self.entity(&entity)?;
+        }
+        self.own_view(&view)
+    }
+}
+
+fn check_view(view: &ViewDefinition, source: &Source, states_known: bool) -> Result<(), String> {
+    if states_known && view.created_time.is_none() {
+        return Err(
+            "`known` sets the created time of rows, so the view needs one; add `created_time: known_at`"
+                .into(),
+        );
+    }
+    let provided: &[&str] = match source.origin {
+        Origin::Topic { .. } => &ENVELOPE,
+        Origin::Table { .. } | Origin::Delta { .. } => &[TIMESTAMP],
+        Origin::Files { .. } => &[],
+    };
+    let mut wanted = view.sources.iter().flatten().map(|(_, from)| from.as_str());
+    let is_lacking = |from: &&str| ENVELOPE.contains(from) && !provided.contains(from);
+    if let Some(from) = wanted.find(is_lacking) {
+        return Err(format!(
+            "a column is taken from `{from}`, which only a topic has{}",
+            if from == TIMESTAMP { ", or a table" } else { "" }
+        ));
+    }
+    if source.reads_snapshots() && view.identity.is_some() {
+        return Err(
+            "each snapshot of a table would repeat its events; name a `cursor`, or remove `identity`".into(),
+        );
+    }
+    if source.reads_snapshots() && view.source_of(&view.event_time) != Some(TIMESTAMP) {
+        return Err(format!(
+            "without a `cursor`, each period reads the whole table, and its rows have the time of that snapshot; say so with \
+             `from: {{{}: {TIMESTAMP}}}` in the view, or name a `cursor`",
+            view.event_time
+        ));
+    }
+    Ok(())
+}
+
+/// What a person may not expect of a source.
+fn consequences(view: &ViewDefinition, source: &Source) -> Vec<String> {
+    let arrival = (source.known == Known::Arrival && view.created_time.is_some() && view.known_after().is_none()).then_some(
+        "rows without a created time count as known from their commit, so earlier labels do not see the past that is read now; \
+         `known: source` trusts the times of the source instead",
+    );
+    let of_origin = match &source.origin {
+        Origin::Table { cursor: Some(_), .. } => Some(
+            "deletions are not seen; on a replica, with prepared transactions, or if the application sets the cursor by its own clock, \
+             only `settle` protects against late commits",
+        ),
+        Origin::Table { .. } => {
+            Some("keys that vanish from the table are deleted, and callers cannot write to the view")
+        }
+        _ => None,
+    };
+    arrival.into_iter().chain(of_origin).map(str::to_owned).collect()
+}

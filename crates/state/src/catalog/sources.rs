@@ -1,0 +1,211 @@
+//! Where the store itself reads the rows of a view (`docs/sources.md`).
+//!
+//! A source changes no answer, so it has no versions. The catalog keeps it as a [`Watch`], since it is also a check.
+
+use std::fmt;
+
+use lineate_types::{DurationUs, Name, TimestampUs, ViewDefinition};
+use minicbor::{Decode, Encode};
+
+use super::{Catalog, watches::Watch};
+
+/// The end of the name of a view with rejected messages.
+pub(super) const REJECTED: &str = "_rejected";
+/// The feature of such a view that says why a message was rejected.
+pub(super) const ERROR: &str = "error";
+/// The name of that feature in the data. It tells the view from one that a user has made.
+pub(super) const FROM_SOURCE: &str = "lineate:source";
+/// The name in `from` for the time that the source has for a row.
+pub const TIMESTAMP: &str = "__timestamp";
+/// The name in `from` for the key of a message.
+pub const KEY: &str = "__key";
+/// The name in `from` for the partition of a message.
+pub const PARTITION: &str = "__partition";
+/// The name in `from` for the offset of a message.
+pub const OFFSET: &str = "__offset";
+/// The names in `from` for what is not in the content of a message.
+pub const ENVELOPE: [&str; 4] = [TIMESTAMP, KEY, PARTITION, OFFSET];
+
+/// The source of a view. Since level 10.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Source {
+    /// The view.
+    #[n(0)]
+    pub view: Name,
+    /// The connection in the settings of the server.
+    #[n(1)]
+    pub connection: Name,
+    /// What is read there.
+    #[n(2)]
+    pub origin: Origin,
+    /// When a row without a created time became known.
+    #[n(3)]
+    pub known: Known,
+    /// Older messages, files or cursor values are skipped.
+    #[n(4)]
+    pub since: Option<TimestampUs>,
+    /// How often files and tables are looked at.
+    #[n(5)]
+    pub every: DurationUs,
+}
+
+/// What a source reads.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub enum Origin {
+    /// The files that match a pattern.
+    #[n(0)]
+    Files {
+        /// The pattern, relative to the URL of the connection.
+        #[n(0)]
+        pattern: String,
+    },
+    /// A topic of Kafka.
+    #[n(1)]
+    Topic {
+        /// Its name.
+        #[n(0)]
+        topic: String,
+        /// How its messages are encoded.
+        #[n(1)]
+        format: MessageFormat,
+    },
+    /// A table or view of a database.
+    #[n(2)]
+    Table {
+        /// `SCHEMA.TABLE`.
+        #[n(0)]
+        table: String,
+        /// The column that says when a row was last changed. Without one, each period reads a whole snapshot.
+        #[n(1)]
+        cursor: Option<String>,
+        /// How old a cursor value must be before it is read.
+        #[n(2)]
+        settle: DurationUs,
+    },
+    /// A Delta table.
+    #[n(3)]
+    Delta {
+        /// Its directory, relative to the URL of the connection.
+        #[n(0)]
+        path: String,
+    },
+}
+
+/// How the messages of a topic are encoded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+#[cbor(index_only)]
+#[serde(rename_all = "lowercase")]
+#[allow(missing_docs)]
+pub enum MessageFormat {
+    #[n(0)]
+    Json,
+    #[n(1)]
+    Avro,
+}
+
+/// When a row without a created time became known: at its commit, or at the time that the source has for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+#[cbor(index_only)]
+#[serde(rename_all = "lowercase")]
+#[allow(missing_docs)]
+pub enum Known {
+    #[n(0)]
+    Arrival,
+    #[n(1)]
+    Source,
+}
+
+impl Source {
+    /// Whether each period reads all rows, and deletes the keys that have vanished.
+    pub fn reads_snapshots(&self) -> bool {
+        matches!(self.origin, Origin::Table { cursor: None, .. })
+    }
+
+    /// Whether a position of this source means the same for another one. Files are remembered one by one, whatever their pattern.
+    pub fn shares_position(&self, other: &Self) -> bool {
+        let is_same = match (&self.origin, &other.origin) {
+            (Origin::Files { .. }, Origin::Files { .. }) => true,
+            (Origin::Topic { topic: one, .. }, Origin::Topic { topic: other, .. })
+            | (Origin::Delta { path: one }, Origin::Delta { path: other }) => one == other,
+            (Origin::Table { table, cursor, .. }, Origin::Table { table: other, cursor: its, .. }) => {
+                (table, cursor) == (other, its)
+            }
+            _ => false,
+        };
+        is_same && self.connection == other.connection
+    }
+
+    /// Its settings, a line each.
+    pub(super) fn lines(&self) -> Vec<String> {
+        let every = || Some(format!("every: {}", self.every));
+        let [first, second] = match &self.origin {
+            Origin::Files { .. } | Origin::Delta { .. } | Origin::Table { cursor: None, .. } => {
+                [every(), None]
+            }
+            Origin::Topic { format: MessageFormat::Json, .. } => [Some("format: json".to_owned()), None],
+            Origin::Topic { format: MessageFormat::Avro, .. } => [Some("format: avro".to_owned()), None],
+            Origin::Table { settle, .. } => [every(), Some(format!("settle: {settle}"))],
+        };
+        let known = (self.known == Known::Source).then(|| "known: source".to_owned());
+        let since = self.since.map(|since| format!("since: {since}"));
+        [Some(self.to_string()), first, second, known, since].into_iter().flatten().collect()
+    }
+}
+
+/// `topic payments of events`.
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let connection = &self.connection;
+        match &self.origin {
+            Origin::Files { pattern } => write!(f, "files {pattern} of {connection}"),
+            Origin::Topic { topic, .. } => write!(f, "topic {topic} of {connection}"),
+            Origin::Table { table, cursor: Some(cursor), .. } => {
+                write!(f, "table {table} of {connection} by {cursor}")
+            }
+            Origin::Table { table, cursor: None, .. } => write!(f, "table {table} of {connection}"),
+            Origin::Delta { path } => write!(f, "Delta table {path} of {connection}"),
+        }
+    }
+}
+
+/// The name of the view whose rejected messages a view has, if it is such a view.
+pub fn rejects_of(view: &ViewDefinition) -> Option<&str> {
+    let is_marked = || {
+        let mut sources = view.sources.iter().flatten();
+        sources.any(|(name, source)| (name.as_str(), source.as_str()) == (ERROR, FROM_SOURCE))
+    };
+    view.name.as_str().strip_suffix(REJECTED).filter(|_| is_marked())
+}
+
+/// The name of the watch for the source of a view.
+pub(crate) fn watch_name(view: &Name) -> String {
+    format!("source:{view}")
+}
+
+impl Catalog {
+    /// All sources with their projects, by project and view.
+    pub fn sources(&self) -> impl Iterator<Item = (&Name, &Source)> {
+        self.watches().filter_map(|defined| match &defined.watch {
+            Watch::Source(source) => Some((&defined.project, source)),
+            _ => None,
+        })
+    }
+
+    /// The source of a view, if it has one.
+    pub fn source(&self, project: &Name, view: &Name) -> Option<&Source> {
+        match &self.watch(project, &watch_name(view))?.watch {
+            Watch::Source(source) => Some(source),
+            _ => None,
+        }
+    }
+
+    /// The versions of the view with the rejected messages of another one, oldest first. They share their rows.
+    pub fn rejected_versions(&self, project: &Name, view: &Name) -> Vec<&ViewDefinition> {
+        let Ok(name) = Name::new(format!("{view}{REJECTED}")) else { return Vec::new() };
+        let mut versions = self.view_versions(project, &name);
+        versions.retain(|rejected| rejects_of(rejected).is_some());
+        versions
+    }
+}

@@ -1,0 +1,193 @@
+//! The steps of sources take effect once, with their rows.
+
+use expect_test::expect;
+use lineate_ledger::{Record, record::PreviousLog};
+use lineate_state::{
+    Refusal, RunNumber,
+    command::{
+        Command, Define, KnownFile, Reply, RunKey, Seal, SourceMode, SourcePosition, SourceStep,
+        StreamedFrom, Write,
+    },
+    level::{Level, RaiseLevel},
+    meta::{StoredSource, begin_new_log},
+};
+use lineate_storage::kv::OrderedKv;
+use lineate_types::{HistoryId, TimestampUs, ViewId};
+use serde_json::{Value, json};
+
+use crate::{
+    golden::line,
+    host::{Host, TREE, encoded, hash, load, name, refusal},
+    plans::read,
+    stored::sealed,
+};
+
+fn define(host: &mut Host, more: Value) -> Result<Reply, String> {
+    let mut view = json!({"name": "one", "entity": "thing", "event_time": "at", "features": [{"name": "x", "type": "int64"}]});
+    view.as_object_mut().expect("a map").extend(more.as_object().expect("a map").clone());
+    let plan = host.store.meta.catalog().plan(&read(json!({"project": "p", "views": [view]})));
+    let plan = plan.map_err(|error| error.to_string())?;
+    let (catalog_version, mut resolved) = (plan.catalog_version, plan.resolved);
+    for (change, number) in resolved.watches.iter_mut().flatten().zip(0..) {
+        change.note = Some(hash(100 + 4 * catalog_version as u8 + number));
+    }
+    Ok(host.apply(Command::Define(Define { catalog_version, resolved, assertions: vec![] })))
+}
+
+fn topic(topic: &str) -> Value {
+    json!({"source": {"connection": "events", "topic": topic}})
+}
+
+fn with_source() -> Host {
+    let (mut host, level) = (Host::new(), Level::SOURCES);
+    host.apply(Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() }));
+    assert_eq!(define(&mut host, topic("t")), Ok(Reply::Done));
+    host
+}
+
+fn stored(host: &Host) -> StoredSource {
+    host.store.meta.source(&name("p"), &name("one")).expect("has a source").clone()
+}
+
+fn step(expected: u64, offset: i64) -> SourceStep {
+    let position = Some(SourcePosition { state: offset.to_string(), shown: "s".into() });
+    let streamed = Some(StreamedFrom { origin: "topic t".into(), offsets: [(0, (offset, offset))].into() });
+    SourceStep { expected: Some(expected), position, streamed, ..SourceStep::default() }
+}
+
+fn message(expected: u64, offset: i64) -> Command {
+    let write = Write { view: ViewId(1), rows: encoded(&[("a", offset, offset)]).into() };
+    step(expected, offset).command(ViewId(1), Some(Command::WriteAll(vec![write])))
+}
+
+fn rows(host: &Host) -> usize {
+    let history = host.store.rows.history(HistoryId(1));
+    history.into_iter().flat_map(|history| history.unsealed()).map(|(_, run)| run.rows.rows()).sum()
+}
+
+#[test]
+fn sources_need_level_10() {
+    assert!(refusal(define(&mut Host::new(), topic("t")).expect("plans")).to_string().contains("level"));
+}
+
+#[test]
+fn a_step_takes_effect_once_and_its_seal_names_the_offsets() {
+    let mut host = with_source();
+    assert!(matches!(host.apply(message(1, 5)), Reply::Written { rows: 1, .. }));
+    host.restart();
+    assert_eq!(refusal(host.apply(message(1, 5))), Refusal::PositionChanged);
+    host.apply(message(2, 9));
+    host.restart();
+    assert_eq!((rows(&host), stored(&host).position.map(|position| position.state)), (2, Some("9".into())));
+    let open =
+        host.store.rows.history(HistoryId(1)).and_then(|history| history.open.as_ref()).expect("is open");
+    let streamed: Vec<_> = open.summary.streamed.iter().flatten().map(StreamedFrom::description).collect();
+    assert_eq!(streamed, ["topic t: offsets 5 to 9 of partition 0"]);
+
+    host.apply(Command::Freeze(vec![HistoryId(1)]));
+    let (run, segment) = (RunKey { history: HistoryId(1), run: RunNumber(0) }, sealed(20, 2));
+    assert_eq!(
+        host.apply(Command::Seal(Seal { run, segment, hashes: hash(60), sources: Some(vec![hash(61)]) })),
+        Reply::Done
+    );
+    host.restart();
+    let record = |id| host.store.meta.ledger().record(&id).expect("reads");
+    let Some(Record::Seal(seal)) = record(host.store.meta.seal_record(&run).expect("is sealed")) else {
+        unreachable!()
+    };
+    assert!(
+        matches!(record(seal.sources.expect("has sources")[0]), Some(Record::Source(source)) if source.path.0 == hash(61))
+    );
+}
+
+#[test]
+fn a_refused_load_leaves_the_position() {
+    let mut host = with_source();
+    host.load(1, &[1], false);
+    let before = stored(&host);
+    assert_eq!(
+        refusal(host.apply(step(1, 5).command(ViewId(1), Some(load(1, &[1], false))))),
+        Refusal::FileAlreadyLoaded
+    );
+    assert_eq!(stored(&host), before);
+}
+
+#[test]
+fn pausing_and_redefining_outdate_what_was_read_before() {
+    let pause =
+        SourceStep { mode: Some(SourceMode::Paused), ..SourceStep::default() }.command(ViewId(1), None);
+    let mut new_version = topic("t");
+    new_version["ttl"] = "1d".into();
+    for change in [None, Some(new_version), Some(topic("other")), Some(json!({}))] {
+        let mut host = with_source();
+        host.apply(message(1, 5));
+        match change.clone() {
+            None => drop(host.apply(pause.clone())),
+            Some(view) => assert_eq!(define(&mut host, view), Ok(Reply::Done)),
+        }
+        host.restart();
+        assert_eq!(refusal(host.apply(message(2, 6))), Refusal::PositionChanged, "{change:?}");
+        assert_eq!(
+            (rows(&host), stored(&host).position.is_none()),
+            (1, change == Some(topic("other"))),
+            "{change:?}"
+        );
+    }
+}
+
+#[test]
+fn a_restored_source_is_paused_at_its_position() {
+    let mut host = with_source();
+    host.apply(message(1, 5));
+    let (before, previous) = (stored(&host), PreviousLog { identity: [91; 16], size: 99, root: [0; 32] });
+    begin_new_log(&host.kv, TREE, host.store.meta.ledger(), [92; 16], previous).expect("begins");
+    host.restart();
+    assert_eq!(stored(&host), StoredSource { mode: SourceMode::Paused, ..before });
+}
+
+#[test]
+fn a_source_cannot_leave_its_connection_or_have_fields_without_effect() {
+    for (mut source, expected) in [
+        (json!({"files": "../x/*.csv"}), "no `..`"),
+        (json!({"files": "/etc/*"}), "no leading `/`"),
+        (json!({"delta": "s3://other/table"}), "no URL"),
+        (json!({"topic": "^pay.*"}), "not the name of a topic"),
+        (json!({"table": "SELECT 1"}), "make a view in the database"),
+        (json!({"table": "public.t"}), "from: {at: __timestamp}"),
+        (json!({"topic": "t", "files": "f"}), "exactly one"),
+        (json!({"topic": "t", "every": "1m"}), "`every` is only for"),
+        (json!({"files": "f", "every": "10ms"}), "at least 1s"),
+        (json!({"files": "f", "known": "source"}), "add `created_time"),
+    ] {
+        source["connection"] = "c".into();
+        let error = define(&mut with_source(), json!({"source": source})).expect_err(expected);
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn golden_bytes_of_sources() {
+    let mut host = with_source();
+    let file = KnownFile { version: Some(hash(2)), loaded: None, is_rejected: true };
+    let (mode, complete_until) = (Some(SourceMode::Stopped("why".into())), Some(TimestampUs(7)));
+    let command =
+        SourceStep { mode, complete_until, files: vec![(hash(1), file)], gap: Some(hash(3)), ..step(1, 5) }
+            .command(ViewId(1), None);
+    assert_eq!(host.apply(command.clone()), Reply::Done);
+    let mut lines = vec![line("step", &command)];
+    for key in [b"Np/one".to_vec(), [&b"Kp/one/"[..], hash(1).as_bytes()].concat()] {
+        lines.push(hex::encode(host.kv.get(TREE, &key).expect("reads").expect("stored")) + "\n");
+    }
+    for mut source in [
+        json!({"files": "f", "since": "2024-01-01"}),
+        json!({"topic": "t", "format": "avro"}),
+        json!({"table": "s.t", "cursor": "at", "known": "source"}),
+        json!({"delta": "d", "every": "1s"}),
+    ] {
+        source["connection"] = "c".into();
+        let source: lineate_state::catalog::authored::Source =
+            serde_json::from_value(source).expect("a source");
+        lines.push(line("source", &source.resolve(&name("v")).expect("valid")));
+    }
+    expect![[""]].assert_eq(&lines.concat());
+}
