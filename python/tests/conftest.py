@@ -20,6 +20,7 @@ SLOWEST = {
     "test_other_languages",
     "test_package_feast",
     "test_random_expressions",
+    "test_source_kafka",
     "test_store_model",
     "test_tampering",
 }

@@ -86,4 +86,4 @@ class Followed:
         return sorted(tuple(row[column] for column in columns) for row in rows)
 
     def rejected(self):
-        return self.store.history(f"{self.name}_rejected").to_arrow().to_pylist()
+        return self.store.sql(f"SELECT * FROM shop.{self.name}_rejected ORDER BY place").to_arrow().to_pylist()

@@ -59,6 +59,27 @@ def test_a_change_feed_updates_moves_and_deletes_keys(lake):
         assert (view.status().position, view.status().behind) == ("version 4", 0)
 
 
+def test_a_retry_converts_a_row_as_it_was_read_and_only_if_nothing_has_replaced_it(lake):
+    documents = ['{"a":1}', "no JSON", '{"a":3}', '{"a":4}']
+    lake.write("retried", rows({1: -1, 2: 2, 3: -3, 4: 4}, doc=documents, more=[1, 2, 3, 4]), configuration=FEED)
+    rule = {"name": "positive", "check": "n > 0", "else": "reject"}
+    with lake.follow("retried", N | {"doc": "json"}, rules=[rule]) as view:
+        assert view.wait().rejected == 3
+        lake.table("retried").update({"n": "30"}, predicate="id = 3")
+        view.wait()
+        view.view = {}
+        view.define(N | {"doc": "json"})
+        retried = lake.store.retry_source("retried")
+        assert (retried.repaired, retried.still_rejected) == (1, 2)
+        assert view.history("n", "doc") == [(-1, '{"a":1}'), (4, '{"a":4}'), (30, '{"a":3}')]
+        assert ["was written since" in row["error"] for row in view.rejected()].count(True) == 1
+
+        view.define(N | {"doc": "string", "more": "int64"})
+        lake.store.retire("view:retried@v1", yes=True)
+        assert lake.store.retry_source("retried").repaired == 0
+        assert all("`more`" in row["error"] for row in view.rejected())
+
+
 def test_without_a_feed_only_appends_and_compaction_are_followed(lake):
     lake.write("plain", rows({1: 10}))
     with lake.follow("plain") as view:

@@ -98,7 +98,7 @@ def test_every_type_arrives_exactly(database):
     database.run(f'CREATE TABLE typed (id int8, {columns}, nan float8, doc json, uid uuid, "Odd ""Name""" int2)')
     values = [*(value for _, value, *_ in TYPES), "NaN", '{"a":\n[1.10]}', str(AN_ID), "7"]
     database.run(f"INSERT INTO typed VALUES (1, {', '.join(['%s'] * len(values))})", values)
-    database.run("INSERT INTO typed (id) VALUES (2); INSERT INTO typed (id, c15) VALUES (3, 'infinity')")
+    database.run("INSERT INTO typed (id) VALUES (2); INSERT INTO typed (id, c17) VALUES (3, '1 month')")
     features = {f"c{number}": kind for number, (_, _, kind, _) in enumerate(TYPES)}
     more = {"nan": "float64", "doc": "json", "uid": "uuid", "odd_name": "int32"}
     with database.as_snapshots("typed", features | more, naive_times="utc") as view:
@@ -110,7 +110,7 @@ def test_every_type_arrives_exactly(database):
     assert [full[name] for name in features] == [value for *_, value in TYPES]
     assert math.isnan(full["nan"]) and (full["doc"], full["uid"], full["odd_name"]) == ('{"a":\n[1.10]}', AN_ID, 7)
     assert {empty[name] for name in features | more} == {None}
-    assert "c15" in rejected["error"] and json.loads(rejected["payload"])["c15"] == "infinity"
+    assert "c17" in rejected["error"] and json.loads(rejected["payload"])["id"] == 3
 
 
 def test_a_key_that_vanishes_from_a_snapshot_is_deleted(database):
@@ -119,6 +119,14 @@ def test_a_key_that_vanishes_from_a_snapshot_is_deleted(database):
         assert view.values("plan", [1, 2]) == ["free", "pro"]
         database.run("DELETE FROM plans WHERE id = 2; UPDATE plans SET plan = 'team'")
         assert view.values("plan", [1, 2]) == ["team", None]
+        database.run("INSERT INTO plans VALUES (2, 'pro')")
+        assert view.values("plan", [1, 2]) == ["team", "pro"]
+        view.view |= {"rules": [{"name": "known", "check": "plan <> 'odd'", "else": "reject"}]}
+        view.define({"plan": "string"})
+        database.run("UPDATE plans SET plan = 'odd' WHERE id = 2")
+        assert (view.values("plan", [1, 2]), view.status().rejected) == (["team", "pro"], 1)
+        database.run("INSERT INTO plans VALUES (1, 'free')")
+        assert "several rows for one key" in view.error("retrying")
         database.run("TRUNCATE plans")
         assert view.values("plan", [1, 2]) == [None, None]
 

@@ -117,6 +117,7 @@ def test_files_arrive_once_and_every_surface_says_so(world):
     assert (shown["project"], shown["origin"], shown["error"]) == ("shop", "files sales/*.csv of inbox", None)
     assert 0 <= shown["lag_seconds"] < DEADLINE_S
     assert rows(store, STATUS.format("sales")) == [("following", "2 files", 0, 0, None)]
+    assert 'lineate_source_state{project="shop",view="sales",state="following"} 1' in world.page("/metrics")
     (lag,) = re.findall(r'^lineate_source_lag_seconds{project="shop",view="sales"} (.+)', world.page("/metrics"), re.M)
     assert shown["lag_seconds"] <= float(lag) < DEADLINE_S
     for path in ("/node?name=view:shop/sales", "/check?project=shop&name=source:sales", "/checks"):
@@ -191,6 +192,46 @@ def test_a_bad_file_is_rejected_whole_until_it_is_retried_or_discarded(world):
     assert amounts(store, "orders__history") == [(1, 10), (2, 20), (3, -30)]
     store.push("orders_rejected", store.sql("SELECT place, sent_at, true AS __deleted FROM orders_rejected"))
     assert status(store, "orders").rejected == 0 and store.check("source:orders").passed
+    assert store.retry_source("orders").still_rejected == 0
+
+
+def test_a_file_counts_once_after_a_named_load_or_an_empty_start_and_among_many_bad_ones(world):
+    store = world.store
+    store.apply(watching("events", identity="row"), quiet=True)
+    store.ingest("events", put(world.inbox, "events/first.csv", csv((1, 10))), once="history")
+    put(world.inbox, "events/slow.csv", "")
+    store.wait_for_source("events", DEADLINE_S)
+    put(world.inbox, "events/slow.csv", csv((2, 20)))
+    for key in range(3, 43):
+        put(world.inbox, f"events/{key}.csv", csv((key, "many" if key % 8 == 0 else 1)))
+    assert store.wait_for_source("events", DEADLINE_S).rejected == 5
+    assert amounts(store, "events__history") == [(1, 10), (2, 20), *((key, 1) for key in range(3, 43) if key % 8)]
+
+
+def test_a_correction_without_a_created_time_wins_and_a_renamed_file_does_not_undo_it(world):
+    store = world.store
+    store.apply(watching("known", created_time="known_at"), quiet=True)
+    store.ingest("known", [{"id": 1, "at": DAY, "known_at": DAY, "amount": 1}])
+    for name, amount in [("a", 2), ("a", 30), ("b", 4)]:
+        put(world.inbox, f"known/{name}.csv", csv((1, amount)))
+        store.wait_for_source("known", DEADLINE_S)
+        assert amounts(store, "known") == [(1, amount)]
+    (world.inbox / "known/a.csv").rename(world.inbox / "known/c.csv")
+    store.wait_for_source("known", DEADLINE_S)
+    assert amounts(store, "known") == [(1, 4)]
+
+
+def test_a_retried_file_does_not_replace_its_correction(world):
+    store = world.store
+    put(world.inbox, "fixed/old.csv", csv((1, 1), (2, -2)))
+    store.apply(watching("fixed", rules=[lineate.Rule("positive", "amount >= 0", "reject")]), quiet=True)
+    store.wait_for_source("fixed", DEADLINE_S)
+    store.push("fixed", {"id": 1, "at": DAY, "amount": 10})
+    store.apply(watching("fixed"), quiet=True)
+    for _ in range(2):
+        assert (store.retry_source("fixed").still_rejected, amounts(store, "fixed")) == (1, [(1, 10)])
+    put(world.inbox, "fixed/old.csv", csv((2, -2)))
+    assert (store.wait_for_source("fixed", DEADLINE_S).rejected, amounts(store, "fixed")) == (0, [(1, 10), (2, -2)])
 
 
 def test_each_version_of_a_file_is_loaded_at_its_time_traced_and_withdrawn(world):

@@ -155,6 +155,7 @@ async fn wait_at_most(
     };
     let behind = status.behind.filter(|behind| *behind > 0).map(|behind| format!(", {behind} behind"));
     let why = status.error.map(|error| format!(": {error}"));
+    let why = why.or_else(|| status.notices.first().map(|notice| format!("; its status notes: {notice}")));
     Err(Error::SourceBehind(format!(
         "the source of {view} has not caught up in time; it {doing}{}{}",
         behind.unwrap_or_default(),

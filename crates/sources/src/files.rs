@@ -24,6 +24,8 @@ use crate::{
 const LOAD_FILES: usize = 1_024;
 /// The bytes at which a load ends earlier. Its files are on the disk until it is committed.
 const LOAD_BYTES: u64 = 4 * 1024 * 1024 * 1024;
+/// A load that has failed goes on with this many files, and then with twice as many as were committed last.
+const LEAST_AFTER_FAILURE: usize = 16;
 /// Why an overwritten file of events is rejected.
 const WOULD_COUNT_TWICE: &str = "the file was loaded before with other bytes, and the view has `identity: row`, so its events would count \
                                  twice; put new events into a new file, or withdraw its load and give it another name";
@@ -105,9 +107,13 @@ pub(crate) async fn follow(
     }
 }
 
+/// The text by whose tag the state knows a file.
+pub(crate) fn path_text(path: &str) -> String {
+    format!("path {path}")
+}
+
 async fn changed(task: &Task, files: Vec<ListedFile>) -> Result<Vec<Changed>, Failure> {
-    let texts =
-        files.iter().flat_map(|file| [format!("path {}", file.path), format!("version {}", file.version())]);
+    let texts = files.iter().flat_map(|file| [path_text(&file.path), format!("version {}", file.version())]);
     let tags = task.node.sources().tags(&texts.collect::<Vec<_>>()).await?;
     let changed = |(file, [path, version]): (ListedFile, &[Hash; 2])| {
         // The lock is taken for each file, so that a long list delays no command.
@@ -154,7 +160,11 @@ async fn download(
         let version =
             if changed.file.bytes == 0 { String::new() } else { format!(" ({})", changed.file.version()) };
         let name = format!("{}/{}{version}", source.connection, changed.file.path);
-        let known = (source.known == Known::Source).then(|| changed.file.modified.min(node.time().now()));
+        let known = match source.known {
+            Known::Source => Some(changed.file.modified.min(node.time().now())),
+            // Without an identity, a row that has no created time would lose to all that have one.
+            Known::Arrival => writer.views().any(|view| view.identity.is_none()).then(|| node.time().now()),
+        };
         let is_again = changed.before.is_some_and(|known| known.loaded.is_some());
         bytes += changed.file.bytes;
         all.push(Downloaded { changed, file: SourceFile { name, upload, known, is_again }, content });
@@ -173,7 +183,14 @@ async fn load(
     for one in downloaded {
         match one.changed.before.and_then(|known| known.loaded) {
             Some(content) if content == one.content => decided.accept(&one),
-            Some(_) if counts_rows => decided.reject(&one, WOULD_COUNT_TWICE.to_owned()),
+            Some(_) if counts_rows => decided.reject(&one, WOULD_COUNT_TWICE),
+            // A retry has taken its version.
+            _ if one.changed.before.is_some_and(|known| known.version.is_none()) => {
+                match writer.refusal_of_retry(&one.file, one.changed.file.modified).await? {
+                    Some(error) => decided.reject(&one, &error),
+                    None => files.push(one),
+                }
+            }
             _ => files.push(one),
         }
     }
@@ -191,7 +208,8 @@ async fn load(
             Err(error) if !files.is_empty() && SourceWriter::is_about_content(&error) => error.to_string(),
             outcome => {
                 outcome?;
-                (decided, files) = (Decisions::default(), std::mem::take(&mut later));
+                let count = later.len().min(LEAST_AFTER_FAILURE.max(2 * files.len()));
+                (decided, files) = (Decisions::default(), later.drain(..count).collect());
                 continue;
             }
         };
@@ -199,9 +217,11 @@ async fn load(
         let named = named.max_by_key(|(_, one)| one.file.name.len()).map(|(position, _)| position);
         match named.or((files.len() == 1).then_some(0)) {
             Some(wrong) => {
-                let wrong = files.remove(wrong);
-                let error = error.strip_prefix(&format!("{}: ", wrong.file.name)).unwrap_or(&error);
-                decided.reject(&wrong, error.to_owned());
+                // Otherwise each further bad file would have those before it converted again.
+                if !decided.outcomes.is_empty() {
+                    later.splice(..0, files.split_off(wrong + 1));
+                }
+                decided.reject(&files.remove(wrong), &error);
             }
             None => drop(later.splice(..0, files.split_off(files.len() / 2))),
         }
@@ -211,16 +231,18 @@ async fn load(
 
 impl Decisions {
     fn accept(&mut self, Downloaded { changed, content, .. }: &Downloaded) {
-        self.known.push((
-            changed.path,
-            KnownFile { version: Some(changed.version), loaded: Some(*content), is_rejected: false },
-        ));
+        // An empty file is often one that is about to be written.
+        let loaded =
+            (changed.file.bytes > 0).then_some(*content).or(changed.before.and_then(|known| known.loaded));
+        self.known
+            .push((changed.path, KnownFile { version: Some(changed.version), loaded, is_rejected: false }));
         if changed.before.is_some_and(|known| known.is_rejected) {
             self.outcomes.push(FileOutcome::Repaired(changed.file.path.clone()));
         }
     }
 
-    fn reject(&mut self, Downloaded { changed, .. }: &Downloaded, error: String) {
+    fn reject(&mut self, Downloaded { changed, file, .. }: &Downloaded, error: &str) {
+        let error = error.strip_prefix(&format!("{}: ", file.name)).unwrap_or(error).to_owned();
         let loaded = changed.before.and_then(|known| known.loaded);
         self.known
             .push((changed.path, KnownFile { version: Some(changed.version), loaded, is_rejected: true }));

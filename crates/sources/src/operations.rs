@@ -1,7 +1,7 @@
 //! Runs the tasks of sources, and what people do to a source.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, PoisonError, atomic::Ordering},
     time::Duration,
 };
@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
-    Connections, Connectors, following,
+    Connections, Connectors, files, following,
     listing::FilePattern,
     reader::Failure,
     task::{Control, Task, WITHOUT_CONNECTORS},
@@ -183,7 +183,12 @@ impl Sources {
             return Ok(Retried { repaired, still_rejected: writer.count_rejected().await? });
         }
         check_running(node, project, view)?;
-        let rejected = rejected_files(node, project, view);
+        let mut rejected = rejected_files(node, project, view);
+        // The others were discarded.
+        let paths: Vec<_> =
+            writer.rejected_places().await?.iter().map(|place| files::path_text(place)).collect();
+        let paths = BTreeSet::from_iter(node.sources().tags(&paths).await?);
+        rejected.retain(|(path, _)| paths.contains(path));
         for some in rejected.chunks(FILES_IN_STEP) {
             let files =
                 some.iter().map(|(path, file)| (*path, KnownFile { version: None, ..*file })).collect();

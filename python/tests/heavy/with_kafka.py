@@ -153,7 +153,7 @@ def test_waiting_covers_partitions_that_were_just_added(world):
     assert world.ids(topic) == [1, 2, 3]
 
 
-def test_since_chooses_the_first_position_and_no_later_one(world):
+def test_since_skips_older_messages_wherever_they_are(world):
     topic, day_ms = world.broker.topic(partitions=2), int(DAY.timestamp() * 1000)
     for card, (partition, time_ms) in enumerate([(0, day_ms - 1), (0, day_ms), (1, day_ms - 1)]):
         world.send(topic, [payment(card)], partition, timestamp=time_ms)
@@ -162,8 +162,8 @@ def test_since_chooses_the_first_position_and_no_later_one(world):
     world.store.pause_source(topic)
     world.send(topic, [payment(3)], 1, timestamp=day_ms - 1)
     world.store.resume_source(topic)
-    world.wait(topic)
-    assert world.ids(topic) == [1, 3]
+    assert world.wait(topic).position == "next offsets 2, 2"
+    assert world.ids(topic) == [1]
 
 
 def test_messages_behind_an_open_transaction_are_lag(world):
@@ -255,7 +255,7 @@ class Traffic:
     def assert_all_once(self, world):
         assert world.wait(self.topic).rejected == len(self.bad)
         assert world.ids(self.topic) == self.good
-        rejected = world.rows(f"SELECT payload FROM {self.topic}_rejected__history")
+        rejected = world.rows(f"SELECT payload FROM {self.topic}_rejected__history WHERE payload IS NOT NULL")
         assert sorted(json.loads(payload)["id"] for (payload,) in rejected) == sorted(
             json.loads(payload)["id"] for payload in self.bad
         )

@@ -11,7 +11,7 @@ use rdkafka::Message as _;
 
 use super::{
     avro::Avro,
-    batch::{Batch, emit_json},
+    batch::{Batch, emit_json, time_of},
     client::{Client, Polled, Topic},
     lag::Lag,
     obstacle::{self, Extent},
@@ -149,6 +149,10 @@ impl<'a> Follower<'a> {
                 *next = offset;
                 continue;
             };
+            if time_of(&message).zip(self.request.source.since).is_some_and(|(time, since)| time < since) {
+                *next = offset.saturating_add(1);
+                continue;
+            }
             let decoded_bytes =
                 self.avro.as_mut().map_or(Ok(0), |avro| avro.decoded_bytes(message.payload()))?;
             *next = offset.saturating_add(1);

@@ -80,6 +80,10 @@ impl Cursor<'_> {
             }
             let notices = bound.notice.iter().chain(&opened.notices).cloned().collect();
             let progress = Progress { doubt: doubt.clone(), notices, ..Progress::default() };
+            // The source counts as reached from its first rows on, so a doubt must be known before them.
+            if doubt.is_some() {
+                sink.progress(progress.clone())?;
+            }
             self.read(&opened, &mut position, bound.cursor, &progress, sink)?;
             session.close();
             stored = Some(position);

@@ -53,7 +53,10 @@ impl CsvRecords {
             notices.record("container", "xlsx");
             notices.record("sheet", &found.name);
             if found.is_beside_notes {
-                let message = format_args!("the sheet {} is read; the others have only one column", excerpt(&found.name));
+                let message = format_args!(
+                    "the sheet {} is read; the others have only one column",
+                    excerpt(&found.name)
+                );
                 notices.add(NoticeKind::Ignored, "", message);
             }
         } else if let Some(encoding) = dialect.encoding {

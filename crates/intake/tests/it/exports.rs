@@ -229,7 +229,9 @@ fn a_date_and_a_time_are_joined_on_every_route() {
 fn infer_finds_money_booleans_infinity_and_times_in_two_columns() {
     let (none, start) = (FileOptions::default(), "Key(Int64) EventTime");
     let text = "user_id,Date,Time,paid,mixed,note,ok\n1,2024-01-13,13:08,\"$1,234.50\",$1,(1),VERDADEIRO\n1,2024-01-14,9:00,($7),€1,(2),FALSO";
-    let joined = options(|of| (of.date_and_time, of.decimal_mark) = (Some("Date,Time".into()), Some(DecimalMark::Point)));
+    let joined = options(|of| {
+        (of.date_and_time, of.decimal_mark) = (Some("Date,Time".into()), Some(DecimalMark::Point))
+    });
     let features = "Feature(Float64) Feature(String) Feature(String) Feature(Bool)";
     assert_eq!(inferred(text, &none), Ok((format!("{start} - {features}"), joined)));
     let json = r#"{"user_id":1,"at":"2024-01-01T00:00:00Z","ratio":Infinity}"#;

@@ -68,7 +68,13 @@ fn workbook_with(properties: &str, sheets: &[(&str, &str)]) -> Vec<u8> {
 }
 
 fn workbook(rows: &str) -> ForeignFile {
-    file("f", workbook_with("", &[("Notes", "Made by\nthe till"), ("Sales", rows), ("Empty", ""), ("_lists", "a|b")]))
+    file(
+        "f",
+        workbook_with(
+            "",
+            &[("Notes", "Made by\nthe till"), ("Sales", rows), ("Empty", ""), ("_lists", "a|b")],
+        ),
+    )
 }
 
 #[test]

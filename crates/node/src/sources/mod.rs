@@ -52,16 +52,13 @@ impl SourcesHandle<'_> {
         Ok(all)
     }
 
-    /// The lag of each source that has one, with its project and view. Empty unless this node leads.
-    pub fn lags(self) -> Vec<(Name, Name, DurationUs)> {
+    /// All sources without their numbers of rejected messages, for metrics. Empty unless this node leads.
+    pub fn of_leader(self) -> Vec<SourceStatus> {
         if !self.node.health().log().leads {
             return Vec::new();
         }
         let observations = self.node.observations().lock().clone();
-        let all = self.without_counts(None, &observations).into_iter();
-        // What is stored is outdated if the source was quiet.
-        let all = all.filter(|status| status.is_observed || status.state != SourceState::Following);
-        all.filter_map(|status| Some((status.project, status.view, status.lag?))).collect()
+        self.without_counts(None, &observations)
     }
 
     /// What is stored about the source of a view.

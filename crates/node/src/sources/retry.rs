@@ -10,6 +10,7 @@ use arrow::{
     compute::{filter_record_batch, max, min},
     datatypes::TimestampMicrosecondType,
 };
+use bytes::Bytes;
 use lineate_intake::values;
 use lineate_replica::read::WantedRows;
 use lineate_segment::{
@@ -20,12 +21,11 @@ use lineate_state::{
     catalog::sources::Origin,
     command::{Offsets, SourceStep, StreamedFrom},
 };
-use lineate_types::{BucketRange, EntityKey, EventIdentity, KeyType, KeyValue, TimestampUs, ViewDefinition};
+use lineate_types::{EntityKey, EventIdentity, KeyType, KeyValue, Name, TimestampUs, ViewDefinition};
 
-use super::{SourceWriter, rejected};
+use super::{SourceFile, SourceWriter, rejected};
 use crate::{
     Error, Result,
-    api::{Content, Messages},
     write::{Converted, Rejected, RejectedChange},
 };
 
@@ -34,8 +34,12 @@ const PAYLOAD_BYTES: usize = 1024 * 1024;
 /// The most messages in one command.
 const MESSAGES: usize = 1_024;
 /// The error of a message that fits, but must not win over a later one.
-const SUPERSEDED: &str = "it fits now, but a row with the same keys and times was written since, which may be its correction; \
+const SUPERSEDED: &str = "it fits now, but a row with the same keys and event time was written since, which may be its correction; \
                           push it yourself if it should win, and discard it here";
+
+/// The same for a file.
+const SUPERSEDED_FILE: &str = "it fits now, but a row with the same keys and event time as one of its rows was written after the file, which \
+                               may be its correction; overwrite or touch the file if it should win";
 
 /// What a retry has done.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -63,15 +67,39 @@ impl SourceWriter<'_> {
         rejected::count(self.node, &self.stored.project, &self.stored.source.view, up_to).await
     }
 
+    /// The places of all messages or files that are rejected now.
+    ///
+    /// # Errors
+    /// Those of [`Self::count_rejected`].
+    pub async fn rejected_places(&self) -> Result<Vec<String>> {
+        let add = |all: &mut Vec<String>, rows: RecordBatch| {
+            all.extend(rows.column(0).as_string::<i32>().iter().flatten().map(str::to_owned));
+            Ok(())
+        };
+        rejected::read(
+            self.node,
+            &self.targets.rejected,
+            rejected::read_point(self.node).await?,
+            None,
+            1,
+            add,
+        )
+        .await
+    }
+
     /// Converts the rejected messages again that have a payload of text, in the order in which they were read. Returns how many fit.
     ///
     /// # Errors
     /// Those of [`Self::write`]. Some may be repaired then.
     pub async fn retry(&mut self) -> Result<u64> {
+        if !matches!(self.stored.source.origin, Origin::Topic { .. }) {
+            self.need_all_columns()?;
+        }
         let (up_to, view) = (rejected::read_point(self.node).await?, self.targets.rejected.clone());
         let list = |all: &mut Vec<Listed>, rows: RecordBatch| {
-            let listed = |Rejected { envelope, payload, rejected_at, .. }| {
-                let bytes = payload?.len() + envelope.key.map_or(0, |key| key.len());
+            let listed = |Rejected { envelope, payload, decoded, rejected_at, .. }| {
+                let bytes =
+                    payload?.len() + decoded.iter().chain(&envelope.key).map(Bytes::len).sum::<usize>();
                 Some(Listed { rejected_at, place: envelope.place, bytes })
             };
             all.extend(Rejected::of_rows(&rows)?.into_iter().filter_map(listed));
@@ -109,10 +137,33 @@ impl SourceWriter<'_> {
         Ok(repaired)
     }
 
+    /// Why a rejected file that was last modified at some time must stay rejected, as far as that can be told without loading it.
+    ///
+    /// # Errors
+    /// Those of [`Self::count_rejected`].
+    pub async fn refusal_of_retry(&self, file: &SourceFile, modified: TimestampUs) -> Result<Option<String>> {
+        let (up_to, (sender, mut batches)) =
+            (rejected::read_point(self.node).await?, tokio::sync::mpsc::channel(1));
+        let comparing = async move {
+            while let Some(rows) = batches.recv().await {
+                if self.last_written(&rows, up_to).await?.into_iter().flatten().any(|time| time >= modified) {
+                    return Ok::<_, Error>(true);
+                }
+            }
+            Ok(false)
+        };
+        let (read, is_superseded) =
+            tokio::join!(file.send_rows(self.node.replica(), &self.targets.newest, sender), comparing);
+        match (is_superseded?, read) {
+            (true, _) => Ok(Some(SUPERSEDED_FILE.to_owned())),
+            (false, Err(error)) if Self::is_about_content(&error) => Ok(Some(error.to_string())),
+            (false, read) => read.map(|()| None),
+        }
+    }
+
     async fn retry_some(&mut self, old: Vec<Rejected>, up_to: TimestampUs) -> Result<u64> {
-        let envelopes = old.iter().map(|one| one.envelope.clone()).collect();
-        let content = Content::Json(old.iter().map(|one| one.payload.clone().unwrap_or_default()).collect());
-        let Converted { rows, rejected, .. } = self.convert(vec![Messages { envelopes, content }]).await?;
+        let Converted { rows, rejected, .. } =
+            self.convert(old.iter().map(Rejected::message).collect::<Result<_>>()?).await?;
         let mut errors: BTreeMap<usize, String> =
             rejected.into_iter().map(|(at, one)| (at, one.error)).collect();
         let mut written = match rows.first() {
@@ -155,22 +206,46 @@ impl SourceWriter<'_> {
         }
     }
 
-    /// For each canonical row of the newest version, the time of day at which the last one was committed that it would replace.
+    /// For each canonical row of the newest version, the time of day at which the last one was committed that it can replace. That can be
+    /// in an earlier version, or held.
     async fn last_written(&self, rows: &RecordBatch, up_to: TimestampUs) -> Result<Vec<Option<TimestampUs>>> {
-        let (view, schema) = (&self.targets.newest, ViewSchema::of(&self.targets.newest));
-        let times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
-        let Some(((first, last), mut columns)) = min(times).zip(max(times)).zip(identifying(view, &schema))
-        else {
-            return Ok(vec![None; rows.num_rows()]);
+        let (newest, mut last) = (&self.targets.newest, vec![None; rows.num_rows()]);
+        if newest.identity == Some(EventIdentity::Row) {
+            return Ok(last);
+        }
+        let by_history: BTreeMap<_, ViewDefinition> = {
+            let meta = self.node.meta().read();
+            let versions = meta.catalog().view_versions(&newest.project, &newest.name).into_iter();
+            let all =
+                versions.filter(|view| view.keys == newest.keys).chain(meta.catalog().held_versions(newest));
+            all.map(|view| (view.history, view.clone())).collect()
         };
-        let own = rows.project(&columns)?;
+        for view in by_history.into_values() {
+            if self.node.rows().read().history(view.history).is_some() {
+                let found = self.last_written_in(view, rows, up_to).await?;
+                last.iter_mut().zip(found).for_each(|(last, found)| *last = found.max(*last));
+            }
+        }
+        Ok(last)
+    }
+
+    async fn last_written_in(
+        &self,
+        view: ViewDefinition,
+        rows: &RecordBatch,
+        up_to: TimestampUs,
+    ) -> Result<Vec<Option<TimestampUs>>> {
+        let (newest, schema) = (&self.targets.newest, ViewSchema::of(&view));
+        let times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
+        let Some((first, last)) = min(times).zip(max(times)) else { return Ok(Vec::new()) };
+        let (own, mut columns): (Vec<usize>, Vec<usize>) = identifying(newest, &view).into_iter().unzip();
+        let own = rows.project(&own)?;
         let keys: Vec<(&ArrayRef, KeyType)> =
             rows.columns().iter().zip(view.keys.iter().map(|key| key.key_type)).collect();
         let keys = Some(EntityKeys::of_rows(&keys, rows.num_rows())?.all()?.into_iter().flatten().collect());
         let event_times = TimeRange { min: TimestampUs(first), max: TimestampUs(last) };
         let wanted = WantedRows { keys, event_times, ..WantedRows::EVERYTHING };
-        let stored =
-            self.node.reads().open_rows(Arc::new(view.clone()), up_to, wanted, Arc::default()).await?;
+        let stored = self.node.reads().open_rows(Arc::new(view), up_to, wanted, Arc::default()).await?;
         // The commit time follows the tombstone mark.
         columns.push(schema.deleted() + 1);
         let reading = tokio::task::spawn_blocking(move || {
@@ -178,7 +253,7 @@ impl SourceWriter<'_> {
             let names: Vec<_> = (0..own.num_rows()).map(|row| name_of(&own, count, row)).collect();
             let mut last: HashMap<&[serde_json::Value], Option<TimestampUs>> =
                 names.iter().map(|name| (&name[..], None)).collect();
-            for range in BucketRange::all() {
+            for range in rejected::ranges(true) {
                 stored.read(range.buckets(), &columns, None, &mut |batch| {
                     let commits = batch.column(count).as_primitive::<TimestampMicrosecondType>();
                     for (row, time) in commits.values().iter().enumerate() {
@@ -198,15 +273,18 @@ impl SourceWriter<'_> {
     }
 }
 
-/// The columns in which rows are equal if only their commits decide which one wins. `None` if no row replaces another.
-fn identifying(view: &ViewDefinition, schema: &ViewSchema) -> Option<Vec<usize>> {
-    let ids = match &view.identity {
-        Some(EventIdentity::Row) => return None,
-        Some(EventIdentity::Columns(ids)) => ids.as_slice(),
-        None => &[],
+/// The keys, the event time, and the ids of events that two views with the same keys have in the same type, with their positions in each.
+/// The created time is left out, since a retry can give a row a later one.
+fn identifying(view: &ViewDefinition, other: &ViewDefinition) -> Vec<(usize, usize)> {
+    let position = |of: &ViewDefinition, id: &Name| {
+        let (column, data_type) = of.stored_column(id.as_str())?;
+        Some((ViewSchema::of(of).arrow().index_of(column.as_str()).ok()?, data_type))
     };
-    let ids = ids.iter().filter_map(|id| schema.arrow().index_of(id.as_str()).ok());
-    Some((0..schema.features().start).chain(ids).collect())
+    let ids = view.id_features().into_iter().flatten().filter_map(|id| {
+        let (own, others) = position(view, id).zip(position(other, id))?;
+        (own.1 == others.1).then_some((own.0, others.0))
+    });
+    (0..=view.keys.len()).map(|column| (column, column)).chain(ids).collect()
 }
 
 /// The values in the first columns of a row.

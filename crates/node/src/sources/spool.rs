@@ -28,7 +28,7 @@ pub struct SpooledRows<'a> {
     /// One for each version.
     rows: Vec<Spool<'a>>,
     rejected: Spool<'a>,
-    /// For a snapshot: the fingerprints of its keys.
+    /// For a snapshot: the fingerprints of its keys. `None` if a row cannot be read, since it can have any key.
     keys: Option<HashSet<u128>>,
 }
 
@@ -59,18 +59,28 @@ impl<'a> SourceWriter<'a> {
     /// # Errors
     /// The disk is full.
     pub async fn spool(&self, load: &mut SpooledRows<'a>, messages: Messages) -> Result<()> {
+        if matches!(messages.content, Content::Unreadable(_)) {
+            load.keys = None;
+        }
         let Converted { rows, rejected, rejected_keys, .. } = self.convert(vec![messages]).await?;
         if let Some(keys) = &mut load.keys {
+            let view = &self.targets.newest;
             // The key of a rejected row has not vanished.
             for rows in rows.first().into_iter().chain(&rejected_keys) {
-                keys.extend(fingerprints(rows, &self.targets.newest)?);
+                let expected = keys.len() + rows.num_rows();
+                keys.extend(fingerprints(rows, view)?);
+                if keys.len() < expected && view.created_time.is_none() {
+                    return Err(Error::Invalid(format!(
+                        "the table has several rows for one key of {view}, and nothing says which counts; read a view of the database \
+                         with one row for each key, or name the column that orders them as `created_time`"
+                    )));
+                }
             }
         }
         for (spool, rows) in load.rows.iter_mut().zip(&rows) {
             spool.add(rows).await?;
         }
-        let rejected: Vec<_> = rejected.into_iter().map(|(_, one)| RejectedChange::Add(one)).collect();
-        load.rejected.add(&rejected_rows(&self.targets.rejected, &rejected)?).await
+        load.rejected.add(&rejected_rows(&self.targets.rejected, &self.additions(rejected))?).await
     }
 
     /// Commits a load with a step. The lineage calls its rows `origin`. If they are a snapshot at some time, the keys that they lack are
@@ -105,7 +115,7 @@ impl<'a> SourceWriter<'a> {
         at: TimestampUs,
         up_to: TimestampUs,
     ) -> Result<()> {
-        let mut seen = load.keys.take().unwrap_or_default();
+        let Some(mut seen) = load.keys.take() else { return Ok(()) };
         for view in self.views().cloned().collect::<Vec<_>>() {
             if view.keys != self.targets.newest.keys {
                 return Err(Error::Invalid(format!(

@@ -139,8 +139,7 @@ impl<'a> SourceWriter<'a> {
     /// The step is outdated, the disk is full, or this node does not lead.
     pub async fn write(&mut self, messages: Vec<Messages>, step: SourceStep) -> Result<bool> {
         let Converted { rows, rejected, .. } = self.convert(messages).await?;
-        let rejected: Vec<_> = rejected.into_iter().map(|(_, one)| RejectedChange::Add(one)).collect();
-        self.write_rows(rows, &rejected, step).await
+        self.write_rows(rows, &self.additions(rejected), step).await
     }
 
     /// Loads files, and commits what became of others, with a step.
@@ -166,6 +165,7 @@ impl<'a> SourceWriter<'a> {
                 envelope: Envelope { place, ..Envelope::default() },
                 error,
                 payload: None,
+                decoded: None,
                 rejected_at: now,
             };
             let as_written = rejected_rows(
@@ -197,6 +197,27 @@ impl<'a> SourceWriter<'a> {
             Error::Invalid(_) | Error::EarlierVersion { .. } => true,
             _ => false,
         }
+    }
+
+    /// Messages that are rejected for the first time. Places repeat when a source starts anew, so they say which start it is.
+    pub(super) fn additions(&self, rejected: Vec<(usize, Rejected)>) -> Vec<RejectedChange> {
+        let addition = |(_, mut one): (usize, Rejected)| {
+            if self.stored.start > 1 {
+                one.envelope.place.insert_str(0, &format!("{}:", self.stored.start));
+            }
+            RejectedChange::Add(one)
+        };
+        rejected.into_iter().map(addition).collect()
+    }
+
+    /// Converts rows of tables only if they have all columns from now on.
+    pub(super) fn need_all_columns(&mut self) -> Result<()> {
+        let targets = Targets::of(self.node, &self.stored)?;
+        if !targets.receivers.iter().map(|receiver| &receiver.view).eq(self.views()) {
+            return Err(lineate_state::Refusal::PositionChanged.into());
+        }
+        self.targets = Arc::new(Targets { converter: targets.converter.needing_all_columns(), ..targets });
+        Ok(())
     }
 
     pub(super) async fn convert(&self, messages: Vec<Messages>) -> Result<Converted> {

@@ -125,8 +125,6 @@ pub(crate) async fn ingest(
     let requested =
         requested.map(|file| RequestedFile { path: &file.path, hash: file.hash(), identity: file.identity });
     let requested: Vec<RequestedFile<'_>> = requested.collect();
-    // A load with the same name can have had other files, so only the first one is looked for.
-    let known = if request.once.is_some() { requested.get(..1).unwrap_or_default() } else { &requested };
     // Each round but the last skips a file that another load added meanwhile, follows an erasure of rows, or is one of a few
     // attempts. So the loop ends.
     loop {
@@ -164,6 +162,14 @@ pub(crate) async fn ingest(
         return match report_if_repeated(replica, notices, requester, request).await? {
             Some(report) => Ok(report),
             None => {
+                // A load with the same name can have had other files, so one of them is enough.
+                let is_known = |file: &&[RequestedFile<'_>]| {
+                    file.iter().all(|file| {
+                        replica.meta().load_of_file(asked_for.view.history, &file.identity).is_some()
+                    })
+                };
+                let one = request.once.as_ref().and_then(|_| requested.chunks(1).find(is_known));
+                let known = one.unwrap_or(&requested);
                 let report = report_already_loaded(&replica.meta(), &asked_for.view, known)?;
                 let files = known.iter().map(|file| file.identity).collect();
                 let of_files =
@@ -205,8 +211,8 @@ impl Loading<'_> {
         }
         if sources.is_named {
             let is_known =
-                |first: &Source| self.replica.meta().load_of_file(view.history, &first.identity).is_some();
-            let read = if sources.files.first().is_some_and(is_known) { &[] } else { &sources.files[..] };
+                |file: &Source| self.replica.meta().load_of_file(view.history, &file.identity).is_some();
+            let read = if sources.files.iter().any(is_known) { &[] } else { &sources.files[..] };
             return Ok((read.iter().collect(), BTreeSet::new()));
         }
         let without_features = {

@@ -11,6 +11,8 @@ use crate::{Error, Result};
 
 /// The memory that the files of one request may take with their aliases expanded. The parser only limits each file.
 const EXPANDED_BYTES: usize = 128 * 1024 * 1024;
+/// The most values of one file. Each feature has five or more.
+const FILE_NODES: usize = 1_000_000;
 /// The estimate for one value, beside its text.
 const NODE_BYTES: usize = 64;
 
@@ -59,7 +61,14 @@ fn parse(file: &DefinitionFile, expanded_bytes: Rc<Cell<usize>>) -> Result<Defin
         )));
     }
     let yaml = file.yaml.strip_prefix('\u{feff}').unwrap_or(&file.yaml);
-    let options = serde_saphyr::Options::default().with_budget_report(move |report| {
+    let mut options = serde_saphyr::Options::default();
+    if let Some(budget) = &mut options.budget {
+        // Any anchor may be used often. The number of values bounds what it expands to.
+        budget.enforce_alias_anchor_ratio = false;
+        (budget.max_nodes, budget.max_events) = (FILE_NODES, 2 * FILE_NODES);
+        (budget.max_aliases, budget.max_merge_keys) = (FILE_NODES, FILE_NODES);
+    }
+    let options = options.with_budget_report(move |report| {
         expanded_bytes.set(expanded_bytes.get() + report.total_scalar_bytes + report.nodes * NODE_BYTES);
     });
     serde_saphyr::from_str_with_options(yaml, options).map(|AnyCase(definitions)| definitions).map_err(
@@ -104,6 +113,18 @@ mod tests {
         let all = read(&files).expect("valid");
         assert_eq!((all.entities.len(), all.services.len()), (1, 1));
         assert_eq!(all.services.first().map(|service| service.features.len()), Some(3));
+    }
+
+    #[test]
+    fn a_file_can_use_an_anchor_often_and_have_many_features() {
+        let features = |kind: &str, count| {
+            (0..count).map(|n| format!("  - {{name: f{n}, type: {kind}}}\n")).collect::<String>()
+        };
+        let start = "project: p\nviews:\n- name: v\n  features:\n  - {name: x, type: &kind bool}\n";
+        for (kind, count) in [("*kind", 200), ("bool", 60_000)] {
+            let all = read(&[file("a.yaml", &format!("{start}{}", features(kind, count)))]).expect("valid");
+            assert_eq!(all.views.first().map(|view| view.features.len()), Some(count + 1));
+        }
     }
 
     #[test]

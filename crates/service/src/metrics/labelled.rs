@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use lineate_node::api::{SourceState, SourceStatus};
 use opentelemetry::{KeyValue, metrics::Meter};
 use prometheus_client::{
     metrics::{counter::Counter, family::Family, gauge::Gauge},
@@ -74,10 +75,19 @@ pub(super) const LABELLED_FIGURES: &[LabelledFigure] = &[
         name: "source_lag",
         help: "Age of the newest moment up to which all rows of a source are committed, on the leader",
         of: Values::Seconds(|reading| {
-            let lags = reading.source_lags.iter().map(|(project, view, lag)| {
-                (vec![("project", project.to_string()), ("view", view.to_string())], lag.0 as f64 / 1e6)
-            });
-            lags.collect()
+            // What is stored is outdated if the source was quiet.
+            let known =
+                reading.sources.iter().filter(|one| one.is_observed || one.state != SourceState::Following);
+            known.filter_map(|one| Some((source(one), one.lag?.0 as f64 / 1e6))).collect()
+        }),
+    },
+    LabelledFigure {
+        name: "source_state",
+        help: "1 for the state that a source is in, on the leader",
+        of: Values::Number(|reading| {
+            let labels =
+                |one: &SourceStatus| [source(one), vec![("state", one.state.as_str().to_owned())]].concat();
+            reading.sources.iter().map(|one| (labels(one), 1.0)).collect()
         }),
     },
     LabelledFigure {
@@ -98,6 +108,10 @@ pub(super) const LABELLED_FIGURES: &[LabelledFigure] = &[
         }),
     },
 ];
+
+fn source(status: &SourceStatus) -> Labels {
+    vec![("project", status.project.to_string()), ("view", status.view.to_string())]
+}
 
 fn node(number: u16) -> Labels {
     vec![("node", number.to_string())]

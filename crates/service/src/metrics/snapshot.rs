@@ -2,13 +2,14 @@
 
 use std::{collections::BTreeMap, time::Instant};
 
+use lineate_node::api::SourceStatus;
 use lineate_node::{
     KeptOutputs, Node, OutputCounts,
     api::{CacheStats, FileStatus, Follower, LogCounts, NodeStatus, ObjectStatus, Status},
 };
 use lineate_state::rows::History;
 use lineate_tls::Acceptor;
-use lineate_types::{DurationUs, HistoryId, Name, PeerId, TimestampUs};
+use lineate_types::{HistoryId, Name, PeerId, TimestampUs};
 
 use super::{CommitTimes, lookups::LookupCounts};
 use crate::certificates;
@@ -42,8 +43,8 @@ pub(crate) struct MetricsSnapshot {
     pub(super) followers: Vec<FollowerLag>,
     /// How old the newest row of each view is, in seconds, by `project/view`.
     pub(super) ages: Vec<(String, f64)>,
-    /// The project, the view and the lag of each source; none if this node does not lead.
-    pub(super) source_lags: Vec<(Name, Name, DurationUs)>,
+    /// None if this node does not lead.
+    pub(super) sources: Vec<SourceStatus>,
     /// Values that lookups returned.
     pub(super) lookups: Vec<(String, Status, u64)>,
     /// The seconds until the certificates of the server expire.
@@ -86,7 +87,7 @@ impl MetricsSnapshot {
             refused_by_network,
             followers: followers(node, commit_times),
             ages: ages(node),
-            source_lags: node.sources().lags(),
+            sources: node.sources().of_leader(),
             lookups: lookups.all(),
             certificates: certificates::seconds_left(tls),
         }

@@ -67,7 +67,9 @@ pub(super) fn execute(
         (Command::Load(load), None) => load_all(parts, at, agent, vec![load], None, batch)?,
         (Command::LoadAll(loads), None) => load_all(parts, at, agent, loads, None, batch)?,
         _ => {
-            return Err(Error::Invalid("a step of a source writes rows, loads files or accepts a gap".into()));
+            return Err(Error::Invalid(
+                "a step of a source writes rows, loads files or accepts a gap".into(),
+            ));
         }
     };
     parts.meta().store_source_step(&source, step, batch);

@@ -41,6 +41,9 @@ pub struct StoredSource {
     /// All that it had at this time of day was committed by its last step.
     #[n(5)]
     pub complete_until: Option<TimestampUs>,
+    /// 1, and one more whenever it has started anew.
+    #[n(6)]
+    pub start: u32,
 }
 
 #[derive(Debug, Default)]
@@ -146,6 +149,7 @@ impl Meta {
             mode,
             position: None,
             complete_until: None,
+            start: 1,
         };
         let stored = match self.sources.stored.remove(&key) {
             None => new,
@@ -153,7 +157,7 @@ impl Meta {
             Some(old) => {
                 self.forget_files_of_source(&key, batch);
                 let mode = if old.mode == SourceMode::Paused { old.mode } else { SourceMode::Running };
-                StoredSource { number: old.number, mode, ..new }
+                StoredSource { number: old.number, mode, start: old.start.saturating_add(1), ..new }
             }
         };
         self.sources.stored.insert(key, stored);

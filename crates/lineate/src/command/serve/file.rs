@@ -266,9 +266,15 @@ pub(super) fn read(path: &Path) -> Result<File, Error> {
     crate::yaml_text::decode(&content).and_then(|text| parse(&text)).map_err(|why| wrong(path, &why))
 }
 
+/// An error quotes the lines around it, unless they can have the secrets of connections.
+fn from_yaml<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, String> {
+    let mut options = serde_saphyr::Options::default();
+    options.with_snippet = !text.contains("connections");
+    serde_saphyr::from_str_with_options(text, options).map_err(|cause| cause.to_string())
+}
+
 fn parse(text: &str) -> Result<File, String> {
-    let settings: Option<BTreeMap<String, Value>> =
-        serde_saphyr::from_str(text).map_err(|cause| cause.to_string())?;
+    let settings: Option<BTreeMap<String, Value>> = from_yaml(text)?;
     let Some(settings) = settings else { return Ok(File::default()) };
     check("", settings.keys().filter(|key| !RETIRED.contains(&key.as_str())), &SETTINGS)?;
     for (section, known) in [
@@ -287,7 +293,7 @@ fn parse(text: &str) -> Result<File, String> {
     for item in items.filter_map(Value::as_object) {
         check("connections", item.keys(), &connections::SETTINGS)?;
     }
-    let file: File = serde_saphyr::from_str(text).map_err(|cause| cause.to_string())?;
+    let file: File = from_yaml(text)?;
     paths(&file).try_for_each(local_path::check)?;
     Ok(file)
 }

@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use lineate_intake::{Notice, Reading};
+use arrow::array::RecordBatch;
+use lineate_intake::{Notice, Read, Reading, read_ahead};
 use lineate_replica::{Cancellation, Replica, system};
 use lineate_state::{Refusal, command::SourceStep};
 use lineate_types::{Hash, Requester, TimestampUs, VersionedName, ViewDefinition};
+use tokio::sync::mpsc;
 
 use super::{Loading, asked_for, recognition::recognise, sources::Sources};
 use crate::{
-    Result,
+    Error, Result,
     api::{LoadFile, LoadRequest, LoadWithOptions, OnProgress},
     write::{Receiver, RecentNotices, Upload},
 };
@@ -28,6 +30,30 @@ pub struct SourceFile {
     pub known: Option<TimestampUs>,
     /// Whether it is loaded even if the view has a file with these bytes.
     pub is_again: bool,
+}
+
+impl SourceFile {
+    /// Sends its canonical rows for a view, until they are no longer received.
+    ///
+    /// # Errors
+    /// It does not fit.
+    pub(crate) async fn send_rows(
+        &self,
+        replica: &Replica,
+        view: &ViewDefinition,
+        to: mpsc::Sender<RecordBatch>,
+    ) -> Result<()> {
+        let sources = sources_of(replica, view, std::slice::from_ref(self)).await?;
+        let intake = sources.intake(view, Reading::default()).known_at(self.known);
+        let reading = tokio::task::spawn_blocking(move || {
+            let opened = sources.files.iter().map(|file| intake.open(&file.open()?));
+            read_ahead(opened, Ok, |read| match read {
+                Read::Rows { rows, .. } => to.blocking_send(rows).map_err(|_| Error::Cancelled),
+                Read::End { .. } => Ok(()),
+            })
+        });
+        reading.await?
+    }
 }
 
 /// What a source loads.

@@ -109,31 +109,39 @@ impl Recognition {
             if files.is_empty() || loaded.is_empty() {
                 continue;
             }
-            let loaded = if would_count_twice { loaded } else { self.with_shorter_paths(&files, loaded) };
-            let earlier = self.earlier_files(&first, loaded)?;
-            files.retain(|file| {
-                would_count_twice || earlier.iter().any(|earlier| earlier.is_end_of(&file.path))
-            });
+            let mut earlier = self.earlier_files(&first, loaded)?;
+            if !would_count_twice {
+                earlier = self.with_same_or_shorter_paths(&files, earlier);
+                let partitions: BTreeSet<_> = earlier.iter().filter_map(EarlierFile::partitions).collect();
+                files.retain(|file| {
+                    partitions.contains(&partitions_in(&file.path))
+                        || earlier.iter().any(|earlier| earlier.is_end_of(&file.path))
+                });
+            }
             notices.extend(self.match_paths(files, &earlier, &tables)?);
         }
         Ok(notices)
     }
 
-    /// The loads that can have had these files without some partition directories. If rows replace each other, only such a file is
-    /// skipped, so that it does not undo later corrections. One from before the view had all its features is loaded again.
-    fn with_shorter_paths(
+    /// The earlier files that can be these, with the same partition directories or without some. If rows replace each other, only such a
+    /// file is skipped, so that it does not undo later corrections. One from before the view had all its features is loaded again.
+    fn with_same_or_shorter_paths(
         &self,
         files: &[&mut Source],
-        mut loaded: BTreeMap<Hash, LoadId>,
-    ) -> BTreeMap<Hash, LoadId> {
+        mut earlier: Vec<EarlierFile>,
+    ) -> Vec<EarlierFile> {
         let possible: BTreeSet<Hash> = files
             .iter()
             .flat_map(|file| partial_identities(file.hash(), file.values.iter().collect()))
             .collect();
-        loaded.retain(|identity, _| possible.contains(identity));
-        let narrow = loaded_without_features(&self.replica.meta(), &self.view, loaded.keys().copied());
-        loaded.retain(|identity, _| !narrow.contains(identity));
-        loaded
+        let partitions: BTreeSet<_> = files.iter().map(|file| partitions_in(&file.path)).collect();
+        earlier.retain(|one| {
+            possible.contains(&one.identity) || one.partitions().is_some_and(|own| partitions.contains(&own))
+        });
+        let narrow =
+            loaded_without_features(&self.replica.meta(), &self.view, earlier.iter().map(|one| one.identity));
+        earlier.retain(|one| !narrow.contains(&one.identity));
+        earlier
     }
 
     fn is_known(&self, identity: &Hash) -> bool {
@@ -261,17 +269,28 @@ impl EarlierFile {
         let mut values: Vec<_> = self.values.iter().chain(&file.values).collect();
         values.sort();
         values.dedup();
-        // Its identity lacks the columns that the view or its path lacked then, and can have those of a later version.
+        // Its identity lacks the columns that the view or its path lacked then, and can have those of a later version. That of a
+        // named load or an overwritten file says nothing about its content.
         self.identity == file.hash()
-            || !self.path.is_empty() && self.path == file.path
+            || self.partitions() == Some(partitions_in(&file.path))
             || tables.contains(&self.identity)
             || partial_identities(file.hash(), values).any(|partial| partial == self.identity)
+    }
+
+    /// `None` if its path was erased.
+    fn partitions(&self) -> Option<Vec<&str>> {
+        (!self.path.is_empty()).then(|| partitions_in(&self.path))
     }
 
     /// Whether a path ends with its own.
     fn is_end_of(&self, path: &str) -> bool {
         path.ends_with(self.path.trim_start_matches(['.', '/', '\\']))
     }
+}
+
+/// The directories of a path that can be partitions.
+fn partitions_in(path: &str) -> Vec<&str> {
+    path.rsplit(['/', '\\']).skip(1).filter(|directory| directory.contains('=')).collect()
 }
 
 /// The identities of a file's content with each subset of some values.

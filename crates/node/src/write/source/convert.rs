@@ -4,9 +4,10 @@
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use arrow::{
-    array::{ArrayRef, AsArray, RecordBatch, TimestampMicrosecondArray},
-    compute::concat_batches,
+    array::{ArrayRef, AsArray, RecordBatch, TimestampMicrosecondArray, UInt64Array},
+    compute::{concat_batches, take_record_batch},
     datatypes::{SchemaRef, TimestampMicrosecondType},
+    ipc::writer::StreamWriter,
 };
 use bytes::Bytes;
 use lineate_intake::{Intake, Notice, Reading, values};
@@ -70,6 +71,13 @@ impl Converter {
         Ok(Self { targets: receivers.iter().map(target).collect(), rules, known: source.known, keys })
     }
 
+    /// The same for rows of a table that were read for earlier definitions. A column that they lack is unknown, and not null.
+    pub(crate) fn needing_all_columns(self) -> Self {
+        let strict =
+            |target: Target| Target { intake: target.intake.allowing_absent_fields(false), ..target };
+        Self { targets: self.targets.into_iter().map(strict).collect(), ..self }
+    }
+
     /// Checks that a table has all columns, in types that can fit.
     ///
     /// # Errors
@@ -105,7 +113,7 @@ impl Converter {
                         notices.extend(noticed.into_iter().take(NOTICES.saturating_sub(notices.len())));
                     }
                     Err(error) if range.len() == 1 => {
-                        rejected.push((before + range.start, rejection(messages, range.start, &error, now)));
+                        rejected.push((before + range.start, rejection(messages, range.start, &error, now)?));
                         rejected_keys.extend(self.key_of(messages, range));
                     }
                     Err(_) => {
@@ -142,8 +150,15 @@ impl Converter {
             let intake = intake.anew();
             let rows = canonical(&intake, view, &messages.content, envelopes, range.clone());
             let mut rows = rows.map_err(|error| EarlierVersion::explain(earlier.as_ref(), error))?;
-            if self.known == Known::Source {
-                rows = with_created_times(rows, intake.schema(), envelopes, now)?;
+            // Without an identity, a row that has no created time would lose to all that have one.
+            if self.known == Known::Source || view.identity.is_none() {
+                let times = envelopes.iter().map(|one| match self.known {
+                    Known::Source => {
+                        one.time.map(|time| time.min(now)).or(view.identity.is_none().then_some(now))
+                    }
+                    Known::Arrival => Some(now),
+                });
+                rows = with_created_times(rows, intake.schema(), times)?;
             }
             if all.is_empty() {
                 notices = intake.notices().of_file("");
@@ -186,12 +201,11 @@ fn canonical(
     }
 }
 
-/// Gives rows without a created time that of their message, but none in the future.
+/// Gives each row without a created time that at its position.
 fn with_created_times(
     rows: RecordBatch,
     schema: &ViewSchema,
-    envelopes: &[Envelope],
-    now: TimestampUs,
+    times: impl Iterator<Item = Option<TimestampUs>>,
 ) -> Result<RecordBatch> {
     let mut columns = rows.columns().to_vec();
     let Some(created) = schema.created_time().and_then(|position| columns.get_mut(position)) else {
@@ -199,12 +213,12 @@ fn with_created_times(
     };
     let stated = created.as_primitive::<TimestampMicrosecondType>().iter();
     let times: TimestampMicrosecondArray =
-        stated.zip(envelopes).map(|(stated, one)| stated.or(one.time.map(|time| time.min(now).0))).collect();
+        stated.zip(times).map(|(stated, time)| stated.or(time.map(|time| time.0))).collect();
     *created = Arc::new(times.with_timezone("UTC")) as ArrayRef;
     Ok(RecordBatch::try_new(rows.schema(), columns)?)
 }
 
-fn rejection(messages: &Messages, at: usize, error: &Error, now: TimestampUs) -> Rejected {
+fn rejection(messages: &Messages, at: usize, error: &Error, now: TimestampUs) -> Result<Rejected> {
     let payload = match &messages.content {
         Content::Json(all) => all.get(at).cloned(),
         Content::Unreadable(all) => all.get(at).and_then(|(_, bytes)| bytes.clone()),
@@ -216,7 +230,18 @@ fn rejection(messages: &Messages, at: usize, error: &Error, now: TimestampUs) ->
         }
     };
     let envelope = messages.envelopes.get(at).cloned().unwrap_or_default();
-    Rejected { envelope, error: without_position(&error.to_string()), payload, rejected_at: now }
+    let decoded = match &messages.content {
+        Content::Arrow(rows) => Some(stream_of(rows, at)?),
+        Content::Json(_) | Content::Unreadable(_) => None,
+    };
+    Ok(Rejected { envelope, error: without_position(&error.to_string()), payload, decoded, rejected_at: now })
+}
+
+/// One row as an Arrow stream. A slice could keep the values of others.
+fn stream_of(rows: &RecordBatch, at: usize) -> Result<Bytes> {
+    let mut stream = StreamWriter::try_new(Vec::new(), rows.schema_ref())?;
+    stream.write(&take_record_batch(rows, &UInt64Array::from(vec![at as u64]))?)?;
+    Ok(stream.into_inner()?.into())
 }
 
 /// Removes the number of the row from an error about only one.

@@ -10,13 +10,17 @@ use arrow::{
         ArrayRef, AsArray, BinaryArray, BooleanArray, RecordBatch, StringArray, TimestampMicrosecondArray,
     },
     datatypes::TimestampMicrosecondType,
+    ipc::reader::StreamReader,
 };
 use bytes::Bytes;
 use lineate_replica::ERASED_MESSAGE;
 use lineate_segment::schema::ViewSchema;
 use lineate_types::{TimestampUs, ViewDefinition, limits};
 
-use crate::{Error, Result, api::Envelope};
+use crate::{
+    Error, Result,
+    api::{Content, Envelope, Messages},
+};
 
 /// The most bytes of an error or a place that are kept.
 const TEXT_BYTES: usize = 1_800;
@@ -29,6 +33,8 @@ pub(crate) struct Rejected {
     pub(crate) envelope: Envelope,
     pub(crate) error: String,
     pub(crate) payload: Option<Bytes>,
+    /// If the payload is the JSON of a decoded row: that row as an Arrow stream. JSON does not tell bytes from text.
+    pub(crate) decoded: Option<Bytes>,
     /// The time of day at which it was first rejected. Rows that were committed since then can be later in the source.
     pub(crate) rejected_at: TimestampUs,
 }
@@ -70,33 +76,53 @@ impl Rejected {
     /// They have other columns.
     pub(crate) fn of_rows(rows: &RecordBatch) -> Result<Vec<Self>> {
         let read = || {
-            let [place, sent_at, error, payload, _, key, time, rejected_at, ..] = rows.columns() else {
+            let [place, sent_at, error, payload, decoded, key, time, rejected_at, ..] = rows.columns() else {
                 return None;
             };
             let (place, error) = (place.as_string_opt::<i32>()?, error.as_string_opt::<i32>()?);
             let (payload, key) = (payload.as_string_opt::<i32>()?, key.as_binary_opt::<i32>()?);
+            let payload = payload.iter().zip(decoded.as_binary_opt::<i32>()?);
             let [sent_at, time, rejected_at] = [sent_at, time, rejected_at]
                 .map(|times| times.as_primitive_opt::<TimestampMicrosecondType>());
             let texts = place.iter().zip(error).zip(payload).zip(key);
             let all = texts.zip(sent_at?.values().iter().zip(time?).zip(rejected_at?));
-            let all = all.map(|((((place, error), payload), key), ((sent_at, time), rejected_at))| Self {
-                envelope: Envelope {
-                    place: place.unwrap_or_default().to_owned(),
-                    time: time.map(TimestampUs),
-                    offset: place.and_then(offset_in),
-                    key: key.map(Bytes::copy_from_slice),
-                },
-                error: error.unwrap_or_default().to_owned(),
-                payload: payload.map(|text| Bytes::copy_from_slice(text.as_bytes())),
-                rejected_at: TimestampUs(rejected_at.unwrap_or(*sent_at)),
-            });
+            let all =
+                all.map(|((((place, error), (payload, decoded)), key), ((sent_at, time), rejected_at))| {
+                    Self {
+                        envelope: Envelope {
+                            place: place.unwrap_or_default().to_owned(),
+                            time: time.map(TimestampUs),
+                            offset: place.and_then(offset_in),
+                            key: key.map(Bytes::copy_from_slice),
+                        },
+                        error: error.unwrap_or_default().to_owned(),
+                        payload: payload.map(|text| Bytes::copy_from_slice(text.as_bytes())),
+                        decoded: payload.and(decoded).map(Bytes::copy_from_slice),
+                        rejected_at: TimestampUs(rejected_at.unwrap_or(*sent_at)),
+                    }
+                });
             Some(all.collect())
         };
         read().ok_or_else(other_columns)
     }
 
+    /// The message as it was read.
+    ///
+    /// # Errors
+    /// Its decoded row is damaged.
+    pub(crate) fn message(&self) -> Result<Messages> {
+        let content = match &self.decoded {
+            None => Content::Json(vec![self.payload.clone().unwrap_or_default()]),
+            Some(stream) => {
+                let row = StreamReader::try_new(stream.as_ref(), None)?.next().transpose()?;
+                Content::Arrow(row.ok_or_else(other_columns)?)
+            }
+        };
+        Ok(Messages { envelopes: vec![self.envelope.clone()], content })
+    }
+
     fn rows(&self) -> [Row<'_>; 2] {
-        let Self { envelope: Envelope { place, time, key, .. }, error, payload, rejected_at } = self;
+        let Self { envelope: Envelope { place, time, key, .. }, error, payload, decoded, rejected_at } = self;
         let bare = || Row {
             place: shortened(place),
             sent_at: self.sent_at().0,
@@ -105,7 +131,7 @@ impl Rejected {
             rejected_at: Some(rejected_at.0),
             ..Row::default()
         };
-        let bytes = payload.iter().chain(key).map(Bytes::len).sum::<usize>();
+        let bytes = payload.iter().chain(decoded).chain(key).map(Bytes::len).sum::<usize>();
         if bytes > PAYLOAD_BYTES {
             let error = format!("{} (its {bytes} bytes are too many to be kept here)", shortened(error));
             return [bare(), Row { error: Some(error), ..bare() }];
@@ -114,7 +140,7 @@ impl Rejected {
             .as_deref()
             .and_then(|bytes| std::str::from_utf8(bytes).ok())
             .filter(|text| !text.contains('\0'));
-        let payload_bytes = payload.as_deref().filter(|_| text.is_none());
+        let payload_bytes = payload.as_deref().filter(|_| text.is_none()).or(decoded.as_deref());
         let error = Some(shortened(error).to_owned());
         [bare(), Row { error, payload: text, payload_bytes, key: key.as_deref(), ..bare() }]
     }

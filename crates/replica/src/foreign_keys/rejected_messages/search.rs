@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::{
     array::{Array, AsArray, RecordBatch},
-    compute::cast,
+    compute::{cast, is_not_null, nullif},
     datatypes::{DataType as ArrowType, FieldRef},
 };
 use lineate_types::{EntityKey, KEY_FORMAT_VERSION, KeyType, KeyValue};
@@ -63,9 +63,18 @@ impl MessageSearch {
         mut visit: impl FnMut(usize, &[u8]),
     ) -> lineate_segment::Result<()> {
         let mut columns = Vec::new();
-        for column in self.fields.iter().filter_map(|field| rows.column_by_name(field.name())) {
+        let column_of =
+            |name: &str| self.fields.iter().find(|field| field.name() == name).and(rows.column_by_name(name));
+        for (name, column) in
+            self.fields.iter().filter_map(|field| Some((field.name(), rows.column_by_name(field.name())?)))
+        {
             if has_texts_or_bytes(column.data_type()) {
-                columns.push(cast(column, &ArrowType::LargeBinary)?.as_binary::<i64>().clone());
+                let mut column = cast(column, &ArrowType::LargeBinary)?;
+                // A decoded row is in both, and can only be searched as JSON.
+                if let Some(texts) = column_of("payload").filter(|_| name == "payload_bytes") {
+                    column = nullif(&column, &is_not_null(texts)?)?;
+                }
+                columns.push(column.as_binary::<i64>().clone());
             }
         }
         for row in 0..rows.num_rows() {

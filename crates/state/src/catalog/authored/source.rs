@@ -194,7 +194,8 @@ fn relative_path(field: &str, text: &str) -> Result<String, String> {
     let path = text.strip_suffix('/').unwrap_or(text);
     let is_plain =
         |part: &str| !["", ".", ".."].contains(&part) && !part.contains('\\') && !part.ends_with(':');
-    match path.split('/').all(is_plain) {
+    let has_drive = matches!(path.as_bytes(), [letter, b':', ..] if letter.is_ascii_alphabetic());
+    match path.split('/').all(is_plain) && !has_drive {
         true => Ok(path.to_owned()),
         false => Err(format!(
             "`{field}` is a path below the URL of the connection, so it has no `..`, no leading `/` and no URL"

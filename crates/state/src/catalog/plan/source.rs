@@ -84,7 +84,14 @@ fn check_view(view: &ViewDefinition, source: &Source, states_known: bool) -> Res
             "each snapshot of a table would repeat its events; name a `cursor`, or remove `identity`".into(),
         );
     }
-    if source.reads_snapshots() && view.source_of(&view.event_time) != Some(TIMESTAMP) {
+    let is_timed_by_source = view.source_of(&view.event_time) == Some(TIMESTAMP);
+    if matches!(source.origin, Origin::Delta { .. }) && view.id_features().is_some() && is_timed_by_source {
+        return Err(format!(
+            "an update or deletion in a Delta table has another `{TIMESTAMP}` than its event, so it would not replace that; take the event \
+             time from a column, or say `identity: row` if rows are only added"
+        ));
+    }
+    if source.reads_snapshots() && !is_timed_by_source {
         return Err(format!(
             "without a `cursor`, each period reads the whole table, and its rows have the time of that snapshot; say so with \
              `from: {{{}: {TIMESTAMP}}}` in the view, or name a `cursor`",
