@@ -1,7 +1,7 @@
 //! Watches files: lists the whole pattern in each period, so that late names are found, and loads what is new or overwritten.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     convert::Infallible,
     time::{Duration, Instant},
 };
@@ -180,7 +180,20 @@ async fn load(
 ) -> Result<(), Failure> {
     let counts_rows = writer.views().any(|view| view.identity == Some(EventIdentity::Row));
     let (mut decided, mut files, mut later) = (Decisions::default(), Vec::new(), Vec::new());
-    for one in downloaded {
+    // A source that has started anew has forgotten which files it had rejected.
+    let forgotten = BTreeSet::from_iter(if writer.stored().start > 1 {
+        writer.rejected_places().await?
+    } else {
+        Vec::new()
+    });
+    for mut one in downloaded {
+        if forgotten.contains(&one.changed.file.path) {
+            one.changed.before.get_or_insert(KnownFile {
+                version: Some(one.changed.version),
+                loaded: None,
+                is_rejected: true,
+            });
+        }
         match one.changed.before.and_then(|known| known.loaded) {
             Some(content) if content == one.content => decided.accept(&one),
             Some(_) if counts_rows => decided.reject(&one, WOULD_COUNT_TWICE),

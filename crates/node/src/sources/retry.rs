@@ -38,8 +38,8 @@ const SUPERSEDED: &str = "it fits now, but a row with the same keys and event ti
                           push it yourself if it should win, and discard it here";
 
 /// The same for a file.
-const SUPERSEDED_FILE: &str = "it fits now, but a row with the same keys and event time as one of its rows was written after the file, which \
-                               may be its correction; overwrite or touch the file if it should win";
+const SUPERSEDED_FILE: &str = "it was not tried again, because a row with the same keys and event time as one of its rows was written after \
+                               the file, which may be its correction; overwrite or touch the file if it should win";
 
 /// What a retry has done.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -181,9 +181,12 @@ impl SourceWriter<'_> {
                 Some(error) if error == one.error => {}
                 Some(error) => changes.push(RejectedChange::Add(Rejected { error, ..one })),
                 None => {
-                    if let (Some((partition, offset)), Origin::Topic { .. }) =
-                        (one.envelope.offset, &self.stored.source.origin)
-                    {
+                    if let (Some((partition, offset)), Origin::Topic { .. }) = (
+                        one.envelope
+                            .offset
+                            .filter(|_| one.envelope.place.starts_with(&self.start_of_places())),
+                        &self.stored.source.origin,
+                    ) {
                         let range = offsets.entry(partition).or_insert((offset, offset));
                         *range = (range.0.min(offset), range.1.max(offset));
                     }

@@ -28,8 +28,10 @@ pub struct SpooledRows<'a> {
     /// One for each version.
     rows: Vec<Spool<'a>>,
     rejected: Spool<'a>,
-    /// For a snapshot: the fingerprints of its keys. `None` if a row cannot be read, since it can have any key.
+    /// For a snapshot: the fingerprints of its keys.
     keys: Option<HashSet<u128>>,
+    /// Such a row can have any key.
+    has_unreadable: bool,
 }
 
 /// Canonical rows of a view in an upload, under the names that it expects in data.
@@ -51,6 +53,7 @@ impl<'a> SourceWriter<'a> {
             rows: self.views().map(|view| Spool::new(self.node, view)).collect::<Result<_>>()?,
             rejected: Spool::new(self.node, &self.targets.rejected)?,
             keys: self.stored.source.reads_snapshots().then(HashSet::new),
+            has_unreadable: false,
         })
     }
 
@@ -59,9 +62,7 @@ impl<'a> SourceWriter<'a> {
     /// # Errors
     /// The disk is full.
     pub async fn spool(&self, load: &mut SpooledRows<'a>, messages: Messages) -> Result<()> {
-        if matches!(messages.content, Content::Unreadable(_)) {
-            load.keys = None;
-        }
+        load.has_unreadable |= matches!(messages.content, Content::Unreadable(_));
         let Converted { rows, rejected, rejected_keys, .. } = self.convert(vec![messages]).await?;
         if let Some(keys) = &mut load.keys {
             let view = &self.targets.newest;
@@ -69,10 +70,10 @@ impl<'a> SourceWriter<'a> {
             for rows in rows.first().into_iter().chain(&rejected_keys) {
                 let expected = keys.len() + rows.num_rows();
                 keys.extend(fingerprints(rows, view)?);
-                if keys.len() < expected && view.created_time.is_none() {
+                if keys.len() < expected {
                     return Err(Error::Invalid(format!(
                         "the table has several rows for one key of {view}, and nothing says which counts; read a view of the database \
-                         with one row for each key, or name the column that orders them as `created_time`"
+                         with one row for each key, or name a `cursor`"
                     )));
                 }
             }
@@ -115,7 +116,7 @@ impl<'a> SourceWriter<'a> {
         at: TimestampUs,
         up_to: TimestampUs,
     ) -> Result<()> {
-        let Some(mut seen) = load.keys.take() else { return Ok(()) };
+        let Some(mut seen) = load.keys.take().filter(|_| !load.has_unreadable) else { return Ok(()) };
         for view in self.views().cloned().collect::<Vec<_>>() {
             if view.keys != self.targets.newest.keys {
                 return Err(Error::Invalid(format!(

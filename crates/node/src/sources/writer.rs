@@ -199,12 +199,16 @@ impl<'a> SourceWriter<'a> {
         }
     }
 
-    /// Messages that are rejected for the first time. Places repeat when a source starts anew, so they say which start it is.
+    /// Places repeat when a source starts anew, so they begin with the number of that start.
+    pub(super) fn start_of_places(&self) -> String {
+        if self.stored.start > 1 { format!("{}:", self.stored.start) } else { String::new() }
+    }
+
+    /// Messages that are rejected for the first time.
     pub(super) fn additions(&self, rejected: Vec<(usize, Rejected)>) -> Vec<RejectedChange> {
+        let start = self.start_of_places();
         let addition = |(_, mut one): (usize, Rejected)| {
-            if self.stored.start > 1 {
-                one.envelope.place.insert_str(0, &format!("{}:", self.stored.start));
-            }
+            one.envelope.place.insert_str(0, &start);
             RejectedChange::Add(one)
         };
         rejected.into_iter().map(addition).collect()

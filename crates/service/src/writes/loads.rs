@@ -6,7 +6,7 @@ use lineate_proto::v1::{
     IngestEvent, IngestPlan, IngestPlanEvent, IngestRequest, fill_event, fill_report, fill_values_event,
     ingest_event::Event, ingest_plan, ingest_plan_event, load_report::Source,
 };
-use lineate_types::{Name, NameError, VersionedName};
+use lineate_types::{NameError, VersionedName};
 
 use super::{
     live_models::{self, Readers, Written},
@@ -175,11 +175,8 @@ pub fn fill(app: &App, request: FillRequest) -> Result<Events<FillEvent>> {
         }
         other => Some(other.parse().map_err(|cause: NameError| Error::Invalid(format!("view {cause}")))?),
     };
-    // The rows of earlier versions and the held ones are those of the source.
-    let is_own =
-        |from: &Name| *from == view.name || from.as_str().strip_suffix("_held") == Some(view.name.as_str());
-    if from.as_ref().is_some_and(|from| !is_own(&from.name)) {
-        sourced::check_load(app, project.as_ref(), &view.name)?;
+    if let Some(from) = &from {
+        sourced::check_fill(app, project.as_ref(), &view.name, &from.name)?;
     }
     let worker = app.clone();
     work::run(

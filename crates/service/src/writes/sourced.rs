@@ -6,7 +6,22 @@ use lineate_types::{Name, ViewDefinition};
 
 use crate::{App, Error, Result};
 
-/// Checks that a caller may load rows into a view, or fill it.
+/// Checks that a caller may fill a view from another. The rows of its earlier versions and its held ones are those of its source.
+pub(super) fn check_fill(app: &App, project: Option<&Name>, view: &Name, from: &Name) -> Result<()> {
+    let is_held = || {
+        let meta = app.node().meta().read();
+        let newest = meta
+            .catalog()
+            .project(project)
+            .ok()
+            .and_then(|project| meta.catalog().view_versions(&project, view).pop());
+        newest
+            .is_some_and(|newest| meta.catalog().held_versions(newest).iter().any(|held| held.name == *from))
+    };
+    if from == view || is_held() { Ok(()) } else { check_load(app, project, view) }
+}
+
+/// Checks that a caller may load rows into a view.
 pub(super) fn check_load(app: &App, project: Option<&Name>, view: &Name) -> Result<()> {
     let meta = app.node().meta().read();
     let catalog = meta.catalog();

@@ -26,7 +26,7 @@ const PROGRAMS: [(u32, &str, &str); 5] = [
     (7, include_str!("level_7.rs"), "d61192ed87ddebb8189dc5885a587bb909e2a3f39b7b315239a5b1a7cd86f085"),
     (8, include_str!("level_8.rs"), "d57e82ecd480ac0d625d9d800aa8e7a4a38f66790e1ea655012cfdb3c6de18ca"),
     (9, include_str!("level_9.rs"), "5fb18f781f702b370bdcf6d893f0bd76e2e699063c501e970cf8d729cd6ea951"),
-    (10, include_str!("level_10.rs"), "HASH10"),
+    (10, include_str!("level_10.rs"), "86a1ea757444187c18bd30780679116af2323aa44f0057d7c9fb46be380141d1"),
 ];
 
 #[tokio::test(flavor = "multi_thread")]

@@ -96,7 +96,8 @@ impl SourceLoad {
         match &rows {
             SourceRows::Files(files) if files.is_empty() => {}
             SourceRows::Files(files) => {
-                let sources = sources_of(replica, view, files).await?;
+                let mut sources = sources_of(replica, view, files).await?;
+                sources.is_of_source = true;
                 let (sources, _) =
                     recognise(replica, sources, &request, &receivers, None, cancellation).await?;
                 of_receivers = vec![marked(sources, files, unique); receivers.len()];

@@ -53,6 +53,7 @@ pub(super) async fn recognise(
         receivers: receivers.to_vec(),
         replaced: replaced.cloned(),
         again: request.again,
+        is_of_source: sources.is_of_source,
         cancellation: cancellation.clone(),
     };
     let comparing = tokio::task::spawn_blocking(move || {
@@ -71,6 +72,7 @@ struct Recognition {
     receivers: Vec<Receiver>,
     replaced: Option<WithdrawRequest>,
     again: bool,
+    is_of_source: bool,
     cancellation: Cancellation,
 }
 
@@ -109,39 +111,34 @@ impl Recognition {
             if files.is_empty() || loaded.is_empty() {
                 continue;
             }
-            let mut earlier = self.earlier_files(&first, loaded)?;
-            if !would_count_twice {
-                earlier = self.with_same_or_shorter_paths(&files, earlier);
-                let partitions: BTreeSet<_> = earlier.iter().filter_map(EarlierFile::partitions).collect();
-                files.retain(|file| {
-                    partitions.contains(&partitions_in(&file.path))
-                        || earlier.iter().any(|earlier| earlier.is_end_of(&file.path))
-                });
-            }
+            let loaded = if would_count_twice { loaded } else { self.with_shorter_paths(&files, loaded) };
+            let earlier = self.earlier_files(&first, loaded)?;
+            files.retain(|file| {
+                would_count_twice
+                    || self.is_of_source
+                    || earlier.iter().any(|earlier| earlier.is_end_of(&file.path))
+            });
             notices.extend(self.match_paths(files, &earlier, &tables)?);
         }
         Ok(notices)
     }
 
-    /// The earlier files that can be these, with the same partition directories or without some. If rows replace each other, only such a
-    /// file is skipped, so that it does not undo later corrections. One from before the view had all its features is loaded again.
-    fn with_same_or_shorter_paths(
+    /// The loads that can have had these files without some partition directories. If rows replace each other, only such a file is
+    /// skipped, so that it does not undo later corrections. One from before the view had all its features is loaded again. A source also
+    /// meets files that it has loaded as overwritten ones, or that were loaded under a name.
+    fn with_shorter_paths(
         &self,
         files: &[&mut Source],
-        mut earlier: Vec<EarlierFile>,
-    ) -> Vec<EarlierFile> {
+        mut loaded: BTreeMap<Hash, LoadId>,
+    ) -> BTreeMap<Hash, LoadId> {
         let possible: BTreeSet<Hash> = files
             .iter()
             .flat_map(|file| partial_identities(file.hash(), file.values.iter().collect()))
             .collect();
-        let partitions: BTreeSet<_> = files.iter().map(|file| partitions_in(&file.path)).collect();
-        earlier.retain(|one| {
-            possible.contains(&one.identity) || one.partitions().is_some_and(|own| partitions.contains(&own))
-        });
-        let narrow =
-            loaded_without_features(&self.replica.meta(), &self.view, earlier.iter().map(|one| one.identity));
-        earlier.retain(|one| !narrow.contains(&one.identity));
-        earlier
+        loaded.retain(|identity, _| self.is_of_source || possible.contains(identity));
+        let narrow = loaded_without_features(&self.replica.meta(), &self.view, loaded.keys().copied());
+        loaded.retain(|identity, _| !narrow.contains(identity));
+        loaded
     }
 
     fn is_known(&self, identity: &Hash) -> bool {
@@ -272,14 +269,15 @@ impl EarlierFile {
         // Its identity lacks the columns that the view or its path lacked then, and can have those of a later version. That of a
         // named load or an overwritten file says nothing about its content.
         self.identity == file.hash()
-            || self.partitions() == Some(partitions_in(&file.path))
+            || self.has_partitions_of(&file.path)
             || tables.contains(&self.identity)
             || partial_identities(file.hash(), values).any(|partial| partial == self.identity)
     }
 
-    /// `None` if its path was erased.
-    fn partitions(&self) -> Option<Vec<&str>> {
-        (!self.path.is_empty()).then(|| partitions_in(&self.path))
+    /// Whether its path was not erased, and has the same partition directories as another, as far as both go up.
+    fn has_partitions_of(&self, path: &str) -> bool {
+        !self.path.is_empty()
+            && partitions_in(&self.path).zip(partitions_in(path)).all(|(own, other)| own == other)
     }
 
     /// Whether a path ends with its own.
@@ -288,9 +286,9 @@ impl EarlierFile {
     }
 }
 
-/// The directories of a path that can be partitions.
-fn partitions_in(path: &str) -> Vec<&str> {
-    path.rsplit(['/', '\\']).skip(1).filter(|directory| directory.contains('=')).collect()
+/// The directories of a path that can be partitions, from the innermost one.
+fn partitions_in(path: &str) -> impl Iterator<Item = &str> {
+    path.rsplit(['/', '\\']).skip(1).filter(|directory| directory.contains('='))
 }
 
 /// The identities of a file's content with each subset of some values.

@@ -46,6 +46,8 @@ pub(super) struct Sources {
     pub(super) files: Arc<[Source]>,
     /// Whether the request has a name, which decides instead of the content whether a view has the files.
     pub(super) is_named: bool,
+    /// Whether the source of the view has listed them.
+    pub(super) is_of_source: bool,
     /// Those of the request and of the version that it names. Earlier versions use them too, so that all get the same values.
     options: FileOptions,
     replica: Replica,
@@ -91,7 +93,13 @@ impl Sources {
         if files.iter().any(|file| file.identity != file.hash()) {
             replica.require_level(Level::FILES).await?;
         }
-        Ok(Self { files, is_named: request.once.is_some(), options, replica: replica.clone() })
+        Ok(Self {
+            files,
+            is_named: request.once.is_some(),
+            is_of_source: false,
+            options,
+            replica: replica.clone(),
+        })
     }
 
     /// How a version of the view reads these files. Those that are skipped can still settle what is ambiguous in the others.

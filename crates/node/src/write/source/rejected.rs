@@ -131,15 +131,17 @@ impl Rejected {
             rejected_at: Some(rejected_at.0),
             ..Row::default()
         };
-        let bytes = payload.iter().chain(decoded).chain(key).map(Bytes::len).sum::<usize>();
+        let bytes = payload.iter().chain(key).map(Bytes::len).sum::<usize>();
         if bytes > PAYLOAD_BYTES {
             let error = format!("{} (its {bytes} bytes are too many to be kept here)", shortened(error));
             return [bare(), Row { error: Some(error), ..bare() }];
         }
+        // Without its stream, a decoded row is kept where a retry does not take it.
+        let is_whole = decoded.as_ref().is_none_or(|stream| bytes + stream.len() <= PAYLOAD_BYTES);
         let text = payload
             .as_deref()
             .and_then(|bytes| std::str::from_utf8(bytes).ok())
-            .filter(|text| !text.contains('\0'));
+            .filter(|text| is_whole && !text.contains('\0'));
         let payload_bytes = payload.as_deref().filter(|_| text.is_none()).or(decoded.as_deref());
         let error = Some(shortened(error).to_owned());
         [bare(), Row { error, payload: text, payload_bytes, key: key.as_deref(), ..bare() }]
