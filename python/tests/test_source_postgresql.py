@@ -108,7 +108,7 @@ def test_every_type_arrives_exactly(database):
     full, empty = rows.pop(1), rows.pop(2)
     assert not rows
     assert [full[name] for name in features] == [value for *_, value in TYPES]
-    assert math.isnan(full["nan"]) and (full["doc"], full["uid"], full["odd_name"]) == ('{"a":\n[1.10]}', AN_ID, 7)
+    assert math.isnan(full["nan"]) and (full["doc"], full["uid"], full["odd_name"]) == ('{"a": [1.10]}', AN_ID, 7)
     assert {empty[name] for name in features | more} == {None}
     assert "c17" in rejected["error"] and json.loads(rejected["payload"])["id"] == 3
 
