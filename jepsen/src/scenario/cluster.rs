@@ -263,7 +263,7 @@ impl Run {
         self.summary.longest_wait_for_leader = self.summary.longest_wait_for_leader.max(since.elapsed());
         // The check decides for good what became of requests without an answer.
         nodes::wait_until_idle(&mut self.cluster, leader).await?;
-        let found = check::check(&client, &self.history, &mut self.random, depth).await?;
+        let found = Box::pin(check::check(&client, &self.history, &mut self.random, depth)).await?;
         let findings = &mut self.summary.findings;
         findings.unknown_done += found.unknown_done;
         findings.unknown_void += found.unknown_void;

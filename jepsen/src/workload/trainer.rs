@@ -90,7 +90,9 @@ pub async fn train(
         snapshot_us,
         ..CreateDatasetRequest::default()
     };
-    let dataset = ask("making a training set", client.create_dataset(request, uploaded, |_| ())).await?;
+    // On the heap, since an unoptimised build has several copies of it in the frame of each caller.
+    let making = Box::pin(ask("making a training set", client.create_dataset(request, uploaded, |_| ())));
+    let dataset = making.await?;
     history.lock().training_done(index, dataset.clone());
     Ok(dataset)
 }

@@ -154,6 +154,8 @@ impl Node {
         for task in tasks {
             task.await?;
         }
+        // A table that has not worked off an erasure would keep the old segments from being removed below.
+        self.inner.online.release_erased();
         if let Err(error) = self.inner.background.finish().await {
             tracing::warn!(%error, "the log still holds names of erased texts; the next start removes them");
         }

@@ -120,7 +120,7 @@ mod tests {
         let features = |kind: &str, count| {
             (0..count).map(|n| format!("  - {{name: f{n}, type: {kind}}}\n")).collect::<String>()
         };
-        let start = "project: p\nviews:\n- name: v\n  features:\n  - {name: x, type: &kind bool}\n";
+        let start = "project: p\nviews:\n- name: v\n  entity: e\n  event_time: t\n  features:\n  - {name: x, type: &kind bool}\n";
         for (kind, count) in [("*kind", 200), ("bool", 60_000)] {
             let all = read(&[file("a.yaml", &format!("{start}{}", features(kind, count)))]).expect("valid");
             assert_eq!(all.views.first().map(|view| view.features.len()), Some(count + 1));
