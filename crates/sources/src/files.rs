@@ -231,7 +231,7 @@ async fn load(
         match named.or((files.len() == 1).then_some(0)) {
             Some(wrong) => {
                 // Otherwise each further bad file would have those before it converted again.
-                if !decided.outcomes.is_empty() {
+                if files.len() > LEAST_AFTER_FAILURE && !decided.outcomes.is_empty() {
                     later.splice(..0, files.split_off(wrong + 1));
                 }
                 decided.reject(&files.remove(wrong), &error);
