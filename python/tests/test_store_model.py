@@ -135,8 +135,8 @@ def test_watched_files_equal_the_model():
     rules = OPERATIONS["ChangeRules"]
     compare = OPERATIONS["Compare"](0, ["tables", "exports", "held_rows", "rejected_files"])
 
-    def rows(*amounts):
-        return [{"card": card, "time": -2, "pid": "a", "amount": amount} for card, amount in enumerate(amounts, 1)]
+    def rows(*amounts, pid="a"):
+        return [{"card": card, "time": -2, "pid": pid, "amount": amount} for card, amount in enumerate(amounts, 1)]
 
     operations = [
         WriteFile("b", rows(5, 6), -1),
@@ -146,7 +146,8 @@ def test_watched_files_equal_the_model():
         WriteFile("a", rows(7, 80), -4, has_created=False),
         Pause(),
         WriteFile("b", rows(8, 9), "now"),
-        WriteFile("c", rows(10, 95), 0),
+        WriteFile("c", rows(10, 95, pid="b"), 0),
+        WriteFile("f", rows(10, 96), 0),
         WriteFile("d", rows(11), 0, is_broken=True),
         WriteFile("e", rows(12, 13), -1),
         OPERATIONS["ChangeSchema"]("pay", "widened"),

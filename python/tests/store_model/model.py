@@ -202,6 +202,8 @@ class Watch:
     loaded: dict[str, int | None] = field(default_factory=dict)
     """The paths that were ever loaded, each with its commit time if that happened once."""
     rejected: set[str] = field(default_factory=set)
+    retried: set[str] = field(default_factory=set)
+    """The paths that a retry is reading again."""
 
     def completed(self, row: Row, file: WatchedFile) -> Row:
         """A row with the created time that it gets."""
@@ -357,7 +359,20 @@ class Model:
         if self.view(name).shape.identity == "row" and file.path in self.watch.loaded:
             return "would count twice"
         verdicts = {self.verdict(name, row) for row in file.rows}
-        return "rejected" if file.is_broken or verdicts & {"ambiguous", "rejected"} else None
+        if file.is_broken or verdicts & {"ambiguous", "rejected"}:
+            return "rejected"
+        return "superseded" if file.path in self.watch.retried and self._is_superseded(file) else None
+
+    def _is_superseded(self, file: WatchedFile) -> bool:
+        """Whether a row of a file could replace one that was written or held after the file was."""
+        identity = self.view(self.watch.view).shape.identity
+
+        def event(row: Row) -> tuple:
+            return row.card, row.time, row.values.get("pid") if identity == "id" else None
+
+        stored = [row for view in self.histories(self.watch.view) for row in view.history.rows + view.history.held]
+        later = {event(row) for row in stored if row.withdrawn == inf and row.commit >= file.modified}
+        return identity != "row" and any(event(row) in later for row in file.rows)
 
     def read_file(self, file: WatchedFile) -> bool:
         """Notes that the source has read a file. Returns whether its rows are to be written."""

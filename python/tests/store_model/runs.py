@@ -77,7 +77,9 @@ def explore(seed: int, steps: int) -> Run:
     if seed >= SOURCES_FROM and of_source.random() < 0.5:
         view = of_source.choice(WRITTEN)
         has_created = getattr(setup, view)["has_created"]
-        setup.source = {"view": view, "known": of_source.choice(["arrival", "source"]) if has_created else None}
+        # Without an identity, `arrival` gives rows the moment of their reading, which the model cannot know.
+        known = of_source.choice(["arrival", "source"]) if getattr(setup, view).get("identity") else "source"
+        setup.source = {"view": view, "known": known if has_created else None}
     return _run(setup, lambda session: enumerate(_draw(session, random, of_claims, of_source, steps)))
 
 

@@ -114,7 +114,7 @@ class Resume:
         yield from _follow(session)
 
 
-@operation(2, "repaired", "rejected")
+@operation(2, "repaired", "rejected", "superseded")
 class RetryFiles:
     @classmethod
     def draw(cls, session, random):
@@ -126,7 +126,9 @@ class RetryFiles:
             before, report = len(watch.rejected), session.store.retry_source(watch.view)
             for path in watch.rejected:
                 del watch.read[path]
+            watch.retried = set(watch.rejected)
             yield from _follow(session)
+            watch.retried = set()
             counts = report.repaired, report.still_rejected
             expect("source", "what a retry has done", counts, (before - len(watch.rejected), len(watch.rejected)))
 
