@@ -55,6 +55,8 @@ def wheel(tmp_path_factory) -> Path:
     cargo.chmod(0o755)
     variables = environment(CARGO=str(cargo), PATH=os.pathsep.join([str(directory), os.environ["PATH"]]))
     command = [sys.executable, "-m", "maturin", "build", "--compression-method", "stored", "--out", str(directory)]
+    # This program needs the OpenSSL of the system, which a real wheel compiles in.
+    command += ["--auditwheel", "skip"]
     made = subprocess.run(command, cwd=ROOT / "python", env=variables, capture_output=True, check=False)
     assert made.returncode == 0, made.stdout.decode() + made.stderr.decode()
     (path,) = directory.glob("*.whl")
