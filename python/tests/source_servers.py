@@ -173,7 +173,7 @@ class Postgresql(Server):
 
     END = signal.SIGQUIT
     # A user and a group without rights. PostgreSQL refuses to run as root.
-    NOBODY = 65_534
+    USER_ID = 65_534
 
     @staticmethod
     def programs():
@@ -184,9 +184,9 @@ class Postgresql(Server):
 
     def prepare(self):
         self.port = free_port()
-        self._user = {"user": self.NOBODY, "group": self.NOBODY, "extra_groups": []} if os.getuid() == 0 else {}
+        self._user = {"user": self.USER_ID, "group": self.USER_ID, "extra_groups": []} if os.getuid() == 0 else {}
         if self._user:
-            os.chown(self.directory, self.NOBODY, self.NOBODY)
+            os.chown(self.directory, self.USER_ID, self.USER_ID)
         words = ("--username", "postgres", "--auth", "trust", "--encoding", "UTF8", "--locale", "C", "--no-sync")
         self.run(self.programs() / "initdb", "--pgdata", "data", *words, **self._user)
 
