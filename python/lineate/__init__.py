@@ -76,7 +76,7 @@ from .store import open_store as open
 from .training_set import TrainingSet
 from .withdrawals import PossiblyAffected, Withdrawal
 
-__version__ = "0.10.0"
+__version__ = "0.11.0"
 
 __all__ = [
     "Aggregate",

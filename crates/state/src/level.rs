@@ -39,8 +39,10 @@ impl Level {
     pub const MIXED_NUMBERS: Self = Self(9);
     /// The level with sources, and with further options of files.
     pub const SOURCES: Self = Self(10);
+    /// The level with offsets, lifetimes and further functions of aggregates, lists as keys, targets, and metrics of rankings.
+    pub const RANKING_FEATURES: Self = Self(11);
     /// The greatest level that this release supports.
-    pub const SUPPORTED: Self = Self::SOURCES;
+    pub const SUPPORTED: Self = Self::RANKING_FEATURES;
 }
 
 impl fmt::Display for Level {
