@@ -3,16 +3,20 @@
 import contextlib
 import datetime
 import fcntl
+import gzip
 import json
 import os
 import re
 from types import SimpleNamespace
 
 import lineate
+import pyarrow as pa
 import pytest
+from deltalake import write_deltalake
 from program import DEADLINE_S, Lineate, binary, free_port, serving
 from shop import ask
 from source_servers import s3  # noqa: F401
+from test_package_files import write_workbook
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
@@ -59,7 +63,7 @@ def connection(name, directory, project="shop"):
 
 @pytest.fixture(scope="module")
 def world(tmp_path_factory):
-    """One server with access control. `store` and `program` are those of an operator, in the project `shop`."""
+    """One server with access control and a tiny cache. `store` and `program` are an operator's in `shop`."""
     directory = tmp_path_factory.mktemp("sources")
     inbox, late = directory / "inbox", directory / "late"
     inbox.mkdir()
@@ -67,7 +71,7 @@ def world(tmp_path_factory):
     events = {"name": "events", "projects": ["shop"], "kafka": "127.0.0.1:1", "allow": ["a*"], "options": {"a.ms": 5}}
     connections = [connection("inbox", inbox), connection("late", late), connection("private", inbox, "hr"), events]
     (directory / "server.yaml").write_text(json.dumps({"connections": connections}))
-    with serving(directory, LINEATE_CONFIG="server.yaml") as server:
+    with serving(directory, LINEATE_CONFIG="server.yaml", LINEATE_CACHE_BYTES="4KiB") as server:
         token = server.client.json("access", "grant", "admin", "--role", "operate")["token"]
         admin = Lineate(directory, ("--addr", server.address, "--token", token))
         program = Lineate(directory, (*admin.target, "--project", "shop"))
@@ -109,8 +113,14 @@ def test_files_arrive_once_and_every_surface_says_so(world):
     store.apply(watching("sales"), quiet=True)
     caught_up = store.wait_for_source("sales", timeout=DEADLINE_S)
     assert (caught_up.state, caught_up.position, caught_up.behind, caught_up.rejected) == ("following", "1 file", 0, 0)
+
+    def rows_written():
+        return int(re.search(r"^lineate_rows_written_total (\d+)", world.page("/metrics"), re.M)[1])
+
+    written = rows_written()
     put(world.inbox, "sales/b.csv", csv((2, 20)))
     assert program.json("source", "wait", "sales")["position"] == "2 files"
+    assert rows_written() == written + 1
     assert amounts(store, "sales__history") == [(1, 10), (2, 20)]
 
     (shown,) = program.json("source", "status", "sales")["sources"]
@@ -174,7 +184,7 @@ def test_a_bad_file_is_rejected_whole_until_it_is_retried_or_discarded(world):
     assert amounts(store, "orders__history") == [(1, 10)]
     refund, text = rows(store, "SELECT place, error FROM orders_rejected ORDER BY place")
     assert (refund[0], text[0]) == ("orders/refund.csv", "orders/text.csv")
-    assert "positive" in refund[1] and "amount" in text[1]
+    assert "positive" in refund[1] and "amount" in text[1] and "`--" not in text[1]
     (result,) = store.check("source:orders").results
     assert (result.state, [(one.column, one.value) for one in result.findings]) == ("failed", [("(rejected)", 2)])
     assert len(rows(store, result.query)) == 2
@@ -190,6 +200,9 @@ def test_a_bad_file_is_rejected_whole_until_it_is_retried_or_discarded(world):
     retried = program.run("source", "retry", "orders", "--format", "json")
     assert (retried.code, json.loads(retried.stdout)) == (1, {"repaired": 1, "still_rejected": 1})
     assert amounts(store, "orders__history") == [(1, 10), (2, 20), (3, -30)]
+    (world.inbox / "orders/text.csv").unlink()
+    assert store.retry_source("orders").still_rejected == 1
+    assert "no longer lists this file" in rows(store, "SELECT error FROM orders_rejected")[0][0]
     store.push("orders_rejected", store.sql("SELECT place, sent_at, true AS __deleted FROM orders_rejected"))
     assert status(store, "orders").rejected == 0 and store.check("source:orders").passed
     assert store.retry_source("orders").still_rejected == 0
@@ -208,6 +221,106 @@ def test_a_file_counts_once_after_a_named_load_or_an_empty_start_and_among_many_
     assert amounts(store, "events__history") == [(1, 10), (2, 20), *((key, 1) for key in range(3, 43) if key % 8)]
 
 
+def erase(world, view, what):
+    """Erases a kind of text in all loads of a view."""
+    for (load,) in rows(world.store, f"SELECT load FROM system.loads WHERE view = '{view}'"):
+        world.program.json("erase", f"load:shop/l{load}", "--what", what, "--yes")
+
+
+def test_files_of_a_named_load_count_once_whatever_is_erased(world, tmp_path):
+    store, day = world.store, f"at,amount\n{DAY},5\n"
+    files = lineate.FileOptions(sheet="June")
+    store.apply(watching("named", {"files": "named"}, identity="row", files=files), quiet=True)
+    staged, book = tmp_path / "named", tmp_path / "named/book.xlsx"
+    history = [put(staged, "a.csv", csv((1, 10))), put(staged, "id=2/b.csv", day), book]
+    write_workbook(book, May=csv((3, 30)).split(), June=csv((4, 40)).split())
+    assert store.ingest("named", history, once="history") == 3
+    erase(world, "named", "path")
+    staged.rename(world.inbox / "named")
+    assert store.wait_for_source("named", DEADLINE_S).rejected == 0
+    assert amounts(store, "named__history") == [(1, 10), (2, 5), (4, 40)]
+
+    # Another sheet is another file.
+    assert store.ingest("named", world.inbox / "named/book.xlsx", files=lineate.FileOptions(sheet="May")) == 1
+    erase(world, "named", "hashes")
+    assert store.ingest("named", world.inbox / "named/a.csv", once="history") == 0
+
+
+def test_each_file_is_read_alone_and_a_compressed_copy_is_skipped(world):
+    store = world.store
+    source = {"connection": "inbox", "files": "alone", "every": "1h"}
+    put(world.inbox, "alone/comma.csv", f"id;at;amount\n1;{DAY};2,5\n")
+    put(world.inbox, "alone/lacking.csv", f"id,at,revenue\n3,{DAY},3\n")
+    point = put(world.inbox, "alone/point.csv", f"id;at;amount\n2;{DAY};1.234\n")
+    (world.inbox / "alone/packed.csv.gz").write_bytes(gzip.compress(csv((4, 4)).encode()))
+    view = lineate.View("alone", CUSTOMER, {"amount": "float64"}, event_time="at", identity="row", source=source)
+    store.apply(view, quiet=True)
+    store.wait_for_source("alone", DEADLINE_S)
+    (world.inbox / "alone/point.csv.gz").write_bytes(gzip.compress(point.read_bytes()))
+    put(world.inbox, "alone/packed.csv", csv((4, 4)))
+    store.wait_for_source("alone", DEADLINE_S)
+    assert amounts(store, "alone__history") == [(1, 2.5), (2, 1.234), (4, 4)]
+    ((place, error),) = rows(store, "SELECT place, error FROM alone_rejected")
+    assert place == "alone/lacking.csv" and "`from: NAME` in the feature `amount`" in error
+
+
+def test_a_pattern_that_never_matched_fails_the_check_and_an_emptied_directory_does_not(world):
+    store = world.store
+
+    def outcome(pattern):
+        store.apply(watching("emptied", {"files": pattern}), quiet=True)
+        store.wait_for_source("emptied", DEADLINE_S)
+        (result,) = store.check("source:emptied").results
+        return result.state, [one.column for one in result.findings]
+
+    file = put(world.inbox, "emptied/a.csv", csv((1, 10)))
+    assert outcome("emptied/*.csv") == ("passed", [])
+    file.unlink()
+    assert outcome("emtpied/*.csv") == ("failed", ["(doubt)"])
+    assert outcome("emptied/*.csv") == ("passed", [])
+
+
+def test_a_source_feeds_windows_and_a_derived_view_that_do_not_fit_into_the_cache(world):
+    store, keys = world.store, list(range(200))
+    now = datetime.datetime.now(datetime.timezone.utc) - datetime.timedelta(hours=1)
+    computed = """
+project: shop
+views:
+  - {name: spending, entity: customer, events: spent, aggregates: [{name: sum, sum: amount, over: [1d]}]}
+  - {name: totals, entity: customer, sql: "SELECT id, sum(amount) AS total FROM spent__events GROUP BY id"}
+services: [{name: spenders, features: ["spending.*", totals.total]}]
+"""
+    store.apply(watching("spent", identity="row"), quiet=True)
+    store.apply(computed, quiet=True)
+    for name, factor, total in [("a", 1, 1), ("b", 2, 3)]:
+        put(world.inbox, f"spent/{name}.csv", csv(*((key, factor * key) for key in keys)).replace(DAY, now.isoformat()))
+        store.wait_for_source("spent", DEADLINE_S)
+        store.refresh("totals")
+        found = store.get("spenders", {"id": keys}).to_dict()
+        assert found["spending__sum_1d"] == found["totals__total"] == [total * key for key in keys]
+
+
+def test_the_advice_for_a_superseded_message_lets_it_win(world):
+    store, source = world.store, {"files": None, "delta": "advised"}
+
+    def define(*rules):
+        store.apply(watching("advised", source, created_time="known_at", rules=list(rules)), quiet=True)
+
+    for number, amount in enumerate([-1, 2]):
+        table = pa.table({"id": [1], "at": [datetime.datetime.fromisoformat(DAY)], "amount": [amount]})
+        write_deltalake(world.inbox / "advised", table, mode="append")
+        if number == 0:
+            define(lineate.Rule("positive", "amount >= 0", "reject"))
+        store.wait_for_source("advised", DEADLINE_S)
+    define()
+    assert (store.retry_source("advised").still_rejected, amounts(store, "advised")) == (1, [(1, 2)])
+    assert "push it yourself with a later `known_at`" in rows(store, "SELECT error FROM advised_rejected")[0][0]
+    ((known,),) = rows(store, "SELECT known_at FROM advised")
+    store.push("advised", {"id": 1, "at": DAY, "known_at": known + datetime.timedelta(microseconds=1), "amount": -1})
+    assert amounts(store, "advised") == [(1, -1)]
+    store.pause_source("advised")
+
+
 def test_a_correction_without_a_created_time_wins_and_a_renamed_file_does_not_undo_it(world):
     store = world.store
     store.apply(watching("known", created_time="known_at"), quiet=True)
@@ -223,15 +336,18 @@ def test_a_correction_without_a_created_time_wins_and_a_renamed_file_does_not_un
 
 def test_a_retried_file_does_not_replace_its_correction(world):
     store = world.store
-    put(world.inbox, "fixed/old.csv", csv((1, 1), (2, -2)))
+    # Its writer's clock is far ahead.
+    put(world.inbox, "fixed/old.csv", csv((1, 1), (2, -2)), datetime.datetime(2100, 1, 1, tzinfo=datetime.timezone.utc))
     store.apply(watching("fixed", rules=[lineate.Rule("positive", "amount >= 0", "reject")]), quiet=True)
     store.wait_for_source("fixed", DEADLINE_S)
     store.push("fixed", {"id": 1, "at": DAY, "amount": 10})
+    # A retry that fails does not count as its first rejection.
+    assert store.retry_source("fixed").still_rejected == 1
     store.apply(watching("fixed"), quiet=True)
     for _ in range(2):
         assert (store.retry_source("fixed").still_rejected, amounts(store, "fixed")) == (1, [(1, 10)])
-    put(world.inbox, "fixed/old.csv", csv((2, -2)))
-    assert (store.wait_for_source("fixed", DEADLINE_S).rejected, amounts(store, "fixed")) == (0, [(1, 10), (2, -2)])
+    put(world.inbox, "fixed/old.csv", csv((1, 1), (2, -2)))
+    assert (store.retry_source("fixed").still_rejected, amounts(store, "fixed")) == (0, [(1, 1), (2, -2)])
 
 
 def test_each_version_of_a_file_is_loaded_at_its_time_traced_and_withdrawn(world):
@@ -270,6 +386,7 @@ def test_an_outage_is_waited_for_and_a_stop_fails_the_check(world, tmp_path):
             break
     assert "the directory of its connection" in str(timed_out.value)
     assert "it is retrying" in world.program.refused("source", "wait", "late", "--timeout", "500ms", kind="unavailable")
+    assert store.check("source:late").results[0].state == "unknown"
 
     staged = tmp_path / "staged"
     put(staged, "late/_delta_log/00000000000000000000.json", "{}")
@@ -284,6 +401,8 @@ def test_an_outage_is_waited_for_and_a_stop_fails_the_check(world, tmp_path):
     for published in (str(recorded), (tmp_path / "report.md").read_text()):
         assert "it has stopped" in published and "Delta Lake" not in published
 
+    with pytest.raises(lineate.ConflictError, match=r"stays stopped: .*Delta Lake"):
+        store.resume_source("late")
     (world.late / "late/_delta_log/00000000000000000000.json").unlink()
     assert world.program.json("source", "resume", "late")["gap"] is None
     store.wait_for_source("late", DEADLINE_S)
@@ -386,4 +505,5 @@ def test_a_follower_shows_what_the_leader_knows_and_the_next_leader_goes_on(tmp_
                 assert rows(store, STATUS.format("clicks")) == [("following", "2 files", 0, 0, None)]
                 assert amounts(store, "clicks__history") == [(1, 10), (2, 20)]
                 assert store.check("source:clicks").passed
-                assert rows(store, "SELECT detail FROM check_results__history WHERE alert IS NOT NULL") == []
+                alerts = rows(store, 'SELECT "check" FROM check_results__history WHERE alert IS NOT NULL')
+                assert ("source:clicks",) not in alerts

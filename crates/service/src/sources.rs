@@ -1,6 +1,6 @@
 //! The sources of views: what they are doing, waiting for them, and steering them. `lineate-sources` does the work.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use lineate_node::{
     Error as NodeError,
@@ -11,6 +11,7 @@ use lineate_proto::v1::{
     RetrySourceEvent, RetrySourceRequest, SourceListing, WaitForSourceEvent, WaitForSourceRequest,
     retry_source_event, wait_for_source_event,
 };
+use lineate_state::command::SourceMode;
 use lineate_types::{DurationUs, Name};
 use tokio::time::{sleep, timeout};
 
@@ -24,6 +25,9 @@ use crate::{
 
 /// How often a caller that waits gets progress.
 const PROGRESS_PAUSE: Duration = Duration::from_secs(1);
+/// How long a resumed source has to show whether it stops again, and how often that is looked at.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(20);
+const RESUME_PAUSE: Duration = Duration::from_millis(20);
 
 /// The sources of a view, of a project, or all that the caller may see, as the leader knows them.
 ///
@@ -80,14 +84,21 @@ pub async fn pause(app: &App, request: &PauseSourceRequest) -> Result<v1::Source
 /// Lets a paused or stopped source go on.
 ///
 /// # Errors
-/// The view has no source, or the caller lacks the role in its project. Only operators accept a gap.
+/// The view has no source, the caller lacks the role in its project, or what has stopped it is still there. Only operators accept a gap.
 pub async fn resume(app: &App, request: &ResumeSourceRequest) -> Result<ResumedSource> {
     let (project, view) = named(app, &request.view)?;
     if request.accept_gap {
         app.check_operator(&project, "accepting a gap can lose or repeat rows")?;
     }
+    let was_stopped = matches!(app.node().sources().stored(&project, &view)?.mode, SourceMode::Stopped(_));
+    if was_stopped {
+        app.node().sources().forget(&project, &view);
+    }
     let resumed =
         app.sources().resume(app.node(), app.principal(), &project, &view, request.accept_gap).await?;
+    if was_stopped && !request.accept_gap && !app.is_embedded() {
+        check_going_on(app, &project, &view).await?;
+    }
     Ok(ResumedSource { source: Some(message(app, status(app, &project, &view).await?)), gap: resumed.gap })
 }
 
@@ -131,6 +142,22 @@ pub fn status_in(message: v1::SourceStatus) -> Option<SourceStatus> {
         doubt: message.doubt,
         notices: message.notices,
     })
+}
+
+/// Waits until the task of a resumed source has reached it, or failed to. Only its reader can tell whether the cause of a stop is gone.
+async fn check_going_on(app: &App, project: &Name, view: &Name) -> Result<()> {
+    let since = Instant::now();
+    loop {
+        let is_observed = app.node().sources().observation(project, view).is_some();
+        if let SourceMode::Stopped(why) = app.node().sources().stored(project, view)?.mode {
+            let refusal = lineate_state::Error::Conflict(format!("the source of `{view}` stays stopped: {why}"));
+            return Err(NodeError::from(refusal).into());
+        }
+        if is_observed || !app.leads() || since.elapsed() >= RESUME_TIMEOUT {
+            return Ok(());
+        }
+        sleep(RESUME_PAUSE).await;
+    }
 }
 
 async fn wait_at_most(

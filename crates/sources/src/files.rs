@@ -6,10 +6,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lineate_node::sources::{FileOutcome, SourceFile, SourceWriter};
+use lineate_node::sources::{FileOutcome, RejectedFile, SourceFile, SourceWriter};
 use lineate_state::{
     catalog::sources::Known,
-    command::{KnownFile, SourceStep},
+    command::{KnownFile, SourcePosition, SourceStep},
 };
 use lineate_types::{EventIdentity, Hash, TimestampUs};
 use tokio::time::sleep;
@@ -29,6 +29,10 @@ const LEAST_AFTER_FAILURE: usize = 16;
 /// Why an overwritten file of events is rejected.
 const WOULD_COUNT_TWICE: &str = "the file was loaded before with other bytes, and the view has `identity: row`, so its events would count \
                                  twice; put new events into a new file, or withdraw its load and give it another name";
+/// The error of a rejected file that a retry does not find.
+const IS_GONE: &str = "it was not tried again, because the source no longer lists this file; put it back, or discard it here";
+/// The doubt about a pattern that has never matched. One that has can find nothing, since loaded files are often moved away.
+const NEVER_MATCHED: &str = "no file has matched its pattern yet; check the pattern, and the `url` of its connection";
 
 /// A file that the source has not read in this version.
 struct Changed {
@@ -45,6 +49,8 @@ struct Downloaded {
     file: SourceFile,
     /// The tag of its bytes.
     content: Hash,
+    /// When the store first read this version, by its own clock.
+    arrived: TimestampUs,
 }
 
 /// What a step says about files.
@@ -60,6 +66,11 @@ pub(crate) async fn follow(
     writer: &mut SourceWriter<'_>,
     pattern: &str,
 ) -> Result<Infallible, Failure> {
+    let matched = SourcePosition { state: serde_json::json!({ "matched": pattern }).to_string(), shown: String::new() };
+    let mut has_matched = writer.stored().position.as_ref() == Some(&matched);
+    // Release 0.10 stored no position.
+    let has_earlier_files = writer.stored().position.is_none()
+        && task.node.meta().read().files_of_source(&task.project, &task.view).is_some();
     let (source, pattern) =
         (writer.stored().source.clone(), FilePattern::new(pattern).map_err(Failure::Outage)?);
     let place = Place::of(task.connection(&source)?).await?;
@@ -68,8 +79,18 @@ pub(crate) async fn follow(
     loop {
         let now = task.node.time().now();
         let mut files = place.list(&pattern).await?;
-        let mut notices = Vec::from_iter(files.is_empty().then(|| "no file matches its pattern".to_owned()));
+        if !has_matched && (has_earlier_files || !files.is_empty()) {
+            let _turn = task.control.turn.lock().await;
+            writer.step(SourceStep { position: Some(matched.clone()), ..task.step() }).await?;
+            has_matched = true;
+        }
+        let mut notices =
+            Vec::from_iter((has_matched && files.is_empty()).then(|| "no file matches its pattern now".to_owned()));
         files.retain(|file| source.since.is_none_or(|since| file.modified >= since));
+        // A retry makes the writer outdated, so a first listing follows it.
+        if listed_at.is_none() {
+            note_gone(task, writer, &files).await?;
+        }
         let changed = changed(task, files).await?;
         // A local file can be seen while it is written.
         let is_settled =
@@ -91,6 +112,7 @@ pub(crate) async fn follow(
         task.observe(|seen| {
             seen.complete_until = complete_until.max(seen.complete_until);
             (seen.behind, seen.of_reader) = (Some(left.len() as u64), notices);
+            seen.doubt = (!has_matched).then(|| NEVER_MATCHED.to_owned());
             // After a failure, local files are only read at the second listing.
             if left.is_empty() || listed_at.is_some() {
                 seen.failure = None;
@@ -110,6 +132,41 @@ pub(crate) async fn follow(
 /// The text by whose tag the state knows a file.
 pub(crate) fn path_text(path: &str) -> String {
     format!("path {path}")
+}
+
+/// Whether a retry has taken the version of a file.
+fn is_to_retry(file: &KnownFile) -> bool {
+    file.version.is_none()
+}
+
+/// Replaces the errors of the files that are to be retried, but are not listed. They are retried when they come back.
+async fn note_gone(task: &Task, writer: &mut SourceWriter<'_>, listed: &[ListedFile]) -> Result<(), Failure> {
+    let retried: BTreeSet<Hash> = {
+        let meta = task.node.meta().read();
+        let files = meta.files_of_source(&task.project, &task.view).into_iter().flatten();
+        files.filter(|(_, file)| is_to_retry(file)).map(|(path, _)| *path).collect()
+    };
+    if retried.is_empty() {
+        return Ok(());
+    }
+    let mut gone = writer.rejected_files().await?;
+    gone.retain(|_, file| file.error != IS_GONE);
+    for file in listed {
+        gone.remove(&file.path);
+    }
+    let paths: Vec<String> = gone.keys().map(|path| path_text(path)).collect();
+    let tags = task.node.sources().tags(&paths).await?;
+    let outcomes: Vec<FileOutcome> = gone
+        .into_values()
+        .zip(tags)
+        .filter(|(_, tag)| retried.contains(tag))
+        .map(|(file, _)| FileOutcome::Rejected(RejectedFile { error: IS_GONE.to_owned(), ..file }))
+        .collect();
+    if !outcomes.is_empty() {
+        let _turn = task.control.turn.lock().await;
+        writer.load_files(Vec::new(), &outcomes, task.step()).await?;
+    }
+    Ok(())
 }
 
 async fn changed(task: &Task, files: Vec<ListedFile>) -> Result<Vec<Changed>, Failure> {
@@ -160,14 +217,11 @@ async fn download(
         let version =
             if changed.file.bytes == 0 { String::new() } else { format!(" ({})", changed.file.version()) };
         let name = format!("{}/{}{version}", source.connection, changed.file.path);
-        let known = match source.known {
-            Known::Source => Some(changed.file.modified.min(node.time().now())),
-            // Without an identity, a row that has no created time would lose to all that have one.
-            Known::Arrival => writer.views().any(|view| view.identity.is_none()).then(|| node.time().now()),
-        };
         let is_again = changed.before.is_some_and(|known| known.loaded.is_some());
         bytes += changed.file.bytes;
-        all.push(Downloaded { changed, file: SourceFile { name, upload, known, is_again }, content });
+        // Its load sets both times.
+        let file = SourceFile { name, upload, known: None, is_again };
+        all.push(Downloaded { changed, file, content, arrived: TimestampUs::MAX });
     }
     Ok(all)
 }
@@ -180,33 +234,37 @@ async fn load(
 ) -> Result<(), Failure> {
     let counts_rows = writer.views().any(|view| view.identity == Some(EventIdentity::Row));
     let (mut decided, mut files, mut later) = (Decisions::default(), Vec::new(), Vec::new());
+    let (now, is_retried) =
+        (task.node.time().now(), |one: &Downloaded| one.changed.before.as_ref().is_some_and(is_to_retry));
     // A source that has started anew has forgotten which files it had rejected.
-    let forgotten = BTreeSet::from_iter(if writer.stored().start > 1 {
-        writer.rejected_places().await?
-    } else {
-        Vec::new()
-    });
+    let rejected = match writer.stored().start > 1 || downloaded.iter().any(is_retried) {
+        true => writer.rejected_files().await?,
+        false => BTreeMap::new(),
+    };
     for mut one in downloaded {
-        if forgotten.contains(&one.changed.file.path) {
-            one.changed.before.get_or_insert(KnownFile {
-                version: Some(one.changed.version),
-                loaded: None,
-                is_rejected: true,
-            });
+        let (earlier, modified) = (rejected.get(&one.changed.file.path), one.changed.file.modified);
+        if earlier.is_some() {
+            one.changed.before.get_or_insert(KnownFile { version: None, loaded: None, is_rejected: true });
         }
-        match one.changed.before.and_then(|known| known.loaded) {
-            Some(content) if content == one.content => decided.accept(&one),
-            Some(_) if counts_rows => decided.reject(&one, WOULD_COUNT_TWICE),
-            // A retry has taken its version.
-            _ if one.changed.before.is_some_and(|known| known.version.is_none()) => {
-                match writer.refusal_of_retry(&one.file, one.changed.file.modified).await? {
-                    Some(error) => decided.reject(&one, &error),
-                    None => files.push(one),
-                }
-            }
+        let rejected_at = earlier.filter(|_| is_retried(&one)).and_then(|earlier| earlier.since(modified));
+        one.arrived = rejected_at.unwrap_or(now);
+        one.file.known = match writer.stored().source.known {
+            Known::Source => Some(modified.min(one.arrived)),
+            // Without an identity, a row that has no created time would lose to all that have one.
+            Known::Arrival => writer.views().any(|view| view.identity.is_none()).then_some(now),
+        };
+        match (one.changed.before.and_then(|known| known.loaded), rejected_at) {
+            (Some(content), _) if content == one.content => decided.accept(&one),
+            (Some(_), _) if counts_rows => decided.reject(&one, WOULD_COUNT_TWICE),
+            (_, Some(since)) => match writer.refusal_of_retry(&one.file, since).await? {
+                Some(error) => decided.reject(&one, &error),
+                None => files.push(one),
+            },
             _ => files.push(one),
         }
     }
+    // A retried file comes before those that arrived after it, whatever its modification time says.
+    files.sort_by_key(|one| one.arrived);
     // Each round commits, rejects or sets aside at least one file.
     while !files.is_empty() || !decided.known.is_empty() {
         let mut all = decided.clone();
@@ -254,11 +312,12 @@ impl Decisions {
         }
     }
 
-    fn reject(&mut self, Downloaded { changed, file, .. }: &Downloaded, error: &str) {
+    fn reject(&mut self, Downloaded { changed, file, arrived, .. }: &Downloaded, error: &str) {
         let error = error.strip_prefix(&format!("{}: ", file.name)).unwrap_or(error).to_owned();
         let loaded = changed.before.and_then(|known| known.loaded);
         self.known
             .push((changed.path, KnownFile { version: Some(changed.version), loaded, is_rejected: true }));
-        self.outcomes.push(FileOutcome::Rejected(changed.file.path.clone(), changed.file.modified, error));
+        let (path, modified) = (changed.file.path.clone(), Some(changed.file.modified));
+        self.outcomes.push(FileOutcome::Rejected(RejectedFile { path, modified, rejected_at: *arrived, error }));
     }
 }

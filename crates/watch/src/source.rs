@@ -18,6 +18,8 @@ const REJECTED: &str = "(rejected)";
 const DOUBT: &str = "(doubt)";
 
 const NOT_REACHED: &str = "no server has reached it yet";
+const NOT_READ: &str = "nothing was read since it was started again";
+const ONLY_RETRIED: &str = "it has only retried since it was started; `lineate check` says why";
 
 /// Fills in the result for the present.
 pub(crate) async fn run(
@@ -27,16 +29,19 @@ pub(crate) async fn run(
     present: Present,
     result: &mut CheckResult,
 ) -> Result<()> {
+    // Before the status, so that this has the doubts that were known by then.
+    let has_worked = node.sources().observation(&result.project, view).is_some_and(|seen| seen.has_worked());
     let status = node.sources().known_to_leader(Some(&result.project), Some(view)).await?.pop();
     let status = status.ok_or_else(|| invalid(format!("view `{view}` has no source any more")))?;
-    // A new leader counts the time of retries from zero, which must not end a failure.
-    let has_failed = status.state == SourceState::Retrying && {
-        let before = results::latest(node, writers, &result.project, present).await?.remove(&result.check);
-        before.is_some_and(|before| before.outcome().1.contains(&STATE))
-    };
+    // A new leader knows neither for how long a source has retried nor its doubts, which must not end a failure.
+    let mut before: Vec<Finding> = Vec::new();
+    if !has_worked || status.state == SourceState::Retrying {
+        let last = results::latest(node, writers, &result.project, present).await?.remove(&result.check);
+        before.extend(last.into_iter().flat_map(|last| last.findings));
+    }
     let (node, project, views) = (node.clone(), result.project.clone(), [view.clone()].into());
     let models = blocking(move || Ok(models::at_risk(&node, &project, &views, &[]))).await?;
-    result.findings = findings(&status, has_failed);
+    result.findings = findings(&status, has_worked, &before);
     result.summary = summary(&status, &result.findings);
     if status.rejected > 0 {
         result.query = format!(r#"SELECT * FROM "{}"."{view}_rejected" LIMIT 100"#, result.project);
@@ -46,16 +51,14 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// Whether a result was made before the leader had reached the source, or failed to.
+/// Whether a result was made before the leader had seen the source work or fail for good.
 pub(crate) fn is_premature(result: &CheckResult) -> bool {
-    result
-        .findings
-        .iter()
-        .any(|finding| finding.column == STATE && finding.detail.as_deref() == Some(NOT_REACHED))
+    let is_early = |detail: &str| [NOT_REACHED, NOT_READ, ONLY_RETRIED].contains(&detail);
+    result.findings.iter().any(|finding| finding.column == STATE && finding.detail.as_deref().is_some_and(is_early))
 }
 
-/// What is wrong. The state is last, because the cause is appended to its text.
-fn findings(status: &SourceStatus, has_failed: bool) -> Vec<Finding> {
+/// What is wrong. `before` is what the last result has found. The state is last, because the cause is appended to its text.
+fn findings(status: &SourceStatus, has_worked: bool, before: &[Finding]) -> Vec<Finding> {
     let view = &status.view;
     let rejected = (status.rejected > 0).then(|| {
         let messages = if status.rejected == 1 { "message or file is" } else { "messages or files are" };
@@ -63,6 +66,10 @@ fn findings(status: &SourceStatus, has_failed: bool) -> Vec<Finding> {
         Finding::new(REJECTED, State::Failed, detail).measured("rejected", status.rejected as f64, Some(0.0))
     });
     let doubt = status.doubt.as_deref().map(|doubt| Finding::new(DOUBT, State::Failed, doubt));
+    let earlier = |part: &str| before.iter().find(|finding| finding.column == part);
+    let is_unproven = !has_worked && matches!(status.state, SourceState::Following | SourceState::Retrying);
+    let doubt = doubt.or_else(|| earlier(DOUBT).filter(|_| is_unproven).cloned());
+    let has_failed = earlier(STATE).is_some_and(|finding| finding.state == State::Failed);
     let is_overdue = has_failed || status.retrying_for.is_some_and(|retrying| retrying.0 >= RETRY_LIMIT.0);
     let state = match status.state {
         SourceState::Stopped => Some((State::Failed, "it has stopped; `lineate check` says why")),
@@ -71,6 +78,8 @@ fn findings(status: &SourceStatus, has_failed: bool) -> Vec<Finding> {
         }
         SourceState::Paused => Some((State::Unknown, "it is paused")),
         SourceState::Following if !status.is_observed => Some((State::Unknown, NOT_REACHED)),
+        SourceState::Retrying if is_unproven => Some((State::Unknown, ONLY_RETRIED)),
+        SourceState::Following if is_unproven && earlier(STATE).is_some() => Some((State::Unknown, NOT_READ)),
         SourceState::Following | SourceState::Retrying => None,
     };
     let state = state.map(|(state, detail)| Finding::new(STATE, state, detail));
@@ -124,28 +133,29 @@ mod tests {
             retrying_for: Some(DurationUs(seconds * 1_000_000)),
             ..in_state(SourceState::Retrying)
         };
-        for (status, has_failed, state, parts) in [
-            (following(), false, State::Passed, ""),
-            (retrying(299), false, State::Passed, ""),
-            (retrying(300), false, State::Failed, "(state)"),
-            (retrying(1), true, State::Failed, "(state)"),
-            (in_state(SourceState::Stopped), false, State::Failed, "(state)"),
-            (in_state(SourceState::Paused), false, State::Unknown, "(state)"),
-            (SourceStatus { is_observed: false, ..following() }, false, State::Unknown, "(state)"),
-            (
-                SourceStatus { doubt: Some("late rows".into()), ..following() },
-                false,
-                State::Failed,
-                "(doubt)",
-            ),
-            (
-                SourceStatus { rejected: 2, ..in_state(SourceState::Paused) },
-                false,
-                State::Failed,
-                "(rejected)(state)",
-            ),
+        let doubted = || SourceStatus { doubt: Some("late rows".into()), ..following() };
+        let rejected = SourceStatus { rejected: 2, ..in_state(SourceState::Paused) };
+        for (status, has_worked, failed_before, state, parts) in [
+            (following(), true, None, State::Passed, ""),
+            (retrying(299), true, None, State::Passed, ""),
+            (retrying(300), true, None, State::Failed, "(state)"),
+            (retrying(1), true, Some(STATE), State::Failed, "(state)"),
+            (in_state(SourceState::Stopped), false, None, State::Failed, "(state)"),
+            (in_state(SourceState::Paused), false, Some(DOUBT), State::Unknown, "(state)"),
+            (doubted(), true, None, State::Failed, "(doubt)"),
+            (rejected, false, None, State::Failed, "(rejected)(state)"),
+            // After a restart or an election.
+            (SourceStatus { is_observed: false, ..following() }, false, None, State::Unknown, "(state)"),
+            (retrying(1), false, None, State::Unknown, "(state)"),
+            (retrying(1), false, Some(STATE), State::Failed, "(state)"),
+            (retrying(1), false, Some(DOUBT), State::Failed, "(doubt)(state)"),
+            (following(), false, None, State::Passed, ""),
+            (following(), false, Some(STATE), State::Unknown, "(state)"),
+            (following(), false, Some(DOUBT), State::Failed, "(doubt)"),
+            (following(), true, Some(DOUBT), State::Passed, ""),
         ] {
-            let found = findings(&status, has_failed);
+            let before = failed_before.map(|part| Finding::new(part, State::Failed, "earlier"));
+            let found = findings(&status, has_worked, before.as_slice());
             let whole = summary(&status, &found);
             let columns: String = found.iter().map(|finding| finding.column.as_str()).collect();
             assert_eq!((whole.state, columns.as_str()), (state, parts), "{status:?}");

@@ -204,6 +204,8 @@ class Watch:
     rejected: set[str] = field(default_factory=set)
     retried: set[str] = field(default_factory=set)
     """The paths that a retry is reading again."""
+    rejected_after: dict[str, int] = field(default_factory=dict)
+    """For each path, a time after all writes before its file was first read, and before all later ones."""
 
     def completed(self, row: Row, file: WatchedFile) -> Row:
         """A row with the created time that it gets."""
@@ -364,14 +366,15 @@ class Model:
         return "superseded" if file.path in self.watch.retried and self._is_superseded(file) else None
 
     def _is_superseded(self, file: WatchedFile) -> bool:
-        """Whether a row of a file could replace one that was written or held after the file was."""
+        """Whether a row of a file could replace one that was written or held since the file was first rejected."""
         identity = self.view(self.watch.view).shape.identity
 
         def event(row: Row) -> tuple:
             return row.card, row.time, row.values.get("pid") if identity == "id" else None
 
         stored = [row for view in self.histories(self.watch.view) for row in view.history.rows + view.history.held]
-        later = {event(row) for row in stored if row.withdrawn == inf and row.commit >= file.modified}
+        since = self.watch.rejected_after[file.path]
+        later = {event(row) for row in stored if row.withdrawn == inf and row.commit > since}
         return identity != "row" and any(event(row) in later for row in file.rows)
 
     def read_file(self, file: WatchedFile) -> bool:

@@ -144,9 +144,9 @@ def _follow(session: Session):
         return
     session.store.wait_for_source(watch.view, timeout=WAIT_S)
     rows, paths = [], []
-    for file in sorted(session.files.values(), key=lambda file: file.modified):
-        if watch.read.get(file.path) == file.operation:
-            continue
+    changed = [file for file in session.files.values() if watch.read.get(file.path) != file.operation]
+    watch.rejected_after |= {file.path: session.settled for file in changed if file.path not in watch.retried}
+    for file in sorted(changed, key=lambda file: (watch.rejected_after[file.path], file.modified)):
         yield from _effects(session, file)
         if model.read_file(file):
             paths.append(file.path)
@@ -161,7 +161,7 @@ def _follow(session: Session):
         session.wrote("file", watch.view, commit, first.id, model.write(watch.view, rows, commit))
         session.changed_at(commit)
         yield "several files" if len(paths) > 1 else "one file"
-    # Bytes that have replaced others are not recognised under another name.
+    # Only files that were loaded once are copied.
     watch.loaded |= {path: commits[0] if commits and path not in watch.loaded else None for path in paths}
 
 

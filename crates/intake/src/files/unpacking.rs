@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_16BE, UTF_16LE};
 use flate2::bufread::GzDecoder;
 use liblzma::{bufread::XzDecoder, stream};
-use lineate_types::limits;
+use lineate_types::{Hash, Hasher, limits};
 
 use super::{
     ForeignFile,
@@ -177,6 +177,25 @@ impl Packing {
                 "the documents in the archive, such as a README, are left out",
             );
         }
+    }
+}
+
+impl ForeignFile {
+    /// The hash that a compressed file has once it is unpacked. Returns `None` for other files, if `is_cancelled` returns true, and if
+    /// it cannot be unpacked, which loading it reports.
+    #[doc(hidden)]
+    pub fn unpacked_hash(&self, is_cancelled: &dyn Fn() -> bool) -> Option<Hash> {
+        let packing = Packing::of(self).ok().filter(|packing| packing.compression.is_some())?;
+        let mut bytes = Packing { encoding: None, ..packing }.open(&self.without_progress()).ok()?;
+        let (mut hasher, mut chunk) = (Hasher::new(), vec![0; CHUNK]);
+        while !is_cancelled() {
+            let length = bytes.read(&mut chunk).ok()?;
+            if length == 0 {
+                return Some(Hash::finish(&hasher));
+            }
+            hasher.update(chunk.get(..length)?);
+        }
+        None
     }
 }
 

@@ -78,6 +78,19 @@ impl Intake {
         })
     }
 
+    /// The name of the sheet that is read, stated or not, if a file is a workbook.
+    ///
+    /// # Errors
+    /// The workbook is damaged, lacks the stated sheet, or has several and none is stated.
+    #[doc(hidden)]
+    pub fn sheet_read(&self, file: &ForeignFile) -> Result<Option<String>> {
+        file.naming(|| {
+            let (packing, stated) = (Packing::of(file)?, self.dialect().stated.sheet.as_deref());
+            let sheet = packing.is_workbook.then(|| Sheet::find(file, packing, stated)).transpose()?;
+            Ok(sheet.map(|sheet| sheet.name))
+        })
+    }
+
     /// The same intake for a file, with its own notices.
     ///
     /// # Errors

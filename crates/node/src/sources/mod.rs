@@ -1,12 +1,14 @@
 //! Commits what sources have read, and says how far they are (`docs/design/sources.md`). `lineate-sources` runs their tasks. Internal.
 
+mod advice;
+mod empty_rows;
 mod leader;
 mod rejected;
 mod retry;
 mod spool;
 mod writer;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::atomic::Ordering};
 
 use lineate_state::{
     catalog::sources::{Origin, Source},
@@ -22,7 +24,7 @@ use crate::{
 pub use crate::{work::sources::Observation, write::SourceFile};
 pub use retry::Retried;
 pub use spool::SpooledRows;
-pub use writer::{FileOutcome, SourceWriter};
+pub use writer::{FileOutcome, RejectedFile, SourceWriter};
 
 /// The sources of views. Returned by [`Node::sources`].
 #[derive(Clone, Copy)]
@@ -82,6 +84,11 @@ impl SourcesHandle<'_> {
     /// Forgets it, because the task has ended.
     pub fn forget(self, project: &Name, view: &Name) {
         self.node.observations().lock().remove(&(project.clone(), view.clone()));
+    }
+
+    /// The number of rows that sources have written since the last call, for the metrics.
+    pub fn take_written_rows(self) -> u64 {
+        self.node.observations().uncounted_rows.swap(0, Ordering::Relaxed)
     }
 
     /// Commits a step without rows. `gap` describes one that the principal accepts, for the ledger.
@@ -181,7 +188,7 @@ fn status_of(
         rejected: 0,
         error,
         retrying_for: failure.map(|(_, since)| microseconds(since)),
-        doubt: seen.doubt,
+        doubt: seen.doubt.or_else(|| empty_rows::doubt(stored.empty_rows)),
         notices: [seen.of_reader, seen.of_rows].concat(),
     }
 }

@@ -4,18 +4,13 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use lineate_replica::read::{WantedRows, WantedVersions};
-use lineate_types::{BucketRange, EntityKey, Name, TimestampUs, ViewDefinition};
+use lineate_types::{EntityKey, Name, TimestampUs, ViewDefinition, limits};
 
 use crate::{Node, Result, api::Freshness};
 
 /// A commit time up to which this node has everything that was acknowledged.
 pub(super) async fn read_point(node: &Node) -> Result<TimestampUs> {
     node.replica().commands.read_within(Freshness::default()).await
-}
-
-/// The ranges to read one after the other. Rows of listed keys are all in the first answer.
-pub(super) fn ranges(has_listed_keys: bool) -> impl Iterator<Item = BucketRange> {
-    BucketRange::all().take(if has_listed_keys { 1 } else { usize::MAX })
 }
 
 pub(super) async fn count(node: &Node, project: &Name, view: &Name, up_to: TimestampUs) -> Result<u64> {
@@ -41,14 +36,11 @@ pub(super) async fn read<T: Default + Send + 'static>(
         return Ok(T::default());
     }
     let versions = WantedVersions::LatestAt(node.time().now().max(node.time().time_of(up_to)));
-    let is_listed = keys.is_some();
     let wanted = WantedRows { versions, keys, ..WantedRows::EVERYTHING };
     let rows = node.reads().open_rows(Arc::new(rejected.clone()), up_to, wanted, Arc::default()).await?;
     let reading = tokio::task::spawn_blocking(move || {
         let (mut folded, columns) = (T::default(), (0..columns).collect::<Vec<_>>());
-        for range in ranges(is_listed) {
-            rows.read(range.buckets(), &columns, None, &mut |batch| add(&mut folded, batch))?;
-        }
+        rows.read(0..limits::BUCKETS, &columns, None, &mut |batch| add(&mut folded, batch))?;
         Ok(folded)
     });
     reading.await?

@@ -21,9 +21,9 @@ use lineate_state::{
     catalog::sources::Origin,
     command::{Offsets, SourceStep, StreamedFrom},
 };
-use lineate_types::{EntityKey, EventIdentity, KeyType, KeyValue, Name, TimestampUs, ViewDefinition};
+use lineate_types::{EntityKey, EventIdentity, KeyType, KeyValue, Name, TimestampUs, ViewDefinition, limits};
 
-use super::{SourceFile, SourceWriter, rejected};
+use super::{RejectedFile, SourceFile, SourceWriter, rejected};
 use crate::{
     Error, Result,
     write::{Converted, Rejected, RejectedChange},
@@ -33,13 +33,9 @@ use crate::{
 const PAYLOAD_BYTES: usize = 1024 * 1024;
 /// The most messages in one command.
 const MESSAGES: usize = 1_024;
-/// The error of a message that fits, but must not win over a later one.
-const SUPERSEDED: &str = "it fits now, but a row with the same keys and event time was written since, which may be its correction; \
-                          push it yourself if it should win, and discard it here";
-
-/// The same for a file.
-const SUPERSEDED_FILE: &str = "it was not tried again, because a row with the same keys and event time as one of its rows was written after \
-                               the file, which may be its correction; overwrite or touch the file if it should win";
+/// The error of a file that must not win over later rows.
+const SUPERSEDED_FILE: &str = "it was not tried again, because a row with the same keys and event time as one of its rows was written since it \
+                               was rejected, which may be its correction; if the file should win, write it again and repeat the retry";
 
 /// What a retry has done.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -87,13 +83,32 @@ impl SourceWriter<'_> {
         .await
     }
 
+    /// The files that are rejected now, by their paths.
+    ///
+    /// # Errors
+    /// Those of [`Self::count_rejected`].
+    pub async fn rejected_files(&self) -> Result<BTreeMap<String, RejectedFile>> {
+        let add = |all: &mut BTreeMap<String, RejectedFile>, rows: RecordBatch| {
+            for Rejected { envelope, error, rejected_at, .. } in Rejected::of_rows(&rows)? {
+                let file = RejectedFile { path: envelope.place, modified: envelope.time, rejected_at, error };
+                all.insert(file.path.clone(), file);
+            }
+            Ok(())
+        };
+        let up_to = rejected::read_point(self.node).await?;
+        rejected::read(self.node, &self.targets.rejected, up_to, None, Rejected::COLUMNS, add).await
+    }
+
     /// Converts the rejected messages again that have a payload of text, in the order in which they were read. Returns how many fit.
     ///
     /// # Errors
     /// Those of [`Self::write`]. Some may be repaired then.
     pub async fn retry(&mut self) -> Result<u64> {
         if !matches!(self.stored.source.origin, Origin::Topic { .. }) {
-            self.need_all_columns()?;
+            // A column that a row of a table lacks was not read, so it is unknown, and not null.
+            let mut targets = self.current_targets()?;
+            targets.converter = targets.converter.needing_all_columns();
+            self.targets = Arc::new(targets);
         }
         let (up_to, view) = (rejected::read_point(self.node).await?, self.targets.rejected.clone());
         let list = |all: &mut Vec<Listed>, rows: RecordBatch| {
@@ -137,16 +152,16 @@ impl SourceWriter<'_> {
         Ok(repaired)
     }
 
-    /// Why a rejected file that was last modified at some time must stay rejected, as far as that can be told without loading it.
+    /// Why a file that was first rejected at some time must stay rejected, as far as that can be told without loading it.
     ///
     /// # Errors
     /// Those of [`Self::count_rejected`].
-    pub async fn refusal_of_retry(&self, file: &SourceFile, modified: TimestampUs) -> Result<Option<String>> {
+    pub async fn refusal_of_retry(&self, file: &SourceFile, since: TimestampUs) -> Result<Option<String>> {
         let (up_to, (sender, mut batches)) =
             (rejected::read_point(self.node).await?, tokio::sync::mpsc::channel(1));
         let comparing = async move {
             while let Some(rows) = batches.recv().await {
-                if self.last_written(&rows, up_to).await?.into_iter().flatten().any(|time| time >= modified) {
+                if self.last_written(&rows, up_to).await?.into_iter().flatten().any(|time| time >= since) {
                     return Ok::<_, Error>(true);
                 }
             }
@@ -175,7 +190,7 @@ impl SourceWriter<'_> {
             let error = errors.remove(&at).or_else(|| {
                 let is_superseded = written.next().flatten().is_some_and(|time| time >= one.rejected_at);
                 stays.push(!is_superseded);
-                is_superseded.then(|| SUPERSEDED.to_owned())
+                is_superseded.then(|| superseded(&self.targets.newest))
             });
             match error {
                 Some(error) if error == one.error => {}
@@ -256,24 +271,32 @@ impl SourceWriter<'_> {
             let names: Vec<_> = (0..own.num_rows()).map(|row| name_of(&own, count, row)).collect();
             let mut last: HashMap<&[serde_json::Value], Option<TimestampUs>> =
                 names.iter().map(|name| (&name[..], None)).collect();
-            for range in rejected::ranges(true) {
-                stored.read(range.buckets(), &columns, None, &mut |batch| {
-                    let commits = batch.column(count).as_primitive::<TimestampMicrosecondType>();
-                    for (row, time) in commits.values().iter().enumerate() {
-                        let name = name_of(&batch, count, row);
-                        if let Some((known, before)) =
-                            last.get_key_value(&name[..]).map(|(known, before)| (*known, *before))
-                        {
-                            last.insert(known, before.max(Some(TimestampUs(*time))));
-                        }
+            stored.read(0..limits::BUCKETS, &columns, None, &mut |batch| {
+                let commits = batch.column(count).as_primitive::<TimestampMicrosecondType>();
+                for (row, time) in commits.values().iter().enumerate() {
+                    let name = name_of(&batch, count, row);
+                    if let Some((known, before)) =
+                        last.get_key_value(&name[..]).map(|(known, before)| (*known, *before))
+                    {
+                        last.insert(known, before.max(Some(TimestampUs(*time))));
                     }
-                    Ok(())
-                })?;
-            }
+                }
+                Ok(())
+            })?;
             Ok(names.iter().map(|name| last.get(&name[..]).copied().flatten()).collect())
         });
         reading.await?
     }
+}
+
+/// The error of a message that fits, but must not win over a later row. That row can have a created time which its message did not state.
+fn superseded(view: &ViewDefinition) -> String {
+    let created = view.created_time.as_ref().map(|column| format!(" with a later `{column}` than that row has"));
+    format!(
+        "it fits now, but a row with the same keys and event time was written since, which may be its correction; if it should win, \
+         push it yourself{}, and discard it here",
+        created.unwrap_or_default()
+    )
 }
 
 /// The keys, the event time, and the ids of events that two views with the same keys have in the same type, with their positions in each.

@@ -1,15 +1,19 @@
 //! Commits the steps of one source, one after the other.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    ops::Range,
+    sync::{Arc, atomic::Ordering},
+};
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use lineate_intake::Notice;
 use lineate_replica::{Cancellation, ERASED_MESSAGE, ErasedEntities, system};
 use lineate_segment::{row_bytes::least_row_bytes, run::batch_bytes, schema::ViewSchema};
-use lineate_state::{command::SourceStep, meta::StoredSource};
+use lineate_state::{catalog::sources::Origin, command::SourceStep, level::Level, meta::StoredSource};
 use lineate_types::{ErrorKind, HasKind, Name, TimestampUs, VersionedName, ViewDefinition};
 
-use super::{SourceFile, rejected, spool::Spool, stored_in};
+use super::{SourceFile, advice, empty_rows, rejected, spool::Spool, stored_in};
 use crate::{
     Error, Node, Result,
     api::{Content, Envelope, Messages, OnProgress},
@@ -25,6 +29,8 @@ const MESSAGES: usize = 16_384;
 const FIXED_BYTES: u64 = 8 * 1024 * 1024;
 /// The most notices that are shown for a source.
 const NOTICES: usize = 16;
+/// The modification times of files that are kept: from 1970 to 9999. A file system can have any.
+const MODIFICATION_TIMES: Range<i64> = 0..253_402_300_800_000_000;
 
 /// Commits the steps of a source from a stored position on. After any error it is unknown what was committed, and another one is needed.
 pub struct SourceWriter<'a> {
@@ -47,10 +53,34 @@ pub(super) struct Targets {
 /// What became of a file, for the view with rejected messages.
 #[derive(Debug, Clone)]
 pub enum FileOutcome {
-    /// The file at this path, which was modified at this time, is rejected with this error.
-    Rejected(String, TimestampUs, String),
+    /// It is rejected.
+    Rejected(RejectedFile),
     /// The file at this path was rejected, and no longer is.
     Repaired(String),
+}
+
+/// A file that is not in its view.
+#[derive(Debug, Clone)]
+pub struct RejectedFile {
+    /// Its path.
+    pub path: String,
+    /// When it was modified, by a clock that is not that of the store. Release 0.10 did not keep it.
+    pub modified: Option<TimestampUs>,
+    /// When the store first rejected this version of it. Rows that were committed since then can be its corrections.
+    pub rejected_at: TimestampUs,
+    /// Why it is rejected.
+    pub error: String,
+}
+
+impl RejectedFile {
+    /// Since when the file that has its path and this modification time now has been rejected. `None` if it is another version.
+    pub fn since(&self, modified: TimestampUs) -> Option<TimestampUs> {
+        match self.modified {
+            Some(known) => (known == modified).then_some(self.rejected_at),
+            // Release 0.10 set the time of the rejection anew at each retry.
+            None => Some(self.rejected_at.min(modified)),
+        }
+    }
 }
 
 impl<'a> SourceWriter<'a> {
@@ -105,11 +135,7 @@ impl<'a> SourceWriter<'a> {
             return Err(lineate_state::Refusal::PositionChanged.into());
         }
         if self.node.meta().read().catalog().version() != self.targets.catalog_version {
-            let targets = Targets::of(self.node, &self.stored)?;
-            if !targets.receivers.iter().map(|receiver| &receiver.view).eq(self.views()) {
-                return Err(lineate_state::Refusal::PositionChanged.into());
-            }
-            self.targets = Arc::new(targets);
+            self.targets = Arc::new(self.current_targets()?);
         }
         Ok(())
     }
@@ -119,7 +145,8 @@ impl<'a> SourceWriter<'a> {
     /// # Errors
     /// It does not.
     pub fn check_columns(&self, table: SchemaRef) -> Result<()> {
-        self.targets.converter.check_columns(table)
+        let explained = |error: Error| Error::Invalid(advice::for_view(&error.to_string(), &self.targets.newest));
+        self.targets.converter.check_columns(table).map_err(explained)
     }
 
     /// Commits a step without rows.
@@ -156,26 +183,24 @@ impl<'a> SourceWriter<'a> {
         let (now, view) = (self.node.time().now(), &self.targets.rejected);
         let (erased, schema) = (self.erased_in(view).await?, ViewSchema::of(view));
         let change = |outcome: &FileOutcome| {
-            let (place, modified, error) = match outcome.clone() {
+            let RejectedFile { path, modified, rejected_at, error } = match outcome.clone() {
                 FileOutcome::Repaired(place) => return Ok(RejectedChange::Remove(place, now)),
-                FileOutcome::Rejected(place, modified, error) => (place, modified, error),
+                FileOutcome::Rejected(file) => file,
             };
-            // A path comes back with older times, so its rows have the present one. But an erasure since the file was written counts.
-            let rejected = Rejected {
-                envelope: Envelope { place, ..Envelope::default() },
-                error,
+            let time = modified.filter(|time| MODIFICATION_TIMES.contains(&time.0));
+            let mut rejected = Rejected {
+                envelope: Envelope { place: path, time, ..Envelope::default() },
+                error: advice::for_view(&error, &self.targets.newest),
                 payload: None,
                 decoded: None,
-                rejected_at: now,
+                rejected_at,
             };
-            let as_written = rejected_rows(
-                view,
-                &[RejectedChange::Add(Rejected { rejected_at: modified, ..rejected.clone() })],
-            )?;
-            Ok(RejectedChange::Add(match erased.staying(&as_written, &schema)? {
-                Some(_) => Rejected { error: ERASED_MESSAGE.to_owned(), ..rejected },
-                None => rejected,
-            }))
+            // An erasure since the file was written counts.
+            let as_written = rejected_rows(view, &[RejectedChange::Add(rejected.clone())])?;
+            if erased.staying(&as_written, &schema)?.is_some() {
+                rejected.error = ERASED_MESSAGE.to_owned();
+            }
+            Ok(RejectedChange::AddAt(rejected, now))
         };
         let changes: Vec<RejectedChange> = outcomes.iter().map(change).collect::<Result<_>>()?;
         let mut rejected = Spool::new(self.node, view)?;
@@ -214,14 +239,13 @@ impl<'a> SourceWriter<'a> {
         rejected.into_iter().map(addition).collect()
     }
 
-    /// Converts rows of tables only if they have all columns from now on.
-    pub(super) fn need_all_columns(&mut self) -> Result<()> {
+    /// Its targets as the catalog has them now. Other versions than before make this writer outdated.
+    pub(super) fn current_targets(&self) -> Result<Targets> {
         let targets = Targets::of(self.node, &self.stored)?;
-        if !targets.receivers.iter().map(|receiver| &receiver.view).eq(self.views()) {
-            return Err(lineate_state::Refusal::PositionChanged.into());
+        match targets.receivers.iter().map(|receiver| &receiver.view).eq(self.views()) {
+            true => Ok(targets),
+            false => Err(lineate_state::Refusal::PositionChanged.into()),
         }
-        self.targets = Arc::new(Targets { converter: targets.converter.needing_all_columns(), ..targets });
-        Ok(())
     }
 
     pub(super) async fn convert(&self, messages: Vec<Messages>) -> Result<Converted> {
@@ -232,9 +256,12 @@ impl<'a> SourceWriter<'a> {
             Content::Arrow(rows) => batch_bytes(rows),
             Content::Unreadable(all) => all.len(),
         });
-        let converted =
+        let mut converted =
             spawn_computation(bytes.sum(), move || targets.converter.convert(&messages, &erased, now))
                 .await??;
+        for (_, rejected) in &mut converted.rejected {
+            rejected.error = advice::for_view(&rejected.error, &self.targets.newest);
+        }
         if converted.rows.iter().any(|rows| rows.num_rows() > 0) {
             self.show(&converted.notices);
         }
@@ -249,6 +276,10 @@ impl<'a> SourceWriter<'a> {
         step: SourceStep,
     ) -> Result<bool> {
         let Targets { receivers, rejected: view, .. } = self.targets.as_ref();
+        let count = rows.first().map_or(0, RecordBatch::num_rows);
+        let (has_written, empty_rows) =
+            (count + rejected.len() > 0, rows.first().and_then(|rows| self.empty_rows_after(rows)));
+        let step = SourceStep { empty_rows, ..step };
         let pusher = self.node.writes().pusher_of(&system(), receivers.clone());
         let rejected = (view.clone(), rejected_rows(view, rejected)?);
         let Some(push) = pusher.prepare_step(rows, rejected, self.next(step)).await? else {
@@ -256,6 +287,10 @@ impl<'a> SourceWriter<'a> {
         };
         pusher.write(push).await?.await?;
         self.stored.number += 1;
+        self.stored.empty_rows = empty_rows.or(self.stored.empty_rows);
+        if has_written {
+            self.note_written(count as u64);
+        }
         Ok(true)
     }
 
@@ -267,15 +302,18 @@ impl<'a> SourceWriter<'a> {
     ) -> Result<()> {
         let Targets { receivers, newest, rejected: view, .. } = self.targets.as_ref();
         let has_files = matches!(&rows, SourceRows::Files(files) if !files.is_empty());
-        let rejected = rejected.map(|file| (view.clone(), file));
+        let (has_rejected, rejected) = (rejected.is_some(), rejected.map(|file| (view.clone(), file)));
         let load = SourceLoad { receivers: receivers.clone(), rows, rejected, step: self.next(step) };
         let listed = self.node.tasks().list_work("load", Some(newest.project.clone()), newest.to_string());
         let (node, progress): (_, OnProgress) = (self.node.clone(), listed.following(Arc::new(|_| ())));
         let loading = |cancellation: Cancellation| async move {
             load.run(node.replica(), node.writes().notices(), &progress, &cancellation).await
         };
-        let notices = self.node.tasks().work(loading).await?;
+        let (count, notices) = self.node.tasks().work(loading).await?;
         self.stored.number += 1;
+        if count > 0 || has_rejected {
+            self.note_written(count);
+        }
         if has_files {
             self.show(&notices);
         }
@@ -290,13 +328,31 @@ impl<'a> SourceWriter<'a> {
         SourceStep { expected: Some(self.stored.number), ..step }
     }
 
+    /// The number of empty rows that a step stores with these rows of the newest version, if it changes. Only messages can lack columns.
+    fn empty_rows_after(&self, rows: &RecordBatch) -> Option<u32> {
+        let is_counted = matches!(self.stored.source.origin, Origin::Topic { .. })
+            && self.node.meta().read().level() >= Level::RANKING_FEATURES;
+        let before = self.stored.empty_rows;
+        let after = is_counted.then(|| empty_rows::after(before, &self.targets.newest, rows)).flatten();
+        after.filter(|after| Some(*after) != before)
+    }
+
+    /// Notes a commit with so many rows, or with rejected messages.
+    fn note_written(&self, rows: u64) {
+        self.node.observations().uncounted_rows.fetch_add(rows, Ordering::Relaxed);
+        let key = (self.stored.project.clone(), self.stored.source.view.clone());
+        if let Some(observation) = self.node.observations().lock().get_mut(&key) {
+            observation.has_written = true;
+        }
+    }
+
     /// Shows notices in the status, if a task follows the source.
     fn show<'n>(&self, notices: impl IntoIterator<Item = &'n Notice>) {
         let line = |Notice { column, message, .. }: &Notice| match column.is_empty() {
             true => message.clone(),
             false => format!("`{column}`: {message}"),
         };
-        let lines: BTreeSet<String> = notices.into_iter().map(line).collect();
+        let lines: BTreeSet<String> = notices.into_iter().map(|notice| advice::for_view(&line(notice), &self.targets.newest)).collect();
         let key = (self.stored.project.clone(), self.stored.source.view.clone());
         if let Some(observation) = self.node.observations().lock().get_mut(&key) {
             observation.of_rows = lines.into_iter().take(NOTICES).collect();

@@ -1,9 +1,9 @@
 //! What the tasks of sources know beside the state. An idle source writes nothing, so only the leader knows that it is current.
 
-use std::{collections::BTreeMap, time::Instant};
+use std::{collections::BTreeMap, sync::atomic::AtomicU64, time::Instant};
 
 use lineate_types::{Name, TimestampUs};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 /// What the task of a source has seen.
 #[derive(Debug, Clone, Default)]
@@ -12,6 +12,8 @@ pub struct Observation {
     pub behind: Option<u64>,
     /// All that the source had at this time of day is committed.
     pub complete_until: Option<TimestampUs>,
+    /// Whether it has committed rows or rejected messages.
+    pub has_written: bool,
     /// Why its last attempt failed, and since when all have.
     pub failure: Option<(String, Instant)>,
     /// Why it may have missed rows.
@@ -22,5 +24,24 @@ pub struct Observation {
     pub of_rows: Vec<String>,
 }
 
-/// By project and view.
-pub(crate) type Observations = Mutex<BTreeMap<(Name, Name), Observation>>;
+impl Observation {
+    /// Whether the source has worked since its task began. Reaching it is not enough, since reading or committing can still fail.
+    pub fn has_worked(&self) -> bool {
+        self.has_written || self.complete_until.is_some()
+    }
+}
+
+/// What the tasks of all sources have seen.
+#[derive(Default)]
+pub(crate) struct Observations {
+    by_view: Mutex<BTreeMap<(Name, Name), Observation>>,
+    /// The rows that they have written, and the metrics have not counted yet.
+    pub(crate) uncounted_rows: AtomicU64,
+}
+
+impl Observations {
+    /// By project and view.
+    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<(Name, Name), Observation>> {
+        self.by_view.lock()
+    }
+}

@@ -163,13 +163,12 @@ pub(crate) async fn ingest(
             Some(report) => Ok(report),
             None => {
                 // A load with the same name can have had other files, so one of them is enough.
-                let is_known = |file: &&[RequestedFile<'_>]| {
-                    file.iter().all(|file| {
-                        replica.meta().load_of_file(asked_for.view.history, &file.identity).is_some()
-                    })
-                };
-                let one = request.once.as_ref().and_then(|_| requested.chunks(1).find(is_known));
-                let known = one.unwrap_or(&requested);
+                let one = requested.iter().zip(sources.files.iter()).find_map(|(file, source)| {
+                    let identity = source.load_name?;
+                    replica.meta().load_of_file(asked_for.view.history, &identity)?;
+                    Some([RequestedFile { identity, ..*file }])
+                });
+                let known = one.as_ref().map_or(requested.as_slice(), |one| one.as_slice());
                 let report = report_already_loaded(&replica.meta(), &asked_for.view, known)?;
                 let files = known.iter().map(|file| file.identity).collect();
                 let of_files =
@@ -210,9 +209,9 @@ impl Loading<'_> {
             return Ok((sources.files.iter().collect(), identities.collect()));
         }
         if sources.is_named {
-            let is_known =
-                |file: &Source| self.replica.meta().load_of_file(view.history, &file.identity).is_some();
-            let read = if sources.files.iter().any(is_known) { &[] } else { &sources.files[..] };
+            let is_known = |name: Hash| self.replica.meta().load_of_file(view.history, &name).is_some();
+            let is_loaded = sources.files.iter().filter_map(|file| file.load_name).any(is_known);
+            let read = if is_loaded { &[] } else { &sources.files[..] };
             return Ok((read.iter().collect(), BTreeSet::new()));
         }
         let without_features = {
@@ -236,7 +235,8 @@ impl Loading<'_> {
                 || meta.load_of_file(view.history, &hash).is_none_or(is_replaced))
                 && seen.insert(hash)
         };
-        let read = sources.files.iter().filter(|source| is_missing(source.identity)).collect();
+        let read =
+            sources.files.iter().filter(|source| is_missing(source.identity) || source.is_again).collect();
         Ok((read, outgrown))
     }
 
@@ -286,7 +286,7 @@ impl Loading<'_> {
             rows.notices.extend(loaded_again.map(|source| loaded_for_features(view, &source.path)));
         }
         // If the same files are loaded twice at the same time, the view has their rows twice, and returns them once.
-        let again = !known.is_empty() || self.replaced.is_some();
+        let again = !known.is_empty() || self.replaced.is_some() || read.iter().any(|source| source.is_again);
         let written = Written { view: view.id, read, again, lease, segments, copies, rows };
         let held = held.map(|held| written.held(held));
         held.iter().for_each(|held| self.replica.written.add_new(&held.segments));
@@ -346,10 +346,14 @@ impl Loading<'_> {
         let hashes = commitments.next();
         let hashes = hashes.ok_or_else(|| Error::Internal("a text has no commitment".into()))?;
         let records_reading = self.replica.meta().level() >= Level::FILES;
+        // Held rows and filled values are written again whatever their name.
+        let first = read.first().filter(|_| !again);
+        let mut name = first.and_then(|file| file.load_name.filter(|name| *name != file.identity));
         let sources =
             read.iter().zip(paths).zip(of_files).zip(rows.source_rows.into_iter().zip(rows.read_as));
         let sources = sources.map(|(((source, path), hashes), (rows, read_as))| SourceDraft {
             read_as: read_as.filter(|_| records_reading),
+            load_name: name.take(),
             ..source.draft(path, hashes, rows)
         });
         let sources = sources.collect();

@@ -96,10 +96,16 @@ pub(super) fn report(
     let state = meta.load(load).ok_or_else(|| not_recorded(load))?;
     let view = meta.catalog().view_by_id(state.view).ok_or_else(|| not_recorded(load))?;
     let (mut loads, mut seen) = (Loads { meta, known: BTreeMap::new() }, BTreeSet::new());
+    let reads_all = again || state.name.is_some();
     let files = requested.iter().map(|file| {
         if loads.get(load)?.files.contains_key(&file.identity) {
-            // Of files with the same bytes only the first was read, unless the request said `again`.
-            return loads.file(*file, load, !seen.insert(file.identity) && !again);
+            // Of files with the same bytes only the first was read, unless the request said `again` or had a name.
+            return loads.file(*file, load, !seen.insert(file.identity) && !reads_all);
+        }
+        // Without its upload, nothing says of which file a skipped one is a compressed copy.
+        if answered.repeated && meta.load_of_file(state.history, &file.identity).is_none() {
+            let (path, hash) = (file.path.to_owned(), file.hash);
+            return Ok(LoadedFile { path, hash, format: "", rows: 0, skipped: true, commit_time, record });
         }
         loads.file(*file, loads.first_of(state.history, *file)?, true)
     });
@@ -167,7 +173,7 @@ struct LoadSummary {
     commit_time: TimestampUs,
     record: Hash,
     tombstones: u64,
-    /// The number of rows and the format of each file, by its identity.
+    /// The number of rows and the format of each file, by its identity. The first one is also under the name of the load.
     files: BTreeMap<Hash, (u64, &'static str)>,
 }
 
@@ -218,6 +224,7 @@ impl LoadSummary {
         // Files with an erased hash cannot be requested.
         let files = recorded.sources.iter().zip(&state.files);
         let files = files.filter_map(|(source, hash)| Some(((*hash)?, source)));
+        let files = files.chain(state.name.zip(recorded.sources.first()));
         let files = files.map(|(hash, source)| Ok((hash, file(source)?)));
         Ok(Self {
             commit_time: state.commit_time,

@@ -103,6 +103,7 @@ struct Shared {
 impl Shared {
     /// What the metrics are computed from. Must run on a blocking thread.
     fn metrics_snapshot(&self) -> MetricsSnapshot {
+        self.metrics.rows_written(self.node.sources().take_written_rows());
         let differing_nodes = self.differing_nodes.load(Ordering::Relaxed);
         MetricsSnapshot::of(
             &self.node,

@@ -39,6 +39,9 @@ pub struct SourceDraft {
     /// What identifies it among loaded files instead of `physical`, if some of its values are in its path. Since level 4.
     #[n(7)]
     pub identity: Option<Hash>,
+    /// The hash of the name of its load, if it is the first file of one with a name. Since level 11; before, that was its identity.
+    #[n(8)]
+    pub load_name: Option<Hash>,
 }
 
 impl SourceDraft {
@@ -66,6 +69,9 @@ impl SourceDraft {
 
     /// The level of the store that it needs.
     pub(crate) fn level(&self) -> Level {
+        if self.load_name.is_some() {
+            return Level::RANKING_FEATURES;
+        }
         if self.read_as.is_some() || self.identity.is_some() { Level::FILES } else { Level::FIRST }
     }
 

@@ -32,6 +32,9 @@ pub struct SourceStep {
     /// The commitment to the description of a gap that the agent accepts.
     #[n(6)]
     pub gap: Option<Hash>,
+    /// How many of the latest rows of a topic have no value in any feature afterwards. Since level 11.
+    #[n(7)]
+    pub empty_rows: Option<u32>,
 }
 
 /// Whether a source runs.

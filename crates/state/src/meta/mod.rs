@@ -177,7 +177,7 @@ impl Meta {
     }
 
     /// The first load that brought a file, by the BLAKE3 of its bytes or its identity, into a history, or into one that it was filled from. Withdrawn
-    /// loads do not count.
+    /// loads do not count. The hash of a name finds the load with that name.
     pub fn load_of_file(&self, history: HistoryId, file: &Hash) -> Option<LoadId> {
         self.load_of_file_until(history, file, TimestampUs::MAX, &mut BTreeMap::new())
     }
@@ -200,8 +200,7 @@ impl Meta {
             // Usually the first one is it. If that was withdrawn, the file may have been loaded again.
             let mut loads =
                 self.loads.range(first..).filter(|(_, load)| load.history == history && !load.fills_values());
-            if let Some((id, _)) = loads.find(|(_, load)| is_early(load) && load.files.contains(&Some(*file)))
-            {
+            if let Some((id, _)) = loads.find(|(_, load)| is_early(load) && load.is_known_by(*file)) {
                 return Some(*id);
             }
         }

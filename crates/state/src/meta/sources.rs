@@ -44,6 +44,9 @@ pub struct StoredSource {
     /// 1, and one more whenever it has started anew.
     #[n(6)]
     pub start: u32,
+    /// How many of the latest rows of a topic have no value in any feature. `None` before the first one. Since level 11.
+    #[n(7)]
+    pub empty_rows: Option<u32>,
 }
 
 #[derive(Debug, Default)]
@@ -69,6 +72,9 @@ impl Meta {
     /// The source has made other steps meanwhile, or is gone.
     pub(crate) fn check_source_step(&self, view: ViewId, step: &SourceStep, has_rows: bool) -> Result<Key> {
         self.check_level(Level::SOURCES, "a source")?;
+        if step.empty_rows.is_some() {
+            self.check_level(Level::RANKING_FEATURES, "counting the empty rows of a source")?;
+        }
         let view = self.catalog.view_by_id(view).ok_or_else(|| Error::no_view(view))?;
         let (project, name) = (&view.project, &view.name);
         let is_live = self.catalog.view_versions(project, name).iter().any(|version| version.id == view.id);
@@ -116,6 +122,7 @@ impl Meta {
         }
         self.change_source(key, batch, |stored| {
             stored.complete_until = step.complete_until.or(stored.complete_until);
+            stored.empty_rows = step.empty_rows.or(stored.empty_rows);
             if let Some(mode) = &step.mode {
                 stored.mode = mode.clone();
             }
@@ -150,6 +157,7 @@ impl Meta {
             position: None,
             complete_until: None,
             start: 1,
+            empty_rows: None,
         };
         let stored = match self.sources.stored.remove(&key) {
             None => new,

@@ -177,6 +177,7 @@ pub(crate) fn load(view: u32, files: &[u8], again: bool) -> Command {
         hashes: Hash::of(&[*file, 2]),
         read_as: None,
         identity: None,
+        load_name: None,
     };
     Command::Load(Load {
         view: ViewId(view),

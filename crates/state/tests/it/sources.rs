@@ -136,6 +136,29 @@ fn pausing_and_redefining_outdate_what_was_read_before() {
 }
 
 #[test]
+fn names_of_loads_and_empty_rows_need_level_11_and_are_stored() {
+    let named = |file: u8| {
+        let mut command = load(1, &[file], false);
+        let Command::Load(of_file) = &mut command else { panic!("a load") };
+        of_file.sources[0].load_name = Some(hash(77));
+        command
+    };
+    let counting = SourceStep { empty_rows: Some(3), ..step(1, 5) }.command(ViewId(1), None);
+    let (mut host, level) = (with_source(), Level::RANKING_FEATURES);
+    for command in [named(1), counting.clone()] {
+        assert!(refusal(host.apply(command)).to_string().contains("level"));
+    }
+    host.apply(Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() }));
+    assert!(matches!(host.apply(named(1)), Reply::Loaded { .. }));
+    assert_eq!(host.apply(counting), Reply::Done);
+    host.restart();
+    assert_eq!(stored(&host).empty_rows, Some(3));
+    for known in [named(2), load(1, &[1], false)] {
+        assert_eq!(refusal(host.apply(known)), Refusal::FileAlreadyLoaded);
+    }
+}
+
+#[test]
 fn a_restored_source_is_paused_at_its_position() {
     let mut host = with_source();
     host.apply(message(1, 5));

@@ -74,7 +74,7 @@ pub(crate) enum SourceRows {
 }
 
 impl SourceLoad {
-    /// Writes and commits it, and returns the notices of the newest version.
+    /// Writes and commits it, and returns the number of rows and the notices of the newest version.
     ///
     /// # Errors
     /// A file does not fit, the disk is full, or the step is outdated. Then nothing is committed.
@@ -84,7 +84,7 @@ impl SourceLoad {
         notices: &RecentNotices,
         progress: &OnProgress,
         cancellation: &Cancellation,
-    ) -> Result<Vec<Notice>> {
+    ) -> Result<(u64, Vec<Notice>)> {
         let Self { receivers, rows, rejected, step } = self;
         let view = &asked_for(&receivers)?.view;
         let (request, requester) = (request_for(view, &[]), Requester::from(&system()));
@@ -100,18 +100,18 @@ impl SourceLoad {
                 sources.is_of_source = true;
                 let (sources, _) =
                     recognise(replica, sources, &request, &receivers, None, cancellation).await?;
-                of_receivers = vec![marked(sources, files, unique); receivers.len()];
+                of_receivers = vec![marked(sources, files); receivers.len()];
             }
             SourceRows::Converted(files) => {
                 for (Receiver { view, .. }, file) in receivers.iter().zip(files.chunks(1)) {
-                    of_receivers.push(marked(sources_of(replica, view, file).await?, file, unique));
+                    of_receivers.push(known_by(marked(sources_of(replica, view, file).await?, file), unique));
                 }
             }
         }
         let mut of_rejected = None;
         if let Some((view, file)) = rejected {
             let file = [file];
-            let sources = marked(sources_of(replica, &view, &file).await?, &file, unique);
+            let sources = known_by(marked(sources_of(replica, &view, &file).await?, &file), unique);
             of_rejected = Some((Receiver { view, earlier: None, second_keys: Vec::new() }, sources));
         }
 
@@ -132,6 +132,8 @@ impl SourceLoad {
             written.extend(loading.write(receiver, sources, &mut stopped).await?);
         }
         let noticed = written.first().map(|written| written.rows.notices.clone()).unwrap_or_default();
+        let newest = written.first().filter(|written| written.view == view.id);
+        let count: u64 = newest.map_or(0, |written| written.rows.source_rows.iter().sum());
         if let Some((receiver, sources)) = &of_rejected {
             written.extend(loading.write(receiver, sources, &mut None).await?);
         }
@@ -143,7 +145,7 @@ impl SourceLoad {
             // Another load has brought one of the files, or rows were erased.
             committed.ok_or(Refusal::PositionChanged)?;
         }
-        Ok(noticed)
+        Ok((count, noticed))
     }
 }
 
@@ -161,15 +163,17 @@ async fn sources_of(replica: &Replica, view: &ViewDefinition, files: &[SourceFil
     Sources::of(replica, &request_for(view, files), view, uploads).await
 }
 
-/// Lets the files lack created times, and gives those that are loaded in any case an identity that no load has. It is the same for all
-/// versions, so that the rules of the newest one decide for the others.
-fn marked(mut sources: Sources, files: &[SourceFile], unique: Hash) -> Sources {
-    for (position, (source, file)) in (0_u64..).zip(Arc::make_mut(&mut sources.files).iter_mut().zip(files)) {
-        (source.may_lack_created_times, source.known) = (true, file.known);
-        if file.is_again {
-            source.identity =
-                Hash::in_domain(IDENTITY_DOMAIN, &[&unique.as_bytes()[..], &position.to_le_bytes()].concat());
-        }
+/// Lets the files lack created times, and says which are loaded in any case.
+fn marked(mut sources: Sources, files: &[SourceFile]) -> Sources {
+    for (source, file) in Arc::make_mut(&mut sources.files).iter_mut().zip(files) {
+        (source.may_lack_created_times, source.known, source.is_again) = (true, file.known, file.is_again);
     }
+    sources
+}
+
+/// Gives converted rows an identity that no load has. It is the same for all versions, so that the rules of the newest one decide for
+/// the others.
+fn known_by(mut sources: Sources, unique: Hash) -> Sources {
+    Arc::make_mut(&mut sources.files).iter_mut().for_each(|source| source.identity = unique);
     sources
 }

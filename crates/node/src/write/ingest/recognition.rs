@@ -1,4 +1,4 @@
-//! Recognises data that a view has under another identity: a table in other batches, or a file under another path.
+//! Recognises data that a view has under another identity: a table in other batches, a file under another path, or a compressed copy.
 //!
 //! Such a file takes the identity that the view knows, so the rest of a load skips it like any other known file.
 
@@ -29,6 +29,8 @@ use crate::{
 
 /// How many values of a path are left out, in every combination, to find the identity of an earlier load.
 const MOST_LEFT_OUT: usize = 8;
+/// The subject under which the record of a workbook names its sheet.
+const SHEET: &str = "sheet";
 
 /// Settles the identities of the files of a request. Also returns notices about those that are only assumed to be known.
 ///
@@ -42,9 +44,6 @@ pub(super) async fn recognise(
     replaced: Option<&WithdrawRequest>,
     cancellation: &Cancellation,
 ) -> Result<(Sources, Vec<Notice>)> {
-    if sources.is_named {
-        return Ok((sources, Vec::new()));
-    }
     let view = asked_for(receivers)?.view.clone();
     let recognition = Recognition {
         replica: replica.clone(),
@@ -57,7 +56,9 @@ pub(super) async fn recognise(
         cancellation: cancellation.clone(),
     };
     let comparing = tokio::task::spawn_blocking(move || {
-        let notices = recognition.identify(Arc::make_mut(&mut sources.files))?;
+        let files = Arc::make_mut(&mut sources.files);
+        recognition.unpack(files)?;
+        let notices = if sources.is_named { Vec::new() } else { recognition.identify(files)? };
         Ok((sources, notices))
     });
     comparing.await?
@@ -87,12 +88,37 @@ struct EarlierFile {
 }
 
 impl Recognition {
+    /// Gives compressed files the identity of their unpacked bytes. That takes a further reading, so it is only done if a copy would
+    /// count twice, if a source can meet one, or if the view has these bytes under such an identity.
+    fn unpack(&self, files: &mut [Source]) -> Result<()> {
+        let meets_copies = {
+            let (meta, view) = (self.replica.meta(), &self.view);
+            if meta.level() < Level::RANKING_FEATURES {
+                return Ok(());
+            }
+            let counts_twice = |receiver: &Receiver| !replaces_its_rows(meta.catalog(), &receiver.view);
+            self.receivers.iter().any(counts_twice) || meta.source(&view.project, &view.name).is_some()
+        };
+        let hashes: BTreeSet<Hash> = files.iter().map(Source::hash).collect();
+        let loaded = self.loads_of(|hash| !meets_copies && hashes.contains(hash));
+        let is_cancelled = || self.cancellation.check().is_err();
+        for file in files.iter_mut().filter(|file| !file.is_sheet && !self.is_known(&file.identity)) {
+            if (meets_copies || loaded.contains_key(&file.hash()))
+                && let Some(content) = file.open()?.unpacked_hash(&is_cancelled)
+            {
+                (file.content, file.identity) = (content, identity(content, file.values.iter()));
+            }
+        }
+        self.cancellation.check()?;
+        Ok(())
+    }
+
     fn identify(&self, files: &mut [Source]) -> Result<Vec<Notice>> {
         // The report of a retried request finds the skipped ones of several files by their bytes.
         let may_be_table = files.len() == 1 && self.replica.meta().level() >= Level::REVISIONS;
         let would_count_twice = !replaces_its_rows(self.replica.meta().catalog(), &self.view);
         let mut by_content: BTreeMap<Hash, Vec<&mut Source>> = BTreeMap::new();
-        for file in files.iter_mut().filter(|file| !file.is_sheet && !self.is_known(&file.identity)) {
+        for file in files.iter_mut().filter(|file| !self.is_known(&file.identity)) {
             by_content.entry(file.hash()).or_default().push(file);
         }
         let (mut loaded, mut notices) =
@@ -125,16 +151,14 @@ impl Recognition {
 
     /// The loads that can have had these files without some partition directories. If rows replace each other, only such a file is
     /// skipped, so that it does not undo later corrections. One from before the view had all its features is loaded again. A source also
-    /// meets files that it has loaded as overwritten ones, or that were loaded under a name.
+    /// meets overwritten files and those of named loads from before level 11, whose identities hide their content.
     fn with_shorter_paths(
         &self,
         files: &[&mut Source],
         mut loaded: BTreeMap<Hash, LoadId>,
     ) -> BTreeMap<Hash, LoadId> {
-        let possible: BTreeSet<Hash> = files
-            .iter()
-            .flat_map(|file| partial_identities(file.hash(), file.values.iter().collect()))
-            .collect();
+        let possible: BTreeSet<Hash> =
+            files.iter().flat_map(|file| partial_identities(file, file.values.iter().collect())).collect();
         loaded.retain(|identity, _| self.is_of_source || possible.contains(identity));
         let narrow = loaded_without_features(&self.replica.meta(), &self.view, loaded.keys().copied());
         loaded.retain(|identity, _| !narrow.contains(identity));
@@ -173,18 +197,21 @@ impl Recognition {
         // The second is that of a load from when the view had another `identity`.
         orders.truncate(if has_known_bytes { 2 } else { usize::from(is_table) });
         let (opened, is_cancelled) = (file.open()?, || self.cancellation.check().is_err());
-        let of_order = |order| opened.table_identity(order, &is_cancelled).unwrap_or(file.hash());
+        let of_order = |order| opened.table_identity(order, &is_cancelled).unwrap_or(file.content);
         let identities = orders.into_iter().map(of_order).collect();
         self.cancellation.check()?;
         Ok(identities)
     }
 
-    /// Reads the recorded paths of the earlier loads of a file's bytes.
+    /// Reads the recorded paths of the earlier loads of a file's bytes. Leaves out those of other sheets.
     fn earlier_files(&self, file: &Source, loaded: BTreeMap<Hash, LoadId>) -> Result<Vec<EarlierFile>> {
-        let mut found = Vec::new();
+        let (mut found, sheet) = (Vec::new(), self.intake.sheet_read(&file.open()?)?);
         for (identity, load) in loaded {
             self.cancellation.check()?;
-            let path = self.recorded_path(load, identity)?.unwrap_or_default();
+            let (path, its_sheet) = self.recorded_path_and_sheet(load, identity)?.unwrap_or_default();
+            if its_sheet != sheet {
+                continue;
+            }
             // A value that does not fit its column differs from all that do.
             if let Ok(values) =
                 path_values(&self.view, &self.intake, &ForeignFile::open_as(file.upload.path(), &path)?)
@@ -195,7 +222,8 @@ impl Recognition {
         Ok(found)
     }
 
-    fn recorded_path(&self, load: LoadId, identity: Hash) -> Result<Option<String>> {
+    /// The path is empty if it was erased.
+    fn recorded_path_and_sheet(&self, load: LoadId, identity: Hash) -> Result<Option<(String, Option<String>)>> {
         let meta = self.replica.meta();
         let Some(state) = meta.load(load) else { return Ok(None) };
         let Some(Record::Load(recorded)) = meta.ledger().record(&state.record)? else { return Ok(None) };
@@ -203,7 +231,8 @@ impl Recognition {
         let record = source.map(|(source, _)| meta.ledger().record(source)).transpose()?.flatten();
         drop(meta);
         let Some(Record::Source(source)) = record else { return Ok(None) };
-        Ok(self.replica.text(source.path))
+        let sheet = source.read_as.into_iter().flatten().find(|(subject, _)| subject == SHEET);
+        Ok(Some((self.replica.text(source.path).unwrap_or_default(), sheet.map(|(_, name)| name))))
     }
 
     /// Gives files with equal bytes the identity of an earlier one, unless their paths show that they are in different partitions.
@@ -220,6 +249,7 @@ impl Recognition {
             let Some(found) =
                 possible.max_by_key(|earlier| (earlier.path == file.path, earlier.values == file.values))
             else {
+                self.check_decided(file, earlier)?;
                 continue;
             };
             let load = found.load;
@@ -255,6 +285,19 @@ impl Recognition {
         }
         Ok(notices)
     }
+
+    /// Refuses a file of a source that can be one of a named load from before level 11, if only an erased path had its partition.
+    fn check_decided(&self, file: &Source, earlier: &[EarlierFile]) -> Result<()> {
+        let erased = earlier.iter().find(|earlier| self.is_of_source && earlier.path.is_empty());
+        match erased.filter(|_| !replaces_its_rows(self.replica.meta().catalog(), &self.view)) {
+            None => Ok(()),
+            Some(EarlierFile { load, .. }) => Err(Error::Invalid(format!(
+                "{}: it has the bytes of a file of load:l{load}, whose path was erased, so its events may count twice; discard it, and \
+                 if it is of another partition, load it with `lineate ingest`",
+                file.path
+            ))),
+        }
+    }
 }
 
 impl EarlierFile {
@@ -266,18 +309,18 @@ impl EarlierFile {
         let mut values: Vec<_> = self.values.iter().chain(&file.values).collect();
         values.sort();
         values.dedup();
-        // Its identity lacks the columns that the view or its path lacked then, and can have those of a later version. That of a
-        // named load or an overwritten file says nothing about its content.
+        // Its identity lacks the columns that the view or its path lacked then, and can have those of a later version. Before level 11,
+        // that of a named load or an overwritten file said nothing about its content.
         self.identity == file.hash()
-            || self.has_partitions_of(&file.path)
+            || self.has_partitions_of(file)
             || tables.contains(&self.identity)
-            || partial_identities(file.hash(), values).any(|partial| partial == self.identity)
+            || partial_identities(file, values).any(|partial| partial == self.identity)
     }
 
-    /// Whether its path was not erased, and has the same partition directories as another, as far as both go up.
-    fn has_partitions_of(&self, path: &str) -> bool {
-        !self.path.is_empty()
-            && partitions_in(&self.path).zip(partitions_in(path)).all(|(own, other)| own == other)
+    /// Whether it has the same partition directories as a file, as far as both go up. If its path was erased, the file must need none.
+    fn has_partitions_of(&self, file: &Source) -> bool {
+        (!self.path.is_empty() || file.values.is_empty())
+            && partitions_in(&self.path).zip(partitions_in(&file.path)).all(|(own, other)| own == other)
     }
 
     /// Whether a path ends with its own.
@@ -291,12 +334,13 @@ fn partitions_in(path: &str) -> impl Iterator<Item = &str> {
     path.rsplit(['/', '\\']).skip(1).filter(|directory| directory.contains('='))
 }
 
-/// The identities of a file's content with each subset of some values.
-fn partial_identities(content: Hash, values: Vec<&(Name, Option<String>)>) -> impl Iterator<Item = Hash> {
-    (0..1_usize << values.len().min(MOST_LEFT_OUT)).map(move |left_out| {
+/// The identities of a file's bytes and of its content with each subset of some values.
+fn partial_identities(file: &Source, values: Vec<&(Name, Option<String>)>) -> impl Iterator<Item = Hash> {
+    let contents = [file.hash(), file.content];
+    (0..1_usize << values.len().min(MOST_LEFT_OUT)).flat_map(move |left_out| {
         let kept =
             values.iter().enumerate().filter(|(at, _)| *at >= MOST_LEFT_OUT || left_out & (1 << at) == 0);
-        identity(content, kept.map(|(_, value)| *value))
+        contents.map(|content| identity(content, kept.clone().map(|(_, value)| *value)))
     })
 }
 

@@ -30,8 +30,14 @@ pub(super) struct Source {
     pub(super) path: String,
     pub(super) upload: Arc<Upload>,
     format: &'static str,
-    /// What loads know it by: the hash of its bytes, and of the values in its path if the view takes any. Recognising it can change that.
+    /// What stands for its rows: the hash of its bytes, of these and its sheet, or of its unpacked bytes once it is recognised.
+    pub(super) content: Hash,
+    /// What loads know it by: its content, and the values in its path if the view takes any. Recognising it can change that.
     pub(super) identity: Hash,
+    /// The hash of the name of its load and of its position there. Before level 11, this is also its identity.
+    pub(super) load_name: Option<Hash>,
+    /// Whether it is loaded even if the view has it, because it has overwritten another file of a source.
+    pub(super) is_again: bool,
     pub(super) values: PathValues,
     /// Whether it is one of several sheets of a workbook. Then equal bytes do not mean equal rows.
     pub(super) is_sheet: bool,
@@ -46,7 +52,7 @@ pub(super) struct Sources {
     pub(super) files: Arc<[Source]>,
     /// Whether the request has a name, which decides instead of the content whether a view has the files.
     pub(super) is_named: bool,
-    /// Whether the source of the view has listed them.
+    /// Whether the source of the view has listed them. Then it is chance that they are loaded together.
     pub(super) is_of_source: bool,
     /// Those of the request and of the version that it names. Earlier versions use them too, so that all get the same values.
     options: FileOptions,
@@ -85,9 +91,13 @@ impl Sources {
         let files: Result<Arc<[Source]>> = opening.await?;
         let mut files = files?;
         if let Some(name) = &request.once {
+            let stores_names = replica.meta().level() >= Level::RANKING_FEATURES;
             for (position, file) in (0_u64..).zip(Arc::make_mut(&mut files)) {
-                file.identity =
-                    Hash::in_domain(ONCE_DOMAIN, &[&position.to_le_bytes(), name.as_bytes()].concat());
+                let hash = Hash::in_domain(ONCE_DOMAIN, &[&position.to_le_bytes(), name.as_bytes()].concat());
+                file.load_name = Some(hash);
+                if !stores_names {
+                    file.identity = hash;
+                }
             }
         }
         if files.iter().any(|file| file.identity != file.hash()) {
@@ -102,8 +112,14 @@ impl Sources {
         })
     }
 
-    /// How a version of the view reads these files. Those that are skipped can still settle what is ambiguous in the others.
+    /// How a version of the view reads these files. Those that are skipped can still settle what is ambiguous in the others, but each
+    /// file of a source is read as if it were alone.
     pub(super) fn intake(&self, view: &ViewDefinition, reading: Reading) -> Intake {
+        let intake = Intake::new(view).with_reading(reading).with_file_options(self.options.clone());
+        let intake = intake.with_calendar(calendar_of(&self.replica.meta(), view));
+        if self.is_of_source {
+            return intake;
+        }
         let files = self.files.clone();
         let open = move |position: usize| {
             files
@@ -111,8 +127,7 @@ impl Sources {
                 .expect("invariant: the reader asks only for the files that it was told of")
                 .open()
         };
-        let intake = Intake::new(view).with_reading(reading).with_file_options(self.options.clone());
-        intake.with_calendar(calendar_of(&self.replica.meta(), view)).for_load(self.files.len(), open)
+        intake.for_load(self.files.len(), open)
     }
 }
 
@@ -130,13 +145,15 @@ impl Source {
         let sheet = intake.sheet_used(&opened)?;
         let of_sheet =
             |name: &String| Hash::in_domain(SHEET_DOMAIN, &[&hash.as_bytes()[..], name.as_bytes()].concat());
-        let (identity, is_sheet) =
-            (identity(sheet.as_ref().map_or(hash, of_sheet), values.iter()), sheet.is_some());
+        let (content, is_sheet) = (sheet.as_ref().map_or(hash, of_sheet), sheet.is_some());
         Ok(Self {
             path: file.path,
             upload,
             format,
-            identity,
+            content,
+            identity: identity(content, values.iter()),
+            load_name: None,
+            is_again: false,
             values,
             is_sheet,
             may_lack_created_times: false,
@@ -166,6 +183,7 @@ impl Source {
             hashes,
             read_as: None,
             identity,
+            load_name: None,
         }
     }
 }

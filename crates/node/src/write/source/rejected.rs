@@ -43,6 +43,8 @@ pub(crate) struct Rejected {
 #[derive(Debug, Clone)]
 pub(crate) enum RejectedChange {
     Add(Rejected),
+    /// The same with another event time. A path comes back with older times, so the rows of a file have the present one.
+    AddAt(Rejected, TimestampUs),
     /// Deletes what was sent to a place up to a time.
     Remove(String, TimestampUs),
 }
@@ -121,11 +123,11 @@ impl Rejected {
         Ok(Messages { envelopes: vec![self.envelope.clone()], content })
     }
 
-    fn rows(&self) -> [Row<'_>; 2] {
+    fn rows(&self, sent_at: TimestampUs) -> [Row<'_>; 2] {
         let Self { envelope: Envelope { place, time, key, .. }, error, payload, decoded, rejected_at } = self;
         let bare = || Row {
             place: shortened(place),
-            sent_at: self.sent_at().0,
+            sent_at: sent_at.0,
             error: Some(ERASED_MESSAGE.to_owned()),
             time: time.map(|time| time.0),
             rejected_at: Some(rejected_at.0),
@@ -156,7 +158,8 @@ pub(crate) fn rejected_rows(view: &ViewDefinition, changes: &[RejectedChange]) -
     let mut rows = Vec::with_capacity(2 * changes.len());
     for change in changes {
         match change {
-            RejectedChange::Add(rejected) => rows.extend(rejected.rows()),
+            RejectedChange::Add(rejected) => rows.extend(rejected.rows(rejected.sent_at())),
+            RejectedChange::AddAt(rejected, sent_at) => rows.extend(rejected.rows(*sent_at)),
             RejectedChange::Remove(place, sent_at) => {
                 rows.push(Row {
                     place: shortened(place),

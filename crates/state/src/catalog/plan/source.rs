@@ -103,7 +103,11 @@ fn check_view(view: &ViewDefinition, source: &Source, states_known: bool) -> Res
 
 /// What a person may not expect of a source.
 fn consequences(view: &ViewDefinition, source: &Source) -> Vec<String> {
-    let arrival = (source.known == Known::Arrival && view.created_time.is_some() && view.known_after().is_none()).then_some(
+    let sets_created_times = view.created_time.is_some() && view.known_after().is_none();
+    let corrections = (sets_created_times && view.identity.is_none() && !source.reads_snapshots()).then_some(
+        "its rows always get a created time, so a correction that you write needs a later one; with null there, it loses",
+    );
+    let arrival = (source.known == Known::Arrival && sets_created_times).then_some(
         "rows without a created time count as known from their commit, so earlier labels do not see the past that is read now; \
          `known: source` trusts the times of the source instead",
     );
@@ -117,5 +121,5 @@ fn consequences(view: &ViewDefinition, source: &Source) -> Vec<String> {
         }
         _ => None,
     };
-    arrival.into_iter().chain(of_origin).map(str::to_owned).collect()
+    arrival.into_iter().chain(corrections).chain(of_origin).map(str::to_owned).collect()
 }

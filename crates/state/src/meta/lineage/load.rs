@@ -54,9 +54,17 @@ pub struct LoadState {
     /// The BLAKE3 hash of each of `files` that is an identity. `None` if there is none. Since level 4.
     #[n(10)]
     pub contents: Option<BTreeMap<Hash, Hash>>,
+    /// The hash of its name. It says nothing about the files, so it stays when their hashes are erased. Since level 11.
+    #[n(11)]
+    pub name: Option<Hash>,
 }
 
 impl LoadState {
+    /// Whether a hash is that of one of its `files`, or of its name.
+    pub(in crate::meta) fn is_known_by(&self, hash: Hash) -> bool {
+        self.name == Some(hash) || self.files.contains(&Some(hash))
+    }
+
     /// The BLAKE3 hash of the bytes of one of its `files`.
     pub fn content_of(&self, file: Hash) -> Hash {
         self.contents.as_ref().and_then(|contents| contents.get(&file)).copied().unwrap_or(file)
@@ -123,8 +131,11 @@ impl Meta {
             .map(|view| view.history)
             .ok_or_else(|| Error::no_view(load.view))?;
         let copies = self.check_copies(history, load.copies.as_deref().unwrap_or_default())?;
-        let is_there = |source: &SourceDraft| self.load_of_file(history, &source.known_by()).is_some();
-        if !load.again && load.sources.iter().any(is_there) {
+        let is_there = |hash: Hash| self.load_of_file(history, &hash).is_some();
+        // A name decides instead of the files.
+        let name = load.sources.first().and_then(|source| source.load_name);
+        let has_a_file = || load.sources.iter().map(SourceDraft::known_by).any(is_there);
+        if !load.again && name.map_or_else(has_a_file, is_there) {
             return Err(Refusal::FileAlreadyLoaded.into());
         }
         if load.filled_from.is_some_and(|from| self.has_lost_rows(from.view, from.up_to)) {
@@ -186,6 +197,7 @@ impl Meta {
             history,
             files: load.sources.iter().map(|source| Some(source.known_by())).collect(),
             contents: Some(contents).filter(|contents| !contents.is_empty()),
+            name,
             commit_time: at.commit_time,
             record: record.id(),
             rows,
@@ -250,7 +262,7 @@ impl Meta {
     /// Adds the state of a new or restored load. If several loads have the same file, `loaded_files` contains the first
     /// load, in whatever order they are added.
     pub(in crate::meta) fn insert_load(&mut self, load: LoadId, state: LoadState) {
-        for file in state.files.iter().flatten() {
+        for file in state.files.iter().flatten().chain(&state.name) {
             let first = self.loaded_files.entry((state.history, *file)).or_insert(load);
             *first = load.min(*first);
         }
