@@ -6,4 +6,5 @@ DuckDB. Both answer with row numbers of the log; `training_set` gathers the valu
 that no engine ever touches a float. `compare` tells two training sets apart, cell by cell.
 
 Aggregates have one computation, `aggregates`, which is again the contract read aloud. So it is for small inputs.
+`exact` has its sums, `decay` its half-lives, and `lists` what a list of keys returns.
 """

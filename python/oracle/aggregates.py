@@ -2,8 +2,8 @@
 
 At time T, the rows that the mode admits are grouped into events: by the keys of both views, the event time and the
 identity. A row with a null id is an event of its own. The row of greatest rank stands for its event, which counts if
-that row is no tombstone and `T - window <= event_time < T`. Lists are by falling event time, then ids, then
-the values of all `last_k` of the view, with nulls lowest.
+that row is no tombstone and `T - offset - window <= event_time < T - offset`. The window `all` has no start. Lists are
+by falling event time, then ids, then the values of all `last_k` of the view, with nulls lowest.
 
 DuckDB evaluates expressions, so they must mean the same there as in DataFusion. Its integer literals are narrower, and
 it takes -0.0 for 0.0 in comparisons.
@@ -12,15 +12,18 @@ it takes -0.0 for 0.0 in comparisons.
 import decimal
 import math
 import struct
-from collections import defaultdict
+from collections import Counter, defaultdict
 from fractions import Fraction
 from typing import Any
 
 import duckdb
 import pyarrow as pa
 
+from .decay import decayed
 from .definitions import Aggregate, InputError, View
+from .exact import exact_sum, nearest
 from .tables import Log, key_column
+from .window import engine
 
 _TIME = pa.timestamp("us", "UTC")
 
@@ -34,6 +37,7 @@ class Windows:
         assert view.events is not None
         self._view, self._events, self._times_us = view, view.events, times_us
         self._columns = _columns(view.events, log)
+        self._evaluated = {name: self._columns[name] for name in self._columns.column_names}
         self._event_us = log.event_us.to_pylist()
         self._created_us, self._commit_us = log.created_us.to_pylist(), log.commit_us.to_pylist()
         self._deleted = log.deleted.to_pylist()
@@ -64,13 +68,12 @@ class Windows:
         is_counted = [all(of_row) for of_row in zip(*conditions, strict=True)]
 
         def result(time_us: int, rows: list[int]) -> Any:
-            start_us = time_us - aggregate.window_us
-            counted = [values[row] for row in rows if is_counted[row] and self._event_us[row] >= start_us]
-            return compute(aggregate, counted, column.type)
+            events = [(self._event_us[row], values[row]) for row in rows if is_counted[row]]
+            return value_at(aggregate, events, time_us, column.type)
 
         labels = zip(self._times_us, self._seen, strict=True)
         found = [None if rows is None else result(time_us, rows) for time_us, rows in labels]
-        return pa.array(found, _result_type(aggregate.function, column.type))
+        return pa.array(found, result_type(aggregate, column.type))
 
     def _identify(self) -> list[object]:
         """For each row, what it shares with the other versions of its event."""
@@ -103,15 +106,29 @@ class Windows:
         return mode == "event" or bool((commit if created is None else created) <= time_us)
 
     def _evaluate(self, expression: str) -> pa.ChunkedArray:
-        if expression in self._columns.column_names:
-            return self._columns[expression]
-        with duckdb.connect() as db:
-            db.execute("SET integer_division = true; SET preserve_insertion_order = true")
-            db.register("events", self._columns)
-            try:
-                return db.sql(f"SELECT TRY({expression}) AS value FROM events").to_arrow_table()["value"]
-            except duckdb.Error as cause:
-                raise InputError(f"DuckDB cannot evaluate `{expression}`: {cause}") from cause
+        if expression not in self._evaluated:
+            self._evaluated[expression] = evaluate(expression, self._columns)
+        return self._evaluated[expression]
+
+
+def evaluate(expression: str, rows: pa.Table) -> pa.ChunkedArray:
+    """An expression for each row, or null if it fails."""
+    with engine().cursor() as db:
+        db.execute("SET SESSION integer_division = true; SET preserve_insertion_order = true")
+        db.register("input_rows", rows)
+        try:
+            return db.sql(f"SELECT TRY({expression}) AS value FROM input_rows").to_arrow_table()["value"]
+        except duckdb.Error as cause:
+            raise InputError(f"DuckDB cannot evaluate `{expression}`: {cause}") from cause
+
+
+def value_at(aggregate: Aggregate, events: list[tuple[int, Any]], time_us: int, kind: pa.DataType) -> Any:
+    """An aggregate at a time, from the event times and values of all events that count then, the latest first."""
+    inside = [(event_us, value) for event_us, value in events if aggregate.covers(event_us, time_us)]
+    if aggregate.half_life_us is None:
+        return compute(aggregate, [value for _, value in inside], kind)
+    amounts = [(event_us, 1 if aggregate.function == "count" else value) for event_us, value in inside]
+    return decayed(amounts, time_us, aggregate.half_life_us)
 
 
 def compute(aggregate: Aggregate, values: list[Any], kind: pa.DataType) -> Any:
@@ -128,16 +145,16 @@ def compute(aggregate: Aggregate, values: list[Any], kind: pa.DataType) -> Any:
             with decimal.localcontext(decimal.Context(prec=38)):
                 return sum(values, decimal.Decimal(0))
         case "sum":
-            return _sum(values)
+            return exact_sum(values)
         case _ if not values:
             return None
         case "avg":
-            return _sum(values) / count
+            return exact_sum(values) / count
         case "variance" if not all(map(math.isfinite, values)):
             return math.nan
         case "variance":
             exact = [Fraction(value) for value in values]
-            return _nearest(count * sum(value * value for value in exact) - sum(exact) ** 2) / count**2
+            return nearest(count * sum(value * value for value in exact) - sum(exact) ** 2) / count**2
         case "min":
             return min(values, key=_ordered)
         case "max":
@@ -145,28 +162,34 @@ def compute(aggregate: Aggregate, values: list[Any], kind: pa.DataType) -> Any:
         case "percentile":
             rank = max(1, math.ceil(Fraction(str(aggregate.at)) * count))
             return sorted((_eight_bits(float(value)) for value in values), key=_ordered)[rank - 1]
-        case _:
+        case "mode":
+            return _by_count(values)[0][0]
+        case "top_k":
+            return [value for value, _ in _by_count(values)[: aggregate.k]]
+        case "histogram":
+            return [(_text(value), times) for value, times in _by_count(values)[: aggregate.k]]
+        case "last_k" if aggregate.unique:
+            first_of_each: dict[Any, Any] = {}
+            for value in values:
+                first_of_each.setdefault(_ordered(value), value)
+            return list(first_of_each.values())[: aggregate.k]
+        case "last_k":
             return values[: aggregate.k]
+    raise InputError(f"`{aggregate.function}` is not a function")
 
 
-def _sum(values: list[Any]) -> float:
-    if any(map(math.isnan, values)) or (math.inf in values and -math.inf in values):
-        return math.nan
-    if math.inf in values or -math.inf in values:
-        return math.inf if math.inf in values else -math.inf
-    try:
-        # `fsum` would round each integer first. An exact zero has no sign.
-        return (math.fsum(values) if values and isinstance(values[0], float) else float(sum(values))) + 0.0
-    except OverflowError:
-        # Also raised if only a part of the sum is too large.
-        return _nearest(sum(map(Fraction, values)))
+def _by_count(values: list[Any]) -> list[tuple[Any, int]]:
+    """Each value with its count: the most frequent first, and of equally frequent ones the least."""
+
+    def place(value: Any, times: int) -> tuple[int, Any]:
+        return -times, value.encode() if isinstance(value, str) else value
+
+    return sorted(Counter(values).items(), key=lambda counted: place(*counted))
 
 
-def _nearest(exact: Fraction | int) -> float:
-    try:
-        return float(exact)
-    except OverflowError:
-        return math.inf if exact > 0 else -math.inf
+def _text(value: str | int | bool) -> str:
+    """A value as the key of a histogram."""
+    return str(value).lower() if isinstance(value, bool) else str(value)
 
 
 def _eight_bits(value: float) -> float:
@@ -185,12 +208,20 @@ def _ordered(value: Any) -> Any:
     return bits if bits < 2**63 else 2**63 - 1 - bits
 
 
-def _result_type(function: str, values: pa.DataType) -> pa.DataType:
+def result_type(aggregate: Aggregate, values: pa.DataType) -> pa.DataType:
+    """The type of an aggregate of such values."""
+    function = aggregate.function
+    if aggregate.half_life_us is not None:
+        return pa.float64()
+    if function == "histogram":
+        return pa.map_(pa.string(), pa.int64())
     if function in ("count", "distinct") or (function == "sum" and pa.types.is_integer(values)):
         return pa.int64()
     if function == "sum" and pa.types.is_decimal(values):
         return pa.decimal128(38, values.scale)
-    return {"min": values, "max": values, "last_k": pa.list_(values)}.get(function, pa.float64())
+    if function in ("last_k", "top_k"):
+        return pa.list_(values)
+    return values if function in ("min", "max", "mode") else pa.float64()
 
 
 def _columns(events: View, log: Log) -> pa.Table:

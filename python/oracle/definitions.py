@@ -10,6 +10,7 @@ import yaml
 
 _SECONDS = {"d": 86_400, "h": 3_600, "m": 60, "s": 1}
 FUNCTIONS = ("count", "sum", "avg", "min", "max", "variance", "distinct", "percentile", "last_k")
+FUNCTIONS += ("top_k", "mode", "histogram")
 _DURATION = re.compile(r"(?:\d+(?:ms|us|[dhms]))+")
 _DURATION_PART = re.compile(r"(\d+)(ms|us|[dhms])")
 
@@ -32,12 +33,21 @@ class Aggregate:
     function: str
     value: str
     """A column, an expression, or `*`."""
-    window_us: int
+    window_us: int | None
+    """None for `all`."""
     where: str | None = None
     bucket: tuple[tuple[str, object], ...] = ()
     """Columns, each with the value that it must have."""
     at: float | None = None
     k: int | None = None
+    offset_us: int = 0
+    unique: bool = False
+    half_life_us: int | None = None
+
+    def covers(self, event_us: int, time_us: int) -> bool:
+        """Whether the window at a time has an event time."""
+        end_us = time_us - self.offset_us
+        return event_us < end_us and (self.window_us is None or end_us - self.window_us <= event_us)
 
 
 @dataclass(frozen=True)
@@ -72,6 +82,15 @@ class Use:
     alias: str
     spine_keys: tuple[str, ...]
     features: list[Column] = field(default_factory=list)
+    pool: str | None = None
+    """How the rows of a list of keys become one value."""
+
+
+@dataclass(frozen=True)
+class OnDemand:
+    name: str
+    expression: str
+    hidden: bool
 
 
 @dataclass(frozen=True)
@@ -81,6 +100,19 @@ class Service:
     """By alias."""
     outputs: list[tuple[str, Column]]
     """Alias and feature of each output column, in order."""
+    hidden: list[tuple[str, Column]] = field(default_factory=list)
+    """The same for the features that only keys and expressions read."""
+    on_demand: list[OnDemand] = field(default_factory=list)
+    views: dict[str, View] = field(default_factory=dict)
+    """All views of the file, by name. A target can read one that the service does not."""
+
+
+@dataclass(frozen=True)
+class Target:
+    """A label from later events: `VIEW.FEATURE`, at the time of the label plus `after`."""
+
+    feature: str
+    after: str
 
 
 def duration_us(text: str) -> int:
@@ -133,25 +165,37 @@ def _aggregates(raw: dict, entities: dict, views: dict[str, View]) -> View:
 
 
 def _expanded(raw: dict) -> list[Aggregate]:
-    """A feature for each bucket and window."""
+    """A feature for each bucket, window and offset."""
     functions = [function for function in FUNCTIONS if function in raw]
     if len(functions) != 1:
         raise InputError(f"aggregate `{raw['name']}` needs exactly one of {', '.join(FUNCTIONS)}")
     columns = sorted(raw.get("for_each", {}))
     return [
         Aggregate(
-            name="_".join([raw["name"].rstrip("_"), *map(_in_name, values), window]),
+            name="_".join([raw["name"].rstrip("_"), *map(_in_name, values), window, *_before(offset)]),
             function=functions[0],
             value=raw[functions[0]].strip(),
-            window_us=duration_us(window),
+            window_us=None if window == "all" else duration_us(window),
             where=raw.get("where"),
             bucket=tuple(zip(columns, values, strict=True)),
             at=raw.get("at"),
             k=raw.get("k"),
+            offset_us=duration_us(offset),
+            unique=raw.get("unique", False),
+            half_life_us=duration_us(raw["half_life"]) if "half_life" in raw else None,
         )
         for values in itertools.product(*(raw["for_each"][column] for column in columns))
-        for window in raw["over"]
+        for window in _listed(raw["over"])
+        for offset in _listed(raw.get("offset") or "0s")
     ]
+
+
+def _listed(one_or_many: str | list[str]) -> list[str]:
+    return one_or_many if isinstance(one_or_many, list) else [one_or_many]
+
+
+def _before(offset: str) -> list[str]:
+    return ["before", offset] if duration_us(offset) else []
 
 
 def _in_name(value: object) -> str:
@@ -166,19 +210,22 @@ def _column(raw: dict) -> Column:
 def _service(raw: dict, views: dict[str, View]) -> Service:
     uses: dict[str, Use] = {}
     outputs: list[tuple[str, Column]] = []
+    hidden: list[tuple[str, Column]] = []
     for item in raw["features"]:
         view, alias, spine_keys, wanted = _item(item, views)
-        use = uses.setdefault(alias, Use(view, alias, spine_keys))
-        if (use.view, use.spine_keys) != (view, spine_keys):
-            raise InputError(f"`{alias}` stands for two views or two sets of keys in service `{raw['name']}`")
+        options = item if isinstance(item, dict) else {}
+        use = uses.setdefault(alias, Use(view, alias, spine_keys, pool=options.get("pool")))
+        if (use.view, use.spine_keys, use.pool) != (view, spine_keys, options.get("pool")):
+            raise InputError(f"`{alias}` stands for two views, sets of keys or pools in service `{raw['name']}`")
         by_name = {feature.name: feature for feature in view.features}
         for name in wanted or by_name:
             feature = _known(by_name, name, f"feature of view `{view.name}`")
             if feature in use.features:
                 raise InputError(f"`{alias}.{name}` occurs twice in service `{raw['name']}`")
             use.features.append(feature)
-            outputs.append((alias, feature))
-    return Service(raw["name"], uses, outputs)
+            (hidden if options.get("hidden") else outputs).append((alias, feature))
+    on_demand = [OnDemand(one["name"], one["expression"], one.get("hidden", False)) for one in raw.get("on_demand", [])]
+    return Service(raw["name"], uses, outputs, hidden, on_demand, views)
 
 
 def _item(item: str | dict, views: dict[str, View]) -> tuple[View, str, tuple[str, ...], list[str]]:

@@ -28,7 +28,7 @@ def winners(view: View, log: Log, keys: list[pa.Array], times_us: pa.Array, mode
         names=[*names, "event", "created", "commit", "ordinal", "deleted", "number"],
     )
     labels = pa.table([*keys, times_us, _numbers(len(times_us))], names=[*names, "label_us", "label"])
-    with _engine().cursor() as connection:
+    with engine().cursor() as connection:
         connection.execute("SET preserve_insertion_order = true")
         connection.register("log_rows", rows)
         connection.register("labels", labels)
@@ -37,7 +37,7 @@ def winners(view: View, log: Log, keys: list[pa.Array], times_us: pa.Array, mode
 
 
 @functools.cache
-def _engine() -> duckdb.DuckDBPyConnection:
+def engine() -> duckdb.DuckDBPyConnection:
     """One engine for all queries. Starting it takes longer than a small query."""
     return duckdb.connect()
 
