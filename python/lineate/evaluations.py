@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import cached_property
+from numbers import Integral
 from typing import Any
 
 import pyarrow as pa
@@ -16,7 +17,7 @@ from ._progress import Progress
 from ._queries import RowsSource
 from ._rows import TableSource, source, stored_rows
 from ._upload import Source, file_source
-from .errors import InvalidError, LineateError, WrongTypeError, check_texts, unexpected
+from .errors import InvalidError, LineateError, ServerTooOldError, WrongTypeError, check_texts, unexpected
 from .predictions import _values
 from .statistics import Statistics
 from .training_set import TrainingSet, TrainingSetFacts, _Part
@@ -31,16 +32,22 @@ class Evaluation:
     """The version, `project/name@vN`."""
     test: str
     """The test set, likewise."""
+    split: str | None
+    """The part of the test set that was evaluated, unless it was all rows."""
     label: str
+    group: str | None
+    """The column that says which rows were ranked together."""
     outputs: str
     """The training set with the rows of the test set, and the outputs as the last column of its labels."""
     metrics: dict[str, float]
-    """Those of `accuracy`, `auc`, `brier`, `mae` and `rmse` that such labels and outputs have."""
+    """The metrics that such labels and outputs have, such as `auc` and `f1`. A `group` adds `ndcg@10` and `recall@10`,
+    or those of another `k`."""
     record: str
 
     def __init__(self, client: Client, message: Any) -> None:
         self._client = client
         self.model, self.test, self.label = message.model, message.test, message.label
+        self.split, self.group = message.split or None, message.group or None
         self.outputs, self.record = message.outputs, message.record
         self.metrics = dict(sorted(message.metrics.items()))
 
@@ -87,11 +94,13 @@ class Evaluation:
 
     def __repr__(self) -> str:
         metrics = ", ".join(f"{name} {_text.cell(value)}" for name, value in self.metrics.items())
-        return f"<Evaluation of {self.model} on {self.test}: {metrics}>"
+        part = f", {self.split}" if self.split else ""
+        return f"<Evaluation of {self.model} on {self.test}{part}: {metrics}>"
 
     def _repr_html_(self) -> str:
         table = _html.table(["Metric", "Value"], [[name, _text.cell(value)] for name, value in self.metrics.items()])
-        return _html.section(f"Evaluation of {self.model}", [("test set", self.test), ("label", self.label)], table)
+        facts = [("test set", self.test), ("split", self.split), ("label", self.label), ("group", self.group)]
+        return _html.section(f"Evaluation of {self.model}", [(name, fact) for name, fact in facts if fact], table)
 
 
 class _Outputs(TrainingSet):
@@ -102,14 +111,20 @@ class _Outputs(TrainingSet):
 
 
 def evaluate(
-    client: Client, model: str, test: str | TrainingSetFacts, outputs: Any, label: str, on_progress: Progress | None
+    client: Client,
+    model: str,
+    test: str | TrainingSetFacts,
+    outputs: Any,
+    label: str,
+    on_progress: Progress | None,
+    *,
+    group: str | None = None,
+    k: int | Sequence[int] = (),
 ) -> Evaluation:
     """Uploads the outputs, and has the server evaluate them."""
-    check_texts(label=label)
-    if isinstance(stored_rows(test), _Part):
-        raise InvalidError(
-            "a part of a split is no test set; make a training set of its labels with `store.training_set`"
-        )
+    check_texts(label=label, group=group)
+    rows = stored_rows(test)
+    split = rows._part if isinstance(rows, _Part) else None
     if not isinstance(test, str | TrainingSetFacts):
         raise unexpected(test, "a training set, or its name")
     content = _source(outputs)
@@ -118,15 +133,29 @@ def evaluate(
         test=test.removeprefix("dataset:") if isinstance(test, str) else test.name,
         label=label,
         outputs_name=content.name,
+        split=split,
+        group=group,
+        k=_cutoffs(k),
     )
     # A repetition is no further use of the test set.
     retry = Retry(client.connection, Retry.PATIENT_ATTEMPTS)
     while True:
         request.outputs_upload_id = client.upload(content, on_progress).upload_id
         try:
-            return Evaluation(client, client.connection.follow("Models.Evaluate", request, on_progress))
+            found = Evaluation(client, client.connection.follow("Models.Evaluate", request, on_progress))
         except LineateError as error:
             retry.wait_if_unavailable(error)
+            continue
+        if (found.split, found.group) != (split, group or None):
+            raise ServerTooOldError("the server has evaluated the outputs without their part and groups; upgrade it")
+        return found
+
+
+def _cutoffs(k: Any) -> list[int]:
+    listed = list(k) if isinstance(k, Iterable) else [k]
+    if not all(isinstance(one, Integral) and 0 < int(one) < 2**32 for one in listed):
+        raise InvalidError(f"`k` is {k!r}; expected how many rows of each group count, such as 10 or [1, 5, 10]")
+    return [int(one) for one in listed]
 
 
 def _source(outputs: Any) -> Source:

@@ -50,6 +50,9 @@ def test_the_metrics_are_those_of_scikit_learn_however_the_outputs_come(store, h
         "accuracy": metrics.accuracy_score(labels, scores >= 0.5),
         "auc": metrics.roc_auc_score(labels, scores),
         "brier": metrics.brier_score_loss(labels, scores),
+        "f1": metrics.f1_score(labels, scores >= 0.5),
+        "precision": metrics.precision_score(labels, scores >= 0.5),
+        "recall": metrics.recall_score(labels, scores >= 0.5),
         "mae": metrics.mean_absolute_error(labels, scores),
         "rmse": metrics.mean_squared_error(labels, scores) ** 0.5,
     }
@@ -76,8 +79,101 @@ def test_wrong_outputs_say_what_is_right(store, holdout):
         with pytest.raises(lineate.InvalidError, match=advice):
             store.evaluate(model, "holdout", outputs, label=label)
     parts = store.training_set(holdout.iloc[:, :3], "churn", name="parts", mode="event", split="key:80,20")
-    with pytest.raises(lineate.InvalidError, match="a part of a split is no test set"):
+    with pytest.raises(lineate.InvalidError, match="more outputs than the .* rows of the part `test` of parts@v1"):
         store.evaluate(model, parts.split("test"), scores, label="churned")
+
+
+def test_several_classes_have_the_macro_averages_of_scikit_learn(store, holdout):
+    random = np.random.default_rng(5)
+    # One class is never predicted, and another one is never right.
+    labels, outputs = random.choice(["a", "b", "c"], 1000), random.choice(["d", "b", "a"], 1000)
+    test = store.training_set(holdout.iloc[:, :2].assign(kind=labels), "churn", name="kinds", mode="event")
+    found = store.evaluate(version(store, "sorter"), test, outputs.tolist(), label="kind").metrics
+    shares = metrics.precision_recall_fscore_support(labels, outputs, average="macro", zero_division=0)
+    expected = dict(zip(["precision_macro", "recall_macro", "f1_macro"], shares, strict=False))
+    assert found == pytest.approx(expected | {"accuracy": metrics.accuracy_score(labels, outputs)}, rel=1e-12)
+
+
+@pytest.fixture(scope="module")
+def offers(store):
+    """Shuffled requests with 1 to 6 offers each, a few without a label. 300 of the 400 are in the test part."""
+    random = np.random.default_rng(53)
+    requests = random.permutation(np.repeat(np.arange(400), random.integers(1, 7, 400)))
+    rows = pd.DataFrame({"customer_id": requests % churn.CUSTOMERS, "request": [f"r{one}" for one in requests]})
+    rows["event_timestamp"] = [churn.day(-9 if one < 100 else -8) for one in requests]
+    rows["stars"] = random.choice([0, 1, 3, np.nan], len(rows), p=[0.6, 0.2, 0.15, 0.05])
+    rows["device"] = np.where(requests >= 340, "watch", "phone")
+    rows["brand"] = random.choice(["a", "b"], len(rows))
+    return store.training_set(rows, "churn", name="offers", mode="event", split=f"time:{churn.day(-8):%Y-%m-%d}")
+
+
+def of_rankings(rows, k):
+    """ndcg@k by scikit-learn, and recall@k as the mean over all orders of tied rows."""
+    ndcg, recall = [], []
+    for _, group in rows.dropna(subset="stars").groupby("request"):
+        stars, scores = group["stars"].to_numpy(float), group["score"].to_numpy()
+        # It refuses a single row. An irrelevant one in the last place changes nothing.
+        ndcg.append(metrics.ndcg_score([[*stars, 0]], [[*scores, -99]], k=k))
+        chances = [np.clip((k - (scores > one).sum()) / (scores == one).sum(), 0, 1) for one in scores[stars > 0]]
+        recall.append(np.mean(chances) if chances else 0)
+    return {f"ndcg@{k}": np.mean(ndcg), f"recall@{k}": np.mean(recall)}
+
+
+def test_rankings_of_a_test_split_have_the_ndcg_of_scikit_learn(store, offers):
+    model, test = version(store, "orderer"), offers.split("test")
+    rows = test.to_pandas()
+    rows["score"] = np.random.default_rng(1).integers(0, 3, len(rows)) / 4
+    result = store.evaluate(model, test, rows["score"], label="stars", group="request", k=[2, 10])
+    found = {name: value for name, value in result.metrics.items() if "@" in name}
+    assert found.keys() == {"ndcg@2", "recall@2", "ndcg@10", "recall@10"}
+    expected = of_rankings(rows, 2)
+    assert {name: found[name] for name in expected} == pytest.approx(expected, rel=1e-12)
+    assert (result.split, result.group, len(store.dataset(result.outputs))) == ("test", "request", len(rows))
+    for options, advice in (({"k": 3}, "`k` needs `group`"), ({"group": "stars"}, "makes no groups")):
+        with pytest.raises(lineate.InvalidError, match=advice):
+            store.evaluate(model, test, rows["score"], label="stars", **options)
+
+
+def test_a_gate_judges_whole_groups_of_its_part(store, offers):
+    def define(**more):
+        expect = ["ndcg@3 >= 0.3", "recall@1 >= current.recall@1"]
+        gate = lineate.Gate(test, label="stars", group="request", expect=expect, **more)
+        store.apply(lineate.Monitor("ranker@production", gate=gate), quiet=True)
+
+    test, train = offers.split("test"), offers.split("train")
+    stars = test.to_pandas()["stars"].fillna(0).to_numpy(float)
+    define(slices=["device"], uses=2)
+    good, bad, other = (version(store, "ranker") for _ in range(3))
+    # Another part is no evaluation for the gate, and no use of its labels.
+    store.evaluate(other, train, [0.5] * len(train), label="stars")
+    with pytest.raises(lineate.GateError, match=r'store.dataset\("offers@v1"\).split\("test"\)'):
+        store.promote(other, "production")
+    store.evaluate(good, test, stars, label="stars")
+    store.evaluate(bad, test, -stars, label="stars")
+    (result,) = store.check(good).results
+    assert {one.column for one in result.findings} == {"(uses)", "(all rows)", "device = phone"}
+    assert "not judged in 1 of the slices" in result.detail
+    store.promote(good, "production")
+    with pytest.raises(lineate.GateError, match="recall@1 >= current.recall@1 does not hold"):
+        store.promote(bad, "production")
+    define(slices=["brand"])
+    (result,) = store.check(good).results
+    assert result.state == "unknown"
+    assert any("only some rows of a group" in (one.detail or "") for one in result.findings)
+
+
+@pytest.mark.parametrize(
+    ("settings", "advice"),
+    [
+        ({"expect": "ndcg@5 > 0.5"}, "such as `group: request_id`"),
+        ({"expect": "f1 > 0.5", "group": "request"}, "`group` is only for"),
+        ({"expect": "f1 > 50"}, "between 0 and 1"),
+        ({"expect": "f1 > 0.5", "split": "train"}, "`test` or `validation`"),
+    ],
+)
+def test_a_gate_that_cannot_work_is_refused(store, settings, advice):
+    with pytest.raises(lineate.InvalidError, match=advice):
+        store.plan(lineate.Monitor("odd@production", gate=lineate.Gate("offers@v1", label="stars", **settings)))
 
 
 def scored_slices(errors, groups):

@@ -1,7 +1,7 @@
 //! Statistics of columns and of predictions (`docs/design/checks.md`).
 //!
 //! [`Values`] collects a column and returns its [`Profile`], whose [`Bins`] also count other rows. [`Drift`] compares two such counts.
-//! [`metrics`] compares outputs with labels. `reference` learns the limits of monitors.
+//! [`metrics`] compares outputs with labels, and [`ranking`] does so within groups. `reference` learns the limits of monitors.
 //!
 //! Invariants:
 //! - profiles and drift follow from exact counts, so they depend neither on chance nor on the order of the rows;
@@ -15,6 +15,7 @@ mod histogram;
 mod kind;
 pub mod metrics;
 mod profile;
+pub mod ranking;
 #[doc(hidden)]
 pub mod reference;
 

@@ -1,14 +1,53 @@
 //! How good the outputs of a model are. Each function takes pairs of a label and an output, and says why if it has no value.
 
+use std::collections::BTreeMap;
+
 /// A label, and what the model returned for it.
 pub type Pair = (f64, f64);
 /// A metric, or why there is none.
 pub type Measured = Result<f64, &'static str>;
 
+/// Why there are no metrics of the label 1.
+#[doc(hidden)]
+pub const NOT_BINARY: &str =
+    "it needs the classes 0 and 1; for others, expect `precision_macro`, `recall_macro` or `f1_macro`";
 /// Scores from here on predict the label 1.
 const THRESHOLD: f64 = 0.5;
 /// If all labels are 0 or 1, an output from here on is not taken for a further class.
 const MOST_CLASSES: f64 = 10.0;
+/// The most classes whose hits are counted.
+const COUNTED_CLASSES: usize = 1_000_000;
+
+/// The precision, recall and F1 of a class, or their means over classes. A share of no rows is 0, as in scikit-learn.
+#[derive(Debug, Clone, Copy, PartialEq)]
+#[non_exhaustive]
+pub struct ClassMetrics {
+    /// The share of the predictions of the class that are right.
+    pub precision: f64,
+    /// The share of the labels of the class that are predicted.
+    pub recall: f64,
+    /// The harmonic mean of both.
+    pub f1: f64,
+}
+
+/// How many rows have a class as their label, as their prediction, and as both.
+#[derive(Debug, Clone, Copy, Default)]
+struct Hits {
+    labelled: u64,
+    predicted: u64,
+    both: u64,
+}
+
+impl Hits {
+    fn metrics(&self) -> ClassMetrics {
+        let share = |part: u64, all: u64| part as f64 / all.max(1) as f64;
+        ClassMetrics {
+            precision: share(self.both, self.predicted),
+            recall: share(self.both, self.labelled),
+            f1: share(2 * self.both, self.labelled + self.predicted),
+        }
+    }
+}
 
 /// Whether outputs are scores for labels of 0 and 1, and not classes. Whole numbers are scores if one is negative or large, or if most
 /// are neither 0 nor 1.
@@ -21,14 +60,34 @@ pub fn are_scores(pairs: &[Pair]) -> bool {
 
 /// The share of the labels that are predicted. `are_scores` is that of all rows, also if these are only some.
 pub fn accuracy(pairs: &[Pair], are_scores: bool) -> Measured {
-    if !are_scores && pairs.iter().any(|(label, output)| label.fract() != 0.0 || output.fract() != 0.0) {
-        return Err("it needs classes, or scores for labels of 0 and 1");
+    check_classes(pairs, are_scores)?;
+    mean(pairs, |(label, output)| f64::from(u8::from(label == predicted(output, are_scores))))
+}
+
+/// The metrics of the label 1. `are_scores` is as for [`accuracy`].
+///
+/// # Errors
+/// There are other classes than 0 and 1, or none.
+pub fn of_positive_class(pairs: &[Pair], are_scores: bool) -> Result<ClassMetrics, &'static str> {
+    let hits = hits(pairs, are_scores)?;
+    if !hits.keys().all(|class| is_binary(f64::from_bits(*class))) {
+        return Err(NOT_BINARY);
     }
-    if are_scores && pairs.iter().any(|(_, output)| !(0.0..=1.0).contains(output)) {
-        return Err("it needs classes, or scores from 0 to 1");
-    }
-    let predicted = |output: f64| if are_scores { f64::from(u8::from(output >= THRESHOLD)) } else { output };
-    mean(pairs, |(label, output)| f64::from(u8::from(label == predicted(output))))
+    Ok(hits.get(&1_f64.to_bits()).copied().unwrap_or_default().metrics())
+}
+
+/// The means of the metrics of all classes that occur as a label or a prediction. `are_scores` is as for [`accuracy`].
+///
+/// # Errors
+/// There are no classes, or too many.
+pub fn of_all_classes(pairs: &[Pair], are_scores: bool) -> Result<ClassMetrics, &'static str> {
+    let classes: Vec<ClassMetrics> = hits(pairs, are_scores)?.values().map(Hits::metrics).collect();
+    let over_classes = |of: fn(&ClassMetrics) -> f64| sorted_mean(classes.iter().map(of).collect());
+    Ok(ClassMetrics {
+        precision: over_classes(|class| class.precision),
+        recall: over_classes(|class| class.recall),
+        f1: over_classes(|class| class.f1),
+    })
 }
 
 /// The chance that a label of 1 has a higher score than one of 0. Ties count half.
@@ -73,6 +132,44 @@ pub fn rmse(pairs: &[Pair]) -> Measured {
 /// a version passes (Ease.ML/CI).
 pub fn tolerance(rows: u64, uses: u32) -> f64 {
     (2.0 * ((f64::from(uses) + 1.0) * 2_f64.ln() + 100_f64.ln()) / rows as f64).sqrt()
+}
+
+/// A mean whose bits do not depend on the order of the values.
+pub(crate) fn sorted_mean(mut values: Vec<f64>) -> f64 {
+    values.sort_unstable_by(f64::total_cmp);
+    values.iter().sum::<f64>() / values.len() as f64
+}
+
+fn check_classes(pairs: &[Pair], are_scores: bool) -> Result<(), &'static str> {
+    if !are_scores && pairs.iter().any(|(label, output)| label.fract() != 0.0 || output.fract() != 0.0) {
+        return Err("it needs classes, or scores for labels of 0 and 1");
+    }
+    if are_scores && pairs.iter().any(|(_, output)| !(0.0..=1.0).contains(output)) {
+        return Err("it needs classes, or scores from 0 to 1");
+    }
+    Ok(())
+}
+
+fn predicted(output: f64, are_scores: bool) -> f64 {
+    if are_scores { f64::from(u8::from(output >= THRESHOLD)) } else { output }
+}
+
+/// The hits of each class, by the bits of its number. There is at least one class.
+fn hits(pairs: &[Pair], are_scores: bool) -> Result<BTreeMap<u64, Hits>, &'static str> {
+    check_classes(pairs, are_scores)?;
+    let mut classes: BTreeMap<u64, Hits> = BTreeMap::new();
+    for (label, output) in pairs {
+        // Adding zero makes both zeros the same.
+        let [wanted, found] = [*label, predicted(*output, are_scores)].map(|class| (class + 0.0).to_bits());
+        classes.entry(wanted).or_default().labelled += 1;
+        let of_prediction = classes.entry(found).or_default();
+        of_prediction.predicted += 1;
+        of_prediction.both += u64::from(wanted == found);
+        if classes.len() > COUNTED_CLASSES {
+            return Err("there are more than a million classes");
+        }
+    }
+    if classes.is_empty() { Err("there are no labels") } else { Ok(classes) }
 }
 
 fn is_binary(label: f64) -> bool {

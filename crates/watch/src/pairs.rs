@@ -11,9 +11,12 @@ use lineate_state::catalog::watches::Metric;
 use lineate_statistics::{
     Kind,
     metrics::{self, Measured, Pair},
+    ranking,
 };
 
 use crate::{Result, invalid, unreadable};
+
+const NOT_NUMBERS: &str = "it needs numbers, and the labels are text";
 
 /// Reads labels and outputs in the same way. Booleans are 0 and 1, and each text is a class of its own.
 #[derive(Default)]
@@ -72,13 +75,33 @@ impl Classes {
 
 impl Scorer {
     pub(crate) fn measure(self, metric: Metric, pairs: &[Pair]) -> Measured {
+        let positive = || metrics::of_positive_class(pairs, self.are_scores);
+        let all = || metrics::of_all_classes(pairs, self.are_scores);
         match metric {
             Metric::Accuracy => metrics::accuracy(pairs, self.are_scores),
-            _ if self.are_texts => Err("it needs numbers, and the labels are text"),
+            Metric::PrecisionMacro => all().map(|means| means.precision),
+            Metric::RecallMacro => all().map(|means| means.recall),
+            Metric::F1Macro => all().map(|means| means.f1),
+            Metric::Precision | Metric::Recall | Metric::F1 if self.are_texts => Err(metrics::NOT_BINARY),
+            _ if self.are_texts => Err(NOT_NUMBERS),
+            Metric::Precision => positive().map(|class| class.precision),
+            Metric::Recall => positive().map(|class| class.recall),
+            Metric::F1 => positive().map(|class| class.f1),
             Metric::Auc => metrics::auc(pairs),
             Metric::Brier => metrics::brier(pairs),
             Metric::Mae => metrics::mae(pairs),
             Metric::Rmse => metrics::rmse(pairs),
+            Metric::NdcgAt(_) | Metric::RecallAt(_) => Err("it needs a `group`"),
+        }
+    }
+
+    /// Computes a metric that [needs groups](Metric::needs_groups).
+    pub(crate) fn measure_groups(self, metric: Metric, groups: impl Iterator<Item = Vec<Pair>>) -> Measured {
+        match metric {
+            _ if self.are_texts => Err(NOT_NUMBERS),
+            Metric::NdcgAt(k) => ranking::ndcg(groups, k),
+            Metric::RecallAt(k) => ranking::recall(groups, k),
+            _ => Err("it is no metric of groups"),
         }
     }
 }

@@ -94,8 +94,10 @@ def _development(facts: Facts) -> Iterator[_Statement]:
         stated = f"The trainer has stated these metrics, which the store did not compute: {_pairs(model.metrics)}."
         yield stated, _record(model.record)
     for one in model.evaluations:
-        tested = f"At {shown_time(one.commit_time_us)}, the store compared its outputs with {one.label} of {one.test}"
-        yield f"{tested}: {_pairs(one.metrics)}.", _record(one.record)
+        rows = f"the part {one.split} of {one.test}" if one.split else one.test
+        ranked = f", ranked within each {one.group}" if one.group else ""
+        tested = f"At {shown_time(one.commit_time_us)}, the store compared its outputs with {one.label} of {rows}"
+        yield f"{tested}{ranked}: {_pairs(one.metrics)}.", _record(one.record)
     for watched in facts.reports:
         despite = f" It was promoted all the same, because: {watched.despite}" if watched.despite else ""
         yield f"{_outcome(watched)}{despite}", watched.source

@@ -129,7 +129,7 @@ def _of_monitor(watched: Watched) -> Iterator[_Passed]:
             watched,
         )
     columns = [one for one in findings if _is_column(one) and not (one.detail or "").startswith("not compared")]
-    quality = [finding for finding in findings if re.fullmatch(r"\((accuracy|auc|brier|mae|rmse) .*\)", finding.column)]
+    quality = [finding for finding in findings if re.fullmatch(r"\(\w+ [<>]=? .*\)", finding.column)]
     parts = {
         "monitor-2": (columns, "No watched feature is too often missing or out of range in two windows in a row"),
         "monitor-3": (columns, "No watched feature is too far from the training set in two windows in a row"),

@@ -36,6 +36,9 @@ def of_scikit_learn(kind: str, labels: np.ndarray, outputs: np.ndarray) -> dict[
     }
     if kind == "amounts":
         return found
+    decided, average, end = (outputs, "macro", "_macro") if kind == "classes" else (outputs >= 0.5, "binary", "")
+    shares = metrics.precision_recall_fscore_support(labels, decided, average=average, zero_division=0)
+    found |= {name + end: share for name, share in zip(("precision", "recall", "f1"), shares, strict=False)}
     if kind == "classes":
         return found | {"accuracy": metrics.accuracy_score(labels, outputs)}
     return found | {

@@ -75,4 +75,6 @@ fn is_same(present: &Gate, gate: &authored::Gate) -> bool {
     let test = VersionedName { name: present.test.clone(), version: Some(present.test_version) };
     (test.to_string(), &present.label, &present.expect, &present.slices, present.uses)
         == (gate.test.clone(), &gate.label, &gate.expect, &gate.slices, gate.uses)
+        && present.group == gate.group
+        && present.split == gate.split.as_deref().map(str::to_ascii_lowercase)
 }

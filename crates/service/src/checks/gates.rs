@@ -13,7 +13,7 @@ use lineate_state::{
 use lineate_types::{Hash, Name};
 use lineate_watch::{
     State,
-    gate::{self, EvaluationRequest, OnWithdrawnRows, Trial},
+    gate::{self, EvaluationOptions, EvaluationRequest, OnWithdrawnRows, Trial},
 };
 
 use super::message;
@@ -38,6 +38,10 @@ pub fn evaluate(app: &App, request: EvaluateModelRequest) -> Result<Events<Evalu
     if test.draft.project != *project {
         return Err(Error::Invalid(format!("the test set must be in the project of the model, `{project}`")));
     }
+    let mut options = EvaluationOptions::default();
+    options.split = Some(request.split).filter(|part| !part.is_empty());
+    options.group = Some(request.group).filter(|column| !column.is_empty());
+    options.k = request.k;
     let request =
         EvaluationRequest { model, test, label: request.label, outputs: (upload, request.outputs_name) };
     let worker = app.clone();
@@ -46,7 +50,7 @@ pub fn evaluate(app: &App, request: EvaluateModelRequest) -> Result<Events<Evalu
         |progress| async move {
             Ok(evaluation(
                 &worker,
-                &gate::evaluate(worker.node(), worker.principal(), request, progress).await?,
+                &gate::evaluate_with(worker.node(), worker.principal(), request, options, progress).await?,
             ))
         },
         |progress| EvaluateModelEvent { event: Some(Event::Progress(progress)) },
@@ -186,6 +190,8 @@ fn evaluation(app: &App, state: &EvaluationState) -> Evaluation {
         test,
         outputs,
         label: draft.label.clone(),
+        split: draft.split.clone().unwrap_or_default(),
+        group: draft.group.clone().unwrap_or_default(),
         metrics: draft
             .metrics
             .iter()

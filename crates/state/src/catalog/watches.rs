@@ -125,6 +125,12 @@ pub struct Gate {
     /// How many versions may be evaluated on these labels.
     #[n(5)]
     pub uses: Option<u32>,
+    /// The column whose values make the groups of `ndcg@k` and `recall@k`. Since level 11.
+    #[n(6)]
+    pub group: Option<String>,
+    /// The part of the test set's split that counts. `None` for all rows. Since level 11.
+    #[n(7)]
+    pub split: Option<String>,
 }
 
 /// A watch that is added, replaced or removed. Since level 6.
@@ -175,6 +181,14 @@ impl Watch {
         !matches!(self, Self::View(ViewWatch { fresh: None, .. }))
     }
 
+    /// Whether it has a metric, or a setting of a gate, that earlier levels lack.
+    pub(crate) fn needs_level_11(&self) -> bool {
+        let Self::Monitor(Monitor { expect, gate, .. }) = self else { return false };
+        let all = expect.iter().chain(gate.iter().flat_map(|gate| &gate.expect));
+        all.flat_map(Expectation::metrics).any(|metric| !Metric::ALL.contains(&metric))
+            || gate.as_ref().is_some_and(|gate| gate.group.is_some() || gate.split.is_some())
+    }
+
     /// What it says, a line for each setting.
     pub fn lines(&self) -> Vec<String> {
         let list = |key: &str, items: Vec<String>| {
@@ -207,9 +221,11 @@ impl Watch {
                     list("limits", monitor.limits.iter().map(limit).collect()),
                     list("ignore", monitor.ignore.clone()),
                 ];
-                if let Some(Gate { test, test_version, label, expect, slices, uses }) = &monitor.gate {
+                if let Some(Gate { test, test_version, label, expect, slices, uses, group, split }) = &monitor.gate {
                     lines.extend([
                         Some(format!("gate: `{label}` of {test}@v{test_version}")),
+                        split.as_ref().map(|part| format!("gate split: {part}")),
+                        group.as_ref().map(|column| format!("gate group: {column}")),
                         expected("gate expects", expect),
                         list("gate slices", slices.clone()),
                         uses.map(|uses| format!("gate uses: {uses}")),

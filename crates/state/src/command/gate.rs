@@ -24,6 +24,12 @@ pub struct Evaluate {
     /// The metrics, as decimal text.
     #[n(4)]
     pub metrics: Vec<(String, String)>,
+    /// The part of the test set's split that was evaluated. `None` for all rows. Since level 11.
+    #[n(5)]
+    pub split: Option<String>,
+    /// The column whose values make the groups of the metrics of rankings, if there are any. Since level 11.
+    #[n(6)]
+    pub group: Option<String>,
 }
 
 /// A promotion with the report of its gate. It is refused if the gate or the version with the alias has changed since.

@@ -5,7 +5,7 @@ mod reference;
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Float64Array, Int64Array, StringArray, UInt64Array};
-use lineate_statistics::{Drift, Kind, Profile, Summary, Values, histogram, limit, metrics, usual};
+use lineate_statistics::{Drift, Kind, Profile, Summary, Values, histogram, limit, metrics, ranking, usual};
 use proptest::{prelude::*, test_runner::RngSeed};
 
 fn floats(values: impl IntoIterator<Item = f64>) -> ArrayRef {
@@ -134,4 +134,45 @@ fn metrics_are_those_of_the_textbook() {
     let classes = [(1.0, 2.0), (0.0, 0.0)];
     assert_eq!(metrics::accuracy(&classes, metrics::are_scores(&classes)), Ok(0.5));
     assert!(metrics::auc(&[(1.0, 0.2), (1.0, 0.3)]).is_err() && metrics::brier(&classes).is_err());
+}
+
+#[test]
+fn a_share_of_no_rows_is_zero_and_other_classes_need_the_mean() {
+    let all = |found: metrics::ClassMetrics| [found.precision, found.recall, found.f1];
+    let scores = [(1.0, 0.5), (1.0, 0.49), (1.0, 0.1), (-0.0, 0.9)];
+    assert_eq!(metrics::of_positive_class(&scores, true).map(all), Ok([0.5, 1.0 / 3.0, 0.4]));
+    for pair in [(0.0, 0.0), (1.0, 0.0), (0.0, 1.0)] {
+        assert_eq!(metrics::of_positive_class(&[pair], false).map(all), Ok([0.0; 3]));
+    }
+    // The class 3 is only predicted, and the class 2 never.
+    let classes = [(0.0, -0.0), (1.0, 1.0), (1.0, 3.0), (2.0, 3.0)];
+    assert!(metrics::of_positive_class(&classes, false).is_err());
+    let means = metrics::of_all_classes(&classes, false).expect("classes");
+    assert_eq!((means.precision, means.recall), (0.5, 0.375));
+    assert_near(Some(means.f1), 5.0 / 12.0);
+}
+
+#[test]
+fn tied_rows_share_their_places_in_any_order() {
+    let tied = vec![(0.0, 0.9), (2.0, 0.0), (0.0, -0.0), (1.0, 0.0), (1.0, -0.5)];
+    let groups = [tied, vec![(0.0, 0.3), (0.0, 0.1)], vec![(3.0, 0.2)]];
+    let second = 1.0 / 3_f64.log2();
+    assert_near(ranking::ndcg(groups.iter().cloned(), 2).ok(), (second / (2.0 + second) + 1.0) / 3.0);
+    assert_near(ranking::recall(groups.iter().cloned(), 2).ok(), (2.0 / 9.0 + 1.0) / 3.0);
+    assert_near(ranking::recall(groups.iter().cloned(), u32::MAX).ok(), 2.0 / 3.0);
+    let reversed = groups.iter().rev().map(|rows| rows.iter().rev().copied().collect::<Vec<_>>());
+    assert_eq!(ranking::ndcg(reversed, 3), ranking::ndcg(groups.iter().cloned(), 3));
+}
+
+#[test]
+fn rankings_that_say_nothing_about_a_model_have_no_metric() {
+    for groups in [
+        vec![],
+        vec![vec![(1.0, 0.2)], vec![(0.0, 0.3)]],
+        vec![vec![(1.0, 0.2), (1.0, 0.3)]],
+        vec![vec![(1.0, 0.2), (-1.0, 0.3)]],
+        vec![vec![(f64::MAX, 0.2), (f64::MAX, 0.1), (0.0, 0.3)]],
+    ] {
+        assert!(ranking::ndcg(groups.iter().cloned(), 2).is_err(), "{groups:?}");
+    }
 }

@@ -14,6 +14,17 @@ pub enum Metric {
     Brier,
     Mae,
     Rmse,
+    /// Of the label 1. Since level 11, like all that follow.
+    Precision,
+    Recall,
+    F1,
+    /// The mean over all classes.
+    PrecisionMacro,
+    RecallMacro,
+    F1Macro,
+    /// Of the `k` rows of each group that have the highest outputs.
+    NdcgAt(u32),
+    RecallAt(u32),
 }
 
 /// A comparison of a metric with a number, or with a metric of the current version plus a number.
@@ -55,10 +66,15 @@ impl Operator {
 }
 
 impl Metric {
-    /// All of them.
+    /// Those that every level has.
     pub const ALL: [Self; 5] = [Self::Accuracy, Self::Auc, Self::Brier, Self::Mae, Self::Rmse];
 
-    /// Its name.
+    /// Those of the label 1.
+    pub const BINARY: [Self; 3] = [Self::Precision, Self::Recall, Self::F1];
+    /// Their means over all classes.
+    pub const MACRO: [Self; 3] = [Self::PrecisionMacro, Self::RecallMacro, Self::F1Macro];
+
+    /// Its name, with the letter `k` for the number that it is displayed with.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Accuracy => "accuracy",
@@ -66,18 +82,55 @@ impl Metric {
             Self::Brier => "brier",
             Self::Mae => "mae",
             Self::Rmse => "rmse",
+            Self::Precision => "precision",
+            Self::Recall => "recall",
+            Self::F1 => "f1",
+            Self::PrecisionMacro => "precision_macro",
+            Self::RecallMacro => "recall_macro",
+            Self::F1Macro => "f1_macro",
+            Self::NdcgAt(_) => "ndcg@k",
+            Self::RecallAt(_) => "recall@k",
         }
     }
 
+    /// Whether it judges the order of the rows within groups.
+    pub const fn needs_groups(self) -> bool {
+        matches!(self, Self::NdcgAt(_) | Self::RecallAt(_))
+    }
+
     fn named(name: &str) -> Result<Self, String> {
-        let found = Self::ALL.into_iter().find(|metric| metric.as_str() == name);
-        found.ok_or_else(|| {
-            format!("`{name}` is not a metric; there are {}", Self::ALL.map(Self::as_str).join(", "))
-        })
+        let k = |text: &str| {
+            let k = text.parse::<u32>().ok().filter(|k| *k > 0);
+            k.ok_or_else(|| format!("`{name}`: write after `@` how many rows of each group count, as in `ndcg@10`"))
+        };
+        let plain = || Self::ALL.into_iter().chain(Self::BINARY).chain(Self::MACRO);
+        match name.split_once('@') {
+            Some(("ndcg", text)) => k(text).map(Self::NdcgAt),
+            Some(("recall", text)) => k(text).map(Self::RecallAt),
+            _ => plain().find(|metric| metric.as_str() == name).ok_or_else(|| {
+                let names: Vec<&str> = plain().map(Self::as_str).collect();
+                format!("`{name}` is not a metric; there are {}, ndcg@k and recall@k", names.join(", "))
+            }),
+        }
+    }
+}
+
+impl fmt::Display for Metric {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NdcgAt(k) => write!(f, "ndcg@{k}"),
+            Self::RecallAt(k) => write!(f, "recall@{k}"),
+            plain => f.write_str(plain.as_str()),
+        }
     }
 }
 
 impl Expectation {
+    /// The metrics on both of its sides.
+    pub fn metrics(&self) -> impl Iterator<Item = Metric> + use<> {
+        [self.metric].into_iter().chain(self.current)
+    }
+
     /// Whether a value of the metric meets a limit.
     pub fn is_met(&self, value: f64, limit: f64) -> bool {
         match self.operator {
@@ -119,8 +172,8 @@ impl TryFrom<String> for Expectation {
 
 impl fmt::Display for Expectation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} ", self.metric.as_str(), self.operator.as_str())?;
-        match (self.current.map(Metric::as_str), self.number) {
+        write!(f, "{} {} ", self.metric, self.operator.as_str())?;
+        match (self.current, self.number) {
             (None, number) => write!(f, "{number}"),
             (Some(current), 0.0) => write!(f, "current.{current}"),
             (Some(current), number) if number < 0.0 => write!(f, "current.{current} - {}", -number),
@@ -156,6 +209,9 @@ mod tests {
             "brier <= current.brier + 0.005",
             "mae < current.rmse",
             "auc > current.auc - 0.01",
+            "f1_macro > 0.5",
+            "recall >= current.recall@5",
+            "ndcg@10 >= current.ndcg@10 - 0.01",
         ] {
             assert_eq!(text.parse::<Expectation>().map(|read| read.to_string()).as_deref(), Ok(text));
         }
@@ -163,7 +219,7 @@ mod tests {
             "AUC>=.70".parse::<Expectation>().map(|read| read.to_string()).as_deref(),
             Ok("auc >= 0.7")
         );
-        for text in ["auc", "auc = 1", "f1 > 0", "auc > nan", "auc > current.auc * 2", "0.7 <= auc"] {
+        for text in ["auc", "auc = 1", "f2 > 0", "ndcg > 0", "ndcg@0 > 0", "ndcg@k > 0", "auc@3 > 0", "auc > nan", "auc > current.auc * 2", "0.7 <= auc"] {
             assert!(text.parse::<Expectation>().is_err(), "{text}");
         }
     }

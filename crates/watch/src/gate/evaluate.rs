@@ -2,7 +2,10 @@
 //!
 //! They are a training set with the service and the snapshot of the test set. So it has the same features, and erasures reach it.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use arrow::{
     array::{ArrayRef, RecordBatch},
@@ -21,13 +24,20 @@ use lineate_state::{
     command::{Command, Evaluate},
     meta::{DatasetState, EvaluationState, ModelState},
 };
-use lineate_training::{DatasetRequest, DatasetRows};
+use lineate_training::DatasetRequest;
 use lineate_types::{Name, NodeRef, Principal, VersionedName, limits};
 
-use super::scored::{ALL_ROWS, MOST_ROWS, Scored, position_of, read_column};
+use super::{
+    scored::{ALL_ROWS, MOST_ROWS, Scored},
+    test_rows::{self, TestRows, position_of},
+};
 use crate::{Result, blocking, invalid, models, unreadable};
 
 const OUTPUT: &str = "output";
+/// How many rows of each group count, unless the caller says.
+const DEFAULT_K: u32 = 10;
+/// The most values of `k` in one evaluation.
+const MOST_KS: usize = 16;
 
 /// An evaluation to compute.
 pub struct EvaluationRequest {
@@ -41,6 +51,33 @@ pub struct EvaluationRequest {
     pub outputs: (Arc<Upload>, String),
 }
 
+/// Which rows are evaluated, and how they are ranked.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct EvaluationOptions {
+    /// The part of the test set's split that the outputs are for. `None` for all rows.
+    pub split: Option<String>,
+    /// The column that says which rows are ranked together. It adds `ndcg@k` and `recall@k`.
+    pub group: Option<String>,
+    /// The values of `k`. Empty means 10.
+    pub k: Vec<u32>,
+}
+
+impl EvaluationOptions {
+    /// The metrics of rankings that are asked for.
+    fn rankings(&self) -> Result<Vec<Metric>> {
+        let given: BTreeSet<u32> = self.k.iter().copied().collect();
+        if given.contains(&0) || given.len() > MOST_KS {
+            return Err(invalid(format!("`k` must be at least 1, and can have up to {MOST_KS} values")));
+        }
+        if self.group.is_none() && !given.is_empty() {
+            return Err(invalid("`k` needs `group`, the column that says which rows are ranked together"));
+        }
+        let default = (self.group.is_some() && given.is_empty()).then_some(DEFAULT_K);
+        Ok(given.into_iter().chain(default).flat_map(|k| [Metric::NdcgAt(k), Metric::RecallAt(k)]).collect())
+    }
+}
+
 /// Evaluates a version. A repetition adds another training set, and no use of the test set.
 ///
 /// # Errors
@@ -51,11 +88,33 @@ pub async fn evaluate(
     request: EvaluationRequest,
     progress: OnProgress,
 ) -> Result<EvaluationState> {
+    evaluate_with(node, principal, request, EvaluationOptions::default(), progress).await
+}
+
+/// Like [`evaluate`], for one part of a split, or with the metrics of rankings.
+///
+/// # Errors
+/// Also if the test set lacks the part, if its groups have no such metrics, or if a node runs an earlier release.
+pub async fn evaluate_with(
+    node: &Node,
+    principal: &Principal,
+    request: EvaluationRequest,
+    options: EvaluationOptions,
+    progress: OnProgress,
+) -> Result<EvaluationState> {
     let EvaluationRequest { model, test, label, outputs: (upload, path) } = request;
-    let (reader, set, name, file) = (node.clone(), test.clone(), label.clone(), path.clone());
-    let outputs =
-        blocking(move || checked_outputs(&reader, &set, &name, &ForeignFile::open_as(upload.path(), &file)?))
-            .await?;
+    let rankings = options.rankings()?;
+    if options.split.is_some() || options.group.is_some() {
+        node.records().require_evaluation_options().await?;
+    }
+    let (reader, set, name, asked) = (node.clone(), test.clone(), label.clone(), options.clone());
+    let (rows, outputs) = blocking(move || {
+        let rows = TestRows::new(&reader, &set, asked.split.as_deref())?;
+        let outputs = checked_outputs(&rows, &name, &asked, &ForeignFile::open_as(upload.path(), &path)?)?;
+        Ok((rows, outputs))
+    })
+    .await?;
+    let EvaluationOptions { split, group, .. } = options;
     let draft = &test.draft;
     let stem: String = model.draft.name.as_str().chars().take(50).collect();
     let name = Name::new(format!("{}_evaluation", stem.trim_end_matches('_')))
@@ -64,8 +123,8 @@ pub async fn evaluate(
         project: Some(draft.project.clone()),
         name: name.clone(),
         service: VersionedName { name: draft.service.clone(), version: Some(draft.service_version) },
-        spine: upload_labels(node, &test, outputs).await?,
-        spine_path: format!("outputs of {} on {}@v{}", models::title(&model), draft.name, test.version),
+        spine: upload_labels(node, rows, outputs).await?,
+        spine_path: format!("outputs of {} on {}", models::title(&model), test_rows::title(&test, split.as_deref())),
         time_column: draft.spine.time_column.clone(),
         mode: draft.mode,
         snapshot: Some(draft.snapshot),
@@ -81,9 +140,13 @@ pub async fn evaluate(
             .link(principal, LinkRequest { from, role, to, columns, certainty: Certainty::Claimed, foreign })
             .await?;
     }
-    let (reader, name, outputs) = (node.clone(), label.clone(), stored.record);
-    let metrics = blocking(move || metrics(&Scored::read(&reader, &stored, &name, &[])?)).await?;
-    let evaluate = Evaluate { model: model.record, test: test.record, outputs, label, metrics };
+    let (reader, name, by, outputs) = (node.clone(), label.clone(), group.clone(), stored.record);
+    let metrics = blocking(move || {
+        let (scored, _) = Scored::of_stored(&TestRows::new(&reader, &stored, None)?, &name, by.as_deref())?;
+        metrics(&scored, &rankings)
+    })
+    .await?;
+    let evaluate = Evaluate { model: model.record, test: test.record, outputs, label, metrics, split, group };
     node.records().of_watch(&principal.into(), &[], |_| Command::Evaluate(evaluate)).await?;
     let recorded = node.meta().read().evaluations().iter().rfind(|one| one.draft.outputs == outputs).cloned();
     Ok(recorded.ok_or_else(|| {
@@ -92,8 +155,14 @@ pub async fn evaluate(
 }
 
 /// Reads the outputs, and checks them before anything is stored. Blocks.
-fn checked_outputs(node: &Node, test: &DatasetState, label: &str, file: &ForeignFile) -> Result<ArrayRef> {
-    let (rows, title) = (test.draft.rows, format!("{}@v{}", test.draft.name, test.version));
+fn checked_outputs(
+    tested: &TestRows,
+    label: &str,
+    options: &EvaluationOptions,
+    file: &ForeignFile,
+) -> Result<ArrayRef> {
+    let test = &tested.set;
+    let (rows, title) = (tested.count(), test_rows::title(test, options.split.as_deref()));
     if rows > MOST_ROWS || rows == 0 {
         return Err(invalid(format!("{title} has {rows} rows, and a test set has 1 to {MOST_ROWS}")));
     }
@@ -133,14 +202,14 @@ fn checked_outputs(node: &Node, test: &DatasetState, label: &str, file: &Foreign
         )));
     }
     for ((position, name), sent) in beside {
-        if let Some(row) = first_difference(&joined(&read_column(node, test, position)?)?, &joined(&sent)?) {
+        if let Some(row) = first_difference(&joined(&tested.column(position)?)?, &joined(&sent)?) {
             return Err(invalid(format!(
                 "row {} of the outputs has another `{name}` than that of {title}; outputs are matched by position, so keep the order of the test set",
                 row + 1
             )));
         }
     }
-    metrics(&Scored::of(&read_column(node, test, position)?, &parts)?.0)?;
+    metrics(&Scored::of(tested, label, options.group.as_deref(), &parts)?.0, &options.rankings()?)?;
     joined(&parts)
 }
 
@@ -154,26 +223,32 @@ fn first_difference(stored: &ArrayRef, sent: &ArrayRef) -> Option<usize> {
     distinct(stored, &cast(sent, kind).ok()?).ok()?.values().set_indices().next()
 }
 
-/// All metrics that labels and outputs of this kind have, as decimal text.
-fn metrics(scored: &Scored) -> Result<Vec<(String, String)>> {
-    let measured = |metric: Metric| {
-        Some((metric.as_str().to_owned(), scored.measure(metric, ALL_ROWS).ok()?.to_string()))
-    };
-    let metrics: Vec<_> = Metric::ALL.into_iter().filter_map(measured).collect();
-    if metrics.is_empty() { Err(invalid("no row of the test set has a label")) } else { Ok(metrics) }
+/// All metrics that labels and outputs of this kind have, and those of `rankings`, as decimal text.
+fn metrics(scored: &Scored, rankings: &[Metric]) -> Result<Vec<(String, String)>> {
+    let measure = |metric: Metric| scored.measure(metric, ALL_ROWS).map(|value| (metric.to_string(), value.to_string()));
+    let of_classes = if measure(Metric::F1).is_ok() { Metric::BINARY } else { Metric::MACRO };
+    let mut metrics: Vec<_> =
+        Metric::ALL.into_iter().chain(of_classes).filter_map(|metric| measure(metric).ok()).collect();
+    if metrics.is_empty() {
+        return Err(invalid("no row of the test set has a label"));
+    }
+    for metric in rankings {
+        metrics.push(measure(*metric).map_err(|why| invalid(format!("there is no `{metric}`: {why}")))?);
+    }
+    Ok(metrics)
 }
 
 /// Uploads the labels of the test set, with the outputs as their last column.
-async fn upload_labels(node: &Node, test: &DatasetState, outputs: ArrayRef) -> Result<u64> {
+async fn upload_labels(node: &Node, tested: TestRows, outputs: ArrayRef) -> Result<u64> {
     let mut name = OUTPUT.to_owned();
-    while test.draft.columns.iter().any(|column| column.name == name) {
+    while tested.set.draft.columns.iter().any(|column| column.name == name) {
         name.insert_str(0, "model_");
     }
-    let (node, test, runtime) = (node.clone(), test.clone(), tokio::runtime::Handle::current());
+    let (node, runtime) = (node.clone(), tokio::runtime::Handle::current());
     blocking(move || {
-        let labels =
-            DatasetRows::new(&node, &test)?.select((0..test.draft.spine.columns as usize).collect())?;
-        let fields = labels.schema().fields().iter().cloned().chain([Arc::new(Field::new(
+        let positions: Vec<usize> = (0..tested.set.draft.spine.columns as usize).collect();
+        let (of_labels, labels) = (tested.schema(positions.clone())?, tested.batches(positions)?);
+        let fields = of_labels.fields().iter().cloned().chain([Arc::new(Field::new(
             name,
             outputs.data_type().clone(),
             true,
@@ -183,6 +258,9 @@ async fn upload_labels(node: &Node, test: &DatasetState, outputs: ArrayRef) -> R
         let (mut sink, mut done) = (runtime.block_on(node.writes().upload())?, 0);
         for batch in labels {
             let batch = batch?;
+            if batch.num_rows() == 0 {
+                continue;
+            }
             let columns = batch.columns().iter().cloned().chain([outputs.slice(done, batch.num_rows())]);
             done += batch.num_rows();
             RecordBatch::try_new(schema.clone(), columns.collect())

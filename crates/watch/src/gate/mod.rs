@@ -1,7 +1,9 @@
 //! The gate of promotions. [`evaluate`] stores the outputs of a version on a test set, and [`try_gate`] holds them against the expectations.
 
 mod evaluate;
+mod groups;
 mod scored;
+mod test_rows;
 
 use std::collections::BTreeSet;
 
@@ -11,15 +13,18 @@ use lineate_node::{
     impact::{WithdrawnInput, upstream, withdrawals_behind},
 };
 use lineate_state::{
-    catalog::watches::{Expectation, Gate},
+    catalog::watches::{Expectation, Gate, Metric},
     meta::{DatasetState, EvaluationState, ModelState},
 };
 use lineate_statistics::metrics::tolerance;
 use lineate_types::{Hash, Name, TimestampUs, VersionedName};
 use serde::{Deserialize, Serialize};
 
-pub use self::evaluate::{EvaluationRequest, evaluate};
-use self::scored::{ALL_ROWS, Scored, position_of};
+pub use self::evaluate::{EvaluationOptions, EvaluationRequest, evaluate, evaluate_with};
+use self::{
+    scored::{ALL_ROWS, Scored},
+    test_rows::{check_part, position_of},
+};
 use crate::{CheckResult, Finding, Result, State, models};
 
 /// The most findings of a report. Those that have passed are left out first.
@@ -172,14 +177,14 @@ fn judge_outputs(
     let Judgement { findings, obstacles, passed, warnings } = judgement;
     let wanted = VersionedName { name: gate.test.clone(), version: Some(gate.test_version) };
     let test = node.records().dataset(&model.draft.project, &wanted)?;
-    position_of(&test, &gate.label)?;
+    [&gate.label].into_iter().chain(&gate.group).try_for_each(|name| position_of(&test, name).map(drop))?;
+    gate.split.iter().try_for_each(|part| check_part(&test, part))?;
+    let tested = test_rows::title(&test, gate.split.as_deref());
     let withdrawn = withdrawals_behind(node.meta(), test.record);
     warnings.extend(withdrawn.iter().map(|input| format!("the test set was {}", made_from(input))));
     let evaluations = node.meta().read().evaluations().to_vec();
     let scored = |model: &ModelState| {
-        let is_it = |one: &&EvaluationState| {
-            (one.draft.model, one.draft.test, &one.draft.label) == (model.record, test.record, &gate.label)
-        };
+        let is_it = |one: &&EvaluationState| one.draft.model == model.record && is_of_gate(one, &test, gate);
         let outputs = evaluations
             .iter()
             .rev()
@@ -188,11 +193,12 @@ fn judge_outputs(
         let outputs = outputs.ok_or_else(|| {
             let (title, label) = (models::title(model), &gate.label);
             let label = Name::new(label).map_or_else(|_| format!("'{}'", label.replace('\'', r"'\''")), |name| name.to_string());
+            let split = gate.split.as_ref().map(|part| format!(" --split {part}")).unwrap_or_default();
             crate::invalid(format!(
-                "{title} was not evaluated on {wanted}; run `lineate model evaluate {title} --test {wanted} --label {label} --outputs FILE`"
+                "{title} was not evaluated on {tested}; run `lineate model evaluate {title} --test {wanted}{split} --label {label} --outputs FILE`"
             ))
         })?;
-        Scored::read(node, &outputs, &gate.label, &gate.slices)
+        Scored::read(node, &outputs, gate)
     };
     let is_needed = gate.expect.iter().any(|expectation| expectation.current.is_some());
     let scored_rival = |record: Hash| {
@@ -204,7 +210,7 @@ fn judge_outputs(
         obstacles.push(error.to_string());
         None
     });
-    let uses = uses(node, &evaluations, &test, &gate.label);
+    let uses = uses(node, &evaluations, &test, gate);
     let is_left = gate.uses.is_none_or(|most| uses <= most);
     let of_uses = |detail: &str| {
         Finding::new(USES, State::of(is_left), detail).measured(
@@ -217,26 +223,37 @@ fn judge_outputs(
         findings.push(of_uses("too many versions were evaluated on these labels; choose a new test set"));
     }
     let own = scored(model)?;
+    // The first version has none to be compared with.
+    let applies = |expectation: &&Expectation| expectation.current.is_none() || current.is_some();
+    let mut with_few_groups = 0;
     for slice in own.slices() {
-        // The first version has none to be compared with.
-        let expect =
-            gate.expect.iter().filter(|expectation| expectation.current.is_none() || current.is_some());
+        let has_few_groups = own.has_few_groups(slice);
+        with_few_groups += usize::from(has_few_groups);
+        let is_judged = |expectation: &&Expectation| !(has_few_groups && expectation.metrics().any(Metric::needs_groups));
+        let expect = gate.expect.iter().filter(applies).filter(is_judged);
         findings.extend(expect.map(|expectation| finding(expectation, slice, &own, current.as_ref())));
     }
     let rows = own.rows();
     if is_left {
-        let tolerance = tolerance(rows, gate.uses.unwrap_or(uses));
-        findings.push(of_uses(&format!("a difference of accuracies is certain to ±{tolerance:.3}")));
+        // The rows of a group are not independent, so each group is one sample.
+        let (what, samples) = own.groups().map_or(("accuracies", rows), |groups| ("metrics of groups", groups));
+        let tolerance = tolerance(samples, gate.uses.unwrap_or(uses));
+        findings.push(of_uses(&format!("a difference of {what} is certain to ±{tolerance:.3}")));
     }
+    let groups = own.groups().map(|groups| format!(" in {groups} groups")).unwrap_or_default();
     *passed = match own.slices().count() - 1 {
-        0 if gate.slices.is_empty() => format!("{rows} rows of {wanted}"),
-        0 => format!("{rows} rows of {wanted}; no slice was judged, because none has 100 rows"),
-        slices => format!("{rows} rows of {wanted}, and {slices} slices"),
+        0 if gate.slices.is_empty() => format!("{rows} rows{groups} of {tested}"),
+        0 => format!("{rows} rows{groups} of {tested}; no slice was judged, because none has 100 rows"),
+        slices => format!("{rows} rows{groups} of {tested}, and {slices} slices"),
     };
+    if with_few_groups > 0 {
+        warnings.push(format!("rankings were not judged in {with_few_groups} of the slices, for lack of 100 groups"));
+    }
     if is_needed && current.is_none() {
         *passed += "; no other version has the alias, so expectations with `current` do not apply";
     }
-    if models::training_sets(&node.meta().read(), model).contains(&test.record) {
+    // A version names the whole set, also if it learned only from another part.
+    if gate.split.is_none() && models::training_sets(&node.meta().read(), model).contains(&test.record) {
         *passed += "; the version was trained on this set, so its metrics flatter it";
     }
     Ok(())
@@ -268,13 +285,25 @@ fn finding(expectation: &Expectation, slice: &str, own: &Scored, current: Option
     }
 }
 
-/// The number of model versions that were evaluated on a test set, or on any with the same labels.
-fn uses(node: &Node, evaluations: &[EvaluationState], test: &DatasetState, label: &str) -> u32 {
-    let own = labels_hash(node, &test.record, label);
+/// Whether an evaluation is of the rows and the labels that a gate tests.
+fn is_of_gate(evaluation: &EvaluationState, test: &DatasetState, gate: &Gate) -> bool {
+    let draft = &evaluation.draft;
+    (draft.test, &draft.split, &draft.label) == (test.record, &gate.split, &gate.label)
+}
+
+/// The number of model versions that were evaluated on the rows of a gate, or on any with the same labels. Other parts do not count.
+fn uses(node: &Node, evaluations: &[EvaluationState], test: &DatasetState, gate: &Gate) -> u32 {
+    let whole = labels_hash(node, &test.record, &gate.label);
+    // Only its evaluations have the labels of a part by themselves.
+    let of_part = evaluations.iter().filter(|one| gate.split.is_some() && is_of_gate(one, test, gate));
+    let part = of_part.rev().find_map(|one| labels_hash(node, &one.draft.outputs, &gate.label));
     let is_same = |one: &&EvaluationState| {
-        let sets = [one.draft.test, one.draft.outputs];
-        one.draft.test == test.record
-            || (own.is_some() && sets.iter().any(|set| labels_hash(node, set, &one.draft.label) == own))
+        let draft = &one.draft;
+        let has = |labels: Option<Hash>| {
+            labels.is_some() && [draft.test, draft.outputs].iter().any(|set| labels_hash(node, set, &draft.label) == labels)
+        };
+        let overlaps = draft.split.is_none() || gate.split.is_none() || draft.split == gate.split;
+        (overlaps && (draft.test == test.record || has(whole))) || has(part)
     };
     evaluations.iter().filter(is_same).map(|one| one.draft.model).collect::<BTreeSet<_>>().len() as u32
 }

@@ -4,13 +4,19 @@ use std::collections::BTreeMap;
 
 use arrow::array::ArrayRef;
 use lineate_node::Node;
-use lineate_state::{catalog::watches::Metric, meta::DatasetState};
+use lineate_state::{
+    catalog::watches::{Gate, Metric},
+    meta::DatasetState,
+};
 use lineate_statistics::{
     Kind, Values,
     metrics::{Measured, Pair},
 };
-use lineate_training::DatasetRows;
 
+use super::{
+    groups::Groups,
+    test_rows::{TestRows, position_of},
+};
 use crate::{
     LEAST_ROWS, Result, invalid,
     pairs::{Classes, Scorer},
@@ -30,41 +36,53 @@ pub(super) struct Scored {
     scorer: Scorer,
     /// The positions of the pairs of each slice that is large enough.
     slices: BTreeMap<String, Vec<u32>>,
+    groups: Option<Groups>,
 }
 
-/// The groups of one column.
-struct Groups {
+/// The slices of one column.
+struct Slicing {
     names: Vec<String>,
     of_rows: Vec<u32>,
 }
 
 impl Scored {
-    /// Reads a training set whose last column of labels has the outputs. Slices are the groups of single columns and of pairs. Blocks.
-    pub(super) fn read(node: &Node, outputs: &DatasetState, label: &str, slices: &[String]) -> Result<Self> {
-        let column = |position: usize| read_column(node, outputs, position);
-        let last = (outputs.draft.spine.columns as usize).saturating_sub(1);
-        let (mut scored, is_labelled) = Self::of(&column(position_of(outputs, label)?)?, &column(last)?)?;
-        let mut groups = Vec::new();
-        for name in slices {
-            let mut of_column = Groups::of(name, &column(position_of(outputs, name)?)?)?;
+    /// Reads a training set whose last column of labels has the outputs. Single columns and pairs make the slices. Blocks.
+    pub(super) fn read(node: &Node, outputs: &DatasetState, gate: &Gate) -> Result<Self> {
+        let rows = TestRows::new(node, outputs, None)?;
+        let (mut scored, is_labelled) = Self::of_stored(&rows, &gate.label, gate.group.as_deref())?;
+        let mut columns = Vec::new();
+        for name in &gate.slices {
+            let mut of_column = Slicing::of(name, &rows.column(position_of(outputs, name)?)?)?;
             let mut marks = is_labelled.iter();
             of_column.of_rows.retain(|_| marks.next() == Some(&true));
-            groups.push(of_column);
+            columns.push(of_column);
         }
-        for (place, first) in groups.iter().enumerate() {
+        for (place, first) in columns.iter().enumerate() {
             scored.add_slices(first, None);
-            groups.iter().skip(place + 1).for_each(|second| scored.add_slices(first, Some(second)));
+            columns.iter().skip(place + 1).for_each(|second| scored.add_slices(first, Some(second)));
         }
         Ok(scored)
     }
 
-    /// Also returns which rows have a label.
-    pub(super) fn of(labels: &[ArrayRef], outputs: &[ArrayRef]) -> Result<(Self, Vec<bool>)> {
+    /// Like [`Self::of`], for rows whose last column of labels has the outputs.
+    pub(super) fn of_stored(rows: &TestRows, label: &str, group: Option<&str>) -> Result<(Self, Vec<bool>)> {
+        let last = (rows.set.draft.spine.columns as usize).saturating_sub(1);
+        Self::of(rows, label, group, &rows.column(last)?)
+    }
+
+    /// Pairs the labels of some rows with outputs, without slices. Also returns which rows have a label. Blocks.
+    pub(super) fn of(
+        rows: &TestRows,
+        label: &str,
+        group: Option<&str>,
+        outputs: &[ArrayRef],
+    ) -> Result<(Self, Vec<bool>)> {
         let mut classes = Classes::default();
         let mut read = |what, parts: &[ArrayRef]| -> Result<Vec<Option<f64>>> {
             Ok(parts.iter().map(|part| classes.read(what, part)).collect::<Result<Vec<_>>>()?.concat())
         };
-        let (labels, outputs) = (read("labels", labels)?, read("outputs", outputs)?);
+        let labels = read("labels", &rows.column(position_of(&rows.set, label)?)?)?;
+        let outputs = read("outputs", outputs)?;
         if let Some(row) =
             labels.iter().zip(&outputs).position(|(label, output)| label.is_some() && output.is_none())
         {
@@ -75,22 +93,23 @@ impl Scored {
         }
         let pairs: Vec<Pair> =
             labels.iter().zip(outputs).filter_map(|(label, output)| label.zip(output)).collect();
-        let scored = Self { scorer: classes.scorer(&pairs), pairs, slices: BTreeMap::new() };
-        Ok((scored, labels.iter().map(Option::is_some).collect()))
+        let is_labelled: Vec<bool> = labels.iter().map(Option::is_some).collect();
+        let groups = group.map(|name| Groups::read(rows, name, &is_labelled)).transpose()?;
+        Ok((Self { scorer: classes.scorer(&pairs), pairs, slices: BTreeMap::new(), groups }, is_labelled))
     }
 
-    fn add_slices(&mut self, first: &Groups, second: Option<&Groups>) {
+    fn add_slices(&mut self, first: &Slicing, second: Option<&Slicing>) {
         let mut found: BTreeMap<(u32, Option<u32>), Vec<u32>> = BTreeMap::new();
-        for (row, group) in first.of_rows.iter().enumerate() {
+        for (row, slice) in first.of_rows.iter().enumerate() {
             found
-                .entry((*group, second.and_then(|second| second.of_rows.get(row)).copied()))
+                .entry((*slice, second.and_then(|second| second.of_rows.get(row)).copied()))
                 .or_default()
                 .push(row as u32);
         }
         for ((own, other), rows) in found.into_iter().filter(|(_, rows)| rows.len() as u64 >= LEAST_ROWS) {
             let names = [(first, own)].into_iter().chain(second.zip(other));
             let names: Vec<&str> = names
-                .filter_map(|(groups, group)| Some(groups.names.get(group as usize)?.as_str()))
+                .filter_map(|(slicing, slice)| Some(slicing.names.get(slice as usize)?.as_str()))
                 .collect();
             self.slices.insert(names.join(" and "), rows);
         }
@@ -105,26 +124,45 @@ impl Scored {
         [ALL_ROWS].into_iter().chain(self.slices.keys().map(String::as_str))
     }
 
+    /// The number of groups, if the rows have any.
+    pub(super) fn groups(&self) -> Option<u64> {
+        self.groups.as_ref().map(Groups::count)
+    }
+
+    /// Whether a slice consists of whole groups, but too few to judge their rankings.
+    pub(super) fn has_few_groups(&self, slice: &str) -> bool {
+        self.groups.as_ref().zip(self.slices.get(slice)).is_some_and(|(groups, rows)| {
+            let mut sorted = rows.clone();
+            groups.whole(&mut sorted).is_some_and(|whole| (whole.len() as u64) < LEAST_ROWS)
+        })
+    }
+
     pub(super) fn measure(&self, metric: Metric, slice: &str) -> Measured {
-        if slice == ALL_ROWS {
-            return self.scorer.measure(metric, &self.pairs);
+        let rows = self.slices.get(slice);
+        if rows.is_none() && slice != ALL_ROWS {
+            return Err("the current version was evaluated on other rows; evaluate it again");
         }
-        let rows = self
-            .slices
-            .get(slice)
-            .ok_or("the current version was evaluated on other rows; evaluate it again")?;
-        self.scorer.measure(
-            metric,
-            &rows.iter().filter_map(|row| self.pairs.get(*row as usize)).copied().collect::<Vec<_>>(),
-        )
+        match (self.groups.as_ref().filter(|_| metric.needs_groups()), rows) {
+            (None, None) => self.scorer.measure(metric, &self.pairs),
+            (None, Some(rows)) => self.scorer.measure(metric, &self.pairs_at(rows)),
+            (Some(groups), _) => {
+                let mut sorted: Vec<u32> = rows.cloned().unwrap_or_else(|| (0..self.pairs.len() as u32).collect());
+                let whole = groups.whole(&mut sorted).ok_or("the slice has only some rows of a group")?;
+                self.scorer.measure_groups(metric, whole.into_iter().map(|rows| self.pairs_at(rows)))
+            }
+        }
+    }
+
+    fn pairs_at(&self, rows: &[u32]) -> Vec<Pair> {
+        rows.iter().filter_map(|row| self.pairs.get(*row as usize)).copied().collect()
     }
 }
 
-impl Groups {
-    /// Each text is a group, and so are the missing values.
+impl Slicing {
+    /// Each text is a slice, and so are the missing values.
     fn of(name: &str, parts: &[ArrayRef]) -> Result<Self> {
         let kind = parts.first().map_or(Kind::Null, |part| Kind::of(part.data_type()));
-        let mut groups = Self { names: vec![format!("{name} is missing")], of_rows: Vec::new() };
+        let mut slicing = Self { names: vec![format!("{name} is missing")], of_rows: Vec::new() };
         if kind == Kind::Nested {
             return Err(invalid(format!("`{name}` has lists, maps or structs, which make no slices")));
         }
@@ -132,17 +170,17 @@ impl Groups {
             let mut known: BTreeMap<Vec<u8>, u32> = BTreeMap::new();
             for part in parts {
                 let added = kind.texts(part, |text| {
-                    let group = text.map(|text| {
+                    let slice = text.map(|text| {
                         *known.entry(text.to_vec()).or_insert_with(|| {
-                            groups.names.push(format!("{name} = {}", kind.shown_text(text)));
-                            groups.names.len() as u32 - 1
+                            slicing.names.push(format!("{name} = {}", kind.shown_text(text)));
+                            slicing.names.len() as u32 - 1
                         })
                     });
-                    groups.of_rows.push(group.unwrap_or(0));
+                    slicing.of_rows.push(slice.unwrap_or(0));
                 });
                 added.map_err(unreadable)?;
             }
-            return Ok(groups);
+            return Ok(slicing);
         }
         let mut values = Values::new(kind);
         parts.iter().try_for_each(|part| values.add(part)).map_err(unreadable)?;
@@ -165,33 +203,13 @@ impl Groups {
         let named = |label: &String| {
             if label.contains('x') { label.replacen('x', name, 1) } else { format!("{name} = {label}") }
         };
-        groups.names.extend(labels.iter().map(named));
+        slicing.names.extend(labels.iter().map(named));
         for part in parts {
-            let group = |bin: Option<usize>| {
-                bin.and_then(|bin| of_bins.get(bin)).map_or(0, |group| *group as u32 + 1)
+            let slice = |bin: Option<usize>| {
+                bin.and_then(|bin| of_bins.get(bin)).map_or(0, |slice| *slice as u32 + 1)
             };
-            profile.bins.visit(part, |bin| groups.of_rows.push(group(bin))).map_err(unreadable)?;
+            profile.bins.visit(part, |bin| slicing.of_rows.push(slice(bin))).map_err(unreadable)?;
         }
-        Ok(groups)
+        Ok(slicing)
     }
-}
-
-pub(super) fn read_column(node: &Node, set: &DatasetState, position: usize) -> Result<Vec<ArrayRef>> {
-    DatasetRows::new(node, set)?.select(vec![position])?.map(|batch| Ok(batch?.column(0).clone())).collect()
-}
-
-/// The column with a name, or the only feature that has it in its view.
-pub(super) fn position_of(set: &DatasetState, name: &str) -> Result<usize> {
-    let names = || set.draft.columns.iter().map(|column| column.name.as_str());
-    let features: Vec<usize> = names()
-        .enumerate()
-        .filter(|(_, column)| column.split_once("__").is_some_and(|(_, own)| own == name))
-        .map(|(at, _)| at)
-        .collect();
-    let only = features.first().copied().filter(|_| features.len() == 1);
-    names().position(|column| column == name).or(only).ok_or_else(|| {
-        let near =
-            lineate_types::Name::nearest(name, names()).map(|near| format!("; did you mean `{near}`?"));
-        invalid(format!("the test set has no column `{name}`{}", near.unwrap_or_default()))
-    })
 }

@@ -64,12 +64,16 @@ pub struct Monitor {
 pub struct Gate {
     /// The test set with its version: `holdout@v1`.
     pub test: String,
+    /// `test` or `validation`, to use only that part of a training set that is split. Default: all rows.
+    pub split: Option<String>,
     /// The column of the test set with the true outcomes.
     pub label: String,
+    /// For `ndcg@k` and `recall@k`: the column that says which rows are ranked together, such as `request_id`.
+    pub group: Option<String>,
     /// Conditions on metrics, such as `[auc >= 0.72, brier <= current.brier + 0.005]`.
     #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub expect: Vec<Expectation>,
-    /// Columns in whose groups the conditions must hold, too, such as `[region]`.
+    /// Columns for each of whose values the conditions must hold, too, such as `[region]`.
     #[serde(default)]
     pub slices: Vec<String>,
     /// How many versions may be evaluated on the same labels. Default: any number.

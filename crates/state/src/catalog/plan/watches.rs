@@ -272,6 +272,12 @@ fn monitor(authored: &authored::Monitor) -> Result<Monitor, Error> {
             "`current` is for the expectations of a `gate`; a monitor watches that version itself",
         ));
     }
+    // A log can be a sample of the rows. Among fewer candidates, every ranking looks better.
+    if let Some(metric) = metric_of_groups(&authored.expect) {
+        return Err(Error::Invalid(format!(
+            "`{metric}` needs all rows of each group, which a log of predictions may lack; expect it in a `gate`"
+        )));
+    }
     check_expectations(&authored.expect)?;
     Ok(Monitor {
         model,
@@ -292,7 +298,7 @@ fn monitor(authored: &authored::Monitor) -> Result<Monitor, Error> {
 }
 
 fn gate(authored: &authored::Gate) -> Result<Gate, Error> {
-    let authored::Gate { test, label, expect, slices, uses } = authored.clone();
+    let authored::Gate { test, split, label, group, expect, slices, uses } = authored.clone();
     // Without a version, everyone who can make a training set could change the gate.
     let Ok(VersionedName { name: test, version: Some(test_version) }) = test.parse() else {
         return Err(Error::Invalid(
@@ -306,12 +312,28 @@ fn gate(authored: &authored::Gate) -> Result<Gate, Error> {
     }
     check_expectations(&expect)?;
     check_limit("slices", slices.len(), SLICES)?;
-    Ok(Gate { test, test_version, label, expect, slices, uses })
+    let part = split.map(|part| part.to_ascii_lowercase());
+    if part.as_deref().is_some_and(|part| !["test", "validation"].contains(&part)) {
+        return Err(Error::Invalid("`split` is `test` or `validation`; leave it out to use all rows".into()));
+    }
+    match (metric_of_groups(&expect), &group) {
+        (Some(metric), None) => Err(Error::Invalid(format!(
+            "`{metric}` needs the column that says which rows are ranked together, such as `group: request_id`"
+        ))),
+        (None, Some(_)) => Err(Error::Invalid(
+            "`group` is only for `ndcg@k` and `recall@k`; expect one of them, or name the column in `slices`".into(),
+        )),
+        _ => Ok(Gate { test, test_version, label, expect, slices, uses, group, split: part }),
+    }
+}
+
+fn metric_of_groups(all: &[Expectation]) -> Option<Metric> {
+    all.iter().flat_map(Expectation::metrics).find(|metric| metric.needs_groups())
 }
 
 fn check_expectations(all: &[Expectation]) -> Result<(), Error> {
     check_limit("expectations", all.len(), EXPECTATIONS)?;
-    let is_share = |one: &&Expectation| matches!(one.metric, Metric::Accuracy | Metric::Auc | Metric::Brier);
+    let is_share = |one: &&Expectation| !matches!(one.metric, Metric::Mae | Metric::Rmse);
     match all.iter().filter(is_share).find(|one| one.number.abs() > 1.0) {
         Some(one) => Err(Error::Invalid(format!("`{one}`: this metric lies between 0 and 1"))),
         None => Ok(()),

@@ -21,6 +21,9 @@ impl Meta {
             if matches!(watch, Some(Watch::Source(_))) {
                 self.check_level(Level::SOURCES, "a source")?;
             }
+            if watch.as_ref().is_some_and(Watch::needs_level_11) {
+                self.check_level(Level::RANKING_FEATURES, "a monitor with these metrics or this gate")?;
+            }
             if note.is_none() || watch.as_ref().is_some_and(|watch| watch.name() != *name) {
                 return Err(Error::Invalid(format!(
                     "the change of `{name}` lacks its description, or is of another watch"

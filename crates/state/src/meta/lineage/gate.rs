@@ -49,6 +49,9 @@ impl Meta {
         batch: &mut KvBatch,
     ) -> Result<Reply> {
         self.check_level(Level::WATCHES, "an evaluation")?;
+        if draft.split.is_some() || draft.group.is_some() {
+            self.check_level(Level::RANKING_FEATURES, "an evaluation of a part or of groups")?;
+        }
         self.record_of_kind(&draft.model, Kind::Model, "model")?;
         [&draft.test, &draft.outputs]
             .into_iter()

@@ -1,0 +1,88 @@
+//! The groups of a ranking: the rows that have the same value in one column, such as the candidates of a request.
+//!
+//! Invariant: a group is only measured as a whole. Among fewer candidates, every ranking looks better.
+
+use std::collections::HashMap;
+
+use arrow::{
+    array::Array,
+    row::{RowConverter, SortField},
+};
+use lineate_statistics::Kind;
+use lineate_types::Hash;
+
+use super::test_rows::{TestRows, position_of};
+use crate::{Result, invalid, unreadable};
+
+/// The most groups of a test set. Each takes about 100 bytes, however long its value is.
+const MOST_GROUPS: usize = 2_000_000;
+
+/// The groups of the rows that have a label.
+pub(super) struct Groups {
+    /// The number of each row's group.
+    of_rows: Vec<u32>,
+    /// How many rows each group has.
+    sizes: Vec<u32>,
+}
+
+impl Groups {
+    /// Reads a column. `is_labelled` says for each of its rows whether it counts. Blocks.
+    pub(super) fn read(rows: &TestRows, name: &str, is_labelled: &[bool]) -> Result<Self> {
+        let mut groups = Self { of_rows: Vec::new(), sizes: Vec::new() };
+        let (mut numbers, mut marks) = (HashMap::<Hash, u32>::new(), is_labelled.iter().zip(1_u64..));
+        for batch in rows.batches(vec![position_of(&rows.set, name)?])? {
+            let batch = batch?;
+            let (column, data_type) = (batch.column(0), batch.column(0).data_type());
+            // NaN would be a group of its own, and large ids may have been rounded to one.
+            if data_type.is_floating() || Kind::of(data_type) == Kind::Nested {
+                return Err(invalid(format!(
+                    "`{name}` has type {data_type}, which makes no groups; name a column with ids, such as integers or text"
+                )));
+            }
+            let values = RowConverter::new(vec![SortField::new(data_type.clone())])
+                .and_then(|converter| converter.convert_columns(batch.columns()))
+                .map_err(unreadable)?;
+            let nulls = column.logical_nulls();
+            for (at, (counts, row)) in (0..column.len()).zip(marks.by_ref()) {
+                if !counts {
+                    continue;
+                }
+                if nulls.as_ref().is_some_and(|nulls| nulls.is_null(at)) {
+                    return Err(invalid(format!("row {row} has a label but no `{name}`; each such row needs a group")));
+                }
+                let next = numbers.len() as u32;
+                groups.add(*numbers.entry(Hash::of(values.row(at).as_ref())).or_insert(next));
+            }
+            if numbers.len() > MOST_GROUPS {
+                return Err(invalid(format!("`{name}` makes more than {MOST_GROUPS} groups; test on a sample of them")));
+            }
+        }
+        Ok(groups)
+    }
+
+    /// Adds a row to a known group, or to the next one.
+    fn add(&mut self, group: u32) {
+        self.of_rows.push(group);
+        match self.sizes.get_mut(group as usize) {
+            Some(size) => *size += 1,
+            None => self.sizes.push(1),
+        }
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        self.sizes.len() as u64
+    }
+
+    /// Orders the positions of some rows by their groups, and returns the rows of each. `None` if they lack a row of one of these groups.
+    pub(super) fn whole<'r>(&self, rows: &'r mut [u32]) -> Option<Vec<&'r [u32]>> {
+        let group = |row: &u32| self.of_rows.get(*row as usize).copied();
+        rows.sort_unstable_by_key(group);
+        let is_whole = |rows: &[u32]| {
+            let size = rows.first().and_then(group).and_then(|group| self.sizes.get(group as usize));
+            size.is_some_and(|size| *size as usize == rows.len())
+        };
+        let sorted: &'r [u32] = rows;
+        let chunks = sorted.chunk_by(|left, right| group(left) == group(right));
+        chunks.map(|rows| is_whole(rows).then_some(rows)).collect()
+    }
+}
