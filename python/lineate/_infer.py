@@ -38,7 +38,7 @@ def infer(
     `data` and `files` are as in `Store.ingest`. `keys` and `time` name the columns that say what a row is about and
     when it happened, if their names and values do not tell. `label` is the column that a model predicts, which does not
     become a feature. With `no_key`, all rows are about one thing. Print the view, and use `dataclasses.replace` to
-    change it.
+    change it. Raw events get an `identity`, so that all events of one key and time count, and embeddings a vector type.
 
     A `DataWarning` says if each time begins a day, because values of the whole day are known at its end, which
     `created_time="date + 1d"` says. Another one says if times have no zone, because they are read as UTC.
@@ -73,6 +73,7 @@ def infer(
         ttl=view.get("ttl"),
         naive_times=view.get("naive_times"),
         sources=view.get("from", {}),
+        identity=view.get("identity"),
         files=FileOptions(**view["files"]) if "files" in view else None,
     )
     # By name, so that applying the service does not undo changes to the view.

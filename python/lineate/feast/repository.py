@@ -141,9 +141,6 @@ class _Reader:
 
     def _read_view(self, view: Any) -> None:
         source = view.batch_source
-        if not view.entities or view.entities == [_NO_ENTITY]:
-            self._leave_out("view", view.name, "it has no entity; define it yourself, as a view without `entity`")
-            return
         if source is None or not source.timestamp_field:
             self._leave_out("view", view.name, "it has no source with a time")
             return
@@ -167,9 +164,10 @@ class _Reader:
             return
         name = _name(view.name)
         columns = [*entity.keys, *times]
+        keys = {_name(key): data_type for key, data_type in entity.keys.items()}
         self._views[view.name] = View(
             name,
-            Entity(_name(entity.name), {_name(key): data_type for key, data_type in entity.keys.items()}),
+            Entity(_name(entity.name), keys) if keys else None,
             {_name(one): _feature(one, data_type, renamed) for one, data_type in features.items()},
             event_time=_name(source.timestamp_field),
             created_time=_name(source.created_timestamp_column) if source.created_timestamp_column else None,
@@ -195,9 +193,10 @@ class _Reader:
             return None
 
     def _entity(self, view: Any, schema: pa.Schema | None) -> Entity:
-        """The entity of a view. Several entities of Feast are one with several keys here."""
+        """The entity of a view. Several entities of Feast are one with several keys here, and none has no keys."""
         keys: dict[str, str] = {}
-        for name in view.entities:
+        names = [name for name in view.entities or () if name != _NO_ENTITY]
+        for name in names:
             entity = self._entities.get(name)
             key = entity.join_key if entity else name
             declared = _KEY_TYPES.get(entity.value_type.name) if entity else None
@@ -209,7 +208,7 @@ class _Reader:
                 self._leave_out(
                     "type of the key", key, "Feast does not say it, so it is `string` here; change it if it is not"
                 )
-        return Entity("_".join(view.entities), keys)
+        return Entity("_".join(names), keys)
 
     def _type(self, view: Any, one: Any, schema: pa.Schema | None) -> str:
         if one.vector_index and one.vector_length:

@@ -70,11 +70,12 @@ def test_names_keys_and_mappings_of_a_repository_are_kept(place: Lineate, monkey
     row = {"At": times, "driver_id": [7], "cust": ["a"], "Total Fare": [12.5], "stops": [["x"]]}
     pd.DataFrame(row).to_parquet(repository / "trips.parquet")
     text = lineate.feast.read(repository).yaml()
-    assert "view `alone`: it has no entity" in text
+    assert "`alone`" not in text and "lineate ingest alone" in text
     place.json("apply", place.write("taxi.yaml", text))
     place.json("ingest", "trips", "repository/trips.parquet")
     place.json("ingest", "found", "repository/trips.parquet")
+    place.json("ingest", "alone", "repository/trips.parquet")
     key = "other_driver=7,driver_id=7,customer_id=a"
     answer = place.json("get", "taxi/model", "--entity", key, "--at", "2024-01-02T12:00:00Z")
     features = {name: one["value"] for name, one in answer["entities"][0]["features"].items()}
-    assert features["last__fare"] == 12.5 and features["found__fare"] == 12.5
+    assert features["last__fare"] == features["found__fare"] == features["alone__fare"] == 12.5

@@ -13,6 +13,7 @@ use lineate_segment::schema::DELETED_COLUMN;
 use lineate_types::{DataType, Field, Name, limits};
 
 use super::{
+    embeddings::Lists,
     names::stem,
     progress::{Pass, estimated_rows},
     texts::{self, Spellings, Text},
@@ -72,6 +73,7 @@ pub(super) struct Column {
     pub(super) doubt: Option<String>,
     /// The first line of a text file in which it has no value.
     pub(super) first_gap: Option<String>,
+    pub(super) lists: Lists,
 }
 
 /// The type of a column.
@@ -102,6 +104,7 @@ impl Column {
             not_a_number: None,
             doubt: None,
             first_gap: None,
+            lists: Lists::default(),
         }
     }
 
@@ -122,6 +125,7 @@ impl Column {
         self.is_serial = all(self.is_serial, other.is_serial);
         self.is_time_of_day = all(self.is_time_of_day, other.is_time_of_day);
         self.digit_dates.add(other.digit_dates);
+        self.lists.add(other.lists);
         self.values += other.values;
         self.nulls += other.nulls;
         self.has_naive_times |= other.has_naive_times;
@@ -237,6 +241,11 @@ impl<'a> Columns<'a> {
         for (column, text) in self.columns.iter_mut().zip(self.texts) {
             column.add(text.into_column(&column.name, self.dialect, self.survey, &mut self.spellings)?)?;
             column.nulls = self.rows.saturating_sub(column.values);
+            if let Found::Type(found) = &column.found
+                && let Some(vector) = column.lists.vector(&column.name, found)
+            {
+                column.found = Found::Type(vector);
+            }
         }
         Ok((self.columns, self.spellings))
     }
@@ -392,6 +401,7 @@ fn look_at_array(
     let nulls = array.logical_null_count() as u64;
     column.nulls += nulls;
     column.values += array.len() as u64 - nulls;
+    column.lists.see_array(&array);
     if array.data_type().is_string() {
         let strings = cast(&array, &ArrowType::LargeUtf8)?;
         for string in strings.as_string::<i64>().iter().flatten() {

@@ -11,7 +11,7 @@ use std::cmp::Reverse;
 use super::rows::Counted;
 
 /// One in this many rows may have the same key and time as another one, because corrections are rows, too.
-const ROWS_PER_REPEAT: u64 = 20;
+pub(super) const ROWS_PER_REPEAT: u64 = 20;
 /// Of columns with names of keys, the first one is a key. But if another one has this many times as many values, it is a kind or a status.
 const TIMES_AS_MANY: u64 = 10;
 /// By chance, there must be at least this many rows with the same key and time as another one. Then it proves something if there is none.
@@ -68,7 +68,7 @@ fn by_values(counted: &Counted, keys: &[usize], others: &[usize]) -> Option<Vec<
 }
 
 /// Adds the columns that distinguish the most rows of the same time, until at most `enough` have the same keys and time as another one.
-fn extended(counted: &Counted, mut keys: Vec<usize>, columns: &[usize], enough: u64) -> Vec<usize> {
+pub(super) fn extended(counted: &Counted, mut keys: Vec<usize>, columns: &[usize], enough: u64) -> Vec<usize> {
     let mut repeated = counted.repeated(&keys);
     while repeated > enough {
         let left = columns.iter().copied().filter(|at| !keys.contains(at));

@@ -1,10 +1,12 @@
 //! Proposes a view for data that has none yet: its columns, its keys and times, and a time to live.
 //!
 //! The first pass over the data finds types (`columns`). The second reads it as rows of a view whose keys are all columns
-//! that could be one, and counts how often they occur (`rows`). Names and counts decide which of them are keys (`keys`). Only
-//! the first rows of each file are read, and fewer if there are many files.
+//! that could be one, and counts how often they occur (`rows`). Names and counts decide which of them are keys (`keys`), and
+//! whether the rows are raw events (`events`). Only the first rows of each file are read, and fewer if there are many files.
 
 mod columns;
+mod embeddings;
+mod events;
 mod keys;
 mod names;
 mod progress;
@@ -26,6 +28,7 @@ use crate::{
     text::with_footer_advice,
 };
 use columns::{Column, Columns, Found};
+use events::Identity;
 pub use names::stem;
 pub use progress::InferProgress;
 use progress::Pass;
@@ -75,6 +78,17 @@ pub struct Findings {
     pub options: FileOptions,
     /// What the user should know, beside [`InferredColumn::not_a_number`].
     pub warnings: Vec<String>,
+    /// What tells the rows apart, if they are raw events.
+    pub identity: Option<InferredIdentity>,
+}
+
+/// What tells apart the events with the same keys and time.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum InferredIdentity {
+    /// These features.
+    Features(Vec<Name>),
+    /// Nothing does, so each row is an event.
+    Row,
 }
 
 /// One column of the data.
@@ -254,6 +268,12 @@ fn infer_partitioned(
     let gaps = counted.gaps(&chosen.keys);
     let ttl = rows::time_to_live(&gaps);
     let entities = counted.complete_keys(&chosen.keys);
+    let identity = chosen.identity.as_ref().map(|identity| match identity {
+        Identity::Columns(ids) => {
+            InferredIdentity::Features(ids.iter().filter_map(|at| names.get(*at)).cloned().collect())
+        }
+        Identity::Row => InferredIdentity::Row,
+    });
     let inferred = columns.iter().zip(names).enumerate();
     let inferred = inferred.map(|(position, (column, name))| InferredColumn {
         source: column.name.clone(),
@@ -292,7 +312,7 @@ fn infer_partitioned(
         let doubt = column.doubt.as_ref().filter(|_| column.not_a_number.is_none())?;
         Some(format!("column {} is text: {doubt}", crate::conversion_error::excerpt(&column.name)))
     });
-    let findings = Findings { options, warnings: spellings.warnings.into_iter().chain(doubts).collect() };
+    let findings = Findings { options, warnings: spellings.warnings.into_iter().chain(doubts).collect(), identity };
     let inferred = Inferred {
         has_naive_times: times.any(|(column, _)| column.has_naive_times),
         may_be_local: is_naive && counted.have_time_of_day(),

@@ -7,6 +7,7 @@ use lineate_types::{DataType, KeyType};
 use super::{
     Known,
     columns::{Column, Found},
+    events::{self, Identity},
     key_type, keys, names, position,
     rows::Counted,
 };
@@ -27,8 +28,17 @@ const KEY_ADVICE: &str = "name the key with --key, or add one, in pandas `df[\"i
 pub(super) struct Candidates {
     /// The best ones first.
     pub(super) keys: Vec<usize>,
+    /// The columns with names of keys, which may tell events apart.
+    pub(super) ids: Vec<usize>,
     pub(super) event_time: usize,
     pub(super) created_time: Option<usize>,
+}
+
+impl Candidates {
+    /// The columns whose values are counted.
+    pub(super) fn counted(&self) -> Vec<usize> {
+        self.keys.iter().chain(self.ids.iter().filter(|at| !self.keys.contains(at))).copied().collect()
+    }
 }
 
 /// The keys and times of the view.
@@ -37,6 +47,8 @@ pub(super) struct Chosen {
     pub(super) keys: Vec<usize>,
     pub(super) event_time: usize,
     pub(super) created_time: Option<usize>,
+    /// `None` unless the rows are events.
+    pub(super) identity: Option<Identity>,
 }
 
 /// Finds the event time by types and names, and every column that may be a key.
@@ -51,15 +63,19 @@ pub(super) fn candidates(columns: &[Column], known: &Known, has_keys: bool) -> R
     let created = times().filter(|(position, _)| *position != event_time);
     let created_time =
         created.filter(|(_, column)| names::is_created_time(&column.name)).map(|(at, _)| at).min();
+    let possible = key_candidates(columns, |position| position == event_time || Some(position) == created_time);
+    // Floats are only known to be whole once they are read.
+    let is_id = |column: &Column| names::is_key(&column.name) && !column.is_type(&DataType::Float64);
+    let ids = possible.iter().copied().filter(|at| columns.get(*at).is_some_and(is_id)).collect();
     let keys = match known.keys.as_slice() {
         _ if !has_keys => Vec::new(),
-        [] => key_candidates(columns, |position| position == event_time || Some(position) == created_time),
+        [] => possible,
         keys => keys.iter().map(|name| position(columns, name)).collect::<Result<_>>()?,
     };
     if keys.is_empty() && has_keys {
         return Err(Error::Invalid(format!("{NO_KEY}; {KEY_ADVICE}")));
     }
-    Ok(Candidates { keys, event_time, created_time })
+    Ok(Candidates { keys, ids, event_time, created_time })
 }
 
 /// The names of a column with dates and of the only one that has the time of day for each of them.
@@ -183,7 +199,7 @@ pub(super) fn choose(
     counted: &Counted,
     known: &Known,
 ) -> Result<Chosen> {
-    let Candidates { keys, event_time, created_time } = candidates.clone();
+    let Candidates { keys, ids, event_time, created_time } = candidates.clone();
     if known.event_time.is_none()
         && counted.period().is_some()
         && let (Some(day), Some(rest)) = (columns.get(event_time), time_of_day(columns))
@@ -191,7 +207,11 @@ pub(super) fn choose(
         return Err(with_key_advice(day_without_time(day, rest), columns, known));
     }
     let created_time = created_time.filter(|_| counted.is_created_later);
-    let chosen = |keys| Ok(Chosen { keys, event_time, created_time });
+    let chosen = |keys: Vec<usize>| {
+        let others: Vec<usize> = ids.iter().copied().filter(|at| !keys.contains(at)).collect();
+        let identity = events::identity(counted, &keys, &others, created_time.is_some());
+        Ok(Chosen { keys, event_time, created_time, identity })
+    };
     if keys.is_empty() || !known.keys.is_empty() {
         let wrong = keys.iter().filter_map(|at| columns.get(*at)).find(|column| match &column.found {
             Found::Type(data_type) => KeyType::of(&key_type(data_type)).is_none(),
@@ -210,6 +230,9 @@ pub(super) fn choose(
             _ => "no column certainly distinguishes the rows of the same time",
         }));
     };
+    if let Some(actor) = events::actor(counted, &taken, &named) {
+        return chosen(vec![actor]);
+    }
     taken.sort_unstable();
     let found = counted.rows() as u64 - counted.repeated(&taken);
     if found * MOST_ROWS_PER_ENTITY < counted.rows() as u64 {

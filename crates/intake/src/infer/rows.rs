@@ -74,7 +74,8 @@ pub(super) fn count(
     most_rows: usize,
     pass: &mut Pass<'_>,
 ) -> Result<Counted> {
-    let key_types = candidates.keys.iter().map(|at| key_type_of(columns, *at)).collect::<Result<Vec<_>>>()?;
+    let positions = candidates.counted();
+    let key_types = positions.iter().map(|at| key_type_of(columns, *at)).collect::<Result<Vec<_>>>()?;
     let intake = Intake::new(&view(columns, names, candidates, &key_types)?);
     let intake =
         intake.with_file_options(options.clone()).with_load(Load::of(files)).allowing_absent_fields(true);
@@ -85,7 +86,7 @@ pub(super) fn count(
         while let Some(batch) = batches.next().transpose()? {
             pass.add_batch(batch.num_rows(), estimated_rows(batches.rows(), batches.bytes_read(), file));
             let keys = batch.columns().get(intake.schema().features()).unwrap_or_default();
-            for ((at, key_type), column) in candidates.keys.iter().zip(&key_types).zip(keys) {
+            for ((at, key_type), column) in positions.iter().zip(&key_types).zip(keys) {
                 counted.keys.entry(*at).or_default().extend(hashes(column, *key_type)?);
                 if *key_type == KeyType::Int64 {
                     let numbers = column.as_primitive::<Int64Type>().values().iter();
@@ -140,7 +141,8 @@ fn view(
     let source = |at: usize| columns.get(at).map(|column| column.name.clone()).unwrap_or_default();
     let candidate = |(at, key_type): (&usize, &KeyType)| Ok(Feature::new(name(*at)?, key_type.data_type()));
     let (event_time, created_time) = (candidates.event_time, candidates.created_time);
-    let used = candidates.keys.iter().copied().chain([event_time]).chain(created_time);
+    let positions = candidates.counted();
+    let used = positions.iter().copied().chain([event_time]).chain(created_time);
     let fixed = |text: &str| Name::new(text).map_err(|cause| Error::Invalid(cause.to_string()));
     Ok(ViewDefinition {
         id: ViewId(1),
@@ -159,7 +161,7 @@ fn view(
         files: None,
         naive_times_are_utc: true,
         sources: Some(used.map(|at| Ok((name(at)?, source(at)))).collect::<Result<_>>()?),
-        features: candidates.keys.iter().zip(key_types).map(candidate).collect::<Result<_>>()?,
+        features: positions.iter().zip(key_types).map(candidate).collect::<Result<_>>()?,
         revision: lineate_types::Revision::FIRST,
     })
 }

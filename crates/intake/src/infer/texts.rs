@@ -4,6 +4,7 @@ use lineate_types::{DataType, FileOptions};
 
 use super::{
     columns::{Column, Found, KEY_TEXT_BYTES, check_count},
+    embeddings::Lists,
     progress::Pass,
 };
 use crate::{
@@ -27,6 +28,7 @@ pub(super) struct Text {
     first_gap: Option<String>,
     /// What separates the fields of its last CSV file.
     separator: Option<u8>,
+    lists: Lists,
 }
 
 /// What the files have in common, for the definition.
@@ -59,6 +61,7 @@ impl Text {
             repeated_words: 0,
             first_gap: None,
             separator: None,
+            lists: Lists::default(),
         }
     }
 
@@ -66,6 +69,15 @@ impl Text {
     pub(super) fn see(&mut self, cell: Cell<'_>, dialect: &Dialect) -> bool {
         let has_value = self.guess.see(cell, dialect);
         self.values += u64::from(has_value);
+        // A load reads no word in quotes as a missing vector.
+        let is_word = match cell {
+            Cell::Field { text, is_quoted } => is_quoted && !text.is_empty(),
+            Cell::Json(raw) => raw.get() != "null",
+            Cell::Number(_) => false,
+        };
+        if has_value || is_word {
+            self.lists.see_cell(cell);
+        }
         has_value
     }
 
@@ -89,7 +101,7 @@ impl Text {
         found: &mut Spellings,
     ) -> Result<Column> {
         self.guess.types.settle(survey, name, self.separator);
-        let Self { guess, values, repeated_words, first_gap, separator } = self;
+        let Self { guess, values, repeated_words, first_gap, separator, lists } = self;
         let mut column = Column::new(name);
         column.found = guess.data_type().map_or(Found::NoValues, Found::Type);
         let context =
@@ -101,6 +113,7 @@ impl Text {
         let is_text = column.is_type(&DataType::String) || column.is_type(&DataType::Json);
         column.values = values + if is_text { guess.types.null_words() + repeated_words } else { 0 };
         column.first_gap = first_gap;
+        column.lists = lists;
         column.is_short = guess.longest() <= KEY_TEXT_BYTES;
         column.digit_dates = guess.digit_dates();
         column.has_naive_times = guess.has_naive_times() && dialect.zone.is_none();

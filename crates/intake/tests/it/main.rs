@@ -11,6 +11,7 @@ mod exports;
 mod files;
 mod fuzz;
 mod hostile;
+mod infer_events;
 mod infer_progress;
 mod infer_times;
 mod keys;

@@ -8,7 +8,7 @@ use std::{
 use clap::Args;
 use lineate_client::v1::{Progress, progress::Unit};
 use lineate_intake::infer::{
-    InferProgress, Inferred, InferredColumn, Known, Role, infer_with, infer_without_keys, stem,
+    InferProgress, Inferred, InferredColumn, InferredIdentity, Known, Role, infer_with, infer_without_keys, stem,
 };
 use lineate_types::{DataType, DurationUs, FileOptions, Name, ViewDefinition};
 use serde_json::{Value, json};
@@ -31,7 +31,8 @@ Examples:
   lineate infer trips.parquet --key taxi --time pickup --label tip
 
 Without a store. Keys and times are detected from names and values; if that fails, use --key and --time. If a row \
-has values of a whole day, such as its total, they are known at its end: write `created_time: date + 1d`.";
+has values of a whole day, such as its total, they are known at its end: write `created_time: date + 1d`. Raw events \
+get an `identity`, so that all events of one key and time count. Lists of floats with one length become vectors.";
 
 /// The project of a definition, if the caller names none.
 const PROJECT: &str = "main";
@@ -83,7 +84,8 @@ pub(crate) async fn run(
         infer(&inputs.open_all()?, &known, &options, &|progress| show(shown(progress)))
     });
     let (inferred, findings) = reading.await??;
-    let definition = Definition { project, view, inferred, options: findings.options, files: names };
+    let (options, identity) = (findings.options, findings.identity);
+    let definition = Definition { project, view, inferred, identity, options, files: names };
     output.report(&definition)?;
     for column in &definition.inferred.columns {
         if let Some(why) = column.why_missing() {
@@ -147,6 +149,7 @@ struct Definition {
     project: Name,
     view: Name,
     inferred: Inferred,
+    identity: Option<InferredIdentity>,
     /// How the files were read.
     options: FileOptions,
     files: Vec<String>,
@@ -209,7 +212,7 @@ impl Definition {
 
 impl Report for Definition {
     fn text(&self, page: &mut Page) {
-        let Self { project, view, inferred, options, files } = self;
+        let Self { project, view, inferred, identity, options, files } = self;
         let more = if inferred.is_partial { "the first " } else { "" };
         page.line(&format!(
             "# Found in {more}{} of {}. Change what is wrong, then:",
@@ -250,6 +253,9 @@ impl Report for Definition {
                 "    # created_time: {created_time}  # if a row has values of its whole {period}, which are known at its end"
             )),
             (None, None) => page.line("    # created_time: COLUMN  # when it was known, if the data says so"),
+        }
+        if let Some(identity) = identity {
+            page.line(&format!("    identity: {}", identity_text(identity)));
         }
         match inferred.ttl {
             Some(found) => page.line(&format!(
@@ -310,6 +316,12 @@ impl Report for Definition {
         if let Some(column) = self.name_of(&Role::CreatedTime) {
             view["created_time"] = column.name.to_string().into();
         }
+        if let Some(identity) = &self.identity {
+            view["identity"] = match identity {
+                InferredIdentity::Features(names) => json!(names),
+                InferredIdentity::Row => "row".into(),
+            };
+        }
         if let Some(found) = self.inferred.ttl {
             view["ttl"] = span(found.ttl).into();
         }
@@ -325,6 +337,20 @@ impl Report for Definition {
             "views": [view],
             "services": [{"name": format!("{}_model", self.view), "features": [format!("{}.*", self.view)]}],
         })
+    }
+}
+
+/// The value of `identity`, with a comment.
+fn identity_text(identity: &InferredIdentity) -> String {
+    match identity {
+        InferredIdentity::Features(names) => {
+            let quoted_names: Vec<String> = names.iter().map(|name| quoted_name(name.as_str())).collect();
+            format!("[{}]  # the rows are events; this tells apart those of one key and time", quoted_names.join(", "))
+        }
+        InferredIdentity::Row => {
+            "row  # several rows have one key and time, and all count as events; remove this if they are corrections"
+                .to_owned()
+        }
     }
 }
 
