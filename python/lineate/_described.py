@@ -18,19 +18,27 @@ from .definitions import (
     Distinct,
     Entity,
     Feature,
+    Histogram,
     LastK,
     Max,
     Min,
+    Mode,
     Percentile,
     Rule,
     Sum,
+    TopK,
     Variance,
     View,
+    duration_text,
 )
 from .errors import UnsupportedError
 from .files import _of_message
 
-_FUNCTIONS = {one._FUNCTION: one for one in (Count, Sum, Avg, Min, Max, Variance, Distinct, Percentile, LastK)}
+_FUNCTIONS = {
+    one._FUNCTION: one
+    for one in (Count, Sum, Avg, Min, Max, Variance, Distinct, Percentile, LastK, TopK, Mode, Histogram)
+}
+_NO_OFFSET = "0d"
 
 
 def view_of(found: Any) -> View:
@@ -68,7 +76,7 @@ def view_of(found: Any) -> View:
 
 
 def aggregates_of(found: Any, events: Any) -> Aggregates:
-    """A view of aggregates. The server has a feature for each bucket and window, and these are joined again.
+    """A view of aggregates. The server has a feature for each bucket, window and offset, which are joined again.
 
     Raises:
         UnsupportedError: `Aggregates` cannot say the same.
@@ -94,17 +102,24 @@ def _part(view: Any, feature: str, found: Any, types: Mapping[str, str]) -> tupl
     """The aggregate that has only this feature, with its name."""
     if found.function not in _FUNCTIONS:
         raise UnsupportedError(f"this package does not know `{found.function}` in view `{view.name}`; upgrade it")
-    # The name ends with the words of the values of its bucket, and with its window.
+    # The name ends with the words of the values of its bucket, with its window, and with its offset if it has one.
+    start, offset = feature.rsplit("_before_", 1) if found.offset_us else (feature, _NO_OFFSET)
     texts = found.bucket.values()
     words = sum(len(re.findall("[A-Za-z0-9]+", text)) + bool(re.fullmatch("-0*[1-9][0-9]*", text)) for text in texts)
-    name, *_, window = feature.rsplit("_", words + 1)
+    name, *_, window = start.rsplit("_", words + 1)
+    parameters = {parameter: getattr(found, parameter) for parameter in ("at", "k") if found.HasField(parameter)}
+    if found.unique:
+        parameters["unique"] = True
+    if found.HasField("half_life_us"):
+        parameters["half_life"] = duration_text(_duration(found.half_life_us))
     return name, _FUNCTIONS[found.function](
         found.value,
         over=[window],
+        offset=[offset],
         where=found.filter or None,
         for_each={column: [_value(text, types[column])] for column, text in sorted(found.bucket.items())},
         description=view.annotations.columns.get(feature),
-        **{parameter: getattr(found, parameter) for parameter in ("at", "k") if found.HasField(parameter)},
+        **parameters,
     )
 
 
@@ -114,12 +129,19 @@ def _joined(parts: Sequence[Any]) -> Aggregate | None:
     if any(part.for_each.keys() != first.for_each.keys() for part in parts):
         return None
     over = list(dict.fromkeys(part.over[0] for part in parts))
+    offsets = list(dict.fromkeys(part.offset[0] for part in parts))
     for_each = {column: list(dict.fromkeys(part.for_each[column][0] for part in parts)) for column in first.for_each}
     expanded = [
-        replace(first, over=[window], for_each={column: [one] for column, one in zip(for_each, values, strict=True)})
-        for *values, window in itertools.product(*for_each.values(), over)
+        replace(
+            first,
+            over=[window],
+            offset=[offset],
+            for_each={column: [one] for column, one in zip(for_each, values, strict=True)},
+        )
+        for *values, window, offset in itertools.product(*for_each.values(), over, offsets)
     ]
-    return replace(first, over=over, for_each=for_each) if expanded == list(parts) else None
+    joined = replace(first, over=over, offset=None if offsets == [_NO_OFFSET] else offsets, for_each=for_each)
+    return joined if expanded == list(parts) else None
 
 
 def _value(text: str, data_type: str) -> str | int | bool:

@@ -15,11 +15,13 @@ from .errors import InvalidError
 _PLAIN = re.compile(r"[A-Za-z_][A-Za-z0-9_./@-]*( [A-Za-z0-9_./@-]+)*|[0-9]+(w|d|h|m|s|ms|us)+")
 _RESERVED = {"true", "false", "yes", "no", "on", "off", "null", "y", "n"}
 _WIDTH = 118
-_ON_ONE_LINE = {"identity", "over", "nulls", "time_formats"}
+_ON_ONE_LINE = {"identity", "over", "offset", "nulls", "time_formats", "expect", "slices", "ignore"}
 
 
 def read_yaml(path: Path) -> str:
     """The text of a file in UTF-8, or in what its byte order mark says."""
+    if path.suffix.lower() == ".py":
+        raise InvalidError(f"{path} is no YAML; import it and pass its definitions, or give it to the command line")
     content = path.read_bytes()
     is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     try:
@@ -52,7 +54,7 @@ def _lines(document: Mapping[str, Any], indent: str) -> Iterator[str]:
         yield f"{indent}{key}:"
         for item in value:
             line = f"{indent}  - {_flow(item)}"
-            has_parts = isinstance(item, dict) and ("features" in item or "aggregates" in item or "sql" in item)
+            has_parts = isinstance(item, dict) and not item.keys().isdisjoint(("features", "aggregates", "sql", "gate"))
             if isinstance(item, dict) and (len(line) > _WIDTH or has_parts) and "view" not in item:
                 first, *others = _lines(item, f"{indent}    ")
                 yield f"{indent}  - {first.lstrip()}"

@@ -1,4 +1,4 @@
-"""Definitions of entities, feature views, aggregates of events and feature services.
+"""Definitions of entities, feature views, aggregates of events, feature services, checks and monitors.
 
 They say the same as a YAML file, whose fields `lineate apply --help` explains.
 """
@@ -9,12 +9,15 @@ import datetime
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
-from typing import Any, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from . import _html
 from ._times import TimeLike, from_us, to_us
 from .errors import InvalidError, WrongTypeError
 from .files import FileOptions, _stated
+
+if TYPE_CHECKING:
+    from .training_set import TrainingSetFacts
 
 Duration = str | datetime.timedelta
 """`3h`, `1d12h`, or a `timedelta`."""
@@ -97,16 +100,23 @@ class _Usable:
         exclude: Sequence[str] = (),
         alias: str | None = None,
         keys: Mapping[str, str] | None = None,
+        pool: str | None = None,
+        hidden: bool = False,
     ) -> dict[str, Any]:
         """Features of this view for a service. If none is named, all of them but those of `exclude`. `alias` is the
         prefix of their columns, and `keys` maps keys of the view to columns of a request, or to features of another
-        view of the service: `{"merchant_id": "cards.home_merchant"}`."""
+        view of the service: `{"merchant_id": "cards.home_merchant"}`.
+
+        If that feature is a list, each element is looked up, and the results are lists; `pool="avg"` returns their mean
+        instead. `hidden` features are only for keys and on-demand features, and are not returned."""
         fields = {
             "view": self.name,
             "features": list(features),
             "exclude": list(exclude),
             "as": alias,
             "keys": dict(keys or {}),
+            "pool": pool,
+            "hidden": hidden or None,
         }
         used = _Use(_without_empty(fields))
         used.view = self
@@ -219,7 +229,11 @@ class Aggregate:
     """A column of the events, or an expression in SQL over their columns."""
     _: KW_ONLY
     over: Duration | Sequence[Duration]
-    """The windows. Each is a feature, such as `spent_1h`. At a time, it has the events of so long before it."""
+    """The windows. Each is a feature, such as `spent_1h`. At a time, it has the events of so long before it.
+    `"all"` has all earlier events."""
+    offset: Duration | Sequence[Duration] | None = None
+    """How long before that time the windows end. Each offset has its own features, such as `spent_7d_before_28d`. An
+    offset of zero gives the plain name."""
     where: str | None = None
     """A condition in SQL that events must meet."""
     for_each: Mapping[str, Sequence[str | int | bool]] = field(default_factory=dict)
@@ -234,12 +248,14 @@ class Aggregate:
 
     def document(self, name: str) -> dict[str, Any]:
         """The aggregate as in a YAML file."""
-        windows = [self.over] if isinstance(self.over, Duration) else self.over
         fields = {
             "name": name,
             self._FUNCTION: self.value,
             **{parameter: getattr(self, parameter, None) for parameter in ("at", "k")},
-            "over": [duration_text(window) for window in windows],
+            "unique": getattr(self, "unique", None) or None,
+            "half_life": duration_text(getattr(self, "half_life", None)),
+            "over": _duration_texts(self.over),
+            "offset": _duration_texts(self.offset),
             "where": self.where,
             "for_each": {column: list(values) for column, values in self.for_each.items()},
             "description": self.description,
@@ -253,12 +269,17 @@ class Count(Aggregate):
 
     _FUNCTION = "count"
     value: str = "*"
+    half_life: Duration | None = field(default=None, kw_only=True)
+    """Halves the weight of an event whenever it gets so much older. The result is a float."""
 
 
+@dataclass(frozen=True)
 class Sum(Aggregate):
     """The exact sum, rounded once: `Sum("amount", over=["1h", "30d"])`. It is 0 without events."""
 
     _FUNCTION = "sum"
+    half_life: Duration | None = field(default=None, kw_only=True)
+    """Halves the weight of an event whenever it gets so much older. The result is a float."""
 
 
 class Avg(Aggregate):
@@ -306,6 +327,31 @@ class LastK(Aggregate):
 
     _FUNCTION = "last_k"
     k: int
+    unique: bool = field(default=False, kw_only=True)
+    """Whether only the latest event of each value counts."""
+
+
+@dataclass(frozen=True)
+class TopK(Aggregate):
+    """A list of the most frequent values: `TopK("category", k=3, over="90d")`. Of equally frequent ones, the least
+    comes first."""
+
+    _FUNCTION = "top_k"
+    k: int
+
+
+class Mode(Aggregate):
+    """The most frequent value, or the least of several: `Mode("store_id", over="90d")`."""
+
+    _FUNCTION = "mode"
+
+
+@dataclass(frozen=True)
+class Histogram(Aggregate):
+    """A map of the `k` most frequent values to their counts: `Histogram("genre", k=64, over="365d")`."""
+
+    _FUNCTION = "histogram"
+    k: int
 
 
 @dataclass(frozen=True)
@@ -352,9 +398,24 @@ class Aggregates(_Usable):
         rows = []
         for one in aggregates:
             name, windows, description = one.pop("name"), one.pop("over", []), one.pop("description", "")
-            rows.append([name, _flat(one), ", ".join(windows), description])
+            offsets = ", ".join(one.pop("offset", []))
+            rows.append([name, _flat(one), ", ".join(windows) + (offsets and f" before {offsets}"), description])
         table = _html.table(["Aggregate", "Function", "Windows", "Description"], rows)
         return _html.section(f"Aggregates {self.name}", facts, table)
+
+
+@dataclass(frozen=True)
+class OnDemand:
+    """An on-demand feature with more than an expression: `OnDemand("stats__spent_7d / 7", hidden=True)`."""
+
+    expression: str
+    """In SQL."""
+    hidden: bool = field(default=False, kw_only=True)
+    """Whether it is only for later on-demand features, and is not returned."""
+
+    def document(self, name: str) -> dict[str, Any]:
+        """The feature as in a YAML file."""
+        return {"name": name, "expression": self.expression} | _without_empty({"hidden": self.hidden or None})
 
 
 @dataclass(frozen=True)
@@ -367,7 +428,7 @@ class Service:
     applied with the service."""
     request: Mapping[str, str] = field(default_factory=dict)
     """What requests and labels have beside the keys, with their types: `{"amount": "float64"}`."""
-    on_demand: Mapping[str, str] = field(default_factory=dict)
+    on_demand: Mapping[str, str | OnDemand] = field(default_factory=dict)
     """Features that are computed for each request and label, in SQL: `{"ratio": "amount / customer__average"}`."""
     owner: str | None = None
     description: str | None = None
@@ -386,7 +447,10 @@ class Service:
         features = [dict(used) if isinstance(used, _Use) else used for used in features]
         fields = {
             "request": [{"name": name, "type": data_type} for name, data_type in self.request.items()],
-            "on_demand": [{"name": name, "expression": text} for name, text in self.on_demand.items()],
+            "on_demand": [
+                (one if isinstance(one, OnDemand) else OnDemand(one)).document(name)
+                for name, one in self.on_demand.items()
+            ],
             "owner": self.owner,
             "description": self.description,
             "tags": dict(self.tags),
@@ -407,12 +471,132 @@ class Service:
             else:
                 # Only the store knows the types of what it computes.
                 rows.append([f"{used.name}.*" if isinstance(used, _Usable) else _flat(used), ""])
-        rows += [[name, f"= {expression}"] for name, expression in self.on_demand.items()]
+        for one in document.get("on_demand", []):
+            rows.append([one["name"], f"= {one['expression']}{', hidden' if 'hidden' in one else ''}"])
         rows += [[name, f"{data_type}, sent with the keys"] for name, data_type in self.request.items()]
         return _html.section(f"Service {self.name}", facts, _html.table(["Feature", "Type"], rows))
 
 
-Definition = Entity | View | Aggregates | Service
+@dataclass(frozen=True)
+class Check:
+    """A query whose rows are failures: `Check("positive", "SELECT * FROM sales WHERE amount < 0")`."""
+
+    name: str
+    fails: str
+    """The query. The check fails if it returns a row."""
+    _: KW_ONLY
+    every: Duration | None = None
+    """How often a server runs it; by default, every hour."""
+
+    def document(self) -> dict[str, Any]:
+        """The check as in a YAML file."""
+        return {"name": self.name, "fails": self.fails} | _without_empty({"every": duration_text(self.every)})
+
+    def __str__(self) -> str:
+        return _yaml_text(self)
+
+
+@dataclass(frozen=True)
+class Gate:
+    """The test that a version must pass to get the alias of a `Monitor`:
+    `Gate("holdout@v1", label="churned", expect=["auc >= 0.8"])`."""
+
+    test: str | TrainingSetFacts
+    """The test set: a name with its version, a training set, or a part of one such as `training.split("test")`."""
+    _: KW_ONLY
+    label: str
+    """Its column with the true outcomes."""
+    expect: str | Sequence[str]
+    """Conditions on metrics, such as `"f1 >= 0.6"` or `"ndcg@10 >= current.ndcg@10 - 0.01"`."""
+    split: str | None = None
+    """`test` or `validation`, to use only that part of a training set that is split."""
+    group: str | None = None
+    """For `ndcg@k` and `recall@k`: the column that says which rows are ranked together."""
+    slices: str | Sequence[str] = ()
+    """Columns for each of whose values the conditions must hold, too."""
+    uses: int | None = None
+    """How many versions may be evaluated on the same labels."""
+
+    def __post_init__(self) -> None:
+        self._tested()
+
+    def _tested(self) -> tuple[str | None, str, str | None]:
+        """The project of the test set, its name and its part, as far as they are known."""
+        from .training_set import TrainingSetFacts  # It imports this module.
+
+        test = getattr(self.test, "sync", self.test)
+        if not isinstance(test, str | TrainingSetFacts):
+            raise WrongTypeError('the test set of a gate is a training set, or its name, such as "holdout@v1"')
+        part = getattr(test, "_part", None)
+        if part and self.split not in (None, part):
+            raise InvalidError(f"the gate has the part `{part}` of a training set, and another `split`; leave that out")
+        project, _, name = (test if isinstance(test, str) else test.name).rpartition("/")
+        return project or None, name, part or self.split
+
+    def document(self) -> dict[str, Any]:
+        """The gate as in a YAML file."""
+        _, test, split = self._tested()
+        fields = {"test": test, "split": split, "label": self.label, "group": self.group}
+        rest = {"slices": _texts(self.slices), "uses": self.uses}
+        return _without_empty(fields) | {"expect": _texts(self.expect)} | _without_empty(rest)
+
+
+@dataclass(frozen=True)
+class Monitor:
+    """Compares the logged predictions of a model with its training set: `Monitor("churn@production")`."""
+
+    model: str
+    """The model and its alias."""
+    _: KW_ONLY
+    window: Duration | None = None
+    """The monitoring period; by default, a day."""
+    max_age: Duration | None = None
+    """The monitor fails if the version is older than this."""
+    labels: str | None = None
+    """A query that returns the true outcomes, in the columns `prediction_id` and `label`."""
+    labels_after: Duration | None = None
+    """How long outcomes take to arrive."""
+    expect: str | Sequence[str] = ()
+    """Conditions on the metrics that are computed from `labels`, such as `"auc >= 0.7"`."""
+    limits: Mapping[str, float] = field(default_factory=dict)
+    """Drift thresholds from 0 to 1, instead of the learned ones: `{"sales__items": 0.3}`."""
+    ignore: str | Sequence[str] = ()
+    """Columns or views whose drift is not watched."""
+    gate: Gate | None = None
+    """What a version must achieve to get the alias."""
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.model, str):
+            raise WrongTypeError('a monitor names its model and the alias as text, such as "churn@production"')
+        if not isinstance(self.gate, Gate | None):
+            example = 'lineate.Gate("holdout@v1", label="churned", expect=["auc >= 0.8"])'
+            raise WrongTypeError(f"the gate of monitor `{self.model}` must be a gate, such as {example}")
+
+    @property
+    def name(self) -> str:
+        """The same as `model`, because an alias has one monitor."""
+        return self.model
+
+    def document(self) -> dict[str, Any]:
+        """The monitor as in a YAML file."""
+        fields = {
+            "model": self.model,
+            "window": duration_text(self.window),
+            "max_age": duration_text(self.max_age),
+            "labels": self.labels,
+            "labels_after": duration_text(self.labels_after),
+            "expect": _texts(self.expect),
+            "limits": dict(self.limits),
+            "ignore": _texts(self.ignore),
+            "gate": self.gate.document() if self.gate else None,
+        }
+        return _without_empty(fields)
+
+    def __str__(self) -> str:
+        return _yaml_text(self)
+
+
+Definition = Entity | View | Aggregates | Service | Check | Monitor
 
 
 def _yaml_text(definition: Definition) -> str:
@@ -448,7 +632,14 @@ def definitions_document(definitions: Iterable[Definition], project: str) -> dic
     used = (view.entity for view in found if isinstance(view, View | Aggregates))
     named: list[Definition] = [entity for entity in used if isinstance(entity, Entity)]
     document: dict[str, Any] = {"project": project}
-    for key, kind in (("entities", Entity), ("views", _Usable), ("services", Service)):
+    for monitor in (one for one in given if isinstance(one, Monitor)):
+        # A file names only training sets of its own project, which can have one of the same name.
+        of_test = monitor.gate._tested()[0] if monitor.gate else None
+        if of_test and project not in ("", of_test):
+            where = f"the test set of `{monitor.model}` is in the project `{of_test}`"
+            raise InvalidError(f"{where}; a gate needs one in its own project, `{project}`")
+    kinds = {"entities": Entity, "views": _Usable, "services": Service, "checks": Check, "monitors": Monitor}
+    for key, kind in kinds.items():
         chosen = {one.name: one.document() for one in named + found if isinstance(one, kind)}
         if chosen:
             document[key] = list(chosen.values())
@@ -469,6 +660,18 @@ def duration_text(duration: Duration | None) -> str | None:
         count, left = divmod(left, size)
         text += f"{count}{unit}" if count else ""
     return text or "0s"
+
+
+def _duration_texts(durations: Duration | Sequence[Duration] | None) -> list[str | None]:
+    """One or several durations, as in a YAML file."""
+    if durations is None:
+        return []
+    listed = [durations] if isinstance(durations, Duration) else durations
+    return [duration_text(duration) for duration in listed]
+
+
+def _texts(texts: str | Sequence[str]) -> list[str]:
+    return [texts] if isinstance(texts, str) else list(texts)
 
 
 def duration_us(duration: Duration) -> int:

@@ -1,5 +1,7 @@
 //! `lineate apply`.
 
+mod python;
+
 use std::{io::Read, path::PathBuf};
 
 use clap::Args;
@@ -14,6 +16,7 @@ use lineate_client::{
 use lineate_types::{DurationUs, limits};
 use serde_json::{Value, json};
 
+use self::python::PythonDefinitions;
 use super::{Outcome, PLANNING, confirm};
 use crate::{
     error::Error,
@@ -25,6 +28,7 @@ Examples:
   lineate apply features.yaml --plan     show what would change
   lineate apply features.yaml            show it, then apply it
   lineate apply features.yaml --upgrade  also correct definitions of an earlier release
+  lineate apply definitions.py --plan    the same for the objects that a Python file defines
   lineate infer sales.csv | lineate apply -
 
 A file:
@@ -65,7 +69,7 @@ const COMMITTING: &str = "committing";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
-    /// YAML files, applied as one change; - for standard input
+    /// YAML or Python files, applied as one change; - for YAML on standard input
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Only show the plan
@@ -77,25 +81,37 @@ pub(crate) struct Arguments {
     /// Give the latest revision to the definitions that a correction could affect, as new versions
     #[arg(long)]
     upgrade: bool,
-    /// The content of the files, once they are read
+    /// What runs Python files [default: the Python of this program's virtual environment, or else that on the PATH]
+    #[arg(long, value_name = "PROGRAM")]
+    python: Option<PathBuf>,
+    /// The content of the YAML files, once they are read
     #[arg(skip)]
     definitions: Vec<DefinitionFile>,
+    /// What the Python files define, once they have run
+    #[arg(skip)]
+    of_python: Option<PythonDefinitions>,
 }
 
 impl Arguments {
     /// Reads the files. This comes before the store is created, so that unreadable and empty files create none.
     pub(super) async fn read(&mut self) -> Result<(), Error> {
-        let files = std::mem::take(&mut self.files);
+        let (scripts, files): (Vec<PathBuf>, Vec<PathBuf>) =
+            std::mem::take(&mut self.files).into_iter().partition(|path| python::is_script(path));
         // Standard input may be typed, or come from `infer`, which shows its own progress.
         let _claim = Claim::take();
         // On another thread, so that an interrupt is noticed while standard input is read.
         let reading =
             progress::blocking(move |_| files.into_iter().map(read).collect::<Result<Vec<_>, Error>>());
         self.definitions = reading.await??;
-        match self.definitions.iter().find(|file| file.yaml.trim().is_empty()) {
-            None => Ok(()),
-            Some(empty) => Err(Error::Usage(format!("{} is empty; nothing was applied", empty.name))),
+        if let Some(empty) = self.definitions.iter().find(|file| file.yaml.trim().is_empty()) {
+            return Err(Error::Usage(format!("{} is empty; nothing was applied", empty.name)));
         }
+        if !scripts.is_empty() {
+            let interpreter = self.python.take();
+            let running = progress::blocking(move |_| PythonDefinitions::run(&scripts, interpreter));
+            self.of_python = Some(running.await??);
+        }
+        Ok(())
     }
 }
 
@@ -104,7 +120,10 @@ pub(crate) async fn run(
     client: &Client,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    let Arguments { definitions, plan: plan_only, yes, upgrade, .. } = arguments;
+    let Arguments { mut definitions, of_python, plan: plan_only, yes, upgrade, .. } = arguments;
+    if let Some(of_python) = of_python {
+        definitions.push(of_python.into_file(client).await?);
+    }
     let request = Request { client, definitions, upgrade };
     if plan_only {
         output.report(&request.plan().await?)?;

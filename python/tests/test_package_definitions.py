@@ -1,0 +1,113 @@
+"""Definitions in Python: their words, files of them on the command line, and what `infer` makes of events."""
+
+import datetime
+import sys
+
+import lineate
+import numpy as np
+import pandas as pd
+import pytest
+import yaml
+from program import ROOT, Lineate, environment
+
+USER = lineate.Entity("user", {"user_id": "int64"})
+EVENTS = """
+import lineate
+
+user = lineate.Entity("user", {"user_id": "int64"})
+clicks = lineate.View("clicks", user, {"item": "string"}, identity=["item"])
+"""
+DEFINITIONS = """
+import lineate
+from events import clicks, user
+
+print("noise")
+project = "shop"
+_stats = lineate.Aggregates("stats", user, events=clicks, features={"likes": lineate.TopK("item", k=3, over="90d")})
+services = [lineate.Service("ranker", [_stats])]
+gate = lineate.Gate("holdout@v1", split="test", label="clicked", group="request_id", expect="ndcg@10 >= 0.4")
+monitor = lineate.Monitor("ranker@production", gate=gate)
+named = lineate.Check("named", "SELECT * FROM clicks WHERE item IS NULL", every="6h")
+if __name__ == "__main__":
+    raise SystemExit("it was run as a program")
+"""
+
+
+def test_new_aggregates_are_read_back_as_they_were_applied(shared):
+    events = lineate.View("buys", USER, {"item": "string", "amount": "float64"}, identity="row")
+    features = {
+        "day_before": lineate.Distinct("item", over=["7d", "28d"], offset=["0d", "28d"], for_each={"item": ["a b"]}),
+        "likes": lineate.TopK("item", k=3, over=["90d"]),
+        "usual": lineate.Mode("item", over=["90d"], offset=["1d"]),
+        "mix": lineate.Histogram("item", k=64, over=["365d"]),
+        "spent": lineate.Sum("amount", over=["7d", "all"]),
+        "recent": lineate.LastK("item", k=5, unique=True, over=["30d"]),
+        "heat": lineate.Sum("amount", half_life="14d", over=["896d"]),
+        "buzz": lineate.Count(half_life="1h", over=["1d"]),
+    }
+    shared.apply(lineate.Aggregates("habits", USER, events, features), quiet=True)
+    stored = shared.view("habits")
+    assert stored.features == features
+    assert str(shared.plan(f"project: main\n{stored}")).startswith("nothing to change")
+
+
+def test_services_and_monitors_are_printed_with_the_words_of_yaml():
+    vectors = lineate.View("vectors", USER, {"emb": "vector<float32,2>"})
+    used = vectors.use("emb", alias="h", keys={"user_id": "stats.last_all"}, pool="avg", hidden=True)
+    service = lineate.Service("s", [used], on_demand={"a": lineate.OnDemand("1 + 1", hidden=True), "b": "a"})
+    assert str(service).splitlines()[3:] == [
+        "      - {view: vectors, features: [emb], as: h, keys: {user_id: stats.last_all}, pool: avg, hidden: true}",
+        "    on_demand:",
+        '      - {name: a, expression: "1 + 1", hidden: true}',
+        "      - {name: b, expression: a}",
+    ]
+    gate = lineate.Gate("holdout@v1", label="y", expect="f1 >= 0.5", slices="region", uses=3)
+    monitor = lineate.Monitor("m@live", window=datetime.timedelta(hours=6), limits={"a__b": 0.3}, gate=gate)
+    of_gate = {"test": "holdout@v1", "label": "y", "expect": ["f1 >= 0.5"], "slices": ["region"], "uses": 3}
+    expected = {"model": "m@live", "window": "6h", "limits": {"a__b": 0.3}, "gate": of_gate}
+    assert yaml.safe_load(str(monitor)) == {"monitors": [expected]}
+
+
+def apply(place: Lineate, *words: str):
+    variables = environment(PYTHONPATH=str(ROOT / "python"))
+    return place.run("apply", *words, "--python", sys.executable, "--format", "json", env=variables)
+
+
+def test_python_files_are_planned_and_applied_like_yaml(place):
+    place.write("events.py", EVENTS)
+    place.write("definitions.py", DEFINITIONS)
+    planned = apply(place, "definitions.py", "events.py", "--plan")
+    names = {change["name"] for change in planned.document()["changes"]}
+    assert names >= {"user", "clicks@v1", "stats@v1", "ranker@v1", "named", "ranker@production"}
+    assert "noise" in planned.stderr and not (place.directory / "store").exists()
+    assert apply(place, "definitions.py").document()["applied"]
+    # It names no project, so it belongs to the default one.
+    assert {change["kind"] for change in apply(place, "events.py", "--plan").document()["changes"]} == {"unchanged"}
+
+
+@pytest.mark.parametrize(
+    ("text", "advice"),
+    [
+        (f"{EVENTS}input()", "bad.py, line 6: EOFError"),
+        (f"{EVENTS}other = lineate.View('clicks', user)", "the view `clicks` has two different definitions"),
+        (f"{EVENTS}lineate.Store.apply(None, clicks)", "line 6: the file calls `store.apply` itself"),
+        (f"{EVENTS}gate = lineate.Gate('t@v1', label='y', expect='f1 > 0')", "`gate` is a gate of no monitor"),
+        ("limit = 3", "bad.py has no definitions"),
+    ],
+)
+def test_a_wrong_python_file_says_why_and_makes_no_store(place, text, advice):
+    place.write("bad.py", text)
+    run = apply(place, "bad.py")
+    assert run.code == 1 and advice in run.error()["message"] and not (place.directory / "store").exists()
+
+
+def test_inferred_events_of_one_second_all_count(shared):
+    start = pd.Timestamp("2024-03-01T09:00:07Z")
+    frame = pd.DataFrame({"user_id": [1, 1, 1, 2], "event_timestamp": start + pd.to_timedelta([0, 0, 5, 9], "s")})
+    frame["taste"] = list(np.random.default_rng(1).random((4, 8), dtype=np.float32))
+    view, _ = lineate.infer(frame, "visits")
+    assert (view.identity, view.features) == ("row", {"taste": "vector<float32,8>"})
+    counts = lineate.Aggregates("counts", view.entity, view, {"visits": lineate.Count(over="1d")})
+    shared.apply(counts, lineate.Service("visitors", [counts]), quiet=True)
+    shared.ingest(view, frame)
+    assert shared.get("visitors", {"user_id": 1}, at="2024-03-02", mode="event")[0] == {"counts__visits_1d": 3}
