@@ -74,7 +74,9 @@ def test_mutated_arrow_is_refused_or_read_and_never_fatal(target, hostile):
     target.client.verified()
 
 
-@pytest.mark.parametrize("form", ["parquet", "arrow_file", "arrow_stream"])
+@pytest.mark.parametrize(
+    "form", ["parquet", *(pytest.param(form, marks=pytest.mark.long) for form in ("arrow_file", "arrow_stream"))]
+)
 def test_a_mutated_file_is_refused_or_read_and_never_fatal(target, hostile, form):
     chance, before = random.Random(SEED), target.client.rows()
     whole = getattr(stock, form)(stock.table(200))
@@ -121,6 +123,7 @@ def do_put(hostile: Wire, sent: list) -> list:
     return hostile.call(method, iter(sent))
 
 
+@pytest.mark.long
 def test_hostile_flight_messages_are_refused_or_read_and_never_fatal(target, hostile):
     chance, before = random.Random(SEED), target.client.rows()
     written, refusals, kinds = accepted(do_put(hostile, flight_messages(hostile, stock.table(300)))), 0, set()

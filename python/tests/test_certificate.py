@@ -158,6 +158,7 @@ def rows_of(path: Path) -> pa.Table:
     return pq.ParquetFile(path).read()
 
 
+@pytest.mark.long
 def test_rows_that_were_changed_after_they_arrived_are_found(store, tmp_path):
     """A row that is said to have been known earlier would hide a leak."""
     directory = tmp_path / "changed"
@@ -176,6 +177,7 @@ def test_rows_that_were_changed_after_they_arrived_are_found(store, tmp_path):
     assert "the commit times of load" in check(directory).stderr
 
 
+@pytest.mark.long
 def test_a_value_that_was_changed_in_the_file_is_found(store, tmp_path):
     directory = tmp_path / "changed"
     store.json("dataset", "certify", "event", "--output", directory)

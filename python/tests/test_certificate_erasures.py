@@ -111,6 +111,7 @@ def change_a_stored_row(place: Lineate) -> None:
             path.write_bytes(content)
 
 
+@pytest.mark.long
 def test_sets_from_before_between_and_after_two_erasures_are_certified(tmp_path):
     with serving(tmp_path) as server:
         store = server.client
@@ -168,6 +169,7 @@ def test_the_evidence_of_a_model_lacks_the_hash_of_a_file_whose_load_has_lost_ro
         assert files[0].digest() in archive.read("evidence.cbor")
 
 
+@pytest.mark.long
 def test_the_evidence_of_a_model_lacks_the_hashes_of_a_removed_version(place):
     """The erasure only finds the copies of the rows, so the first load has lost none."""
     head = DEFINITIONS.partition("views:")[0]
@@ -194,7 +196,7 @@ def test_the_evidence_of_a_model_lacks_the_hashes_of_a_removed_version(place):
     assert hashed("after") == set()
 
 
-@pytest.mark.parametrize("source", ["load 1", "a stream"])
+@pytest.mark.parametrize("source", ["load 1", pytest.param("a stream", marks=pytest.mark.long)])
 def test_the_checker_finds_rows_that_were_changed_after_the_erasure(place, source):
     fill(place)
     erase(place, 30)
@@ -213,6 +215,7 @@ def test_the_checker_finds_rows_that_were_changed_after_the_erasure(place, sourc
         leaks.check(evidence)
 
 
+@pytest.mark.long
 def test_rows_that_were_changed_before_an_erasure_are_erased_and_get_no_hash(place):
     fill(place)
     change_a_stored_row(place)

@@ -8,6 +8,7 @@ import select
 import signal
 import subprocess
 
+import pytest
 from program import DEADLINE_S, Lineate, binary, environment, serving
 
 QUESTION = b"Type yes to confirm: "
@@ -78,6 +79,7 @@ def test_apply_asks_before_live_services_answer_differently(place):
     assert value(place) is None
 
 
+@pytest.mark.long
 def test_a_long_load_shows_rows_rate_and_time_left(place):
     place.write("v.yaml", DEFINITIONS)
     place.write("rows.csv", "k,ts,x\n" + "".join(f"{row},2024-01-01T00:00:00Z,{row}\n" for row in range(100_000)))

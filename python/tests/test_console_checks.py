@@ -99,6 +99,7 @@ def test_model_shows_its_evaluation_and_the_gate_that_was_overruled(visit: Visit
     expect(row(card(page, "Gate"), "Ulm")).to_contain_text("passed")
 
 
+@pytest.mark.long
 def test_hostile_columns_slices_reasons_and_rules_stay_text(visit: Visit) -> None:
     page = visit("node?name=model:churn")
     expect(card(page, "Gate").get_by_text(HOSTILE, exact=True)).to_be_visible()
@@ -112,6 +113,7 @@ def test_hostile_columns_slices_reasons_and_rules_stay_text(visit: Visit) -> Non
     expect(row(card(page, "Rules"), "placed")).to_contain_text("<script>alert(3)</script>")
 
 
+@pytest.mark.long
 def test_reader_of_one_project_sees_no_check_of_another(visit: Visit) -> None:
     expect(row(card(visit(), OPEN), "underpaid")).to_contain_text("payroll")
     page = visit(caller="ann")

@@ -126,6 +126,7 @@ def test_a_segment_cut_short_or_missing_is_told(damaged, length):
     assert code == 1 and path.name in told, told
 
 
+@pytest.mark.long
 def test_a_damaged_history_never_gives_a_wrong_answer(damaged):
     store, made = damaged
     for path in history(store, made):

@@ -46,6 +46,7 @@ def test_systemd_takes_the_service(tmp_path):
     assert (run.returncode, run.stdout + run.stderr) == (0, "")
 
 
+@pytest.mark.long
 def test_alerts_fire_when_something_is_wrong():
     if not shutil.which("promtool"):
         pytest.skip("skip[no-promtool]: needs promtool to evaluate the alerts")

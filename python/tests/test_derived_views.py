@@ -351,6 +351,7 @@ def test_restarts_and_backups_keep_the_position_and_erasure_reaches_the_rows(pla
     place.verified()
 
 
+@pytest.mark.long
 def test_a_cluster_refreshes_each_period_once_and_any_node_takes_a_refresh(tmp_path):
     with clustered(tmp_path) as addresses:
         nodes = [Lineate(tmp_path, ("--addr", address)) for address in addresses]

@@ -338,6 +338,7 @@ def test_the_graph_fits_the_page(collected, tmp_path, width):
     assert json.loads(measured) == {"boxes": 11, "outside": 0, "scrolls": False, "scale": 1}
 
 
+@pytest.mark.long
 def test_the_page_follows_the_keys_from_that_of_the_first_record(followed, tmp_path):
     for number, (archive, _) in enumerate(followed):
         with zipfile.ZipFile(archive) as files:

@@ -59,7 +59,9 @@ class Payments:
         return sorted(self.store.sql(f"SELECT n FROM {table}").to_arrow()["n"].to_pylist())
 
 
-@pytest.mark.parametrize("identity", ["[pid]", "[]", "row", "null"])
+@pytest.mark.parametrize(
+    "identity", ["[pid]", *(pytest.param(identity, marks=pytest.mark.long) for identity in ("[]", "row", "null"))]
+)
 def test_releasing_everything_gives_what_no_rule_would_have(shared, identity):
     chance, held, free = random.Random(identity), Payments(shared, identity), Payments(shared, identity)
     free.define(10_000)
@@ -155,7 +157,10 @@ def test_a_fill_brings_a_released_correction_back_to_an_earlier_history(shared):
     assert (pay.amounts(), shared.fill(pay.name), pay.amounts()) == ([5], 1, [500])
 
 
-@pytest.mark.parametrize(("how", "first"), [("release", 0), ("release", 5_000), ("fill", 0), ("values", 0)])
+@pytest.mark.parametrize(
+    ("how", "first"),
+    [("release", 5_000), *(pytest.param(how, 0, marks=pytest.mark.long) for how in ("release", "fill", "values"))],
+)
 def test_pushes_during_a_fill_win_and_do_not_starve_it(shared, how, first):
     pay, done = Payments(shared, "null"), threading.Event()
     pay.ingest(*(row(500 if how == "release" else 50, card=card) for card in range(5_000)))

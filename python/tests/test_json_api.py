@@ -227,6 +227,7 @@ def test_any_node_of_a_cluster_answers_with_the_role_of_the_caller(tmp_path):
         assert ask(addresses[0], "/operations", token=reader).text.count("follower") == 2
 
 
+@pytest.mark.long
 def test_tools_that_only_know_the_document_accept_the_api(tmp_path):
     with serving(tmp_path) as served:
         served.client.json("apply", "-", stdin=DEFINITIONS)

@@ -14,13 +14,19 @@ import yaml
 from jsonschema import Draft7Validator
 from program import ROOT, binary
 
+LONG_PAGES = {"cluster", "erasing", "mlflow"}
+
 
 @pytest.fixture(scope="module")
 def reader(tmp_path_factory):
     return manual.Reader(tmp_path_factory.mktemp("manual"))
 
 
-@pytest.mark.parametrize("page", manual.pages(), ids=lambda page: page.stem)
+@pytest.mark.parametrize(
+    "page",
+    [pytest.param(page, marks=pytest.mark.long) if page.stem in LONG_PAGES else page for page in manual.pages()],
+    ids=lambda page: page.stem,
+)
 def test_examples_print_what_their_page_shows(reader, page, tmp_path):
     if page == ROOT / "README.md" and (first_build := os.environ.get("LINEATE_FIRST_BUILD")):
         assert "without SQL" in subprocess.check_output([first_build, "--version"], text=True)

@@ -304,6 +304,7 @@ def test_similar_names_are_different_models(tracked):
     assert tracked.client.json("show", "model:fraud_model")["title"] == "model:shop/fraud_model@v2"
 
 
+@pytest.mark.long
 def test_a_report_reads_no_more_than_the_first_ones(tmp_path):
     stock.prepare(Lineate(tmp_path))
     with serving(tmp_path, LINEATE_LOG="lineate=debug") as server:

@@ -212,6 +212,7 @@ def test_only_one_of_two_copies_of_a_store_changes_its_bucket(place, store):
         assert (moved_files(), len(bucket.files())) == (1, 1)
 
 
+@pytest.mark.long
 def test_a_store_works_without_its_bucket(place):
     with s3() as bucket:
         # From now on, it knows no credentials.

@@ -211,8 +211,8 @@ def origins(server, table: str) -> set[str]:
     return {title.removeprefix("run:shop/").split("@")[0] for title in runs} - {"reader"}
 
 
-@pytest.mark.parametrize("processing", ["BATCH", None])
-@pytest.mark.parametrize("end", [RunState.FAIL, RunState.ABORT])
+@pytest.mark.parametrize("processing", ["BATCH", pytest.param(None, marks=pytest.mark.long)])
+@pytest.mark.parametrize("end", [RunState.FAIL, pytest.param(RunState.ABORT, marks=pytest.mark.long)])
 def test_a_run_that_fails_is_not_the_origin_of_a_table(served, processing, end):
     jobs, table = client(served), f"orders.{processing}.{end.value}"
     jobs.emit(event(RunState.COMPLETE, "good", str(uuid.uuid4()), outputs=[table]))
@@ -331,6 +331,7 @@ def test_the_datasets_of_an_event_are_written_together(served):
     assert files() - before < count / 2
 
 
+@pytest.mark.long
 def test_an_event_reads_no_more_than_the_first_ones(tmp_path):
     def progress(run: str) -> bytes:
         return Serde.to_json(event(RunState.RUNNING, "stream", run, ["clicks"], ["sessions"])).encode()
@@ -486,6 +487,7 @@ def test_marquez_clients_see_sources_and_tags(served):
     assert marquez.list_tags() == {"tags": []}
 
 
+@pytest.mark.long
 def test_marquez_pages_filter_jobs_and_searches(served):
     client(served).emit(event(RunState.FAIL, "sieve_a", str(uuid.uuid4()), ["sieve_b"]))
     client(served).emit(event(RunState.RUNNING, "sieve_c", str(uuid.uuid4())))

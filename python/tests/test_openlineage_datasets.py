@@ -111,6 +111,7 @@ def erase(server, record: str) -> None:
     server.client.json("erase", record, "--yes")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("order", ["wr", "rw", "wrs", "wsr", "rws", "rsw", "swr", "srw"])
 @pytest.mark.parametrize("written", ["path", "table"])
 def test_a_dataset_is_written_under_one_name_and_read_under_another(served, order, written):
@@ -170,6 +171,7 @@ def sources(server, minute: int, *names: str) -> list[set[str]]:
     return found
 
 
+@pytest.mark.long
 def test_a_name_leaves_the_path_that_reports_without_it(served):
     events = [
         ran("on_p1", 10, writes="p1", facets=also("orders")),
@@ -191,6 +193,7 @@ def test_a_name_leaves_the_path_that_reports_without_it(served):
     assert sources(served, 55, "orders", "p2", "orders_backup") == [set(), {"by_name@v1"}, set()]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["TABLE", "LOCATION"])
 def test_a_renamed_table_keeps_its_data_and_frees_its_name(served, kind):
     path, draft, live = (f"{name}_{kind.lower()}" for name in ("q1", "t_tmp", "live"))
@@ -208,6 +211,7 @@ def test_a_renamed_table_keeps_its_data_and_frees_its_name(served, kind):
     assert sources(served, 35, live, path, draft) == [{f"build_{path}@v1"}] * 2 + [{f"next_{draft}@v1"}]
 
 
+@pytest.mark.long
 def test_a_name_of_many_paths_stands_for_the_one_that_was_written_last(served):
     send(served, *(ran(f"day{day}", 2 * day, writes=f"t/d={day}", facets=also("t")) for day in range(20)))
     send(served, ran("rewrite", 50, writes="t/d=0", facets=also("t")))
@@ -232,6 +236,7 @@ def test_a_table_can_move_while_runs_read_it(served):
     assert sources(served, 50, "stock") == [{"move@v1", "stock_up@v1"}]
 
 
+@pytest.mark.long
 def test_one_job_or_dataset_is_shown_without_reading_unrelated_ones(tmp_path):
     stock.prepare(Lineate(tmp_path))
     with serving(tmp_path, LINEATE_LOG="lineate=debug") as server:

@@ -227,6 +227,7 @@ def test_a_collector_that_is_away_costs_nothing(prepared):
         server.stop()
 
 
+@pytest.mark.long
 def test_a_collector_that_never_answers_holds_up_nothing(prepared, collector, messages):
     collector.answers.clear()
     # A queue of a few spans, which is full at once.
@@ -252,6 +253,7 @@ def lookup(messages):
     return messages.GetFeaturesRequest(service="shelf", columns=keys)
 
 
+@pytest.mark.long
 def test_a_collector_that_is_no_collector_costs_nothing(prepared):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         endpoint = f"http://127.0.0.1:{silent.getsockname()[1]}"
@@ -336,7 +338,7 @@ def test_a_value_that_is_not_supported_is_a_warning(prepared, collector):
     assert not signals and "OTEL_EXPORTER_OTLP_ENDPOINT: it is not an address" in warnings
 
 
-@pytest.mark.parametrize("asks_for_client", [False, True])
+@pytest.mark.parametrize("asks_for_client", [pytest.param(False, marks=pytest.mark.long), True])
 def test_a_collector_is_reached_over_tls(prepared, tmp_path, asks_for_client):
     for name in ("own", "other"):
         words = ("cluster", "certificates", "--nodes", "1", "--name", "127.0.0.1", "--output", name)

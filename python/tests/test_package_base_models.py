@@ -83,6 +83,7 @@ def test_a_trace_finds_all_that_was_tuned_from_the_same_files(store, tmp_path):
     assert store.verify()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("order", list(itertools.permutations(["part", "whole", "copy"])), ids="-".join)
 def test_the_same_files_have_one_version_whatever_came_before(store, tmp_path, order):
     more = FILES | {"tokenizer.json": b"words"}
@@ -94,6 +95,7 @@ def test_the_same_files_have_one_version_whatever_came_before(store, tmp_path, o
     assert "model:main/part@v1" in tuned_from(store, bases["part"])
 
 
+@pytest.mark.long
 def test_a_trace_finds_later_parts_of_one_commit_unless_a_file_differs(store, tmp_path):
     base, more = tune(store, "first", snapshot(tmp_path / "a", FILES)), FILES | {"tokenizer.json": b"words"}
     later = tune(store, "second", snapshot(tmp_path / "b", more))
@@ -134,6 +136,7 @@ def test_a_base_model_after_the_model_is_warned_of(store, tmp_path):
     assert warned[0].filename == __file__ and tuned_from(store, base) == set()
 
 
+@pytest.mark.long
 def test_runs_that_begin_together_name_one_version(store, tmp_path):
     path = written(tmp_path / "lm", FILES)
     with ThreadPoolExecutor(6) as threads:

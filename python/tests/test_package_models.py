@@ -140,6 +140,7 @@ def test_a_batch_of_a_model_has_each_entity_once_and_the_order_of_training(bank,
         bank.store.get_batch("home", {"card": ["c0"]})
 
 
+@pytest.mark.long
 def test_a_long_list_keeps_its_rows_its_columns_and_one_time(bank, tmp_path, monkeypatch):
     store, thing = bank.store, lineate.Entity("thing", {"code": "string"})
     view = lineate.View("things", thing, {"x": "int64"}, event_time="ts")

@@ -42,7 +42,14 @@ def keys(store: lineate.Store) -> list[int]:
     return store.sql("SELECT k FROM v__history ORDER BY k").to_arrow()["k"].to_pylist()
 
 
-@pytest.mark.parametrize("ends", ["the first process", "the first process, killed", "the server, killed"])
+@pytest.mark.parametrize(
+    "ends",
+    [
+        pytest.param("the first process", marks=pytest.mark.long),
+        "the first process, killed",
+        pytest.param("the server, killed", marks=pytest.mark.long),
+    ],
+)
 def test_a_store_stays_open_without_the_process_that_opened_it_first(directory, ends):
     with another(directory) as (first, address):
         store, third = lineate.open(directory), lineate.open(directory)

@@ -53,6 +53,7 @@ def model(shared):
         return run.model("daily", {"f": b"x"})
 
 
+@pytest.mark.long
 def test_the_loads_of_a_view_are_one_line_or_all_in_order(shared, program, model):
     for tree in (str(shared.trace(model)), program.run("trace", "model:daily").stdout):
         assert re.search(rf"{LOADS} loads of main/daily@v1  {LOADS} rows  first l\d+ on ", tree), tree

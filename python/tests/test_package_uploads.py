@@ -16,6 +16,7 @@ def files(directory, count):
     return paths
 
 
+@pytest.mark.long
 def test_too_many_files_are_refused_before_any_is_sent(opened, tmp_path):
     opened.apply(VIEW, quiet=True)
     reports = []

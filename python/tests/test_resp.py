@@ -167,7 +167,7 @@ def test_what_is_wrong_is_an_exception(server, client):
         client.set("a", "b")
     for protocol in (2, 3):
         with pytest.raises(redis.AuthenticationError):
-            connect(server, protocol=protocol, password="secret").ping()
+            connect(server, protocol=protocol, password="secret", retry=None).ping()
     assert client.ping()
 
 

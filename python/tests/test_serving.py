@@ -427,6 +427,7 @@ def test_python_logs_a_batch_whole_also_with_an_older_server(shop, monkeypatch, 
             log.add(batch, [1, 2], rows=rows)
 
 
+@pytest.mark.long
 def test_every_node_follows_a_promotion_at_once_and_checks_the_caller(tmp_path):
     with clustered(tmp_path) as addresses:
         program = Lineate(tmp_path, ("--addr", ",".join(addresses)))

@@ -331,6 +331,7 @@ def test_every_blob_under_a_stopped_server(copies, kind):
         check_blobs(program, files)
 
 
+@pytest.mark.long
 def test_blobs_under_a_running_server(copies, tmp_path):
     store = copied(copies.directory / "newest", tmp_path / "store")
     files = all_blobs(store)

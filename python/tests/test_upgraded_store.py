@@ -5,11 +5,13 @@ import subprocess
 import sys
 import tarfile
 
+import pytest
 from program import DEADLINE_S, ROOT
 
 FIXTURE = ROOT / "crates/lineate/tests/fixtures/format-2.tar.gz"
 
 
+@pytest.mark.long
 def test_old_and_new_training_sets_of_an_upgraded_store_are_certified(place):
     with tarfile.open(FIXTURE) as archive:
         archive.extractall(place.directory, filter="data")

@@ -74,8 +74,13 @@ pub const REST: &[Stage<'static>] = &[
 ];
 
 /// The tests that take too long for CI.
-pub const LONG: &[Stage<'static>] =
-    &[&[&["build-tools"]], &[&["build"], &["packages"]], &[&["test-long", "python-long", "bench-long"]]];
+pub const LONG: &[Stage<'static>] = &[
+    &[&["build-tools"]],
+    &[&["build"], &["packages"]],
+    // Most of these Rust tests break clusters, one at a time, and leave the cores idle.
+    &[&["test-long"], &["python-long"]],
+    &[&["bench-long"]],
+];
 
 /// What `.ci/run` checks while it compiles, and `cargo xtask ci` afterwards.
 pub const LINTS: &[Stage<'static>] = &[&[&["clippy", "doc"]]];

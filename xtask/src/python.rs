@@ -114,7 +114,8 @@ pub fn test(root: &Path, arguments: &[String]) -> Result<process::Finished, Erro
     if first_build.exists() {
         pytest.env("LINEATE_FIRST_BUILD", first_build);
     }
-    let workers = thread::available_parallelism().map_or(1, |cores| cores.get().min(MOST_WORKERS));
+    // One more than there are cores, because tests also wait for servers and for their turn to start a cluster.
+    let workers = thread::available_parallelism().map_or(1, |cores| (cores.get() + 1).min(MOST_WORKERS));
     let beside = ["--dist", "loadfile", "--no-loadscope-reorder", "--numprocesses", &workers.to_string()];
     process::show(
         pytest.args(["-m", "pytest", "python", "-rs", "--durations=20"]).args(beside).args(arguments),

@@ -82,7 +82,8 @@ fn list(root: &Path, only_quick: bool) -> Result<Vec<Test>, Error> {
             directory: directory.clone(),
         }));
     }
-    tests.sort_by(|a, b| (&a.package, &a.name).cmp(&(&b.package, &b.name)));
+    // Backwards, because `lineate-training` has the slowest tests, and no core should be left alone with one of them in the end.
+    tests.sort_by(|a, b| (&b.package, &b.name).cmp(&(&a.package, &a.name)));
     Ok(tests)
 }
 

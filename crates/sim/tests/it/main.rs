@@ -11,9 +11,9 @@ use lineate_sim::{Flaw, Runs, Settings, run, run_many};
 
 const SHORT: Settings = Settings { seed: 0, seconds: 6, trace_lines: 60, flaw: None };
 
-#[test]
-fn short_runs_find_nothing_and_reach_everything() {
-    let counts = run_many(1..=100, SHORT).unwrap_or_else(|found| {
+/// Fails if one of so many runs finds a mistake. Returns the kinds of events that happened.
+fn expect_nothing_found(runs: u64) -> Vec<&'static str> {
+    let counts = run_many(1..=runs, SHORT).unwrap_or_else(|found| {
         let (seed, lines, error) = (found.seed, &found.failure.lines, found.failure.error.chain());
         panic!(
             "{}\n\nseed {seed}: {error}\nagain: cargo run -p lineate-sim -- --seed {seed} --seconds {}",
@@ -21,6 +21,17 @@ fn short_runs_find_nothing_and_reach_everything() {
             SHORT.seconds
         )
     });
+    counts.into_keys().collect()
+}
+
+#[test]
+fn a_few_short_runs_find_nothing() {
+    expect_nothing_found(25);
+}
+
+#[test]
+fn short_runs_find_nothing_and_reach_everything() {
+    let reached = expect_nothing_found(100);
     let expected = [
         "leader",
         "read",
@@ -35,8 +46,8 @@ fn short_runs_find_nothing_and_reach_everything() {
         "end",
         "done",
     ];
-    let missing: Vec<_> = expected.iter().filter(|kind| !counts.contains_key(*kind)).collect();
-    assert!(missing.is_empty(), "never happened: {missing:?}, only {counts:?}");
+    let missing: Vec<_> = expected.iter().filter(|kind| !reached.contains(*kind)).collect();
+    assert!(missing.is_empty(), "never happened: {missing:?}, only {reached:?}");
 }
 
 #[test]

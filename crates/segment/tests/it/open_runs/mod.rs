@@ -238,10 +238,13 @@ proptest! {
             mode: MatchMode::Event, default_mode: MatchMode::Known, snapshot: TimestampUs::MAX, ttl: None,
             corrections: ClockCorrections::default(), withdrawals: lineate_types::Withdrawals::default(),
         };
-        let order_of = |row: usize| (rows[row].event_time, rows[row].created_time, row);
+        let mut ranked: Vec<usize> = (0..rows.len()).collect();
+        ranked.sort_unstable_by_key(|row| (rows[*row].event_time, rows[*row].created_time, *row));
+        let only_key = key("A", 1);
         for at in -1_400..1_400 {
-            let expected = (0..rows.len()).filter(|row| rows[*row].event_time <= at).max_by_key(|row| order_of(*row));
-            let found = run.find(&key("A", 1), TimestampUs(at), &visibility).map(|found| found.row as usize);
+            let visible = ranked.partition_point(|row| rows[*row].event_time <= at);
+            let expected = ranked[..visible].last().copied();
+            let found = run.find(&only_key, TimestampUs(at), &visibility).map(|found| found.row as usize);
             prop_assert_eq!(found, expected);
         }
     }
