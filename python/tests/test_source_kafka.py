@@ -211,6 +211,19 @@ def test_json_arrives_once_without_aborted_messages_and_is_traced(world):
     assert world.origins(topic) == [f"topic {topic} of events: offsets 0 to 3 of partition 0, 0 to 0 of partition 1"]
 
 
+def test_a_backlog_of_several_batches_arrives_once_and_keeps_its_places(world):
+    topic, unused = world.broker.topic(), "x" * 900_000
+    # Five large messages fill a batch.
+    values = [f'{payment(card)[:-1]}, "unused": "{unused}"}}' if card % 6 else "{broken" for card in range(24)]
+    world.send(topic, values)
+    world.follow(topic)
+
+    assert world.wait(topic).position == "next offset 24"
+    found = world.rows(f"SELECT id, kafka_offset FROM {topic}__history ORDER BY id")
+    assert found == [(card, card) for card in range(24) if card % 6]
+    assert set(world.rows(f"SELECT place FROM {topic}_rejected")) == {(f"{topic}/0/{at}",) for at in range(0, 24, 6)}
+
+
 def test_avro_of_two_schemas_arrives_over_tls_for_a_user_without_groups(world):
     topic, paid = world.broker.topic(), {"paid_at": DAY, "amount": decimal.Decimal("12.50")}
     first, second = world.registry.serialized(topic, FIELDS, [paid | {"id": 1}, paid | {"id": 3}])
@@ -230,3 +243,11 @@ def test_avro_of_two_schemas_arrives_over_tls_for_a_user_without_groups(world):
     rejected = world.rows(f"SELECT payload, payload_bytes, error FROM {topic}_rejected ORDER BY place")
     for (text, other, error), (value, why) in zip(rejected, bad.items(), strict=True):
         assert (other or text.encode()) == value and why in error
+
+    # The registry gets the schema that it lacked.
+    world.registry.documents["/schemas/ids/4096"] = world.registry.documents[f"/schemas/ids/{first[4]}"]
+    retried = world.store.retry_source(topic)
+    assert (retried.repaired, retried.still_rejected) == (1, 2)
+    found = world.rows(f"SELECT id, paid_at, amount FROM {topic}__history WHERE kafka_offset = 3")
+    assert found == [(1, DAY, 12.5)]
+    assert world.rows(f"SELECT payload, payload_bytes, error FROM {topic}_rejected ORDER BY place") == rejected[::2]

@@ -17,7 +17,7 @@ use lineate_sources::{
 };
 
 /// The readers of this crate.
-pub const CONNECTORS: Connectors = Connectors { read, skip_gap };
+pub const CONNECTORS: Connectors = Connectors { read, skip_gap, decode: kafka::decode };
 
 fn read(request: &Request, sink: &mut Sink) -> Failure {
     let Err(failure) = match request.source.origin {

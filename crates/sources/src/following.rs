@@ -1,8 +1,9 @@
 //! Follows a topic or a table: runs its reader on a thread, and commits what it hands over.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeSet, VecDeque},
     convert::Infallible,
+    mem,
     sync::{
         Arc,
         atomic::{AtomicI64, Ordering},
@@ -10,9 +11,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use bytes::Bytes;
 use lineate_node::{
-    Node,
-    sources::{SourceWriter, SpooledRows},
+    Error, Node,
+    sources::{ConvertedBatch, SourceWriter, SpooledRows},
 };
 use lineate_state::{
     catalog::sources::ENVELOPE,
@@ -27,12 +29,12 @@ use tokio::{
 
 use crate::{
     Connectors,
-    reader::{Columns, Commit, Event, Failure, Gap, Identity, Messages, Origin, Progress, Request, Sink},
+    reader::{Batch, Columns, Commit, Event, Failure, Gap, Identity, Messages, Progress, Request, Sink},
     task::{TICK, Task, WITHOUT_CONNECTORS},
 };
 
 /// How many events of a reader can wait. With [`BATCH_BYTES`], this bounds the memory of a source.
-const EVENTS: usize = 4;
+const EVENTS: usize = 2;
 /// The bytes of the messages in a batch, for all versions together.
 const BATCH_BYTES: usize = 4 * 1024 * 1024;
 /// How long a reader may be silent.
@@ -42,12 +44,13 @@ const GAP_TIMEOUT: Duration = Duration::from_secs(120);
 /// The column that marks deletions.
 const DELETED: &str = "__deleted";
 
-/// The rows since the last commit.
-enum Pending<'a> {
-    /// Of a topic. They become streamed rows.
-    Messages(Vec<Messages>),
-    /// Of a table. They become a load.
-    Rows(SpooledRows<'a>),
+/// What was taken from the reader of a topic early, so that a batch is converted while the one before is committed.
+#[derive(Default)]
+struct Ahead {
+    /// The events that come next. Only the last one can be a batch, and it lacks its messages.
+    events: VecDeque<Event>,
+    /// Those messages.
+    converted: Option<ConvertedBatch>,
 }
 
 /// The clock of the store for a reader. That must not hold the node, because it can outlive its task.
@@ -68,9 +71,12 @@ pub(crate) async fn follow(task: &Task, writer: &mut SourceWriter<'_>) -> Result
     let mut sink = Sink { events, clock: Box::new(move || of_reader.now()), wanted, complete_until };
     spawn(move || drop(end.send(read(&request, &mut sink))))?;
 
-    let (mut pending, mut heard) = (Pending::of(writer)?, Instant::now());
+    let (mut load, mut ahead, mut heard) = (writer.begin_load()?, Ahead::default(), Instant::now());
     loop {
-        let event = timeout(TICK, received.recv()).await;
+        let event = match ahead.events.pop_front() {
+            Some(event) => Ok(Some(event)),
+            None => timeout(TICK, received.recv()).await,
+        };
         // Also before progress counts, which can be that of an earlier definition.
         writer.check_current()?;
         clock.set(&task.node);
@@ -90,17 +96,19 @@ pub(crate) async fn follow(task: &Task, writer: &mut SourceWriter<'_>) -> Result
             Ok(Some(Event::Progress(progress))) => report(task, progress),
             Ok(Some(Event::Rows(messages))) => {
                 task.observe(|_| ());
-                match &mut pending {
-                    Pending::Messages(all) => all.push(messages),
-                    Pending::Rows(load) => writer.spool(load, messages).await?,
-                }
+                writer.spool(&mut load, messages).await?;
             }
             Ok(Some(Event::Commit(end))) => {
-                if !commit(task, writer, pending, end).await? {
+                commit_load(task, writer, load, end).await?;
+                task.observe(|seen| seen.failure = None);
+                load = writer.begin_load()?;
+            }
+            Ok(Some(Event::Batch(batch))) => {
+                task.observe(|_| ());
+                if !ahead.commit(task, writer, batch, &mut received).await? {
                     return Err(halve(task, most_messages));
                 }
                 task.observe(|seen| seen.failure = None);
-                pending = Pending::of(writer)?;
             }
         }
         heard = Instant::now();
@@ -116,24 +124,35 @@ pub(crate) async fn skip_gap(task: &Task, writer: &SourceWriter<'_>) -> Result<O
     answer.unwrap_or_else(|| Err(Failure::Outage("its reader got no answer".into())))
 }
 
-/// Returns false if the rows are too large for a command.
-async fn commit<'a>(
+/// Returns a function that decodes values of Avro, and blocks. Wrong settings are its error, so they only matter if it is called.
+pub(crate) fn decoder(
+    task: &Task,
+    writer: &SourceWriter<'_>,
+) -> impl Fn(&[Bytes]) -> Result<Vec<Messages>, Error> + Clone + Send + use<> {
+    let reader = connectors(task).and_then(|connectors| Ok((connectors, request(task, writer)?)));
+    let refused = |failure: Failure| -> Error {
+        let (Failure::Outage(why) | Failure::Stop(why)) = failure else { return Error::Cancelled };
+        lineate_state::Error::Conflict(format!("the rejected messages cannot be decoded: {why}")).into()
+    };
+    move |values: &[Bytes]| {
+        let (connectors, request) = reader.clone().map_err(refused)?;
+        (connectors.decode)(&request, values).map_err(|failure| match failure {
+            Failure::Outage(why) => refused(Failure::Outage(request.connection.without_secrets(&why))),
+            other => refused(other),
+        })
+    }
+}
+
+async fn commit_load<'a>(
     task: &Task,
     writer: &mut SourceWriter<'a>,
-    pending: Pending<'a>,
-    end: Commit,
-) -> Result<bool, Failure> {
-    let Commit { position, origin, offsets, snapshot } = end;
+    load: SpooledRows<'a>,
+    Commit { position, origin, snapshot, .. }: Commit,
+) -> Result<(), Failure> {
     let step = SourceStep { position: Some(position), ..task.step() };
     let _turn = task.control.turn.lock().await;
     writer.check_current()?;
-    Ok(match pending {
-        Pending::Messages(all) => {
-            let streamed = (!all.is_empty()).then_some(StreamedFrom { origin, offsets });
-            writer.write(all, SourceStep { streamed, ..step }).await?
-        }
-        Pending::Rows(load) => writer.commit_load(load, &origin, snapshot, step).await.map(|()| true)?,
-    })
+    Ok(writer.commit_load(load, &origin, snapshot, step).await?)
 }
 
 /// Lets the next reader make smaller batches.
@@ -156,6 +175,7 @@ fn report(task: &Task, Progress { behind, complete_until, doubt, notices }: Prog
         seen.complete_until = complete_until.max(seen.complete_until);
         (seen.behind, seen.doubt, seen.of_reader) = (behind, doubt, notices);
     });
+    task.control.progressed.notify_waiters();
 }
 
 fn connectors(task: &Task) -> Result<Connectors, Failure> {
@@ -210,12 +230,51 @@ fn columns(views: &[&ViewDefinition]) -> Columns {
     Columns { used: used.into_iter().collect(), keys_and_time: identifying.into_iter().collect(), identity }
 }
 
-impl<'a> Pending<'a> {
-    fn of(writer: &SourceWriter<'a>) -> Result<Self, Failure> {
-        Ok(match writer.stored().source.origin {
-            Origin::Topic { .. } => Self::Messages(Vec::new()),
-            _ => Self::Rows(writer.begin_load()?),
-        })
+impl Ahead {
+    /// Commits a batch, and meanwhile converts the next one if that is waiting. Returns false if the rows are too large for a command.
+    async fn commit(
+        &mut self,
+        task: &Task,
+        writer: &mut SourceWriter<'_>,
+        batch: Batch,
+        received: &mut mpsc::Receiver<Event>,
+    ) -> Result<bool, Failure> {
+        let Batch { topic, messages, end: Commit { position, origin, offsets, .. } } = batch;
+        let _turn = match self.converted.is_some() {
+            // Rows can count as known from their conversion on, so converted ones must not wait for a retry.
+            true => task.control.turn.try_lock().map_err(|_| Failure::Closed)?,
+            false => task.control.turn.lock().await,
+        };
+        writer.check_current()?;
+        let converted = match self.converted.take() {
+            Some(converted) => converted,
+            None => writer.convert_batch(&topic, messages).await?,
+        };
+        let streamed = (!offsets.is_empty()).then_some(StreamedFrom { origin, offsets });
+        let step = SourceStep { position: Some(position), streamed, ..task.step() };
+
+        let (next, converter) = (self.take_waiting(received), writer.clone());
+        let converting = async move {
+            let (topic, messages) = next?;
+            Some(converter.convert_batch(&topic, messages).await)
+        };
+        let (written, next) = tokio::join!(writer.write(converted, step), converting);
+        if !written? {
+            return Ok(false);
+        }
+        self.converted = next.transpose()?;
+        Ok(true)
+    }
+
+    /// Takes the waiting events up to the next batch, and returns its topic and its messages.
+    fn take_waiting(&mut self, received: &mut mpsc::Receiver<Event>) -> Option<(String, Vec<Messages>)> {
+        while self.events.len() < EVENTS {
+            self.events.push_back(received.try_recv().ok()?);
+            if let Some(Event::Batch(batch)) = self.events.back_mut() {
+                return Some((batch.topic.clone(), mem::take(&mut batch.messages)));
+            }
+        }
+        None
     }
 }
 

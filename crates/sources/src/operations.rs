@@ -11,11 +11,11 @@ use lineate_node::{
     sources::{Retried, SourceWriter},
 };
 use lineate_state::{
-    catalog::sources::{Origin, Source},
+    catalog::sources::{MessageFormat, Origin, Source},
     command::{KnownFile, SourceMode, SourceStep},
 };
 use lineate_types::{Name, Principal};
-use tokio::time::sleep;
+use tokio::{sync::Notify, time::timeout};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
@@ -27,7 +27,7 @@ use crate::{
 
 /// How often the leader looks which sources should run.
 const SUPERVISION_PAUSE: Duration = Duration::from_millis(250);
-/// How often a waiting caller looks at its source.
+/// How often a waiting caller looks at its source, unless it is woken.
 const WAIT_PAUSE: Duration = Duration::from_millis(20);
 /// The most files in one step that has them read again.
 const FILES_IN_STEP: usize = 16_384;
@@ -41,6 +41,8 @@ pub struct Sources {
     connections: Connections,
     connectors: Option<Connectors>,
     controls: Arc<Mutex<BTreeMap<Key, Arc<Control>>>>,
+    /// Notified when a caller begins to wait, so that the task of a new source starts at once.
+    awaited: Arc<Notify>,
 }
 
 /// How a source was resumed.
@@ -53,7 +55,7 @@ pub struct Resumed {
 impl Sources {
     /// Without `connectors`, only files can be read.
     pub fn new(connections: Connections, connectors: Option<Connectors>) -> Self {
-        Self { connections, connectors, controls: Arc::default() }
+        Self { connections, connectors, controls: Arc::default(), awaited: Arc::default() }
     }
 
     /// Checks that this server could follow a source, without connecting.
@@ -72,7 +74,8 @@ impl Sources {
     pub async fn run(self, node: Node, stop: CancellationToken) {
         let (mut tasks, mut term) = (BTreeMap::<Key, AbortOnDropHandle<()>>::new(), 0);
         loop {
-            let is_stopping = stop.run_until_cancelled(sleep(SUPERVISION_PAUSE)).await.is_none();
+            let pause = timeout(SUPERVISION_PAUSE, self.awaited.notified());
+            let is_stopping = stop.run_until_cancelled(pause).await.is_none();
             let log = node.health().log();
             let wanted = if log.leads && !is_stopping { running(&node) } else { Vec::new() };
             let has_ended = |key: &Key, task: &mut AbortOnDropHandle<()>| {
@@ -103,15 +106,18 @@ impl Sources {
     /// It is or becomes paused or stopped, the view has none, or this node does not lead.
     pub async fn wait(&self, node: &Node, project: &Name, view: &Name) -> Result<()> {
         node.sources().stored(project, view)?;
-        let wanted = node.time().now();
-        self.control(project, view).wanted.fetch_max(wanted.0, Ordering::Relaxed);
+        let (wanted, control) = (node.time().now(), self.control(project, view));
+        control.wanted.fetch_max(wanted.0, Ordering::Relaxed);
+        self.awaited.notify_one();
         loop {
+            // Before looking, so that no report is missed.
+            let progressed = control.progressed.notified();
             check_running(node, project, view)?;
             if node.sources().observation(project, view).and_then(|seen| seen.complete_until) >= Some(wanted)
             {
                 return Ok(());
             }
-            sleep(WAIT_PAUSE).await;
+            let _ = timeout(WAIT_PAUSE, progressed).await;
         }
     }
 
@@ -162,10 +168,11 @@ impl Sources {
         Ok(Resumed { gap })
     }
 
-    /// Converts the rejected messages of a source again, or reads its rejected files again.
+    /// Decodes and converts the rejected messages of a source again, or reads its rejected files again.
     ///
     /// # Errors
-    /// The view has no source, one of files does not run, or this node does not lead. Some may be repaired then.
+    /// The view has no source, one of files does not run, its schema registry cannot be reached, or this node does not lead.
+    /// Some may be repaired then.
     pub async fn retry(
         &self,
         node: &Node,
@@ -178,6 +185,10 @@ impl Sources {
         // The task cannot commit meanwhile. It starts again afterwards.
         let turn = control.turn.lock().await;
         let mut writer = SourceWriter::open(node, project, view).await?;
+        if matches!(writer.stored().source.origin, Origin::Topic { format: MessageFormat::Avro, .. }) {
+            let decode = following::decoder(&self.task(node, project, view), &writer);
+            writer.decode_rejected(decode).await?;
+        }
         if !matches!(writer.stored().source.origin, Origin::Files { .. }) {
             let repaired = writer.retry().await?;
             return Ok(Retried { repaired, still_rejected: writer.count_rejected().await? });

@@ -12,6 +12,7 @@ use std::{
 };
 
 use arrow::datatypes::{Schema, SchemaRef};
+use bytes::Bytes;
 use lineate_intake::folded;
 use lineate_types::TimestampUs;
 use tokio::{runtime::Handle, sync::mpsc::Sender};
@@ -38,7 +39,12 @@ pub struct Connectors {
     pub read: fn(&Request, &mut Sink) -> Failure,
     /// Returns the position at which a stopped source can go on, and says what is lost by that. `None` if nothing is in its way. Blocks.
     pub skip_gap: fn(&Request) -> Result<Option<Gap>, Failure>,
+    /// Decodes values of a topic of Avro, in their order. It leaves out those after [`Request::most_bytes`] of rows. Blocks.
+    pub decode: fn(&Request, &[Bytes]) -> Decoded,
 }
+
+/// What some values of a topic are. Their envelopes are empty.
+pub type Decoded = Result<Vec<Messages>, Failure>;
 
 /// What to read.
 #[derive(Debug, Clone)]
@@ -51,7 +57,7 @@ pub struct Request {
     pub position: Option<String>,
     /// What the view needs.
     pub columns: Columns,
-    /// The most messages in one call of [`Sink::rows`], and for a topic in one commit.
+    /// The most messages in one call of [`Sink::rows`] or [`Sink::batch`].
     pub most_messages: usize,
     /// The bytes at which these end earlier.
     pub most_bytes: usize,
@@ -106,6 +112,17 @@ pub struct Commit {
     pub snapshot: Option<TimestampUs>,
 }
 
+/// Messages of a topic that are committed together.
+#[derive(Debug, Clone)]
+pub struct Batch {
+    /// The name of the topic in the places of rejected messages.
+    pub topic: String,
+    /// In their order. Without any, only the position moves.
+    pub messages: Vec<Messages>,
+    /// Their position and origin.
+    pub end: Commit,
+}
+
 /// How far a reader is, once its commits so far are applied.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Progress {
@@ -132,6 +149,7 @@ pub(crate) enum Event {
     Columns(SchemaRef),
     Rows(Messages),
     Commit(Commit),
+    Batch(Batch),
     Progress(Progress),
     Alive,
 }
@@ -153,7 +171,7 @@ impl Sink {
         self.send(Event::Columns(Arc::new(schema)))
     }
 
-    /// Adds rows to the next commit.
+    /// Adds rows of a table to the next commit.
     pub fn rows(&mut self, messages: Messages) -> Result<(), Failure> {
         self.send(Event::Rows(messages))
     }
@@ -161,6 +179,11 @@ impl Sink {
     /// Commits the rows since the last commit, if there are any, and a position. An idle source should not commit.
     pub fn commit(&mut self, commit: Commit) -> Result<(), Failure> {
         self.send(Event::Commit(commit))
+    }
+
+    /// Commits messages of a topic, as streamed rows.
+    pub fn batch(&mut self, batch: Batch) -> Result<(), Failure> {
+        self.send(Event::Batch(batch))
     }
 
     /// Says that the source was reached, and how far it is read. It ends the state `retrying`, so it follows what can fail again.
@@ -190,6 +213,11 @@ impl Sink {
     /// The time of day by the clock of the store.
     pub fn now(&self) -> TimestampUs {
         (self.clock)()
+    }
+
+    /// Up to when the latest caller that waited wants the source to be complete.
+    pub fn wanted(&self) -> TimestampUs {
+        TimestampUs(self.wanted.load(Ordering::Relaxed))
     }
 
     fn send(&mut self, event: Event) -> Result<(), Failure> {

@@ -19,7 +19,7 @@ use lineate_state::{
     command::{SourceMode, SourceStep},
 };
 use lineate_types::{Name, TimestampUs};
-use tokio::time::sleep;
+use tokio::{sync::Notify, time::sleep};
 
 use crate::{Connection, Connections, Connectors, files, following, reader::Failure};
 
@@ -39,6 +39,8 @@ pub(crate) struct Control {
     pub(crate) turn: tokio::sync::Mutex<()>,
     /// Up to when a caller wants the source to be complete.
     pub(crate) wanted: Arc<AtomicI64>,
+    /// Wakes those callers when a reader has reported its progress.
+    pub(crate) progressed: Notify,
     /// How often the batches of a topic were halved, because they were too large for a command.
     pub(crate) halvings: AtomicUsize,
 }

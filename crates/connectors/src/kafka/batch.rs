@@ -1,9 +1,9 @@
 //! Collects the messages of one commit, and turns runs of them into what the sink takes.
 
-use std::{fmt::Write as _, mem};
+use std::mem;
 
 use bytes::{Bytes, BytesMut};
-use lineate_sources::reader::{Content, Envelope, Failure, Messages, Offsets};
+use lineate_sources::reader::{Content, Envelope, Messages, Offsets};
 use lineate_types::TimestampUs;
 use rdkafka::{Message as _, message::BorrowedMessage};
 
@@ -11,14 +11,9 @@ use super::position::Mark;
 
 /// Keys and values are copied into buffers of this size, so that they need no allocation each.
 const BUFFER_BYTES: usize = 256 * 1024;
-/// Room for `/PARTITION/OFFSET`.
-const PLACE_BYTES: usize = 24;
 /// Why a tombstone is rejected.
 pub(super) const NULL_VALUE: &str =
     "the message has no value; to delete a row, send its key and time with `__deleted`";
-
-/// Takes the next messages of a commit.
-pub(super) type Emit<'a> = dyn FnMut(Messages) -> Result<(), Failure> + 'a;
 
 pub(super) struct Message {
     pub(super) envelope: Envelope,
@@ -28,8 +23,6 @@ pub(super) struct Message {
 /// The messages since the last commit.
 #[derive(Default)]
 pub(super) struct Batch {
-    /// The name of the topic in places.
-    topic: String,
     buffer: BytesMut,
     messages: Vec<Message>,
     bytes: usize,
@@ -37,10 +30,6 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    pub(super) fn new(topic: String) -> Self {
-        Self { topic, ..Self::default() }
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.messages.is_empty()
     }
@@ -52,13 +41,12 @@ impl Batch {
     /// Copies a message. Its value counts as `decoded_bytes` if these are more.
     pub(super) fn add(&mut self, message: &BorrowedMessage<'_>, decoded_bytes: usize) {
         let (partition, offset) = (message.partition(), message.offset());
-        let mut place = String::with_capacity(self.topic.len() + PLACE_BYTES);
-        let _ = write!(place, "{}/{partition}/{offset}", self.topic);
         let key = message.key().map(|key| self.copy(key));
         let value = message.payload().map(|value| self.copy(value));
         self.bytes +=
             key.as_ref().map_or(0, Bytes::len) + value.as_ref().map_or(0, Bytes::len).max(decoded_bytes);
-        let envelope = Envelope { place, time: time_of(message), offset: Some((partition, offset)), key };
+        let envelope =
+            Envelope { place: String::new(), time: time_of(message), offset: Some((partition, offset)), key };
         self.messages.push(Message { envelope, value });
         self.offsets.entry(partition).or_insert((offset, offset)).1 = offset;
     }
@@ -69,10 +57,11 @@ impl Batch {
         Some(Mark::new(envelope.offset?, envelope.time, value.as_deref()))
     }
 
-    /// Empties it.
+    /// Empties it. The next batch is probably as long.
     pub(super) fn take(&mut self) -> (Vec<Message>, Offsets) {
         self.bytes = 0;
-        (mem::take(&mut self.messages), mem::take(&mut self.offsets))
+        let next = Vec::with_capacity(self.messages.len());
+        (mem::replace(&mut self.messages, next), mem::take(&mut self.offsets))
     }
 
     fn copy(&mut self, bytes: &[u8]) -> Bytes {
@@ -88,18 +77,14 @@ pub(super) fn time_of(message: &BorrowedMessage<'_>) -> Option<TimestampUs> {
     message.timestamp().to_millis()?.checked_mul(1000).map(TimestampUs)
 }
 
-/// Hands over messages that should be JSON. Moves their content out.
-pub(super) fn emit_json(messages: &mut [Message], emit: &mut Emit<'_>) -> Result<(), Failure> {
-    for run in messages.chunk_by_mut(|one, next| one.value.is_some() == next.value.is_some()) {
+/// The runs of messages that should be JSON. Moves their content out.
+pub(super) fn json_runs(messages: &mut [Message]) -> Vec<Messages> {
+    let of_run = |run: &mut [Message]| {
         let mut values = Vec::with_capacity(run.len());
         values.extend(run.iter_mut().filter_map(|message| message.value.take()));
-        emit(if values.is_empty() {
-            unreadable(run, NULL_VALUE)
-        } else {
-            with_content(run, Content::Json(values))
-        })?;
-    }
-    Ok(())
+        if values.is_empty() { unreadable(run, NULL_VALUE) } else { with_content(run, Content::Json(values)) }
+    };
+    messages.chunk_by_mut(|one, next| one.value.is_some() == next.value.is_some()).map(of_run).collect()
 }
 
 /// Rejects some messages. Moves their content out.

@@ -34,7 +34,7 @@ const NAME_BYTES: usize = 249;
 const NO_ID: &str = "AAAAAAAAAAAAAAAAAAAAAA";
 
 /// Settings that the options of a connection can change.
-const DEFAULTS: [(&str, &str); 9] = [
+const DEFAULTS: [(&str, &str); 10] = [
     ("client.id", "lineate"),
     // librdkafka assigns partitions only with a group. It asks for its coordinator, but never joins it, and works if that is refused.
     ("group.id", "lineate"),
@@ -47,6 +47,8 @@ const DEFAULTS: [(&str, &str); 9] = [
     ("fetch.max.bytes", "4194304"),
     // By default, a full queue would pause fetching for a second.
     ("fetch.queue.backoff.ms", "10"),
+    // A new client can wait for half of this before its second connection. It doubles with each failure.
+    ("reconnect.backoff.ms", "20"),
     // The end of a partition is only reported after a fetch has waited this long.
     ("fetch.wait.max.ms", "100"),
 ];

@@ -5,21 +5,23 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lineate_sources::reader::{Commit, Failure, Messages, Request, Sink};
+use lineate_sources::reader::{self, Commit, Failure, Request, Sink};
 use lineate_types::TimestampUs;
 use rdkafka::Message as _;
 
 use super::{
     avro::Avro,
-    batch::{Batch, emit_json, time_of},
+    batch::{Batch, json_runs, time_of},
     client::{Client, Polled, Topic},
     lag::Lag,
     obstacle::{self, Extent},
     position::TopicPosition,
 };
 
-/// The time between two samples, and so between two reports of progress.
+/// The time between two samples, unless a caller begins to wait for the source.
 const SAMPLE_PAUSE: Duration = Duration::from_millis(250);
+/// How often an idle reader looks for such a caller.
+const IDLE_PAUSE: Duration = Duration::from_millis(50);
 /// The longest that a message waits for others of its commit.
 const COMMIT_DELAY: Duration = Duration::from_millis(100);
 /// A commit that is not full waits until this long after the last one. So only the first message after a pause is committed alone.
@@ -70,7 +72,7 @@ impl<'a> Follower<'a> {
         position.id = position.id.or(extent.id);
         let mut follower = Self {
             consumer: topic.consumer(position.id.as_deref(), (0..).zip(position.next.iter().copied()))?,
-            batch: Batch::new(position.name(&topic.name)),
+            batch: Batch::default(),
             request,
             sink,
             topic,
@@ -91,7 +93,7 @@ impl<'a> Follower<'a> {
         let mut sampled_at = Instant::now();
         loop {
             let mut observed_until = mem::replace(&mut sampled_at, Instant::now());
-            let time = self.sink.now();
+            let (wanted, time) = (self.sink.wanted(), self.sink.now());
             let partitions = self.observer.partitions()?;
             if partitions > self.committed.next.len() {
                 return Ok(self.committed);
@@ -99,17 +101,20 @@ impl<'a> Follower<'a> {
             self.sample(time, partitions)?;
 
             let next_sample = Instant::now() + SAMPLE_PAUSE;
-            while Instant::now() < next_sample {
-                let gathered = self.gather(next_sample);
+            loop {
+                let gathered = self.gather(next_sample.min(Instant::now() + IDLE_PAUSE));
                 if self.committed.id.is_none() && observed_until.elapsed() > UNOBSERVED {
                     check(self.request, &self.topic, &self.committed, &Extent::of(&self.observer)?)?;
                     (observed_until, sampled_at) = (Instant::now(), Instant::now());
                 }
                 // The messages before a failure are committed, so that a damaged one does not hold them back.
-                if !self.batch.is_empty() {
+                if !self.batch.is_empty() || self.lag.reaches_sample(&self.position.next) {
                     self.commit()?;
                 }
                 gathered?;
+                if Instant::now() >= next_sample || self.sink.wanted() != wanted {
+                    break;
+                }
             }
             // Markers of transactions and aborted messages move the position without a message.
             self.commit()?;
@@ -163,7 +168,7 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Commits the batch and the position, if that has changed.
+    /// Commits the batch and the position, if that has changed. If it reaches the ends of a sample, that is reported at once.
     fn commit(&mut self) -> Result<(), Failure> {
         if self.position == self.committed {
             return Ok(());
@@ -173,15 +178,18 @@ impl<'a> Follower<'a> {
             self.committed_at = Instant::now();
         }
         let (mut messages, offsets) = self.batch.take();
-        let mut emit = |messages: Messages| self.sink.rows(messages);
-        match &mut self.avro {
-            Some(avro) => avro.emit(&mut messages, &mut emit)?,
-            None => emit_json(&mut messages, &mut emit)?,
-        }
-        let origin =
-            format!("topic {} of {}", self.position.name(&self.topic.name), self.request.source.connection);
-        self.sink.commit(Commit { position: self.position.to_stored(), origin, offsets, snapshot: None })?;
+        let messages = match &mut self.avro {
+            Some(avro) => avro.decode(&mut messages)?,
+            None => json_runs(&mut messages),
+        };
+        let topic = self.position.name(&self.topic.name);
+        let origin = format!("topic {topic} of {}", self.request.source.connection);
+        let end = Commit { position: self.position.to_stored(), origin, offsets, snapshot: None };
+        self.sink.batch(reader::Batch { topic, messages, end })?;
         self.committed.clone_from(&self.position);
+        if self.lag.reaches_sample(&self.committed.next) {
+            self.sink.progress(self.lag.progress_at(&self.committed.next))?;
+        }
         Ok(())
     }
 }

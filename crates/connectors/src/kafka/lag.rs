@@ -29,7 +29,6 @@ impl Lag {
         next: &[i64],
         is_busy: bool,
     ) -> Progress {
-        let behind: u64 = next.iter().zip(&ends).map(|(next, end)| end.max(next).abs_diff(*next)).sum();
         self.held =
             self.held.filter(|(partition, offset, _)| !is_busy && next.get(*partition) == Some(offset));
         self.held = self.held.or_else(|| {
@@ -37,14 +36,27 @@ impl Lag {
                 next.iter().zip(&ends).enumerate().find(|(_, (next, end))| next < end)?;
             Some((partition, *next, time))
         });
-        let held = self.held.filter(|(_, _, since)| since.saturating_add(HELD_NOTICE_AFTER) <= time);
+        self.add(time, ends);
+        self.progress_at(next)
+    }
+
+    /// Whether these offsets would complete another time.
+    pub(super) fn reaches_sample(&self, next: &[i64]) -> bool {
+        self.samples.front().is_some_and(|(_, ends)| reaches(next, ends))
+    }
+
+    /// Compares the samples so far with the committed offsets, and drops those that are reached.
+    pub(super) fn progress_at(&mut self, next: &[i64]) -> Progress {
+        let Some((time, ends)) = self.samples.back() else { return Progress::default() };
+        let behind: u64 = next.iter().zip(ends).map(|(next, end)| end.max(next).abs_diff(*next)).sum();
+        let held = self.held.filter(|(partition, offset, since)| {
+            next.get(*partition) == Some(offset) && since.saturating_add(HELD_NOTICE_AFTER) <= *time
+        });
         let notice = held.map(|(partition, offset, _)| {
             format!("partition {partition} waits at offset {offset}, probably for the open transaction of a producer")
         });
 
-        self.add(time, ends);
-        let is_reached = |ends: &[i64]| next.iter().zip(ends).all(|(next, end)| next >= end);
-        let reached = self.samples.iter().take_while(|(_, ends)| is_reached(ends)).count();
+        let reached = self.samples.iter().take_while(|(_, ends)| reaches(next, ends)).count();
         let complete_until = self.samples.drain(..reached).next_back().map(|(time, _)| time);
         Progress { behind: Some(behind), complete_until, doubt: None, notices: notice.into_iter().collect() }
     }
@@ -58,6 +70,10 @@ impl Lag {
         }
         self.samples.push_back((time, ends));
     }
+}
+
+fn reaches(next: &[i64], ends: &[i64]) -> bool {
+    next.iter().zip(ends).all(|(next, end)| next >= end)
 }
 
 #[cfg(test)]
@@ -82,6 +98,19 @@ mod tests {
         assert_eq!(at(9, [30, 5], [15, 5]), (Some(15), None, 1));
         assert_eq!(at(10, [31, 5], [30, 5]), (Some(1), Some(second(9)), 0));
         assert_eq!(at(11, [31, 5], [31, 5]), (Some(0), Some(second(11)), 0));
+    }
+
+    #[test]
+    fn a_commit_completes_a_time_without_another_sample() {
+        let mut lag = Lag::default();
+        lag.progress(second(1), vec![10, 5], &[0, 0], true);
+        lag.progress(second(2), vec![20, 5], &[3, 0], true);
+        assert!(!lag.reaches_sample(&[20, 4]) && lag.reaches_sample(&[12, 5]));
+        for (next, behind, time) in [([12, 5], 8, 1), ([21, 5], 0, 2)] {
+            let progress = lag.progress_at(&next);
+            assert_eq!((progress.behind, progress.complete_until), (Some(behind), Some(second(time))));
+            assert!(!lag.reaches_sample(&next));
+        }
     }
 
     #[test]

@@ -16,12 +16,15 @@ mod position;
 
 use std::convert::Infallible;
 
+use bytes::Bytes;
 use lineate_sources::{
     System,
-    reader::{Failure, Gap, MessageFormat, Origin, Request, Sink},
+    reader::{Decoded, Envelope, Failure, Gap, MessageFormat, Origin, Request, Sink},
 };
 
-use self::{avro::Avro, client::Topic, follower::Follower, obstacle::Extent, position::TopicPosition};
+use self::{
+    avro::Avro, batch::Message, client::Topic, follower::Follower, obstacle::Extent, position::TopicPosition,
+};
 
 /// Options with this prefix are for the schema registry. All others go to librdkafka.
 const REGISTRY_PREFIX: &str = "registry.";
@@ -44,6 +47,20 @@ pub(crate) fn skip_gap(request: &Request) -> Result<Option<Gap>, Failure> {
         description: obstacle.outcome(&request.source),
         position: obstacle.skip(stored, extent).to_stored(),
     }))
+}
+
+pub(crate) fn decode(request: &Request, values: &[Bytes]) -> Decoded {
+    let (_, avro) = settings(request)?;
+    let mut avro = avro.ok_or_else(|| Failure::Outage(format!("{} is not Avro", request.source)))?;
+    let (mut messages, mut bytes) = (Vec::new(), 0);
+    for value in values {
+        bytes += avro.decoded_bytes(Some(&value[..]))?;
+        messages.push(Message { envelope: Envelope::default(), value: Some(value.clone()) });
+        if bytes >= request.most_bytes {
+            break;
+        }
+    }
+    avro.decode(&mut messages)
 }
 
 /// Reads the settings and secrets of a source. Connects to nothing.

@@ -2,11 +2,16 @@
 
 use std::convert::Infallible;
 
-use lineate_sources::reader::{Failure, Gap, Request, Sink};
+use bytes::Bytes;
+use lineate_sources::reader::{Decoded, Failure, Gap, Request, Sink};
 
 const UNSUPPORTED: &str = "the program for this system cannot read Kafka; run the server on Linux or macOS";
 
 pub(crate) fn read(_: &Request, _: &mut Sink) -> Result<Infallible, Failure> {
+    Err(Failure::Outage(UNSUPPORTED.into()))
+}
+
+pub(crate) fn decode(_: &Request, _: &[Bytes]) -> Decoded {
     Err(Failure::Outage(UNSUPPORTED.into()))
 }
 

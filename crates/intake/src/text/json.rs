@@ -43,7 +43,7 @@ impl Builder {
     fn push_of_kind(&mut self, text: &str, json: Json) -> Result<(), ValueError> {
         let Self { column, options, .. } = self;
         // Without the cost of an error for each string.
-        let digits = || (!text.starts_with('"')).then(|| number(text, "").ok()).flatten();
+        let digits = || is_number(text).then_some(text);
         match column {
             Column::Bool(values) => match text {
                 "true" => values.append_value(true),
@@ -93,7 +93,8 @@ impl Builder {
             Column::Decimal { values, precision, scale } => {
                 let digits = match text.starts_with('"') {
                     true => string(text, "decimal")?,
-                    false => Cow::Borrowed(number(text, &format!("decimal({precision},{scale})"))?),
+                    false if is_number(text) => Cow::Borrowed(text),
+                    false => return Err(unlike(&format!("decimal({precision},{scale})"), text)),
                 };
                 values.append_value(value::decimal(&digits, *precision, *scale)?);
             }
@@ -202,10 +203,11 @@ pub(super) fn unlike(expected: &str, text: &str) -> ValueError {
 
 /// Checks that a JSON value is a number, and returns its digits.
 fn number<'a>(text: &'a str, expected: &str) -> Result<&'a str, ValueError> {
-    match text.starts_with(|c: char| c == '-' || c.is_ascii_digit()) {
-        true => Ok(text),
-        false => Err(unlike(expected, text)),
-    }
+    if is_number(text) { Ok(text) } else { Err(unlike(expected, text)) }
+}
+
+fn is_number(json: &str) -> bool {
+    matches!(json.as_bytes().first(), Some(b'-' | b'0'..=b'9'))
 }
 
 /// Returns the text of a JSON number, or of one of the strings for NaN and infinities, which JSON has no numbers for.
@@ -214,7 +216,8 @@ fn float<'a>(text: &'a str, name: &str) -> Result<&'a str, ValueError> {
         r#""NaN""# => "NaN",
         r#""Infinity""# => "inf",
         r#""-Infinity""# => "-inf",
-        _ => number(text, &format!("{name} (or \"NaN\", \"Infinity\", \"-Infinity\")"))?,
+        _ if is_number(text) => text,
+        _ => return Err(unlike(&format!("{name} (or \"NaN\", \"Infinity\", \"-Infinity\")"), text)),
     })
 }
 

@@ -1,6 +1,7 @@
 //! Reads rows from JSON objects. A line of NDJSON can be typed JSON.
 
 use std::{
+    borrow::Cow,
     collections::{BTreeSet, VecDeque},
     fmt,
 };
@@ -29,7 +30,15 @@ pub(crate) type Raw<'a> = &'a RawValue;
 /// Calls `visit` for every field of a JSON object in order, including duplicates.
 pub(crate) fn visit_object<'a>(
     text: &'a str,
-    visit: impl FnMut(&str, Raw<'a>),
+    mut visit: impl FnMut(&str, Raw<'a>),
+) -> std::result::Result<(), serde_json::Error> {
+    visit_fields(text, |name, raw| visit(&name, raw))
+}
+
+/// Like [`visit_object`], for a caller that keeps the names.
+fn visit_fields<'a>(
+    text: &'a str,
+    visit: impl FnMut(Cow<'a, str>, Raw<'a>),
 ) -> std::result::Result<(), serde_json::Error> {
     let mut deserializer = serde_json::Deserializer::from_str(text);
     deserializer.deserialize_map(FieldVisitor(visit))?;
@@ -38,7 +47,7 @@ pub(crate) fn visit_object<'a>(
 
 struct FieldVisitor<F>(F);
 
-impl<'de, F: FnMut(&str, Raw<'de>)> Visitor<'de> for FieldVisitor<F> {
+impl<'de, F: FnMut(Cow<'de, str>, Raw<'de>)> Visitor<'de> for FieldVisitor<F> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -47,7 +56,7 @@ impl<'de, F: FnMut(&str, Raw<'de>)> Visitor<'de> for FieldVisitor<F> {
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> std::result::Result<(), A::Error> {
         while let Some((key, raw)) = map.next_entry::<Key<'de>, Raw<'de>>()? {
-            (self.0)(&key.0, raw);
+            (self.0)(key.0, raw);
         }
         Ok(())
     }
@@ -55,7 +64,7 @@ impl<'de, F: FnMut(&str, Raw<'de>)> Visitor<'de> for FieldVisitor<F> {
 
 /// The name of a field. It is borrowed, unless it contains escapes.
 #[derive(serde::Deserialize)]
-struct Key<'a>(#[serde(borrow)] std::borrow::Cow<'a, str>);
+struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
 
 /// Parses objects into columns of known types, by name.
 pub(crate) struct NdjsonTable {
@@ -167,24 +176,29 @@ impl Names {
     /// The text is not an object. A field is unknown or duplicated.
     fn row<'a>(&mut self, object: Object<'a>) -> Result<Row<'a>> {
         let (columns, Object { text, place, .. }) = (self.columns.len(), object);
-        let read =
-            |fields: &Fields| fields.read(text, columns).map_err(|cause| not_an_object(object, &cause));
+        let refused = |cause: serde_json::Error| not_an_object(object, &cause);
         // Most objects have the same fields as the one before.
-        if let Some(row) = self.known.front().map(read).transpose()?.flatten() {
+        if let Some(last) = self.known.front()
+            && let Some(row) = last.read(text, columns).map_err(refused)?
+        {
             return Ok(row);
         }
-        let mut names: Vec<String> = Vec::new();
-        visit_object(text, |name, _| names.push(name.to_owned()))
-            .map_err(|cause| not_an_object(object, &cause))?;
-        let known = self.known.iter().position(|fields| fields.have(&names));
+        let mut found: Vec<(Cow<'a, str>, Raw<'a>)> = Vec::with_capacity(columns);
+        visit_fields(text, |name, raw| found.push((name, raw))).map_err(refused)?;
+        let known = self.known.iter().position(|fields| fields.have(&found));
         let fields = match known.and_then(|place| self.known.remove(place)) {
             Some(fields) => fields,
-            None => self.find(names, place)?,
+            None => self.find(found.iter().map(|(name, _)| name.to_string()).collect(), place)?,
         };
-        let row = read(&fields)?;
+        let mut row: Row<'a> = vec![None; columns];
+        for ((_, column), (_, raw)) in fields.0.iter().zip(found) {
+            if let Some(field) = column.and_then(|column| row.get_mut(column)) {
+                *field = Some(raw);
+            }
+        }
         self.known.truncate(KNOWN_FIELDS - 1);
         self.known.push_front(fields);
-        Ok(row.expect("invariant: these are the fields of the object"))
+        Ok(row)
     }
 
     /// Finds the columns of an object's fields.
@@ -252,9 +266,9 @@ impl Names {
 }
 
 impl Fields {
-    /// Whether an object with these names, in this order, has the same fields.
-    fn have(&self, names: &[String]) -> bool {
-        self.0.iter().map(|(name, _)| name).eq(names)
+    /// Whether an object with these fields, in this order, has the same ones.
+    fn have(&self, found: &[(Cow<'_, str>, Raw<'_>)]) -> bool {
+        self.0.len() == found.len() && self.0.iter().zip(found).all(|((own, _), (name, _))| name == own)
     }
 
     /// Returns the fields of an object by column; none if it has other fields.

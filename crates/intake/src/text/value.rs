@@ -151,16 +151,23 @@ impl Zones {
         if text.get(16..19) == Some(":60") || is_compact && text.get(13..15) == Some("60") {
             return Err(format!("{} is a leap second, which is not supported", excerpt(text)));
         }
+        let as_utc = || {
+            let may_be_naive = naive_times_are_utc && text.len() >= "2013-06-01T12:00".len();
+            may_be_naive.then(|| [text, "Z"].concat().parse::<TimestampUs>().ok()).flatten()
+        };
+        // Failing is slow, so the spelling of the earlier times comes first. No text has both.
+        if self.are_missing()
+            && let Some(time) = as_utc()
+        {
+            return Ok(time.0);
+        }
         let why = match text.parse::<TimestampUs>() {
             // Microseconds need no zone.
             Ok(time) if text.ends_with("us") => return Ok(time.0),
             Ok(time) => return self.see(text, true).map(|()| time.0),
             Err(why) => why,
         };
-        if naive_times_are_utc
-            && text.len() >= "2013-06-01T12:00".len()
-            && let Ok(time) = format!("{text}Z").parse::<TimestampUs>()
-        {
+        if let Some(time) = as_utc() {
             return self.see(text, false).map(|()| time.0);
         }
         Err(match !naive_times_are_utc && has_no_zone(text) {

@@ -28,7 +28,8 @@ pub enum Content {
 /// What a source knows about a message beside its content.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Envelope {
-    /// Its key in the view of rejected messages. No other message of the source has it. That of a topic ends with `/PARTITION/OFFSET`.
+    /// Its key in the view of rejected messages. No other message of the source has it. A message of a topic gets it only when it is
+    /// rejected: `TOPIC/PARTITION/OFFSET`.
     pub place: String,
     /// The timestamp of the message, the cursor of the row, or the time of its snapshot or table version.
     pub time: Option<TimestampUs>,

@@ -11,13 +11,16 @@ use std::{
     mem,
 };
 
-use arrow::{array::RecordBatch, error::ArrowError};
+use arrow::{
+    array::{Array, RecordBatch, RecordBatchOptions},
+    error::ArrowError,
+};
 use arrow_avro::{
     errors::AvroError,
     reader::{Decoder, ReaderBuilder},
     schema::{AvroSchema, Fingerprint, FingerprintAlgorithm, SchemaStore},
 };
-use lineate_sources::reader::{Content, Failure};
+use lineate_sources::reader::{Content, Decoded, Failure, Messages};
 use lineate_storage::catch_panic;
 use tokio::runtime::Handle;
 
@@ -25,7 +28,7 @@ use self::{
     registry::{Missing, Registry},
     shape::Shape,
 };
-use super::batch::{Emit, Message, NULL_VALUE, unreadable, with_content};
+use super::batch::{Message, NULL_VALUE, unreadable, with_content};
 
 /// The most schemas that are kept.
 const MOST_SCHEMAS: usize = 64;
@@ -62,21 +65,22 @@ impl Avro {
         Ok(self.schema(id)?.as_ref().map_or(0, |schema| schema.shape.decoded_bytes(record).unwrap_or(0)))
     }
 
-    /// Hands over messages in their order. Moves their content out.
-    pub(super) fn emit(&mut self, messages: &mut [Message], emit: &mut Emit<'_>) -> Result<(), Failure> {
+    /// Returns the runs of messages in their order. Moves their content out.
+    pub(super) fn decode(&mut self, messages: &mut [Message]) -> Decoded {
+        let mut runs = Vec::new();
         let schema_id = |message: &Message| unframe(message.value.as_deref()).map(|(id, _)| id);
         for run in messages.chunk_by_mut(|one, next| schema_id(one) == schema_id(next)) {
             match run.first().map_or(Err(NOT_FRAMED), schema_id) {
                 Ok(id) => match self.schema(id)? {
-                    Ok(schema) => schema.emit(run, emit)?,
-                    Err(why) => emit(unreadable(run, &format!("schema {id} cannot be used: {why}")))?,
+                    Ok(schema) => schema.emit(run, &mut runs),
+                    Err(why) => runs.push(unreadable(run, &format!("schema {id} cannot be used: {why}"))),
                 },
-                Err(why) => emit(unreadable(run, why))?,
+                Err(why) => runs.push(unreadable(run, why)),
             }
         }
         // An unknown id may be registered before the next commit.
         self.schemas.retain(|_, schema| schema.is_ok());
-        Ok(())
+        Ok(runs)
     }
 
     fn schema(&mut self, id: u32) -> Result<&mut Result<Schema, String>, Failure> {
@@ -103,8 +107,8 @@ impl Schema {
         Ok(Self { id, decoder: Some(decoder(id, &text)?), text, shape })
     }
 
-    /// Hands over messages that all have this schema.
-    fn emit(&mut self, messages: &mut [Message], emit: &mut Emit<'_>) -> Result<(), Failure> {
+    /// Adds the runs of messages that all have this schema.
+    fn emit(&mut self, messages: &mut [Message], runs: &mut Vec<Messages>) {
         let misfit_of = |message: &Message| {
             unframe(message.value.as_deref()).and_then(|(_, record)| self.shape.decoded_bytes(record)).err()
         };
@@ -114,23 +118,22 @@ impl Schema {
             let (run, later) = mem::take(&mut rest).split_at_mut(alike.len());
             rest = later;
             match alike.first() {
-                Some(Some(why)) => emit(unreadable(run, &self.misfit(why)))?,
-                _ => self.emit_checked(run, emit)?,
+                Some(Some(why)) => runs.push(unreadable(run, &self.misfit(why))),
+                _ => self.emit_checked(run, runs),
             }
         }
-        Ok(())
     }
 
     /// Decodes messages as one batch. If one of them fails that, such as with text that is not UTF-8, halving finds it.
-    fn emit_checked(&mut self, messages: &mut [Message], emit: &mut Emit<'_>) -> Result<(), Failure> {
+    fn emit_checked(&mut self, messages: &mut [Message], runs: &mut Vec<Messages>) {
         let half = messages.len() / 2;
         match self.decode(messages) {
-            Ok(batch) => emit(with_content(messages, Content::Arrow(batch))),
-            Err(why) if half == 0 => emit(unreadable(messages, &self.misfit(&why))),
+            Ok(batch) => runs.push(with_content(messages, Content::Arrow(batch))),
+            Err(why) if half == 0 => runs.push(unreadable(messages, &self.misfit(&why))),
             Err(_) => {
                 let (first, second) = messages.split_at_mut(half);
-                self.emit_checked(first, emit)?;
-                self.emit_checked(second, emit)
+                self.emit_checked(first, runs);
+                self.emit_checked(second, runs);
             }
         }
     }
@@ -149,7 +152,7 @@ impl Schema {
             decoded?.map_err(|cause| cause.to_string())?.filter(|batch| batch.num_rows() == messages.len());
         let batch = batch.ok_or("it is not one record")?;
         self.decoder = Some(decoder);
-        Ok(batch)
+        without_spare_room(batch).map_err(|cause| cause.to_string())
     }
 
     fn misfit(&self, why: &str) -> String {
@@ -168,6 +171,13 @@ fn unframe(value: Option<&[u8]>) -> Result<(u32, &[u8]), &'static str> {
     }
 }
 
+/// The decoder leaves room for a thousand rows in each column. If schemas alternate, a commit has thousands of batches with one row.
+fn without_spare_room(batch: RecordBatch) -> Result<RecordBatch, ArrowError> {
+    let (schema, mut columns, rows) = batch.into_parts();
+    columns.iter_mut().for_each(Array::shrink_to_fit);
+    RecordBatch::try_new_with_options(schema, columns, &RecordBatchOptions::new().with_row_count(Some(rows)))
+}
+
 fn decoder(id: u32, schema: &str) -> Result<Decoder, String> {
     let built = catch_panic(|| -> Result<Decoder, ArrowError> {
         let mut store = SchemaStore::new_with_type(FingerprintAlgorithm::Id);
@@ -180,7 +190,7 @@ fn decoder(id: u32, schema: &str) -> Result<Decoder, String> {
 #[cfg(test)]
 mod tests {
     use arrow::util::display::array_value_to_string;
-    use lineate_sources::reader::{Envelope, Messages};
+    use lineate_sources::reader::Envelope;
 
     use super::*;
 
@@ -200,8 +210,7 @@ mod tests {
             value: Some([b"\0\0\0\0\x07".as_slice(), *record].concat().into()),
         };
         let mut messages: Vec<Message> = records.iter().map(framed).collect();
-        let mut lines = Vec::new();
-        let mut emit = |messages: Messages| -> Result<(), Failure> {
+        let line = |messages: Messages| {
             let first = match messages.content {
                 Content::Arrow(batch) => {
                     let values = batch
@@ -216,12 +225,11 @@ mod tests {
                 }
                 Content::Json(_) => panic!("not Avro"),
             };
-            lines.push(format!("{} x {first}", messages.envelopes.len()));
-            Ok(())
+            format!("{} x {first}", messages.envelopes.len())
         };
-        let mut schema = Schema::new(7, &[SHOP.into(), PAYMENT.into()]).unwrap();
-        schema.emit(&mut messages, &mut emit).unwrap();
-        lines
+        let mut runs = Vec::new();
+        Schema::new(7, &[SHOP.into(), PAYMENT.into()]).unwrap().emit(&mut messages, &mut runs);
+        runs.into_iter().map(line).collect()
     }
 
     #[test]

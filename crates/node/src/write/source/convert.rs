@@ -174,6 +174,27 @@ impl Converter {
     }
 }
 
+impl Rejected {
+    /// The same with the payload of the message at a position.
+    ///
+    /// # Errors
+    /// Its row cannot be encoded.
+    pub(crate) fn with_content(self, content: &Content, at: usize) -> Result<Self> {
+        let (payload, decoded) = match content {
+            Content::Json(all) => (all.get(at).cloned(), None),
+            Content::Unreadable(all) => (all.get(at).and_then(|(_, bytes)| bytes.clone()), None),
+            Content::Arrow(rows) => {
+                let columns = rows.schema_ref().fields().iter().zip(rows.columns());
+                let fields =
+                    columns.map(|(field, column)| (field.name().clone(), values::json(field, column, at)));
+                let json = serde_json::Value::Object(fields.collect()).to_string();
+                (Some(Bytes::from(json)), Some(stream_of(rows, at)?))
+            }
+        };
+        Ok(Self { payload, decoded, ..self })
+    }
+}
+
 fn canonical(
     intake: &Intake,
     view: &ViewDefinition,
@@ -219,22 +240,10 @@ fn with_created_times(
 }
 
 fn rejection(messages: &Messages, at: usize, error: &Error, now: TimestampUs) -> Result<Rejected> {
-    let payload = match &messages.content {
-        Content::Json(all) => all.get(at).cloned(),
-        Content::Unreadable(all) => all.get(at).and_then(|(_, bytes)| bytes.clone()),
-        Content::Arrow(rows) => {
-            let columns = rows.schema_ref().fields().iter().zip(rows.columns());
-            let fields =
-                columns.map(|(field, column)| (field.name().clone(), values::json(field, column, at)));
-            Some(Bytes::from(serde_json::Value::Object(fields.collect()).to_string()))
-        }
-    };
     let envelope = messages.envelopes.get(at).cloned().unwrap_or_default();
-    let decoded = match &messages.content {
-        Content::Arrow(rows) => Some(stream_of(rows, at)?),
-        Content::Json(_) | Content::Unreadable(_) => None,
-    };
-    Ok(Rejected { envelope, error: without_position(&error.to_string()), payload, decoded, rejected_at: now })
+    let error = without_position(&error.to_string());
+    Rejected { envelope, error, payload: None, decoded: None, rejected_at: now }
+        .with_content(&messages.content, at)
 }
 
 /// One row as an Arrow stream. A slice could keep the values of others.

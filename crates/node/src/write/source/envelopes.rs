@@ -16,6 +16,9 @@ use lineate_types::{DataType, ViewDefinition};
 
 use crate::{Error, Result, api::Envelope};
 
+/// About what a column of the envelope adds to a line.
+const FIELD_BYTES: usize = 48;
+
 /// The columns that a view takes from envelopes, under their names in the data.
 pub(super) struct EnvelopeColumns(Vec<(FieldRef, ArrayRef)>);
 
@@ -59,13 +62,18 @@ impl EnvelopeColumns {
     /// # Errors
     /// A message is not a JSON object.
     pub(super) fn lines(&self, messages: &[Bytes]) -> Result<Bytes> {
-        let mut text = Vec::with_capacity(messages.iter().map(|message| message.len() + 1).sum());
+        let names: Vec<String> = self.0.iter().map(|(field, _)| format!("\"{}\":", field.name())).collect();
+        let line_bytes = |message: &Bytes| message.len() + names.len() * FIELD_BYTES + 1;
+        let mut text = Vec::with_capacity(messages.iter().map(line_bytes).sum());
         for (row, message) in messages.iter().enumerate() {
             let object = message.strip_prefix("\u{feff}".as_bytes()).unwrap_or(message).trim_ascii();
             let fields = object.strip_prefix(b"{").ok_or_else(not_an_object)?;
             text.push(b'{');
-            for (field, column) in &self.0 {
-                text.extend(format!("\"{}\":{},", field.name(), values::json(field, column, row)).bytes());
+            for (name, (field, column)) in names.iter().zip(&self.0) {
+                text.extend_from_slice(name.as_bytes());
+                serde_json::to_writer(&mut text, &values::json(field, column, row))
+                    .expect("invariant: a value of JSON can be written to memory");
+                text.push(b',');
             }
             if !self.0.is_empty() && fields.trim_ascii_start().starts_with(b"}") {
                 text.pop();
@@ -79,7 +87,8 @@ impl EnvelopeColumns {
 
 /// Appends JSON with spaces in place of its line breaks. One inside a string is an error, which a space would hide.
 fn push_as_one_line(json: &[u8], text: &mut Vec<u8>) -> Result<()> {
-    if !json.contains(&b'\n') && !json.contains(&b'\r') {
+    // One pass without an early end, which the compiler vectorizes. Tabs and line breaks are the only such bytes in valid JSON.
+    if json.iter().copied().fold(u8::MAX, u8::min) > b'\r' {
         text.extend_from_slice(json);
         return Ok(());
     }

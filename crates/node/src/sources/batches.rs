@@ -1,0 +1,64 @@
+//! Converts and commits the batches of a topic. These are two steps, so that one batch is converted while the one before is committed.
+
+use std::time::Duration;
+
+use arrow::array::RecordBatch;
+use lineate_segment::run::batch_bytes;
+use lineate_state::command::SourceStep;
+use tokio::time::{Instant, sleep};
+
+use super::SourceWriter;
+use crate::{
+    Result,
+    api::Messages,
+    write::{Converted, RejectedChange},
+};
+
+/// A backlog costs nothing while it is in its topic. So batches of at least this size wait for sealing long before pushes do.
+const BACKLOG_BYTES: usize = 256 * 1024;
+/// The frozen runs of a version beyond which they wait.
+const FROZEN_RUNS: usize = 2;
+/// The longest that each of them waits, so that a source goes on if sealing is held up.
+const SEALING_WAIT: Duration = Duration::from_millis(250);
+const SEALING_POLL: Duration = Duration::from_millis(5);
+
+/// The messages of one commit, as rows.
+pub struct ConvertedBatch {
+    /// For each version.
+    rows: Vec<RecordBatch>,
+    rejected: Vec<RejectedChange>,
+}
+
+impl SourceWriter<'_> {
+    /// Converts the messages of one commit. `topic` is the name of their topic in places.
+    ///
+    /// # Errors
+    /// The rows are too large for one batch.
+    pub async fn convert_batch(&self, topic: &str, messages: Vec<Messages>) -> Result<ConvertedBatch> {
+        let Converted { rows, mut rejected, .. } = self.convert(messages).await?;
+        for (_, one) in &mut rejected {
+            if let Some((partition, offset)) = one.envelope.offset {
+                one.envelope.place = format!("{topic}/{partition}/{offset}");
+            }
+        }
+        Ok(ConvertedBatch { rows, rejected: self.additions(rejected) })
+    }
+
+    /// Commits messages as streamed rows, with a step. Returns false if they are too large for one command. Then nothing was committed.
+    ///
+    /// # Errors
+    /// The step is outdated, the disk is full, or this node does not lead.
+    pub async fn write(&mut self, batch: ConvertedBatch, step: SourceStep) -> Result<bool> {
+        let ConvertedBatch { rows, rejected } = batch;
+        let (bytes, since) = (rows.iter().map(batch_bytes).sum::<usize>(), Instant::now());
+        while bytes >= BACKLOG_BYTES && self.is_sealing_behind() && since.elapsed() < SEALING_WAIT {
+            sleep(SEALING_POLL).await;
+        }
+        self.write_rows(rows, &rejected, step).await
+    }
+
+    fn is_sealing_behind(&self) -> bool {
+        let rows = self.node.rows().read();
+        self.views().any(|view| rows.history(view.history).is_some_and(|of| of.frozen.len() > FROZEN_RUNS))
+    }
+}

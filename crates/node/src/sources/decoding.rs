@@ -1,0 +1,152 @@
+//! Decodes rejected messages of Avro again, such as those whose schema the registry lacked.
+//!
+//! One that decodes stays rejected, with its row in place of its bytes. So a retry then treats it like one that did not fit its view.
+
+use std::collections::BTreeSet;
+
+use arrow::array::{AsArray, RecordBatch};
+use bytes::Bytes;
+use lineate_state::command::{Offsets, SourceStep, StreamedFrom};
+use lineate_types::{EntityKey, KeyValue, limits};
+
+use super::{SourceWriter, rejected};
+use crate::{
+    Error, Result,
+    api::{Content, Messages},
+    write::{Converted, Rejected, RejectedChange},
+};
+
+/// The most messages that are read at a time.
+const MESSAGES: usize = 1_024;
+/// The bytes at which they end earlier, and so does a command.
+const GROUP_BYTES: usize = 1024 * 1024;
+/// The most bytes of a decoded message. The view for rejected messages is sure to keep these.
+const DECODED_BYTES: usize = limits::ROW_BYTES / 2;
+/// The position of `payload_bytes` in that view.
+const PAYLOAD_BYTES_COLUMN: usize = 4;
+/// Only seen if a retry ends halfway.
+const DECODED: &str = "it is decoded now; `lineate source retry` converts it";
+const TOO_LARGE: &str = "it decodes now, but is too large to be retried; send its bytes to the topic again";
+
+impl SourceWriter<'_> {
+    /// Decodes the rejected messages that begin like Avro from a schema registry. `decode` blocks, and returns what some values are, in their
+    /// order. It can leave out all but the first.
+    ///
+    /// # Errors
+    /// Those of [`Self::write`] and of `decode`. Some may be decoded then.
+    pub async fn decode_rejected(
+        &mut self,
+        decode: impl Fn(&[Bytes]) -> Result<Vec<Messages>> + Clone + Send + 'static,
+    ) -> Result<()> {
+        for keys in self.undecoded_groups().await? {
+            let mut left = self.undecoded_at(keys.clone()).await?;
+            while !left.is_empty() {
+                let decode = decode.clone();
+                let decoding = tokio::task::spawn_blocking(move || {
+                    let changed = decode_some(&mut left, decode)?;
+                    Ok::<_, Error>((changed, left))
+                });
+                let changed;
+                (changed, left) = decoding.await??;
+                self.replace_undecoded(keys.clone(), changed).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The keys of the undecoded messages, in groups that fit into memory.
+    async fn undecoded_groups(&self) -> Result<Vec<Vec<EntityKey>>> {
+        // The ids of schemas in the messages of an earlier topic can be those of another registry.
+        let start = self.start_of_places();
+        let add = move |groups: &mut Vec<(usize, Vec<EntityKey>)>, rows: RecordBatch| {
+            for one in undecoded(&rows)?.iter().filter(|one| one.envelope.place.starts_with(&start)) {
+                if groups.last().is_none_or(|(bytes, keys)| *bytes >= GROUP_BYTES || keys.len() >= MESSAGES) {
+                    groups.push((0, Vec::new()));
+                }
+                if let Some((bytes, keys)) = groups.last_mut() {
+                    *bytes += kept_bytes(one);
+                    keys.extend(EntityKey::encode(&[KeyValue::String(&one.envelope.place)]).ok());
+                }
+            }
+            Ok(())
+        };
+        let present = rejected::read_point(self.node).await?;
+        let groups =
+            rejected::read(self.node, &self.targets.rejected, present, None, Rejected::COLUMNS, add).await?;
+        Ok(groups.into_iter().map(|(_, keys)| keys).collect())
+    }
+
+    async fn undecoded_at(&self, keys: Vec<EntityKey>) -> Result<Vec<Rejected>> {
+        let add = |all: &mut Vec<Rejected>, rows: RecordBatch| {
+            all.extend(undecoded(&rows)?);
+            Ok(())
+        };
+        let present = rejected::read_point(self.node).await?;
+        rejected::read(self.node, &self.targets.rejected, present, Some(keys), Rejected::COLUMNS, add).await
+    }
+
+    /// Commits what became of some messages of a group, except those that were erased or discarded while the registry answered.
+    async fn replace_undecoded(&mut self, group: Vec<EntityKey>, mut changed: Vec<Rejected>) -> Result<()> {
+        let present = self.undecoded_at(group).await?;
+        let present: BTreeSet<String> = present.into_iter().map(|one| one.envelope.place).collect();
+        changed.retain(|one| present.contains(&one.envelope.place));
+        if changed.is_empty() {
+            return Ok(());
+        }
+        let changes: Vec<RejectedChange> = changed.into_iter().map(RejectedChange::Add).collect();
+        let Converted { rows: no_rows, .. } = self.convert(Vec::new()).await?;
+        let origin = format!("retried messages of {}", self.stored.source);
+        let streamed = Some(StreamedFrom { origin, offsets: Offsets::new() });
+        match self.write_rows(no_rows, &changes, SourceStep { streamed, ..SourceStep::default() }).await? {
+            true => Ok(()),
+            false => Err(Error::Internal("some decoded messages are too large for one command".into())),
+        }
+    }
+}
+
+/// The messages among rows of the rejected view that have only bytes, which begin with a zero. These are their payload.
+fn undecoded(rows: &RecordBatch) -> Result<Vec<Rejected>> {
+    let all = Rejected::of_rows(rows)?;
+    // `of_rows` has checked its type.
+    let values = rows.column(PAYLOAD_BYTES_COLUMN).as_binary::<i32>();
+    let with_bytes = |(one, value): (Rejected, Option<&[u8]>)| {
+        let value = value.filter(|value| one.payload.is_none() && value.starts_with(&[0]))?;
+        Some(Rejected { payload: Some(Bytes::copy_from_slice(value)), ..one })
+    };
+    Ok(all.into_iter().zip(values).filter_map(with_bytes).collect())
+}
+
+/// Takes the first messages out of `left`, at least one. Returns those of them that are decoded now, or have another error.
+fn decode_some(
+    left: &mut Vec<Rejected>,
+    decode: impl Fn(&[Bytes]) -> Result<Vec<Messages>>,
+) -> Result<Vec<Rejected>> {
+    let values: Vec<Bytes> = left.iter().map(|one| one.payload.clone().unwrap_or_default()).collect();
+    let decoded = decode(&values)?;
+    let contents =
+        decoded.iter().flat_map(|some| (0..some.envelopes.len()).map(move |at| (&some.content, at)));
+    let (mut changed, mut bytes, mut taken) = (Vec::new(), 0, 0_usize);
+    for (old, (content, at)) in left.iter().zip(contents) {
+        let because = |error: &str| Rejected { error: error.to_owned(), ..old.clone() };
+        let new = match content {
+            Content::Unreadable(all) => all.get(at).map_or_else(|| old.clone(), |(why, _)| because(why)),
+            Content::Json(_) | Content::Arrow(_) => Some(because(DECODED).with_content(content, at)?)
+                .filter(|new| kept_bytes(new) <= DECODED_BYTES)
+                .unwrap_or_else(|| because(TOO_LARGE)),
+        };
+        taken += 1;
+        if new.error != old.error {
+            bytes += kept_bytes(&new);
+            changed.push(new);
+        }
+        if bytes >= GROUP_BYTES {
+            break;
+        }
+    }
+    left.drain(..taken.max(1));
+    Ok(changed)
+}
+
+fn kept_bytes(one: &Rejected) -> usize {
+    one.payload.iter().chain(&one.decoded).chain(&one.envelope.key).map(Bytes::len).sum()
+}
