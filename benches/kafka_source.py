@@ -3,7 +3,7 @@
     PYTHONPATH=python:python/tests .venv/bin/python benches/kafka_source.py target/release/lineate
 
 It starts one broker of Apache Kafka, and a new store for each measurement. It needs Linux, Java, Maven, the packages of
-`python/requirements.txt`, and a build with connectors and SQL.
+`python/requirements.txt`, and a build with connectors.
 """
 
 from __future__ import annotations
@@ -26,8 +26,9 @@ from typing import Any
 
 import lineate
 import pyarrow as pa
+import pyarrow.compute as pc
 import pyarrow.json as arrow_json
-from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 # The helpers of the tests have no types, and are not on the path of mypy.
 from program import Server, binary, serving  # type: ignore[import-not-found]
@@ -88,10 +89,11 @@ class Served:
         return int(status.partition("VmHWM:")[2].split()[0]) / 1024
 
     def check(self, messages: int) -> None:
-        """Checks the number and the sum of the stored payments, and all values of the last hundred."""
-        totals = self.store.sql("SELECT count(*) AS stored, sum(serial) AS total FROM payments__history").to_arrow()
-        if totals.to_pylist() != [{"stored": messages, "total": messages * (messages - 1) // 2}]:
-            raise SystemExit(f"{messages} messages were sent, but the view has {totals.to_pylist()}")
+        """Checks that each payment is stored once, and all values of the last hundred."""
+        serials = self.store.history("payments").to_arrow(columns=["serial"])["serial"]
+        totals = {"rows": len(serials), "distinct": pc.count_distinct(serials).as_py(), "sum": pc.sum(serials).as_py()}
+        if totals != {"rows": messages, "distinct": messages, "sum": messages * (messages - 1) // 2}:
+            raise SystemExit(f"{messages} messages were sent, but the view has {totals}")
         for serial in range(max(messages - 100, 0), messages):
             sent, found = json.loads(payment(serial)), self.latest(serial)
             if found != {name: sent[name] for name in FEATURES}:
@@ -145,7 +147,8 @@ def consumed(backlog: Backlog) -> Iterator[bytes]:
     # By default, librdkafka pauses for a second whenever its queue is full.
     settings = {"group.id": "bench", "enable.auto.commit": False, "fetch.queue.backoff.ms": 10}
     with contextlib.closing(Consumer(backlog.broker.settings(**settings))) as consumer:
-        consumer.assign([TopicPartition(backlog.topic, number, OFFSET_BEGINNING) for number in range(PARTITIONS)])
+        # With `OFFSET_BEGINNING` in place of 0, it would wait half a second before its first fetch.
+        consumer.assign([TopicPartition(backlog.topic, number, 0) for number in range(PARTITIONS)])
         for left in range(backlog.messages, 0, -BATCH_MESSAGES):
             messages = consumer.consume(min(left, BATCH_MESSAGES), PATIENCE_S)
             yield b"\n".join([message.value() or b"" for message in messages])
@@ -189,7 +192,7 @@ def measure(write: Callable[[Served, Backlog], object], backlog: Backlog) -> Mea
     with new_store(backlog.broker) as served:
         since = time.perf_counter()
         write(served, backlog)
-        # Before the check, whose query takes memory.
+        # Before the check, whose export takes memory.
         measurement = Measurement(backlog.messages / (time.perf_counter() - since), served.peak_mib())
         served.check(backlog.messages)
     return measurement
