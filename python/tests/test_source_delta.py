@@ -96,6 +96,20 @@ def test_without_a_feed_only_appends_and_compaction_are_followed(lake):
         assert view.values("n", [1, 2, 3]) == [None, 20, 30]
 
 
+def test_a_log_that_is_rolled_back_and_written_again_stops_the_source(lake):
+    lake.write("rolled", rows({1: 10}))
+    with lake.follow("rolled") as view:
+        view.wait()
+        lake.write("rolled", rows({2: 20}))
+        view.wait()
+        with view.paused():
+            (lake.directory / f"rolled/_delta_log/{1:020}.json").unlink()
+            lake.write("rolled", rows({3: 30}))
+        assert "its version 1 is not the one that was read" in view.error("stopped")
+        assert "is read from its start" in view.accept_gap()
+        assert view.values("n", [1, 2, 3]) == [10, 20, 30]
+
+
 def test_vacuumed_files_stop_the_source_and_are_named(lake):
     lake.write("swept", rows({1: 10}))
     with lake.follow("swept") as view:

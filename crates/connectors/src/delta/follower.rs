@@ -49,7 +49,7 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
     loop {
         let began = sink.now();
         let latest = table.latest()?;
-        if let Some(what) = replacement(&position, &latest) {
+        if let Some(what) = replacement(&position, &table, &latest)? {
             return Err(Failure::Stop(format!(
                 "the table {what}; {} reads it from its start",
                 tables::accept_gap(request)
@@ -90,6 +90,7 @@ impl<'a> Round<'a> {
     fn read_snapshot(&self, position: &mut TablePosition, sink: &mut Sink) -> Result<(), Failure> {
         let version = self.latest.version();
         let time = position.advance(version, self.latest.get_timestamp(&self.table.engine).map_err(outage)?);
+        position.checksum = self.table.checksum(version)?;
         (position.table, position.reread) = (id_of(self.latest).to_owned(), false);
         let prefix = format!("{}/{}/snapshot-{version}", position.table, position.pass);
         let mut rows = Rows { request: self.request, prefix, time, count: 0 };
@@ -159,6 +160,7 @@ impl<'a> Round<'a> {
             return Err(pending.stop_at_changed(version));
         }
         let time = position.advance(version, changes.time_ms);
+        position.checksum = Some(changes.checksum);
         let prefix = format!("{}/{}/{version}", position.table, position.pass);
         let mut rows = Rows { request: self.request, prefix, time, count: 0 };
         let files = Version { table: self.table, changes, before, after, latest: self.latest };

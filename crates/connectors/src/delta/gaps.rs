@@ -50,7 +50,7 @@ pub(crate) fn skip_gap(request: &Request) -> Result<Option<Gap>, Failure> {
     let table = Table::of(request)?;
     let latest = table.latest()?;
     let (source, has_no_identity) = (&request.source, request.columns.identity == Identity::Row);
-    if let Some(what) = replacement(&position, &latest) {
+    if let Some(what) = replacement(&position, &table, &latest)? {
         let twice = if has_no_identity { ", and those that it has too count twice" } else { "" };
         let description = format!(
             "{source} {what}, and is read from its start; changes of the old table after version {last} are lost; the rows that were read \
@@ -93,12 +93,21 @@ pub(crate) fn skip_gap(request: &Request) -> Result<Option<Gap>, Failure> {
 }
 
 /// What happened to the table, if it is not the one that a position is in.
-pub(super) fn replacement(position: &TablePosition, latest: &Snapshot) -> Option<String> {
-    let last = position.version?;
+pub(super) fn replacement(
+    position: &TablePosition,
+    table: &Table,
+    latest: &Snapshot,
+) -> Result<Option<String>, Failure> {
+    let Some(last) = position.version else { return Ok(None) };
     if position.table != id_of(latest) {
-        return Some("was recreated".to_owned());
+        return Ok(Some("was recreated".to_owned()));
     }
-    (latest.version() < last).then(|| format!("went back from version {last} to {}", latest.version()))
+    if latest.version() < last {
+        return Ok(Some(format!("went back from version {last} to {}", latest.version())));
+    }
+    let Some(read) = position.checksum else { return Ok(None) };
+    let is_other = table.checksum(last)?.is_some_and(|now| now != read);
+    Ok(is_other.then(|| format!("went back, so its version {last} is not the one that was read")))
 }
 
 impl<'a> Pending<'a> {

@@ -3,7 +3,11 @@
 use std::collections::BTreeMap;
 
 use delta_kernel::{actions::deletion_vector::DeletionVectorDescriptor, scan::state::DvInfo};
+use lineate_types::Hash;
 use serde::{Deserialize, de::IgnoredAny};
+
+/// The bytes at the start of an entry that its checksum covers. They name its time or its first files.
+pub(super) const CHECKED_BYTES: usize = 64 * 1024;
 
 /// Some rows of a Parquet file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +28,8 @@ pub(super) struct Part {
 pub(super) struct Changes {
     /// The time that the entry states, or else that of its file.
     pub(super) time_ms: i64,
+    /// That of the entry.
+    pub(super) checksum: u32,
     /// Whether the schema may have changed.
     pub(super) has_metadata: bool,
     /// Whether it removes rows without a feed that says which of them have really changed.
@@ -61,7 +67,7 @@ struct CommitInfo {
 
 impl Changes {
     pub(super) fn parse(entry: &[u8], modified_ms: i64) -> serde_json::Result<Self> {
-        let mut changes = Self { time_ms: modified_ms, ..Self::default() };
+        let mut changes = Self { time_ms: modified_ms, checksum: checksum(entry), ..Self::default() };
         let (mut removed, mut added) = (BTreeMap::<String, Part>::new(), Vec::<Part>::new());
         let changes_rows = |file: &FileAction| file.data_change != Some(false);
         for action in serde_json::Deserializer::from_slice(entry).into_iter::<Action>() {
@@ -115,6 +121,13 @@ impl Part {
             ..self.clone()
         })
     }
+}
+
+/// Tells an entry from another one of the same version. Its time would not do, since copying a table changes that.
+pub(super) fn checksum(entry: &[u8]) -> u32 {
+    let hash = Hash::of(entry.get(..CHECKED_BYTES).unwrap_or(entry));
+    let [first, second, third, fourth, ..] = *hash.as_bytes();
+    u32::from_be_bytes([first, second, third, fourth])
 }
 
 #[cfg(test)]

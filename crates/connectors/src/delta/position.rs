@@ -16,6 +16,9 @@ pub(super) struct TablePosition {
     pub(super) version: Option<u64>,
     /// The time of the last rows, in microseconds since 1970.
     pub(super) time: Option<i64>,
+    /// That of the log entry of this version, if it had one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) checksum: Option<u32>,
     /// Up to this version, it is accepted that log entries and files are missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) lost: Option<u64>,
@@ -55,6 +58,7 @@ mod tests {
         assert_eq!([plain.advance(6, 2), plain.advance(7, 1)], [TimestampUs(2_000), TimestampUs(2_001)]);
         let after_gap = TablePosition {
             pass: 1,
+            checksum: Some(5),
             lost: Some(9),
             changed: Some(8),
             reread: true,
@@ -64,7 +68,7 @@ mod tests {
             (plain, r#"{"table":"5fba","pass":0,"version":7,"time":2001}"#),
             (
                 after_gap,
-                r#"{"table":"","pass":1,"version":null,"time":null,"lost":9,"changed":8,"reread":true}"#,
+                r#"{"table":"","pass":1,"version":null,"time":null,"checksum":5,"lost":9,"changed":8,"reread":true}"#,
             ),
         ] {
             assert_eq!(position.to_position().state, golden);

@@ -13,7 +13,7 @@ use object_store::{ObjectStore, path::Path};
 use url::Url;
 
 use super::{
-    log::{Changes, Part},
+    log::{self, CHECKED_BYTES, Changes, Part},
     storage::{Bounds, Confined, url_of},
 };
 
@@ -128,6 +128,17 @@ impl Table {
         Changes::parse(&bytes, entry.last_modified).map_err(|cause| {
             outage(format_args!("its log entry {} is damaged: {cause}", entry.location.path()))
         })
+    }
+
+    /// The checksum of the entry of a version. `None` if that has expired.
+    pub(super) fn checksum(&self, version: u64) -> Result<Option<u32>, Failure> {
+        let Some(entry) = self.entries(version)?.remove(&version).filter(|entry| entry.size > 0) else {
+            return Ok(None);
+        };
+        let start = (entry.location, Some(0..entry.size.min(CHECKED_BYTES as u64)));
+        let storage = self.engine.storage_handler();
+        let mut read = storage.read_files(vec![start]).map_err(outage)?;
+        Ok(read.next().transpose().map_err(outage)?.map(|bytes| log::checksum(&bytes)))
     }
 
     /// Whether the file of a part and its deletion vectors still exist.
