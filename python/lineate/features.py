@@ -15,7 +15,7 @@ import pyarrow as pa
 from . import _columns, _wire
 from ._one_row import OneRowReader
 from ._rows import ipc_stream, is_row, is_rows, rows_table, rows_to_arrow
-from ._times import Time, from_us, outside_of_calendar
+from ._times import Time, from_us, in_calendar
 from ._values import text
 from .errors import InvalidError, MissingKeyError, TooManyEntitiesError, unexpected
 from .rows import to_pandas
@@ -91,17 +91,14 @@ class Features(Sequence[dict[str, Any]]):
     def _rows(self) -> list[dict[str, Any]]:
         if self._reader:
             return [dict(zip(self._reader.names, self._values(self._reader), strict=True))]
-        try:
-            rows: list[dict[str, Any]] = self._batch.to_pylist()
-        except OverflowError as error:
-            raise outside_of_calendar(error) from error
-        return rows
+        found: list[dict[str, Any]] = in_calendar(lambda rows: rows.to_pylist(), self._batch)
+        return found
 
     def _values(self, reader: OneRowReader) -> list[Any]:
         try:
             return reader.read(self._reply.features, lambda column: self._batch.column(column).to_pylist()[0])
-        except OverflowError as error:
-            raise outside_of_calendar(error) from error
+        except OverflowError:
+            return in_calendar(lambda rows: [column.to_pylist()[0] for column in rows.columns], self._batch)
 
     def __len__(self) -> int:
         return int(self._reply.entities)
@@ -149,10 +146,7 @@ class Features(Sequence[dict[str, Any]]):
         """The values of each feature, by its name."""
         if self._reader:
             return {name: [value] for name, value in zip(self._reader.names, self._values(self._reader), strict=True)}
-        try:
-            columns: dict[str, list[Any]] = self._batch.to_pydict()
-        except OverflowError as error:
-            raise outside_of_calendar(error) from error
+        columns: dict[str, list[Any]] = in_calendar(lambda rows: rows.to_pydict(), self._batch)
         return columns
 
     def to_arrow(self) -> pa.Table:

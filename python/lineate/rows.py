@@ -19,7 +19,7 @@ import pyarrow.parquet as pq
 from . import _parquet
 from ._local import local_path
 from ._remote import staged
-from ._times import outside_of_calendar
+from ._times import outside_of_calendar, without_infinity
 from .errors import InvalidError, LineateError, needing, unexpected
 
 if TYPE_CHECKING:
@@ -108,7 +108,7 @@ def writing(path: str | os.PathLike[str], *, or_url: bool = False) -> Iterator[N
 
 
 def to_pandas(table: pa.Table) -> pandas.DataFrame:
-    """A data frame in which a null turns no integer into a float."""
+    """A data frame in which a null turns no integer into a float, and which can be printed if it has `infinity`."""
     with needing("pandas", "`to_pandas`"):
         import pandas
 
@@ -118,6 +118,7 @@ def to_pandas(table: pa.Table) -> pandas.DataFrame:
             return pandas.api.types.pandas_dtype(f"{sign}Int{data_type.bit_width}")
         return pandas.BooleanDtype() if pa.types.is_boolean(data_type) else None
 
+    table = without_infinity(table)
     with_nulls = [at for at, column in enumerate(table.columns) if column.null_count and nullable(column.type)]
     others = [at for at in range(table.num_columns) if at not in with_nulls]
     # Inside of lists, structs and maps, integers beside a null are then those of Python.

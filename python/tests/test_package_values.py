@@ -279,23 +279,38 @@ def test_a_prediction_is_logged_with_the_values_that_the_lookup_used(shared, dat
     assert found == [{"id": 1, "y": logged, "output": None}]
 
 
-@pytest.mark.parametrize(
-    ("data_type", "infinity"),
-    [("timestamp", pa.array([2**63 - 1], pa.timestamp("us", "UTC"))), ("date", pa.array([2**31 - 1], pa.date32()))],
+FIRST_TIME, LAST_TIME = (
+    time.replace(tzinfo=datetime.timezone.utc) for time in (datetime.datetime.min, datetime.datetime.max)
 )
-def test_a_time_that_python_lacks_is_an_error_of_the_package(shared, data_type, infinity):
+
+
+@pytest.mark.parametrize(
+    ("data_type", "stored", "infinity", "first", "last"),
+    [
+        ("timestamp", pa.timestamp("us", "UTC"), 2**63 - 1, FIRST_TIME, LAST_TIME),
+        ("date", pa.date32(), 2**31 - 1, datetime.date.min, datetime.date.max),
+    ],
+)
+def test_infinity_is_the_last_time_of_python_and_others_that_it_lacks_are_errors(
+    shared, data_type, stored, infinity, first, last
+):
     view = define(shared, data_type)
-    long_ago = pa.array([1 - 2**63], pa.timestamp("us", "UTC"))
-    shared.push(view, pa.table({"id": [1], "event_timestamp": long_ago, "x": infinity}))
+    long_ago = pa.array([1 - 2**63] * 3, pa.timestamp("us", "UTC"))
+    values = pa.array([infinity - 1, infinity, -infinity], stored)
+    shared.push(view, pa.table({"id": [1, 2, 3], "event_timestamp": long_ago, "x": values}))
+    both = shared.get(view, {"id": [2, 3]})
+    assert shared.get(view, {"id": 2})[0] == both[0] == {"v__x": last}
+    assert both.to_dict()["v__x"] == both.to_pandas()["v__x"].tolist() == [last, first]
+    assert both.to_arrow()["v__x"].chunk(0).equals(values[1:])
     one, two = shared.get(view, {"id": 1}), shared.get(view, {"id": [1, 1]})
     readers = [lambda: one[0], one.to_dict, lambda: two[0], two.to_dict, lambda: one.event_time(0, "v__x")]
     for read in readers + [one.to_pandas] * (data_type == "date"):
         with pytest.raises(lineate.InvalidError, match="outside of the years 1 to 9999"):
             read()
-    assert one.to_arrow()["v__x"].chunk(0).equals(infinity)
-    last = datetime.datetime.max.replace(tzinfo=datetime.timezone(datetime.timedelta(seconds=-30)))
+    assert one.to_arrow()["v__x"].chunk(0).equals(values[:1])
+    too_late = datetime.datetime.max.replace(tzinfo=datetime.timezone(datetime.timedelta(seconds=-30)))
     with pytest.raises(lineate.InvalidError, match="outside of the years 1 to 9999"):
-        shared.push(view, timed("rows", x=[last]))
+        shared.push(view, timed("rows", x=[too_late]))
 
 
 def test_integers_beside_nulls_stay_integers_in_pandas(shared):

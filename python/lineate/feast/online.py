@@ -17,7 +17,7 @@ from feast.protos.feast.types.Value_pb2 import Value
 from feast.repo_config import FeastConfigBaseModel
 from feast.type_map import feast_value_type_to_python_type, python_values_to_proto_values
 
-from .._times import outside_of_calendar
+from .._times import in_calendar
 from .._values import RowWithJsonText
 from ..errors import NotFoundError, UnsupportedError
 from ..features import MOST_ENTITIES, Features
@@ -158,10 +158,7 @@ def _rows(features: Features, table: Table, wanted: dict[str, Any]) -> list[Row]
     """What Feast expects: a time and the features for each entity, or twice None. An expired row only has a time."""
     answered = features.to_arrow()
     columns = {name: f"{ALIAS}__{table.columns[name]}" for name in wanted}
-    try:
-        found = {name: answered[column].to_pylist() for name, column in columns.items()}
-    except OverflowError as error:
-        raise outside_of_calendar(error) from error
+    found = in_calendar(lambda rows: {name: rows[column].to_pylist() for name, column in columns.items()}, answered)
     values = {name: _protos(found[name], wanted[name]) for name in columns}
     any_column = answered.column_names[0]
     rows: list[Row] = []
