@@ -3,20 +3,22 @@
 FROM rust:1.95-slim-trixie AS build
 # Without it, the components that rust-toolchain.toml lists for development would be installed.
 ENV RUSTUP_TOOLCHAIN=1.95.0
-# For the client of Kafka, and the OpenSSL that is compiled into it.
-RUN apt-get update && apt-get install --yes --no-install-recommends g++ make perl
+# For the client of Kafka, and the OpenSSL that is compiled into it. Python collects the licences.
+RUN apt-get update && apt-get install --yes --no-install-recommends g++ make perl python3
 WORKDIR /src
 COPY . .
 # For `lineate --version`, since the checkout is copied without `.git`.
 ARG BUILD_COMMIT
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    cargo build --release --locked --package lineate --features vendored-openssl && cp target/release/lineate /usr/local/bin/
+    python3 python/third_party.py /LICENSE-THIRD-PARTY.txt \
+    && cargo build --release --locked --package lineate --features vendored-openssl && cp target/release/lineate /usr/local/bin/
 
 FROM debian:trixie-slim
 # Object stores and the addresses of alerts are verified with the roots of the system, and this image has none.
 RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*
 COPY --from=build /usr/local/bin/lineate /usr/local/bin/
+COPY --from=build /src/LICENSE /LICENSE-THIRD-PARTY.txt /usr/share/doc/lineate/
 RUN useradd --system --uid 10001 --user-group --no-create-home lineate \
     && install --directory --owner=lineate --group=lineate --mode=700 /var/lib/lineate
 # A number, so that Kubernetes can tell that it is not root.

@@ -1,7 +1,7 @@
 """Builds the package for `pip install ./python`.
 
 If `LINEATE_BIN` names a program that is built already, nothing is compiled: the wheel has only the Python part, which
-uses that program. Otherwise maturin compiles the program and adds it.
+uses that program. Otherwise maturin compiles the program and adds it, with the licences of its parts.
 """
 
 from __future__ import annotations
@@ -9,12 +9,13 @@ from __future__ import annotations
 import base64
 import hashlib
 import os
+import shutil
 import zipfile
 from pathlib import Path
 from typing import Any
 
 import maturin
-from maturin import build_editable
+import third_party
 
 try:
     import tomllib
@@ -45,6 +46,7 @@ def build_wheel(wheel_directory: str, config_settings: Any = None, metadata_dire
     if not Path("../Cargo.toml").exists():
         raise FileNotFoundError("the rest of the repository is missing; run `pip install ./python` in a checkout")
     if not os.environ.get("LINEATE_BIN"):
+        _write_notices()
         return maturin.build_wheel(wheel_directory, config_settings, metadata_directory)
     project = tomllib.loads(Path("pyproject.toml").read_text(encoding="utf-8"))["project"]
     version = tomllib.loads(Path("../Cargo.toml").read_text(encoding="utf-8"))["workspace"]["package"]["version"]
@@ -68,6 +70,21 @@ def build_wheel(wheel_directory: str, config_settings: Any = None, metadata_dire
         for path, content in files.items():
             packed.writestr(path, content)
     return f"{name}-{_TAG}.whl"
+
+
+def build_editable(wheel_directory: str, config_settings: Any = None, metadata_directory: str | None = None) -> str:
+    """Like `build_wheel`, for `pip install --editable`. It always compiles the program."""
+    _write_notices()
+    return maturin.build_editable(wheel_directory, config_settings, metadata_directory)
+
+
+def _write_notices() -> None:
+    if not shutil.which("cargo"):
+        # As maturin would, which has asked for this package.
+        import puccinialin  # type: ignore[import-not-found]
+
+        os.environ.update(puccinialin.setup_rust())
+    third_party.write(Path("LICENSE-THIRD-PARTY.txt"))
 
 
 def _lines(lines: list[str]) -> bytes:

@@ -24,6 +24,10 @@ jobs:
       # The program includes text files, which must be the same on all systems.
       - run: git config --global core.autocrlf false
       - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.13"
+      - run: python python/third_party.py python/LICENSE-THIRD-PARTY.txt
       - uses: PyO3/maturin-action@v1
         with:
           working-directory: python

@@ -54,6 +54,7 @@ def wheel(tmp_path_factory) -> Path:
     cargo.write_text(CARGO.format(python=sys.executable, cargo=real, program=str(program)))
     cargo.chmod(0o755)
     variables = environment(CARGO=str(cargo), PATH=os.pathsep.join([str(directory), os.environ["PATH"]]))
+    subprocess.run([sys.executable, "third_party.py", "LICENSE-THIRD-PARTY.txt"], cwd=ROOT / "python", check=True)
     command = [sys.executable, "-m", "maturin", "build", "--compression-method", "stored", "--out", str(directory)]
     # This program needs the OpenSSL of the system, which a real wheel compiles in.
     command += ["--auditwheel", "skip"]
@@ -70,6 +71,8 @@ def test_the_wheel_holds_the_package_the_program_and_nothing_else(wheel):
     files = {str(path.relative_to(ROOT / "python")) for path in (ROOT / "python/lineate").rglob("*.py")}
     assert files < set(zipfile.ZipFile(wheel).namelist())
     assert "lineate/py.typed" in zipfile.ZipFile(wheel).namelist()
+    (notices,) = (name for name in zipfile.ZipFile(wheel).namelist() if name.endswith("/LICENSE-THIRD-PARTY.txt"))
+    assert b"librdkafka/LICENSES.txt" in zipfile.ZipFile(wheel).read(notices)
 
 
 @pytest.mark.long

@@ -1,4 +1,4 @@
-//! The wheel for `pip install`: the program, built with optimisations, and the Python package.
+//! The wheel for `pip install`: the program, built with optimisations, the licences of its parts, and the Python package.
 
 use std::path::Path;
 
@@ -31,6 +31,9 @@ pub fn build_quick(root: &Path, directory: &Path) -> Result<(), Error> {
 
 fn pack(root: &Path, directory: &Path, arguments: &[&str]) -> Result<(), Error> {
     python::prepare(root)?;
+    let mut notices = python::interpreter(root);
+    notices.current_dir(root.join("python")).args(["third_party.py", "LICENSE-THIRD-PARTY.txt"]);
+    process::show(&mut notices)?;
     let mut maturin = python::interpreter(root);
     maturin.current_dir(root.join("python"));
     // The package builds itself through maturin, which would warn that pip does not call it directly.
