@@ -79,6 +79,7 @@ WORDS = {
     "length": [f"INTERVAL '{text}'" for text in ("1 second", "12 hours", "1 day", "36 hours", "7 days", "400 days")],
     "zone": ["'UTC'", "'Asia/Tokyo'", "'America/New_York'", "'Europe/Berlin'", "'Asia/Kolkata'"],
     "field": ["year", "month", "day", "hour", "minute", "dow", "doy"],
+    "unit": ["'year'", "'quarter'", "'month'", "'week'", "'day'", "'hour'", "'second'", "'millisecond'"],
 }
 FORMS = {
     "small": [
@@ -94,11 +95,14 @@ FORMS = {
         "CAST(extract(<field> FROM <time> AT TIME ZONE <zone>) AS BIGINT)",
         Dialect("CAST(<decimal> AS BIGINT)", "CAST(trunc(<decimal>) AS BIGINT)"),
         "<date> - <date>",
+        "mod(<small>, 3)",
+        "CAST(sign(<double>) AS BIGINT)",
     ],
     "wide": [
         "<small>",
         Dialect("<narrow> <times> <narrow>", "CAST(<narrow> AS BIGINT) <times> <narrow>"),
         "TRY_CAST(<text> AS BIGINT)",
+        "date_diff(<unit>, <time>, <time>)",
         "<wide> & <wide>",
         "<wide> >> 3",
         Dialect("<wide> ^ <wide>", "xor(<wide>, <wide>)"),
@@ -128,6 +132,8 @@ FORMS = {
         "concat(<text>, <text>)",
         "upper(<text>)",
         "trim(<text>)",
+        "md5(<text>)",
+        "regexp_extract(<text>, 'a(.)', 1)",
         "substr(<text>, 2, 3)",
         "replace(<text>, 'a', 'bb')",
         "CAST(<wide> AS VARCHAR)",
@@ -167,11 +173,13 @@ FORMS = {
         "<double> IS NULL",
         "<bool> IS NOT TRUE",
         "isnan(<double>)",
+        "isinf(<double>)",
     ],
     "date": ["CAST(<time> AS DATE)", "CAST(<time> AT TIME ZONE <zone> AS DATE)"],
     "time": [
         "<time> <plus> <length>",
         "<time> <plus> INTERVAL '1 month'",
+        "<time> <plus> <number> * <length>",
         "<time> <plus> span_1",
         "date_trunc('day', <time>)",
     ],
@@ -192,6 +200,7 @@ FORMS = {
 OF_ANY_TYPE = [
     "CASE WHEN <bool> THEN <same> ELSE <same> END",
     "CASE <small> WHEN 1 THEN <same> WHEN 2 THEN <same> END",
+    "if(<bool>, <same>, <same>)",
     "coalesce(<same>, <same>)",
     "ifnull(<same>, <same>)",
     "nullif(<same>, <same>)",

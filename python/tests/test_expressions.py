@@ -3,6 +3,7 @@
 import re
 import urllib.request
 
+import duckdb
 import lineate as ln
 import pyarrow as pa
 import pytest
@@ -14,7 +15,15 @@ CASES = [case for section in SECTIONS for case in section]
 EXPRESSIONS = [case for case in CASES if not case[0].startswith("SELECT")]
 VALUES = [case for case in EXPRESSIONS if not case[1].startswith("!")]
 TYPES = {"signup": "timestamp", "d": "date", "cents": "int32", "u": "uint64", "price": "decimal(12,2)", "ok": "bool"}
-TYPES |= {"x": "float64", "single": "float32", "nan": "float64", "s": "string", "blank": "string"}
+TYPES |= {
+    "x": "float64",
+    "single": "float32",
+    "nan": "float64",
+    "s": "string",
+    "blank": "string",
+    "zone": "string",
+    "doc": "json",
+}
 TYPES |= dict.fromkeys(["big", "small", "n", "nothing"], "int64")
 THING = ln.Entity("thing", {"id": "int64"})
 EVENTS = ln.View("v", THING, TYPES, event_time="t", identity=[])
@@ -84,6 +93,26 @@ def test_rules(store, start):
     view = ln.View(f"judged{start}", THING, TYPES, event_time="t", rules=rules[start : start + 30])
     store.apply(view, quiet=True)
     assert store.ingest(view, store.sql(SELECT_ROW).to_arrow()) == 1
+
+
+def test_added_functions_have_the_values_of_duckdb(store):
+    cases = re.findall(r"(.+) => (.+)", TABLE.split("\n[as_in_duckdb]")[1].split("\n[")[0])
+    with duckdb.connect() as reference:
+        reference.execute("SET TimeZone = 'UTC'")
+        reference.from_arrow(store.sql(SELECT_ROW).to_arrow()).create("v")
+        [found] = reference.sql(f"SELECT {', '.join(as_text(sql) for sql, _ in cases)} FROM v").fetchall()
+    assert [(sql, value) for (sql, _), value in zip(cases, found, strict=True)] == cases
+
+
+def test_added_aggregates_have_the_values_of_duckdb(store):
+    # Group 0 has no values, and group 1 no keys. In each other group, one value is the most frequent.
+    rows = """SELECT i % 5 AS g, i, CASE WHEN i % 5 > 0 AND i % 7 > 0 THEN 'v' || least(i % 11, 5) END AS a,
+        CASE WHEN i % 5 <> 1 AND i % 3 > 0 THEN CAST(i * 37 % 211 AS DOUBLE) END AS b FROM range(200) AS t(i)"""
+    statement = f"""SELECT g, count_if(b > 100), max_by(a, b), min_by(i, b) FILTER (WHERE i > 90), mode(a),
+        percentile_disc(0.3) WITHIN GROUP (ORDER BY b), quantile_disc(i, 0) FILTER (WHERE b > 50),
+        round(variance(b), 3), count_if(g > 1) OVER (ORDER BY g) FROM ({rows}) AS numbers GROUP BY g ORDER BY g"""
+    found = [tuple(row.values()) for row in store.sql(statement).to_arrow().to_pylist()]
+    assert found == duckdb.sql(statement).fetchall()
 
 
 def test_overflow_in_a_feature_is_null_and_counted(server, store):

@@ -157,6 +157,12 @@ pub trait SqlEngine: Send + Sync {
     /// # Errors
     /// The leader of the cluster cannot be reached.
     fn schemas(&self, may_read: MayRead, with_columns: bool) -> BoxFuture<'_, Result<Vec<SchemaInfo>>>;
+
+    /// Whether a statement can have SQL that release 0.10 lacks. Blocks while it is parsed. Internal.
+    #[doc(hidden)]
+    fn needs_level_11(&self, _statement: &str) -> bool {
+        false
+    }
 }
 
 /// How long queries may take.

@@ -121,15 +121,37 @@ impl From<DataFusionError> for Error {
     }
 }
 
+/// Parts of the planner's messages, and what to write instead.
+const ADVICE: [(&[&str], &str); 6] = [
+    (
+        &["Interval(MonthDayNano) / ", "Duration(µs) / ", "Duration(µs) * ", " * Duration(µs)"],
+        "For the minutes between two times, write `extract(epoch FROM b - a) / 60`.",
+    ),
+    (&["function 'dateadd'", "function 'date_add'"], "For a later time, write `t + n * INTERVAL '1 day'`."),
+    (&["function 'hash'"], "For a hash that never changes, write `md5(text)` or `md5_number_lower(text)`."),
+    (
+        &["Invalid function 'json", "function 'get_json_object'"],
+        "For a field of JSON, write `doc ->> 'a'` or `doc ->> '$.a.b[0]'`, and cast that text.",
+    ),
+    (
+        &["function 'skewness'"],
+        "Select `(x - avg(x) OVER ()) / stddev_pop(x) OVER () AS z` in a subquery, and write `avg(power(z, 3))`.",
+    ),
+    (
+        &["function 'kurtosis'"],
+        "Select `(x - avg(x) OVER ()) / stddev_pop(x) OVER () AS z` in a subquery, and write `avg(power(z, 4)) - 3`.",
+    ),
+];
+
 /// Describes an error of the planner. The command line only keeps the line breaks that are followed by spaces.
 fn of_plan(why: &str) -> String {
     let message = why.replace("\nDid you mean", " Did you mean").replace("\n\t", "\n  ");
-    let wants_length =
-        ["function 'date_diff'", "function 'datediff'", "Interval(MonthDayNano) / ", "Duration(µs) / "];
-    if wants_length.into_iter().any(|sign| why.contains(sign)) {
-        return format!(
-            "{message}\n  For the minutes between two times, write `extract(epoch FROM b - a) / 60`."
-        );
+    if let Some((_, advice)) = ADVICE.iter().find(|(signs, _)| signs.iter().any(|sign| why.contains(*sign))) {
+        return format!("{message}\n  {advice}");
+    }
+    if why.starts_with("LambdaVariable field and schema field mismatch") {
+        return "the type of a list is not known in time for its lambda; cast the list, as in `CAST(… AS DOUBLE[])`"
+            .to_owned();
     }
     let given = why.split_once("coercion from ").and_then(|(_, rest)| rest.split_once(" to the signature"));
     if given.is_some_and(|(types, _)| ["List(", "Decimal", "Float"].iter().all(|part| types.contains(part))) {
@@ -160,8 +182,25 @@ fn of_unsupported(what: &str) -> String {
         Some("AggregateFunction") => {
             "an aggregate in this place; write `HAVING`, or select it in a subquery".to_owned()
         }
-        Some("ScalarSubquery" | "InSubquery" | "Exists" | "SetComparison" | "OuterReferenceColumn") => {
+        Some("ScalarSubquery" | "SetComparison") => {
             "this form of subquery in this place; write it as a join".to_owned()
+        }
+        Some("InSubquery" | "Exists") => {
+            "`EXISTS` or `IN (SELECT …)` in this place; write it as a join, or as `(SELECT count(*) FROM … WHERE …) > 0`"
+                .to_owned()
+        }
+        Some("OuterReferenceColumn") => {
+            "a column of an outer table in this place; write it as a join, or write `SELECT id, unnest(list) FROM t` for `FROM t, unnest(list)`"
+                .to_owned()
+        }
+        _ if what.starts_with("Unsupported interval argument") => {
+            "an `INTERVAL` that is no constant; write `n * INTERVAL '1 day'`".to_owned()
+        }
+        _ if what.starts_with("Operator #>") => "`#>` and `#>>`; write `doc ->> '$.a.b[0]'`".to_owned(),
+        _ if what.starts_with("Unsupported ast node ") => {
+            let node = what.trim_start_matches("Unsupported ast node ").trim_start_matches("in sqltorel: ");
+            let form: String = node.chars().take_while(char::is_ascii_alphanumeric).collect();
+            format!("the syntax `{form}` in this place; docs/sql.md describes the dialect")
         }
         _ if what.starts_with("Unsupported LIMIT expr") || what.starts_with("Unsupported OFFSET expr") => {
             "this `LIMIT` or `OFFSET`; write a constant integer of at most 64 bits".to_owned()

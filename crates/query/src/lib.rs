@@ -14,6 +14,7 @@
 //! - an executor has one query at a time, so it can be killed without harm to others;
 //! - a query ends when its result is dropped, it is cancelled, or its time is over.
 
+mod additions;
 mod corrections;
 mod error;
 mod executor;

@@ -38,10 +38,10 @@ use lineate_types::Revision;
 use optional_seconds::{OptionalSeconds, complete_times};
 use relational::NullSubqueries;
 use scalar::decimals::is_rounded_call;
-pub(crate) use scalar::{has_float, has_long_number, keep_digits, with_written_names};
+pub(crate) use scalar::{has_float, has_long_number, is_far, keep_digits, with_written_names};
 use separate_lists::{SeparateLists, separate_lists};
 
-use crate::{Result, type_limits::TypeLimits};
+use crate::{Result, additions, type_limits::TypeLimits};
 
 /// How SQL is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -123,11 +123,13 @@ pub(crate) fn for_expressions(
         functions =
             functions.into_iter().map(|stock| scalar::overloaded(stock, config.options(), rules)).collect();
     }
+    functions.extend(additions::functions());
     SessionStateBuilder::new()
         .with_config(config)
         .with_type_planner(Arc::new(TypeLimits))
         .with_expr_planners(planners)
         .with_scalar_functions(functions)
+        .with_higher_order_functions(SessionStateDefaults::default_higher_order_functions())
 }
 
 /// Does to one expression what the analyzer and the optimizer do to those of a statement.

@@ -120,9 +120,15 @@ fn can_make_list(part: &Expr) -> bool {
     }
 }
 
-/// Whether an expression has columns, also those of a query around it.
-fn varies(expression: &Expr) -> bool {
-    expression.any_column_refs() || expression.contains_outer()
+/// Whether an expression has columns, also those of a query around it, or the parameter of a lambda.
+pub(super) fn varies(expression: &Expr) -> bool {
+    expression.any_column_refs() || has_outer_values(expression)
+}
+
+/// Whether an expression has a column of a query around it, or the parameter of a lambda.
+pub(super) fn has_outer_values(expression: &Expr) -> bool {
+    let is_outer = |part: &Expr| matches!(part, Expr::OuterReferenceColumn(..) | Expr::LambdaVariable(_));
+    matches!(expression.exists(|part| Ok(is_outer(part))), Ok(true))
 }
 
 /// Whether an item is a constant that is not null.

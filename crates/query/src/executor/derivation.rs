@@ -168,7 +168,7 @@ impl Scope<'_> {
                     || OF_RELEASE.contains(&call.name()) =>
             {
                 return Err(refused(format!(
-                    "`{}` does not always return the same, so a refresh could not be repeated; for a sample, compare a hash of the key, such as `md5`",
+                    "`{}` does not always return the same, so a refresh could not be repeated; for a sample, compare a hash of the key, as in `md5_number_lower(CAST(id AS TEXT)) % 10 = 0`",
                     call.name()
                 )));
             }

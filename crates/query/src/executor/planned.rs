@@ -20,7 +20,7 @@ use super::{
     catalog::Schemas, derivation, functions, separate_keys, session::Session, table::Table, wildcard,
 };
 use crate::{
-    Error, Result,
+    Error, Result, additions,
     corrections::{can_get_quotients, has_float, has_quotients, relational, warnings, with_written_names},
     plan_checks,
     protocol::Sources,
@@ -47,6 +47,7 @@ impl Planned {
     /// It is invalid or too large, does more than reading, or names a table that the caller may not read.
     pub(super) async fn new(session: Arc<Session>, mut state: SessionState, sql: &str) -> Result<Self> {
         let Parsed { mut statement, parameters } = statement::parse_in(sql, session.revision)?;
+        additions::rewrite_statement(&mut statement, session.revision)?;
         let cast_to_time = cast_to_time(&statement);
         state.config_mut().options_mut().catalog.default_schema.clone_from(&session.schema);
         state.register_catalog_list(Arc::new(Schemas(session.clone())));

@@ -5,6 +5,7 @@
 //! Invariant: the value of an expression depends on nothing but its inputs. So a training set has the values that a lookup had.
 
 mod few_steps;
+mod lambdas;
 mod long_texts;
 
 use std::sync::{Arc, OnceLock};
@@ -30,7 +31,7 @@ use lineate_types::{DataType, Revision};
 pub(crate) use long_texts::makes_long_texts;
 
 use crate::{
-    Error, Result,
+    Error, Result, additions,
     corrections::{self, Rules, warnings},
     plan_checks::{check_constants, check_size},
     statement,
@@ -69,10 +70,12 @@ struct Simplified {
 }
 
 fn planned(rules: Rules, text: &str, schema: &DFSchema) -> Result<Expr> {
-    let parsed = ExprWithAlias { expr: statement::parse_expression(text, rules.revision)?, alias: None };
+    let mut parsed = ExprWithAlias { expr: statement::parse_expression(text, rules.revision)?, alias: None };
+    additions::rewrite(&mut parsed.expr, rules.revision)?;
     let planned = engine(rules).create_logical_expr_from_sql_expr(parsed, schema)?;
     check(&planned)?;
     check_size(&planned)?;
+    lambdas::check(&planned, schema)?;
     Ok(planned)
 }
 
@@ -172,7 +175,10 @@ fn refusal(part: &Expr) -> Option<String> {
         | Expr::Case(_)
         | Expr::Cast(_)
         | Expr::TryCast(_)
-        | Expr::InList(_) => None,
+        | Expr::InList(_)
+        | Expr::HigherOrderFunction(_)
+        | Expr::Lambda(_)
+        | Expr::LambdaVariable(_) => None,
         other => Some(format!("`{other}` is not a value of one row")),
     }
 }
@@ -321,6 +327,9 @@ mod tests {
             ("make_array(amount)", "single values"),
             ("CAST(NULL AS BIGINT[2000000000]) IS NULL", "no fixed length"),
             ("repeat('x', 30000) || repeat('y', 30000) || country", "a constant becomes a text of"),
+            ("any_match(['DE'], code -> code = country)", "a lambda must be short"),
+            ("any_match([amount], a -> any_match([a], b -> a = b))", "a lambda must be short"),
+            ("any_match([country], code -> repeat(code, 30000) = '')", "a lambda must be short"),
             ("NULL", "use CAST"),
             ("amount amount", "not one expression"),
         ] {

@@ -35,7 +35,7 @@ use super::{
     session::{ServedNode, Session},
     tables,
 };
-use crate::{Error, Result, protocol::Purpose};
+use crate::{Error, Result, additions, protocol::Purpose};
 
 /// Characters of a statement that are shown while it runs.
 const SHOWN_CHARACTERS: usize = 1_000;
@@ -87,6 +87,10 @@ impl SqlEngine for Engine {
         with_columns: bool,
     ) -> BoxFuture<'_, lineate_node::Result<Vec<SchemaInfo>>> {
         self.within_timeout(self.listed(may_read, with_columns)).boxed()
+    }
+
+    fn needs_level_11(&self, statement: &str) -> bool {
+        additions::are_used(statement)
     }
 }
 

@@ -4,12 +4,16 @@ use std::{any::TypeId, cell::Cell};
 
 use datafusion::sql::sqlparser::{
     ast::Expr,
-    dialect::{Dialect, GenericDialect},
+    dialect::{Dialect, GenericDialect, Precedence},
     parser::{Parser, ParserError},
+    tokenizer::Token,
 };
 use lineate_types::Revision;
 
-use crate::corrections::{Rules, syntax::distinct_from};
+use crate::{
+    additions::syntax::lambda,
+    corrections::{Rules, syntax::distinct_from},
+};
 
 /// Like [`GenericDialect`], also with `FROM view FOR SYSTEM_TIME AS OF time`.
 #[derive(Debug)]
@@ -43,11 +47,17 @@ impl Dialect for SqlDialect {
         GenericDialect.is_identifier_part(character)
     }
 
-    fn parse_prefix(&self, _: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
+    fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
         let steps = self.steps.get().checked_sub(1);
         self.steps.set(steps.unwrap_or_default());
         // Other errors would make the parser try the next form.
-        steps.is_none().then_some(Err(ParserError::RecursionLimitExceeded))
+        if steps.is_none() { Some(Err(ParserError::RecursionLimitExceeded)) } else { lambda(parser) }
+    }
+
+    /// The arrows of JSON bind like `||`, as in PostgreSQL. The parser would read `doc ->> 'a' = 'b'` as `doc ->> ('a' = 'b')`.
+    fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
+        let is_arrow = matches!(parser.peek_token_ref().token, Token::Arrow | Token::LongArrow);
+        is_arrow.then(|| Ok(self.prec_value(Precedence::MulDivModOp)))
     }
 
     fn parse_infix(&self, parser: &mut Parser<'_>, left: &Expr, _: u8) -> Option<Result<Expr, ParserError>> {

@@ -24,6 +24,7 @@ pub(crate) use selection::Selection;
 
 use crate::{
     BATCH_ROWS, Error, Result,
+    additions::syntax::mark_lambdas,
     corrections::{
         Rules, keep_digits,
         optional_seconds::add_seconds,
@@ -151,6 +152,7 @@ fn parse_within(sql: &str, terms: usize, revision: Revision) -> Result<Parsed> {
     within("set operations, such as `UNION`,", set_operations(&tokens), limits::SQL_TABLES)?;
     let parameters = number_placeholders(&mut tokens)?;
     within("parameters", parameters, limits::SQL_TERMS)?;
+    mark_lambdas(&mut tokens);
     dialect.steps.set(tokens.len() * STEPS_PER_TOKEN + FREE_STEPS);
     let mut parser =
         DFParserBuilder::new(tokens).with_dialect(&dialect).with_recursion_limit(DEPTH).build()?;

@@ -91,6 +91,14 @@ impl Prepared {
             true => plan_queries_revising(app.node(), app.sql_engine().await?, read, revising).await?,
             false => (read, BTreeMap::new()),
         };
+        if !plan_only {
+            let statements = app.node().definitions().sql_below_level_11(&definitions, revising).await?;
+            if !statements.is_empty() {
+                let engine = app.sql_engine().await?.clone();
+                let needs_level_11 = move |statement: &str| engine.needs_level_11(statement);
+                app.node().definitions().require_sql(statements, needs_level_11).await?;
+            }
+        }
         Ok(Self { app: app.clone(), requester, definitions, intent, revising, query_warnings })
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use lineate_replica::read::ServicePlan;
 use lineate_state::{
-    catalog::{ExpressionEngine, Revising, authored},
+    catalog::{ExpressionEngine, Revising, authored, watches::Watch},
     level::Level,
 };
 use lineate_types::{Name, NodeKind, NodeRef, Requester, VersionedName};
@@ -93,6 +93,58 @@ impl DefinitionsHandle<'_> {
         }
         let latest = Revising::latest_at(replica.meta().level());
         Ok(Revising { latest, upgrade })
+    }
+
+    /// The expressions and queries that a file adds or changes, each as a statement. Empty from level 11 on. Internal.
+    #[doc(hidden)]
+    pub async fn sql_below_level_11(
+        self,
+        file: &authored::Definitions,
+        revising: Revising,
+    ) -> Result<Vec<String>> {
+        if self.node.inner.replica.meta().level() >= Level::RANKING_FEATURES {
+            return Ok(Vec::new());
+        }
+        let catalog = self.node.inner.replica.meta().catalog().clone();
+        let (file, engine) = (file.clone(), meta::Engine(self.node.inner.replica.expressions));
+        let planning = move || catalog.plan_revising(&file, &engine, revising);
+        let resolved = tokio::task::spawn_blocking(planning).await??.resolved;
+        let select = |expression: &str| format!("SELECT {expression}");
+        let mut statements: Vec<String> = Vec::new();
+        for view in &resolved.views {
+            statements.extend(view.derived().map(|derived| derived.sql.clone()));
+            for aggregate in view.aggregates().into_iter().flat_map(|aggregates| &aggregates.features) {
+                statements.extend(aggregate.value.iter().chain(&aggregate.filter).map(|it| select(&it.text)));
+            }
+        }
+        for service in &resolved.services {
+            statements.extend(service.on_demand_features().iter().map(|feature| select(&feature.expression)));
+        }
+        for change in resolved.watches.iter().flatten() {
+            match &change.watch {
+                Some(Watch::View(view)) => {
+                    statements.extend(view.rules.iter().map(|rule| select(&rule.check)))
+                }
+                Some(Watch::Check(check)) => statements.push(check.fails.clone()),
+                Some(Watch::Monitor(monitor)) => statements.extend(monitor.labels.clone()),
+                _ => {}
+            }
+        }
+        Ok(statements)
+    }
+
+    /// Makes sure that all nodes can read some statements. One of an earlier release would store them, but fail to compute them. Internal.
+    #[doc(hidden)]
+    pub async fn require_sql(
+        self,
+        statements: Vec<String>,
+        needs_level_11: impl Fn(&str) -> bool + Send + 'static,
+    ) -> Result<()> {
+        let parsing = move || statements.iter().any(|statement| needs_level_11(statement.as_str()));
+        match tokio::task::spawn_blocking(parsing).await? {
+            true => self.node.inner.replica.require_level(Level::RANKING_FEATURES).await,
+            false => Ok(()),
+        }
     }
 
     /// What reviews the expressions of definitions. Internal.

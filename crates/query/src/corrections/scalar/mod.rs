@@ -8,6 +8,7 @@ mod bits;
 mod constants;
 pub(super) mod decimals;
 mod exact_constants;
+mod far_times;
 mod final_types;
 mod float_literals;
 mod kernel;
@@ -42,6 +43,7 @@ use datafusion::{
     optimizer::{AnalyzerRule, analyzer::type_coercion::TypeCoercionRewriter},
     sql::sqlparser::ast::BinaryOperator,
 };
+pub(crate) use far_times::is_far;
 use long_numbers::LongNumber;
 pub(crate) use long_numbers::keep_digits;
 pub(super) use magnitudes::can_outgrow;
@@ -171,6 +173,8 @@ pub(super) fn choose_types(expression: Expr, schema: &DFSchema, rules: Rules) ->
             let part = decimals::compare_as_doubles(part, schema);
             let part = if rules.keep_floats() { mixed_numbers::as_floats(part, schema)? } else { part };
             let part = times::compare_clocks(part, schema)?;
+            let part =
+                if rules.keep_floats() { far_times::compare_microseconds(part, schema)? } else { part };
             let part = overloads::resolve(part, schema)?;
             Ok(Transformed::yes(coercion.f_up(part)?.data))
         },

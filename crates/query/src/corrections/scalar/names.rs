@@ -12,13 +12,14 @@ use datafusion::{
 use super::{arithmetic, decimals, kernel::Kernel, long_numbers::LongNumber};
 
 /// The functions of corrections, and what stands between their arguments in a message. The name of a chain does not show its operators.
-const ADDED_CALLS: [(&str, &str); 11] = [
+const ADDED_CALLS: [(&str, &str); 12] = [
     ("rounded_quotient", " /"),
     ("rounded_product", " *"),
     ("checked_arithmetic", " …"),
     ("as_written", ","),
     ("canonical", ","),
     ("digits", ","),
+    ("in_microseconds", ","),
     ("opaque", ","),
     ("printable", ","),
     ("translate_pattern", ","),

@@ -25,6 +25,7 @@ use super::{
     replace,
     times::{is_utc, per_second},
 };
+use crate::corrections::separate_lists::{has_outer_values, varies};
 
 /// Returns its argument.
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -83,9 +84,8 @@ pub(super) fn protect(part: Expr, first: &DataType, schema: &DFSchema) -> Engine
 
 /// Hides a time that is compared with a finer constant. The optimizer would cut the constant to the unit of the time.
 fn keep_fractions(mut part: Expr, schema: &DFSchema) -> Expr {
-    let (times, constants): (Vec<_>, Vec<_>) = compared(&mut part)
-        .into_iter()
-        .partition(|operand| operand.any_column_refs() || operand.contains_outer());
+    let (times, constants): (Vec<_>, Vec<_>) =
+        compared(&mut part).into_iter().partition(|operand| varies(operand));
     for time in times.into_iter().filter(|time| matches!(time, Expr::Cast(_) | Expr::TryCast(_))) {
         let unit = coarsest_unit(time, schema);
         if unit != TimeUnit::Nanosecond && constants.iter().any(|constant| is_finer(constant, unit)) {
@@ -227,7 +227,7 @@ fn can_meet(both: &BinaryExpr) -> bool {
     // The right side comes first, because it is the short one in a long chain.
     can_lose_items(&both.right)
         && can_lose_items(&both.left)
-        && (both.right.contains_outer() || !both.left.column_refs().is_disjoint(&both.right.column_refs()))
+        && (has_outer_values(&both.right) || !both.left.column_refs().is_disjoint(&both.right.column_refs()))
 }
 
 fn has_several_lists(case: &Case) -> bool {

@@ -13,7 +13,7 @@ use datafusion::{
 };
 
 use super::{
-    alternatives, compared,
+    alternatives, compared, contains,
     kernel::Kernel,
     ordering::{Canonical, is_duration},
     replace,
@@ -82,6 +82,18 @@ fn correct_part(unit: &str, value: &mut Expr, schema: &DFSchema) -> EngineResult
         DataType::Interval(_) if unit == "day" && is_duration(value, schema) => {
             replace(value, |value| Canonical::Value.call(value));
             return Ok(None);
+        }
+        // The engine would count 360 days for a year.
+        DataType::Interval(_)
+            if unit == "epoch"
+                && contains(
+                    value,
+                    |part| matches!(part, Expr::ScalarFunction(call) if call.name() == "age"),
+                ) =>
+        {
+            return exec_err!(
+                "the months of `age` have no fixed length; for seconds, write `extract(epoch FROM b - a)`"
+            );
         }
         _ => return Ok(None),
     };

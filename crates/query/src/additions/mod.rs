@@ -1,0 +1,154 @@
+//! Everyday SQL that the query engine lacks or does not turn on: fields of JSON, differences of times, hashes and lambdas.
+//!
+//! A form that other functions can express is [rewritten](rewrites) before it is planned, and so gets their corrections. The others are
+//! [functions](function) of their own.
+//!
+//! Invariants:
+//! - release 0.10 refuses each form, so no stored definition changes its values, and a definition with one needs level 11;
+//! - only the fourth revision and later ones have them.
+
+mod function;
+mod json;
+mod numbers;
+mod rewrites;
+pub(crate) mod syntax;
+mod times;
+
+use std::{ops::ControlFlow, sync::Arc};
+
+use datafusion::{
+    logical_expr::ScalarUDF,
+    sql::{
+        parser::Statement,
+        sqlparser::ast::{self, Expr, Visit, VisitMut, visit_expressions, visit_expressions_mut},
+    },
+};
+use function::Function;
+use lineate_types::Revision;
+
+use crate::{Error, Result, statement};
+
+/// The functions of the engine's feature `crypto_expressions`.
+const HASHES: [&str; 6] = ["digest", "md5", "sha224", "sha256", "sha384", "sha512"];
+
+/// The scalar functions that the engine lacks.
+pub(crate) fn functions() -> impl Iterator<Item = Arc<ScalarUDF>> {
+    own_functions().map(Function::registered)
+}
+
+/// Rewrites the added forms of a statement.
+///
+/// # Errors
+/// As [`rewrite`].
+pub(crate) fn rewrite_statement(statement: &mut Statement, revision: Revision) -> Result<()> {
+    standard(statement).map_or(Ok(()), |statement| rewrite(statement, revision))
+}
+
+/// Replaces the added forms in a syntax tree by what the engine can plan.
+///
+/// # Errors
+/// One of them is misused, or the revision does not have them.
+pub(crate) fn rewrite(tree: &mut (impl Visit + VisitMut), revision: Revision) -> Result<()> {
+    if revision <= Revision::THIRD {
+        return find(&*tree, added_name).map_or(Ok(()), |name| {
+            Err(Error::Invalid(format!(
+                "`{name}` needs revision 4, but the definition has revision {revision}; run `lineate apply --upgrade`"
+            )))
+        });
+    }
+    let replace = |part: &mut Expr| match rewrites::replace(part) {
+        Ok(()) => ControlFlow::Continue(()),
+        Err(error) => ControlFlow::Break(error),
+    };
+    visit_expressions_mut(tree, replace).break_value().map_or(Ok(()), Err)
+}
+
+/// Whether a statement can have an added form. Any constant that looks like a far time counts, because only types show whether it is one.
+pub(crate) fn are_used(sql: &str) -> bool {
+    let Ok(mut parsed) = statement::parse(sql) else { return false };
+    let is_added = |part: &Expr| (added_name(part).is_some() || rewrites::is_far_time(part)).then_some(());
+    standard(&mut parsed.statement).is_some_and(|statement| find(&*statement, is_added).is_some())
+}
+
+fn own_functions() -> impl Iterator<Item = &'static Function> {
+    [json::FUNCTIONS, numbers::FUNCTIONS, times::FUNCTIONS].into_iter().flatten()
+}
+
+/// The name of the function or operator of a part, if that is an added one.
+fn added_name(part: &Expr) -> Option<String> {
+    rewrites::name_of(part).filter(|name| {
+        rewrites::has_template(name)
+            || syntax::takes_lambda(name)
+            || HASHES.contains(&name.as_str())
+            || own_functions().any(|function| function.name == name.as_str())
+    })
+}
+
+fn find<T>(tree: &impl Visit, wanted: impl Fn(&Expr) -> Option<T>) -> Option<T> {
+    visit_expressions(tree, |part| wanted(part).map_or(ControlFlow::Continue(()), ControlFlow::Break))
+        .break_value()
+}
+
+/// The statement without `EXPLAIN`. `None` for the engine's own statements, which are refused.
+fn standard(statement: &mut Statement) -> Option<&mut ast::Statement> {
+    match statement {
+        Statement::Statement(statement) => Some(statement.as_mut()),
+        Statement::Explain(explain) => standard(&mut explain.statement),
+        Statement::CopyTo(_) | Statement::CreateExternalTable(_) | Statement::Reset(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use arrow::datatypes::{DataType, Field, Schema};
+    use datafusion::{execution::SessionStateDefaults, functions::crypto};
+    use lineate_node::expressions::with_revision;
+
+    use super::*;
+    use crate::compile;
+
+    #[test]
+    fn only_statements_that_release_10_could_refuse_count_as_added() {
+        for (sql, is_added) in [
+            ("SELECT doc ->> 'a'", true),
+            ("SELECT doc::json", true),
+            ("SELECT 1 FROM t WHERE a IN (SELECT \"year\"(b) FROM u)", true),
+            ("SELECT MD5(a)", true),
+            ("SELECT date_diff('day', a, b)", true),
+            ("SELECT list_filter(a, lambda x: x > 1)", true),
+            ("SELECT t AT TIME ZONE zone", true),
+            ("SELECT t + (INTERVAL '1 day') * n", true),
+            ("SELECT t < DATE '9999-12-31'", true),
+            ("SELECT t AT TIME ZONE 'UTC' < DATE '2100-12-31'", false),
+            ("SELECT count(*) * 2, year, lambda FROM date WHERE t > now() - INTERVAL '1 day'", false),
+            ("SELECT 'md5(a) -> 1234-5678' -- year(t)", false),
+        ] {
+            assert!(statement::parse(sql).is_ok(), "{sql}");
+            assert_eq!(are_used(sql), is_added, "{sql}");
+        }
+    }
+
+    #[test]
+    fn the_functions_that_are_turned_on_are_known() {
+        for function in crypto::functions() {
+            assert!(
+                HASHES.contains(&function.name()) && function.aliases().is_empty(),
+                "{}",
+                function.name()
+            );
+        }
+        for function in SessionStateDefaults::default_higher_order_functions() {
+            let mut names = function.aliases().iter().map(String::as_str).chain([function.name()]);
+            assert!(names.all(syntax::takes_lambda), "{}", function.name());
+        }
+    }
+
+    #[test]
+    fn an_earlier_revision_names_the_upgrade() {
+        let columns = Schema::new(vec![Field::new("doc", DataType::Utf8, true)]);
+        for revision in [Revision::FIRST, Revision::THIRD] {
+            let refusal = compile("doc ->> 'a'", &with_revision(&columns, revision)).expect_err("is added");
+            assert!(refusal.to_string().contains("`->>` needs revision 4"), "{refusal}");
+        }
+    }
+}
