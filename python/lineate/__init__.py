@@ -18,17 +18,24 @@ from .definitions import (
     Aggregate,
     Aggregates,
     Avg,
+    Check,
     Count,
     Distinct,
     Entity,
     Feature,
+    Gate,
+    Histogram,
     LastK,
     Max,
     Min,
+    Mode,
+    Monitor,
+    OnDemand,
     Percentile,
     Rule,
     Service,
     Sum,
+    TopK,
     Variance,
     View,
 )
@@ -61,10 +68,11 @@ from .evaluations import Evaluation
 from .features import Features
 from .files import FileOptions
 from .lineage import Diff, Lineage
-from .loads import IngestPlan, LiveModel
+from .loads import IngestPlan, LiveModel, Load
 from .models import Model
 from .plan import Plan
 from .predictions import PredictionLog
+from .previews import Preview
 from .refreshes import Refresh
 from .report import VerifyReport
 from .rows import Rows
@@ -73,6 +81,7 @@ from .sources import RetriedMessages, SourceStatus
 from .statistics import Statistics
 from .store import Store, connect, run
 from .store import open_store as open
+from .targets import Target
 from .training_set import TrainingSet
 from .withdrawals import PossiblyAffected, Withdrawal
 
@@ -83,6 +92,7 @@ __all__ = [
     "Aggregates",
     "AlreadyExistsError",
     "Avg",
+    "Check",
     "CheckFinding",
     "CheckReport",
     "CheckResult",
@@ -99,7 +109,9 @@ __all__ = [
     "FeatureBatch",
     "Features",
     "FileOptions",
+    "Gate",
     "GateError",
+    "Histogram",
     "IngestPlan",
     "InternalError",
     "InvalidError",
@@ -107,20 +119,25 @@ __all__ = [
     "Lineage",
     "LineateError",
     "LiveModel",
+    "Load",
     "Max",
     "Min",
     "MissingColumnError",
     "MissingKeyError",
     "MissingLibraryError",
     "MissingRequestDataError",
+    "Mode",
     "Model",
+    "Monitor",
     "NotFoundError",
     "NotLeaderError",
+    "OnDemand",
     "Percentile",
     "PermissionDeniedError",
     "Plan",
     "PossiblyAffected",
     "PredictionLog",
+    "Preview",
     "Refresh",
     "ResourceExhaustedError",
     "RetriedMessages",
@@ -133,8 +150,10 @@ __all__ = [
     "Statistics",
     "Store",
     "Sum",
+    "Target",
     "TimedOutError",
     "TooManyEntitiesError",
+    "TopK",
     "TrainingSet",
     "UnauthenticatedError",
     "UnavailableError",

@@ -23,6 +23,7 @@ from .evaluations import Evaluation
 from .features import Features
 from .models import Model
 from .predictions import PredictionLog
+from .previews import Preview
 from .rows import BATCH_ROWS, Rows
 from .runs import Run
 from .store import Store
@@ -130,6 +131,18 @@ class AsyncFeatureBatch(AsyncRows[FeatureBatch]):
     @property
     def features(self) -> list[str]:
         """The columns that are features, in the order that they have in training sets."""
+        return self.sync.features
+
+    def __len__(self) -> int:
+        return len(self.sync)
+
+
+class AsyncPreview(AsyncRows[Preview]):
+    """Features whose definitions are not applied."""
+
+    @property
+    def features(self) -> list[str]:
+        """The columns that are features."""
         return self.sync.features
 
     def __len__(self) -> int:
@@ -257,6 +270,7 @@ class AsyncStore(_Async[Store]):
     pause_source = _awaited(Store.pause_source)
     plan = _awaited(Store.plan)
     plan_ingest = _awaited(Store.plan_ingest)
+    preview = _made(AsyncPreview, Store.preview)
     profile = _awaited(Store.profile)
     promote = _awaited(Store.promote)
     push = _awaited(Store.push)

@@ -224,6 +224,8 @@ _IN_PYTHON = [
     (re.compile(r"`--mode (\w+)`"), r'`mode="\1"`'),
     (re.compile(r"`(lineate )?(apply )?(FILE )?--upgrade( FILE)?`"), "`store.apply(..., upgrade=True)`"),
     (re.compile(r"`--replace (load:\w+)`"), r'`replace="\1"`'),
+    (re.compile(r"`--complete-until`"), "`complete_until`"),
+    (re.compile(r"`--service`"), "`service`"),
     (re.compile(r"`--cascade`"), "`cascade=True`"),
     (re.compile(r"`--again`"), "`again=True`"),
     (re.compile(r"`lineate dataset create`"), "`store.training_set`"),

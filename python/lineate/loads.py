@@ -1,4 +1,4 @@
-"""What a load would change, and which live models read its rows."""
+"""Loads, what one would change, and which live models read its rows."""
 
 from __future__ import annotations
 
@@ -12,10 +12,41 @@ from ._change import UPLOAD
 from ._client import Client
 from ._connection import Retry
 from ._progress import Progress
+from ._times import Time, from_us
 from ._upload import Source, upload_again
 from .errors import LineateError
 
 _log = logging.getLogger("lineate")
+
+
+class Load(int):
+    """A load. As a number, it is how many rows `ingest` has added: 0 if the view had the data already.
+
+    `withdraw`, `trace` and the parameter `replace` of `ingest` take it.
+    """
+
+    node: str
+    """Its node in the lineage graph, such as `load:l2`. If the view had the data already, that of the earlier load."""
+    view: str
+    """The version of the view, such as `weather@v1`."""
+    already_loaded: bool
+    """Whether the view had the data already."""
+    commit_time: Time
+    """When its rows were committed."""
+
+    @property
+    def rows(self) -> int:
+        """How many rows were added."""
+        return int(self)
+
+
+def _load_of(report: Any, reference: str) -> Load:
+    """`reference` is the view as the request has named it."""
+    project, slash, _ = reference.rpartition("/")
+    load = Load(0 if report.already_loaded else report.rows)
+    load.node, load.view = f"load:{project}{slash}l{report.load_id}", report.view
+    load.already_loaded, load.commit_time = report.already_loaded, from_us(report.commit_time_us)
+    return load
 
 
 @dataclass(frozen=True)

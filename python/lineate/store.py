@@ -39,6 +39,7 @@ from .errors import (
     ConflictError,
     InvalidError,
     MissingColumnError,
+    MissingKeyError,
     ResourceExhaustedError,
     ServerTooOldError,
     WrongTypeError,
@@ -48,15 +49,19 @@ from .errors import (
 from .features import Features, column_names, read_schema, typed_columns
 from .features import request as features_request
 from .files import FileOptions
-from .loads import IngestPlan, _log_readers, _plan_of, _send_files, _unmatched
+from .files import _message as _file_options
+from .loads import IngestPlan, Load, _load_of, _log_readers, _plan_of, _send_files, _unmatched
 from .models import Model
 from .plan import Plan, is_confirmed
 from .predictions import PredictionLog
+from .previews import Preview, _add_labels, _needs_of
 from .refreshes import Refresh
 from .report import VerifyReport
 from .rows import Rows
 from .runs import Files, Run
 from .sources import RetriedMessages, SourceStatus, _status_of, _wait
+from .targets import Target
+from .targets import _messages as _target_messages
 from .training_set import TrainingSet, TrainingSetFacts
 from .withdrawals import Withdrawal, confirm_replacement, withdraw
 
@@ -180,6 +185,43 @@ class Store:
             applied.changes.extend(planned.changes)
         return Plan.of(applied)
 
+    def preview(
+        self,
+        labels: Data,
+        *definitions: Definition | str | os.PathLike[str],
+        service: str | None = None,
+        time: str | None = None,
+        mode: str | None = None,
+        targets: Mapping[str, Target] | None = None,
+        complete_until: TimeLike | None = None,
+        files: FileOptions | None = None,
+        on_progress: Progress | None = None,
+    ) -> Preview:
+        """The rows that `training_set` would return after `apply`. It changes nothing, and needs only the role `read`.
+
+        The definitions are as for `apply`, and all else as for `training_set`. It computes their service. `service`
+        chooses among several, or names one of the store. Without any, it computes all features of their `Aggregates`.
+        Labels and definitions can have 64 MiB together.
+
+        Raises:
+            InvalidError: A definition is wrong, or needs rows that the store lacks, as a new `View` does.
+        """
+        check_texts(service=service, time=time, mode=mode)
+        request = _wire.PreviewRequest(
+            definitions=self._definition_files(definitions),
+            # Definitions name their project.
+            service=(service or "") if definitions else self._client.reference(service or ""),
+            time_column=time or "",
+            mode=mode or "",
+            file_options=_file_options(files),
+            targets=_target_messages(targets),
+            complete_until_us=to_us(complete_until),
+        )
+        sources = _label_sources(labels, lambda: _needs_of(self._client, request), time, on_progress)
+        with advising(labels):
+            _add_labels(request, sources)
+            return Preview(self._client, request, on_progress)
+
     def _definition_files(self, definitions: Sequence[Definition | str | os.PathLike[str]]) -> list[Any]:
         objects = [one for one in definitions if isinstance(one, Definition)]
         files = [_definition_file(one) for one in definitions if not isinstance(one, Definition)]
@@ -244,14 +286,14 @@ class Store:
         strict: bool = False,
         again: bool = False,
         once: str | None = None,
-        replace: str | None = None,
+        replace: str | Load | None = None,
         reason: str = "",
         yes: bool = False,
         name: str | None = None,
         files: FileOptions | None = None,
         on_progress: Progress | None = None,
-    ) -> int:
-        """Loads rows into a view as one atomic change, and returns their number.
+    ) -> Load:
+        """Loads rows into a view as one atomic change, and returns the load, which is also their number.
 
         `data` is a table of pandas, Polars, PyArrow, DuckDB or another library that exports Arrow; one dictionary or a
         list of them; or paths of Parquet, CSV, JSON or Arrow files, of directories, or patterns such as `2024/**/*.csv`.
@@ -267,6 +309,7 @@ class Store:
         `once` names the load, for a job that can be retried: if the view has a load of this name, nothing is loaded,
         whatever the data is. It excludes `again` and `replace`.
         """
+        replace = replace.node if isinstance(replace, Load) else replace
         check_texts(name=name, once=once, replace=replace, reason=reason)
         _check_columns(columns)
         if once is not None:
@@ -304,7 +347,7 @@ class Store:
             skipped = f"nothing was loaded: {report.view} has a load named `{once}` already"
         warn(report.notices, [skipped] if report.already_loaded else report.warnings)
         _log_readers(report.view, report.live_models)
-        return 0 if report.already_loaded else int(report.rows)
+        return _load_of(report, request.view)
 
     def plan_ingest(
         self,
@@ -437,7 +480,7 @@ class Store:
 
     def withdraw(
         self,
-        node: str,
+        node: str | Load,
         *,
         since: TimeLike | None = None,
         until: TimeLike | None = None,
@@ -453,6 +496,7 @@ class Store:
         Raises:
             ConflictError: It was not confirmed.
         """
+        node = node.node if isinstance(node, Load) else node
         check_texts(node=node, reason=reason)
         return withdraw(self._client, node, to_us(since), to_us(until), reason, plan=plan, yes=yes)
 
@@ -592,6 +636,8 @@ class Store:
         mode: str | None = None,
         snapshot: TimeLike | None = None,
         split: str | None = None,
+        targets: Mapping[str, Target] | None = None,
+        complete_until: TimeLike | None = None,
         files: FileOptions | None = None,
         on_progress: Progress | None = None,
     ) -> TrainingSet:
@@ -605,13 +651,13 @@ class Store:
         `split` adds the column `split`, with `train`, `validation` or `test`. `time:2024-05-01,2024-06-01` says when
         validation and test begin. `key:80,10,10` splits by a hash of the keys, in percent, and `key=COLUMN:80,10,10` by
         one key. With one time or two percentages, there is no validation. `TrainingSet.split` returns a part.
+
+        `targets` adds labels from later rows: `{"trips": Target("stats.trips_28d", after="28d")}`. A value is null if
+        its time is later than `complete_until`, up to which the store has all rows. The default is the snapshot.
         """
         check_texts(time=time, mode=mode, split=split)
         self._edits.warn_if_edited(service)
-        describe = functools.cache(lambda: self._describe("service", _name(service)).service)
-        is_converted, is_bytes = converted_labels(describe, time), bytes_labels(describe)
-        source_of = functools.partial(labels_source, is_converted=is_converted, is_bytes=is_bytes)
-        sources = _sources(labels, None if _queries.query_of(labels) else "labels", on_progress, source_of)
+        sources = _label_sources(labels, lambda: self._describe("service", _name(service)).service, time, on_progress)
         service_name = self._client.reference(_name(service))
         request = _wire.CreateDatasetRequest(
             name=self._client.reference(name or service_name.partition("@")[0]),
@@ -620,6 +666,8 @@ class Store:
             mode=mode or "",
             snapshot_us=to_us(snapshot),
             split=split or "",
+            targets=_target_messages(targets),
+            complete_until_us=to_us(complete_until),
             spine_name=sources[0].name,
             file_options=self._client.file_options(files, needs_release=len(sources) > 1),
         )
@@ -640,10 +688,15 @@ class Store:
                     "Datasets.Create", request, uploads=uploads, fill=fill, on_progress=on_progress
                 )
         except MissingColumnError as error:
+            if targets and error.details.get("code") == "missing_key":
+                needed = "the labels need the keys of the service, and those of the views of the targets"
+                raise MissingKeyError(f"{error.message}; {needed}", details=error.details) from None
             raise explained(error, self._client, service_name, lambda name: name != error.details["column"]) from None
         found = TrainingSet(self._client, made)
         if split and not made.split:
             raise ServerTooOldError(f"{found.name} was created, but the server is too old to split it; upgrade it")
+        if targets and not made.targets:
+            raise ServerTooOldError(f"{found.name} was created, but the server is too old for targets; upgrade it")
         warn(made.notices, [*made.warnings, *found._gaps()])
         return self._used(found)
 
@@ -1010,6 +1063,16 @@ def _sources(
         return sources_of(paths, on_progress)
     rows = stored_rows(data)
     return [in_memory(data, name) if rows is None else _queries.RowsSource.of(rows, name)]
+
+
+def _label_sources(
+    labels: Data, describe: Callable[[], Any], time: str | None, on_progress: Progress | None
+) -> list[Source]:
+    """`describe` returns the service. It is only called if the labels leave a doubt about a type."""
+    described = functools.cache(describe)
+    is_converted, is_bytes = converted_labels(described, time), bytes_labels(described)
+    source_of = functools.partial(labels_source, is_converted=is_converted, is_bytes=is_bytes)
+    return _sources(labels, None if _queries.query_of(labels) else "labels", on_progress, source_of)
 
 
 def _check_columns(columns: object) -> None:

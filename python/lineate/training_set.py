@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime
 import os
 import shutil
 import tempfile
@@ -20,9 +21,11 @@ from ._connection import Retry
 from ._progress import shown
 from ._remote import staged
 from ._times import Time, from_us
+from .definitions import duration_text
 from .errors import InvalidError, LineateError, lost_connection, needing
 from .report import VerifyReport
 from .rows import BATCH_ROWS, Rows, checked_columns, to_pandas, writing
+from .targets import Target
 
 if TYPE_CHECKING:
     import pandas
@@ -91,6 +94,19 @@ class TrainingSetFacts:
     def features(self) -> list[str]:
         """The columns that are features."""
         return [column.name for column in self._message.columns if not column.from_spine]
+
+    @property
+    def targets(self) -> dict[str, Target]:
+        """The labels that were computed from later rows, by their columns, with the versions of their views."""
+        return {
+            target.name: Target(target.feature, duration_text(datetime.timedelta(microseconds=target.after_us)) or "")
+            for target in self._message.targets
+        }
+
+    @property
+    def complete_until(self) -> Time | None:
+        """Values of targets for later times are null. None without targets."""
+        return from_us(self._message.complete_until_us) if self._message.targets else None
 
     @property
     def hashes(self) -> dict[str, str]:

@@ -102,6 +102,10 @@ impl Client {
                     let why = "the server is too old to split it; upgrade it";
                     return Err(Error::answer(format!("{name}@v{version} was created, but {why}")));
                 }
+                Ok(Dataset { name, version, targets, .. }) if targets.len() != request.targets.len() => {
+                    let why = "the server is too old to add its targets; upgrade it";
+                    return Err(Error::answer(format!("{name}@v{version} was created, but {why}")));
+                }
                 Ok(dataset) => return Ok(dataset),
                 Err(error) => change.again(error, &mut spine).await?,
             }

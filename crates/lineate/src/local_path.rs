@@ -13,7 +13,7 @@ use lineate_sources::bucket;
 use crate::remote;
 
 /// The commands that take URLs of object stores, each with the id of an argument.
-const TAKE_URLS: [(&str, &str); 20] = [
+const TAKE_URLS: [(&str, &str); 22] = [
     ("backup", "directory"),
     ("backup list", "directory"),
     ("backup prune", "directory"),
@@ -29,6 +29,8 @@ const TAKE_URLS: [(&str, &str); 20] = [
     ("get", "output"),
     ("infer", "files"),
     ("ingest", "files"),
+    ("preview", "output"),
+    ("preview", "spine"),
     ("push", "files"),
     ("restore", "directory"),
     ("sql", "output"),

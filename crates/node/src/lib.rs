@@ -57,9 +57,11 @@ pub use background::{
     WantedKeys,
 };
 #[doc(hidden)]
-pub use background::{HashedRows, RowHashes};
+pub use background::{HashedRows, RowHashes, TemporaryCopy};
 #[allow(deprecated)]
 pub use deprecated::Caller;
+#[doc(hidden)]
+pub use meta::Unapplied;
 pub use meta::{
     AccessGrant, Annotations, Approved, Erased, ErasedText, Removable, RemovedNodes, RetiredServices,
     UnsealedRuns,

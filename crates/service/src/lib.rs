@@ -44,6 +44,7 @@ pub mod model_files;
 pub mod models;
 pub mod network;
 pub mod predictions;
+pub mod preview;
 pub mod profile;
 mod receipt;
 pub mod records;

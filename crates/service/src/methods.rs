@@ -51,6 +51,7 @@ pub(crate) const METHODS: &[&str] = &[
     "/lineate.v1.Datasets/Create",
     "/lineate.v1.Datasets/Download",
     "/lineate.v1.Datasets/List",
+    "/lineate.v1.Datasets/Preview",
     "/lineate.v1.Datasets/Show",
     "/lineate.v1.Datasets/Verify",
     "/lineate.v1.DerivedViews/RefreshOutdated",

@@ -141,7 +141,7 @@ fn load(view: ViewId, rows: &[Row], number: u64) -> Option<Work> {
         path: commitment(number, 0),
         hashes: commitment(number, 1),
         read_as: None,
-        identity: None,
+        identity: None, load_name: None,
     };
     let load = Load {
         view,
@@ -174,6 +174,7 @@ fn train(name: Name, snapshot: TimestampUs, number: u64) -> Result<Work> {
             time_column: "when".into(),
             columns: 2,
             split: None,
+            targets: None,
         },
         rows: 1,
         columns: vec![column("when", "timestamp"), column("label", "int64"), column("lasting__x", "int64")],

@@ -9,6 +9,7 @@ mod reports;
 mod row_erasure;
 mod source;
 mod source_step;
+mod spine;
 mod withdraw;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +36,7 @@ pub use row_erasure::{DatasetErasure, ErasedSegment, HistoryErasure, RemainingRo
 pub use source::SourceDraft;
 #[doc(hidden)]
 pub use source_step::{KnownFile, Offsets, SourceMode, SourcePosition, SourceStep, StreamedFrom};
+pub use spine::{SpineDraft, SplitDraft, TargetDraft};
 pub use withdraw::{Withdraw, WithdrawnRows};
 
 /// A command with its agent. It never contains the principal's name, because a name in the log could not be erased.
@@ -604,40 +606,6 @@ pub struct ViewMatches {
     /// The number of spine rows whose latest row had exceeded the TTL.
     #[n(2)]
     pub expired: u64,
-}
-
-/// The stored spine of a training set.
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub struct SpineDraft {
-    /// The hash of the blob.
-    #[n(0)]
-    pub physical: Hash,
-    /// The size in bytes.
-    #[n(1)]
-    pub bytes: u64,
-    /// The number of rows.
-    #[n(2)]
-    pub rows: u64,
-    /// The name of the time column.
-    #[n(3)]
-    pub time_column: String,
-    /// The number of its columns. They are the first columns of the training set.
-    #[n(4)]
-    pub columns: u32,
-    /// How the last of them splits the labels, if they are split. Since level 3.
-    #[n(5)]
-    pub split: Option<SplitDraft>,
-}
-
-/// The split of a training set.
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub struct SplitDraft {
-    /// The rule, in canonical form.
-    #[n(0)]
-    pub rule: String,
-    /// The labels for training, validation and test. They are only informative, and not part of the record.
-    #[n(1)]
-    pub rows: [u64; 3],
 }
 
 /// A column of a training set.

@@ -30,6 +30,7 @@ use crate::{
     row_erasure::erased_keys_for,
     spine::{LabelRules, NewSpine, WindowSize, store_spine},
     split::Split,
+    targets::{TargetJoin, TargetPlan, with_targets},
     time_column,
     worker::Worker,
 };
@@ -102,10 +103,10 @@ pub async fn create_split(
     create_with(node, requester, request, LabelOptions { split, ..LabelOptions::default() }, progress).await
 }
 
-/// Like [`create`], with further files, options about them, or a split.
+/// Like [`create`], with further files, options about them, a split, or targets.
 ///
 /// # Errors
-/// Those of [`create`], or an option or the rule is invalid.
+/// Those of [`create`], or an option, the rule or a target is invalid.
 pub async fn create_with(
     node: &Node,
     requester: impl Into<Requester>,
@@ -152,10 +153,15 @@ async fn make(
     if split.is_some() {
         node.records().require_splits().await?;
     }
-    let mut inputs = Inputs { plan, run, files, split, chosen_time: None };
+    let targets = labels.targets.resolve(node, node.meta().read().catalog(), &plan)?;
+    if !targets.is_empty() {
+        node.records().require_targets().await?;
+    }
+    let mut inputs = Inputs { plan, run, files, split, targets, chosen_time: None };
     if request.time_column.is_empty() {
         let (plan, files) = (inputs.plan.clone(), inputs.files.clone());
-        let choosing = tokio::task::spawn_blocking(move || time_column::choose(&plan, &files));
+        let choosing =
+            tokio::task::spawn_blocking(move || time_column::choose(&plan, &files.options, || files.open()));
         (request.time_column, inputs.chosen_time) = choosing.await??;
     }
     loop {
@@ -175,6 +181,7 @@ struct Inputs {
     run: Option<Hash>,
     files: LabelFiles,
     split: Option<Split>,
+    targets: Vec<TargetPlan>,
     /// Says which time column was chosen, unless the caller named it or it is the usual one.
     chosen_time: Option<Notice>,
 }
@@ -187,15 +194,21 @@ async fn make_of(
     progress: OnProgress,
     cancellation: Cancellation,
 ) -> Result<(Versioned, Vec<ViewCost>)> {
-    let Inputs { plan, run, files, split, chosen_time } = inputs;
-    let intake = spine_intake(&plan, &request.time_column)?.with_file_options(files.options.clone());
+    let Inputs { plan, run, files, split, mut targets, chosen_time } = inputs;
+    let read = with_targets(&plan, &targets);
+    let intake = spine_intake(&read, &request.time_column)?.with_file_options(files.options.clone());
     let (notices, spine_path) = (intake.notices().clone(), files.only_path().to_owned());
     progress(Progress { phase: "taking a snapshot", done: 0, total: None, unit: "", rows: 0 });
-    let erased = erased_keys_for(node, &plan).await?;
-    let snapshot = node.reads().snapshot(request.snapshot, &histories(&plan)).await?;
+    let erased = erased_keys_for(node, &read).await?;
+    let snapshot = node.reads().snapshot(request.snapshot, &histories(&read)).await?;
     let mode = request.mode;
-    let labels = LabelRules { erased: ErasedLabels::erased(&plan, &erased), split: split.clone() };
     let (node, corrections) = (node.clone(), node.time().clock_corrections());
+    for target in &mut targets {
+        target.end_at(corrections.time_of(snapshot.at()))?;
+    }
+    let pinned = (snapshot.at(), &corrections);
+    let targets = TargetJoin::open(&node, targets, &request.time_column, pinned, &progress, &cancellation).await?;
+    let labels = LabelRules { erased: ErasedLabels::erased(&read, &erased), targets, split: split.clone() };
     let worker =
         Worker { node, plan, snapshot, mode, corrections, is_verification: false, progress, cancellation };
     let working = tokio::task::spawn_blocking(move || {
@@ -354,7 +367,7 @@ impl Worker {
                 path: sealed_later,
                 hashes: sealed_later,
                 read_as: read_as.clone(),
-                identity: None,
+                identity: None, load_name: None,
             };
             Ok((path.clone(), source))
         });
@@ -382,6 +395,7 @@ impl Worker {
         columns.extend(features.collect::<Result<Vec<_>>>()?);
         hashes.extend(joined.hashes);
         let mut doubts = assumed_known(&self.node, &self.plan, self.mode, &joined.found);
+        doubts.extend(spine.of_targets);
         doubts.extend(empty_windows(&join, &self.plan, spine.draft.rows, &joined.found));
         doubts.extend(labels_ahead(
             spine.ahead,

@@ -6,7 +6,7 @@ use lineate_intake::ForeignFile;
 use lineate_node::{Node, Upload};
 use lineate_types::{FileOptions, limits};
 
-use crate::{DatasetRequest, Error, Result};
+use crate::{DatasetRequest, Error, Result, Targets};
 
 /// What a request can say about its labels beside its first file.
 #[derive(Debug, Clone, Default)]
@@ -18,6 +18,8 @@ pub struct LabelOptions {
     pub files: FileOptions,
     /// The rule by which the labels are split (`docs/formats/training-set-files.md#splits`).
     pub split: Option<String>,
+    /// The columns to compute from later rows.
+    pub targets: Targets,
 }
 
 /// The files with their paths, at least one.

@@ -1,7 +1,7 @@
 //! Finds what stored training sets have of some entities.
 //!
 //! A row is the entity's own, and is removed, if
-//! - its label has the key as one of the service, or as a copy of a foreign key beside the view's own key;
+//! - its label has the key as one of the service or of a target, or as a copy of a foreign key beside the view's own key;
 //! - its label is that of a logged prediction for the entity.
 //!
 //! Any other label stays. It loses the values of an event that has the key in a foreign key, those that it got by the key in a feature,
@@ -23,13 +23,14 @@ use lineate_node::{
 };
 use lineate_segment::{matcher::Visibility, versions::RowOrder};
 use lineate_state::{command::CreateDataset, level::Level, meta::DatasetState};
-use lineate_types::{EntityKey, Feature, HistoryId, TimestampUs, VersionedName, ViewDefinition};
+use lineate_types::{DurationUs, EntityKey, Feature, HistoryId, MatchMode, TimestampUs, VersionedName, ViewDefinition};
 
 use crate::{
     Error, Result,
     entity_labels::EntityLabels,
     join::{KeySets, LabelJoin, visibility_in, withdrawn},
     spine::StoredSpine,
+    targets::{TargetPlan, with_targets},
 };
 
 /// A search of training sets for some keys.
@@ -54,9 +55,11 @@ struct Criteria {
     copies: Vec<(ForeignKey, WantedEntity, Loss)>,
 }
 
-/// A view of the service, some of whose rows refer to wanted entities.
+/// A view of the service or of a target, some of whose rows refer to wanted entities.
 struct JoinedView {
     plan: ViewPlan,
+    /// How long after the time of each label it was joined.
+    after: DurationUs,
     rows: Arc<ReferringRows>,
     visibility: Visibility,
     loss: Loss,
@@ -102,7 +105,11 @@ impl LabelSearch {
     pub(crate) fn needs_rows(&self, dataset: &DatasetState) -> Result<bool> {
         let is_referring =
             |plan: &ViewPlan| !plan.key_features.is_empty() || !self.foreign_keys(&plan.view).is_empty();
-        Ok(!self.referring_views.is_empty() && self.plan_of(&dataset.draft)?.views.iter().any(is_referring))
+        if self.referring_views.is_empty() {
+            return Ok(false);
+        }
+        let (plan, targets) = (self.plan_of(&dataset.draft)?, TargetPlan::of_spine(&self.node, &dataset.draft.spine)?);
+        Ok(with_targets(&plan, &targets).views.iter().any(is_referring))
     }
 
     /// Returns what a training set has of the wanted entities, if anything.
@@ -111,7 +118,14 @@ impl LabelSearch {
     /// The training set or a segment is damaged.
     pub(crate) async fn losses(&mut self, dataset: &DatasetState) -> Result<Option<Losses>> {
         let plan = self.plan_of(&dataset.draft)?;
-        let joined = self.joined_views(&plan, dataset).await?;
+        let targets = TargetPlan::of_spine(&self.node, &dataset.draft.spine)?;
+        let mut joined = self.joined_views(&plan, dataset, dataset.draft.mode, DurationUs(0)).await?;
+        let mut copies = self.copies_in_features(&plan);
+        for TargetPlan { draft, plan, .. } in &targets {
+            joined.extend(self.joined_views(plan, dataset, Some(MatchMode::Event), draft.after).await?);
+            copies.extend(self.copies_in_features(plan));
+        }
+        copies.extend(self.copies_in_labels(&dataset.draft));
         let keyed = plan.views.iter().filter(|view| !view.key_features.is_empty());
         let keyed_by_features: Vec<_> = keyed
             .filter_map(|view| {
@@ -125,12 +139,13 @@ impl LabelSearch {
             true => None,
             false => Some((self.join_again(&plan, dataset).await?, plan.clone())),
         };
+        let read = with_targets(&plan, &targets);
         let criteria = Criteria {
-            labels: EntityLabels::of(&plan, |project, entity| self.wanted.of_entity(project, entity)),
+            labels: EntityLabels::of(&read, |project, entity| self.wanted.of_entity(project, entity)),
             keyed_by_features,
             join,
             joined,
-            copies: [self.copies_in_features(&plan), self.copies_in_labels(&dataset.draft)].concat(),
+            copies,
         };
         let (node, draft) = (self.node.clone(), dataset.draft.clone());
         spawn_low_priority(move || criteria.losses(&node, &draft)).await?
@@ -167,6 +182,8 @@ impl LabelSearch {
         &mut self,
         service: &ServicePlan,
         dataset: &DatasetState,
+        mode: Option<MatchMode>,
+        after: DurationUs,
     ) -> Result<Vec<JoinedView>> {
         let draft = &dataset.draft;
         let mut joined = Vec::new();
@@ -187,7 +204,7 @@ impl LabelSearch {
             };
             let default_mode = plan.view.default_mode();
             let visibility = Visibility {
-                mode: draft.mode.unwrap_or(default_mode),
+                mode: mode.unwrap_or(default_mode),
                 default_mode,
                 snapshot: draft.snapshot,
                 ttl: plan.view.ttl,
@@ -197,6 +214,7 @@ impl LabelSearch {
             if !rows.is_empty() {
                 joined.push(JoinedView {
                     plan: plan.clone(),
+                    after,
                     rows,
                     visibility,
                     loss: Loss::of_joined(service, plan),
@@ -225,6 +243,7 @@ impl LabelSearch {
     fn copies_in_labels(&self, draft: &CreateDataset) -> Vec<(ForeignKey, WantedEntity, Loss)> {
         let is_label = |name: &str| {
             draft.columns.iter().take(draft.spine.columns as usize).any(|column| column.name == name)
+                && draft.spine.targets().iter().all(|target| target.name.as_str() != name)
         };
         let is_source = |view: &&Arc<ViewDefinition>| {
             view.project == draft.project && view.keys.iter().all(|key| is_label(key.name.as_str()))
@@ -306,19 +325,15 @@ impl Criteria {
                     }
                 }
             }
-            for JoinedView { plan, rows, visibility, loss } in &self.joined {
+            for JoinedView { plan, after, rows, visibility, loss } in &self.joined {
                 let times = labels.column_by_name(time);
                 let times = times.and_then(|times| times.as_primitive_opt::<TimestampMicrosecondType>());
                 let times = times.ok_or_else(|| Error::Output(format!("column `{time}` has no times")))?;
                 for ((row, key), at) in (first..).zip(self.keys(plan, labels)?).zip(times.values()) {
+                    let at = TimestampUs(*at).saturating_add(*after);
                     let is_found = |key: EntityKey| match loss {
-                        Loss::Row => rows.has_label(key.as_bytes(), TimestampUs(*at), visibility),
-                        Loss::Values(_) => rows.has_winner(
-                            key.as_bytes(),
-                            TimestampUs(*at),
-                            visibility,
-                            RowOrder::of(&plan.view),
-                        ),
+                        Loss::Row => rows.has_label(key.as_bytes(), at, visibility),
+                        Loss::Values(_) => rows.has_winner(key.as_bytes(), at, visibility, RowOrder::of(&plan.view)),
                     };
                     if key.is_some_and(is_found) {
                         marks.add(row, loss)?;

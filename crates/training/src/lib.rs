@@ -10,6 +10,7 @@
 //!   of a run;
 //! - verifying never uses the stored output to compute the expected result.
 
+mod added_columns;
 mod batch;
 mod columns;
 mod compare;
@@ -22,6 +23,7 @@ mod join;
 mod label_files;
 mod label_search;
 mod missing_values;
+mod preview;
 mod queries;
 mod recall;
 mod returning_rows;
@@ -30,6 +32,7 @@ mod rows;
 mod spine;
 mod split;
 mod stored_file;
+mod targets;
 mod threads;
 mod time_column;
 mod verify;
@@ -42,6 +45,8 @@ pub use error::{Error, Result};
 pub use join::{LabelJoin, ViewCost, joined_schema, labels_at_once, match_labels};
 pub use label_files::LabelOptions;
 #[doc(hidden)]
+pub use preview::{Preview, PreviewLabels, PreviewPlan};
+#[doc(hidden)]
 pub use queries::is_query;
 pub use recall::{ChangedDataset, Corrections, Recall, Uncompared, recall, uncompared};
 pub use row_erasure::{
@@ -52,4 +57,5 @@ pub use row_erasure::{
 pub use row_erasure::{erase_entities_with_sql, plan_erasure_with_sql};
 pub use rows::DatasetRows;
 pub use stored_file::DatasetFile;
+pub use targets::{Target, Targets};
 pub use verify::{ColumnCheck, FileCheck, VerifyReport, verify};

@@ -355,7 +355,8 @@ fn copy(
     // Damage would become a part of the new files, which no verification finds.
     node.files().repair_if_damaged(&dataset.draft.spine.physical)?;
     let spine = StoredSpine::open(stored, &dataset.draft.spine.physical)?;
-    let CopiedTable { physical, bytes, rows } = copy_marked(blobs, &spine, marks, &BTreeMap::new())?;
+    // It has the values of targets.
+    let CopiedTable { physical, bytes, rows } = copy_marked(blobs, &spine, marks, cleared)?;
     let spine = SpineDraft { physical, bytes, rows, ..dataset.draft.spine.clone() };
     let (mut files, mut first, last) = (Vec::new(), 0, dataset.draft.files.len());
     for (number, file) in (1..).zip(&dataset.draft.files) {
@@ -487,7 +488,9 @@ fn with_impact(
     let was_searched = |DatasetState { record, draft, .. }: &DatasetState| {
         let name = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
         let features = catalog.service(&draft.project, &name).into_iter().flat_map(|one| &one.features);
-        let mut views = features.filter_map(|feature| catalog.view_by_id(feature.view));
+        let of_targets = draft.spine.targets().iter().map(|target| target.view);
+        let mut views =
+            features.map(|feature| feature.view).chain(of_targets).filter_map(|view| catalog.view_by_id(view));
         !impact.has_read_rows(record)
             && views.any(|view| keys.contains_key(&(view.project.clone(), view.entity.clone())))
     };

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use arrow::datatypes::DataType;
-use lineate_intake::columns_among_with;
+use lineate_intake::{ForeignFile, columns_among_with};
 use lineate_node::{
     ServicePlan,
     api::{Notice, NoticeKind},
 };
+use lineate_types::FileOptions;
 
-use crate::{Error, Result, columns::spine_intake, label_files::LabelFiles};
+use crate::{Error, Result, columns::spine_intake};
 
 /// The column that is chosen if the labels have it.
 const USUAL: &str = "event_timestamp";
@@ -18,13 +19,17 @@ const USUAL: &str = "event_timestamp";
 ///
 /// # Errors
 /// The file cannot be read, or it has several such columns, or other times besides.
-pub(crate) fn choose(plan: &ServicePlan, labels: &LabelFiles) -> Result<(String, Option<Notice>)> {
+pub(crate) fn choose(
+    plan: &ServicePlan,
+    options: &FileOptions,
+    open: impl FnOnce() -> Result<Vec<ForeignFile>>,
+) -> Result<(String, Option<Notice>)> {
     let event_times = plan.views.iter().map(|view| view.view.event_time.as_str());
     let wanted: BTreeSet<&str> = event_times.chain([USUAL]).collect();
-    let files = if wanted.len() > 1 { labels.open()? } else { Vec::new() };
+    let files = if wanted.len() > 1 { open()? } else { Vec::new() };
     // Parts without rows can be empty files.
     let found = match files.iter().find(|file| file.bytes() > 0).or(files.first()) {
-        Some(first) => columns_among_with(first, &labels.options, &wanted)?,
+        Some(first) => columns_among_with(first, options, &wanted)?,
         None => Vec::new(),
     };
     if found.is_empty() || found.contains(&USUAL) {
@@ -39,7 +44,7 @@ pub(crate) fn choose(plan: &ServicePlan, labels: &LabelFiles) -> Result<(String,
     };
     // With two times, one is often that of the outcome. Joining at it would leak the future.
     let schema = spine_intake(plan, only)?
-        .with_file_options(labels.options.clone())
+        .with_file_options(options.clone())
         .open_all(&files)?
         .schema()
         .clone();

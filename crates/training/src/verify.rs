@@ -17,7 +17,9 @@ use crate::{
     Error, Result,
     create::{blob_name, histories},
     join::{Hashed, Join},
+    spine::StoredSpine,
     split::Split,
+    targets::{TargetJoin, TargetPlan, with_targets},
     worker::Worker,
 };
 
@@ -116,10 +118,14 @@ async fn check(
         let meta = node.meta().read();
         (meta.ledger().size(), meta.ledger().tree().root())
     };
-    let snapshot = node.reads().snapshot(Some(dataset.draft.snapshot), &histories(&plan)).await?;
+    let targets = TargetPlan::of_spine(node, &dataset.draft.spine)?;
+    let read = histories(&with_targets(&plan, &targets));
+    let snapshot = node.reads().snapshot(Some(dataset.draft.snapshot), &read).await?;
     // Interpret commit times as they were when the training set was made, ignoring later clock corrections.
     let corrections = node.time().clock_corrections().recorded_by(dataset.created);
     let corrected_since = node.time().clock_corrections().len() - corrections.len();
+    let (time_column, pinned) = (&dataset.draft.spine.time_column, (snapshot.at(), &corrections));
+    let later = TargetJoin::open(node, targets.clone(), time_column, pinned, &progress, &cancellation).await?;
     let worker = Worker {
         node: node.clone(),
         plan,
@@ -133,7 +139,7 @@ async fn check(
     let (node, made) = (node.clone(), dataset.clone());
     let compare = move || -> Result<VerifyReport> {
         let (recorded, files_recorded) = recorded_hashes(&worker.node, &dataset)?;
-        let columns = worker.recompute(&dataset)?;
+        let columns = worker.recompute(&dataset, &later)?;
         let recomputed =
             |name: &str| columns.iter().find(|(column, _)| column == name).map(|(_, hash)| *hash);
         let columns: Vec<ColumnCheck> = dataset
@@ -147,7 +153,7 @@ async fn check(
                 recomputed: recomputed(&column.name),
             })
             .collect();
-        check_rows_are_kept(&worker, &dataset, &columns)?;
+        check_rows_are_kept(&worker, &targets, &dataset, &columns)?;
         let files: Vec<FileCheck> = dataset
             .draft
             .files
@@ -187,11 +193,18 @@ async fn check(
 ///
 /// # Errors
 /// They were. This explains only the columns of that view, so others must be equal.
-fn check_rows_are_kept(worker: &Worker, dataset: &DatasetState, columns: &[ColumnCheck]) -> Result<()> {
+fn check_rows_are_kept(
+    worker: &Worker,
+    targets: &[TargetPlan],
+    dataset: &DatasetState,
+    columns: &[ColumnCheck],
+) -> Result<()> {
     let mut reason = None;
     for column in columns.iter().filter(|column| !column.is_equal()) {
         let position = worker.plan.output.fields().iter().position(|field| *field.name() == column.name);
         let views = position.into_iter().flat_map(|position| worker.plan.views_of(position));
+        let named = targets.iter().filter(|target| target.draft.name.as_str() == column.name);
+        let views = views.chain(named.flat_map(|target| &target.plan.views));
         let mut views = views.flat_map(ViewPlan::with_key_sources);
         reason = views.find_map(|plan| lost_rows(&worker.node, dataset, &plan.view));
         if reason.is_none() {
@@ -278,8 +291,8 @@ fn recorded_hashes(node: &Node, dataset: &DatasetState) -> Result<(Vec<Hash>, Ve
 }
 
 impl Worker {
-    /// Repeats the join from the stored spine and the segments, and its split. Returns the hash of each column by its name.
-    fn recompute(&self, dataset: &DatasetState) -> Result<Vec<(String, Hash)>> {
+    /// Repeats the join from the stored spine and the segments, and its targets and split. Returns the hash of each column by its name.
+    fn recompute(&self, dataset: &DatasetState, targets: &TargetJoin) -> Result<Vec<(String, Hash)>> {
         let spine = &dataset.draft.spine;
         let blobs = self.node.files().blobs().as_ref();
         self.node.files().prefer_intact(&spine.physical);
@@ -290,6 +303,11 @@ impl Worker {
         let joined = join.run("repeating the join", Hashed::All, None, None)?;
         let names = join.schema().fields().iter().map(|field| field.name().clone());
         let mut columns: Vec<(String, Hash)> = names.zip(joined.hashes).collect();
+        if !targets.is_empty() {
+            let again = targets.hash_again(&StoredSpine::open(blobs, &spine.physical)?, &self.cancellation)?;
+            columns.retain(|(name, _)| again.iter().all(|(target, _)| target != name));
+            columns.extend(again);
+        }
         if let Some(split) = &spine.split
             && let Some((_, hash)) = columns.iter_mut().find(|(name, _)| name == SPLIT_COLUMN)
         {
@@ -316,6 +334,7 @@ mod tests {
             time_column: "t".to_owned(),
             columns: 0,
             split: None,
+            targets: None,
         };
         let draft = CreateDataset {
             project: name("flights"),

@@ -123,6 +123,10 @@ pub const TRAINING_WINDOW_ROWS: usize = 1_048_576;
 pub const TRAINING_WINDOW_BYTES: usize = 256 * 1024 * 1024;
 /// Bytes of values that are gathered, hashed and encoded at a time. A single value may be larger.
 pub const TRAINING_BATCH_BYTES: usize = 32 * 1024 * 1024;
+/// Targets of one training set. Each is a join of its own.
+pub const TARGETS: usize = 16;
+/// Bytes of the request of a preview: its files of labels and its definitions.
+pub const PREVIEW_BYTES: usize = 64 * 1024 * 1024;
 /// Threads that join, hash and write one training set. Also the parts of other nodes' training sets that a node joins at a time.
 pub const TRAINING_THREADS: usize = 16;
 /// Parts of other nodes' training sets that wait until a node joins them. Further ones are refused, and joined elsewhere.

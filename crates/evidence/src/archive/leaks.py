@@ -8,11 +8,13 @@ got when they arrived. If an erasure has removed some of them, it checks the has
 Then it finds for each label what was known at its time: the newest row of the entity among those known by then. Any
 other value in the training set is named. Rows without a created time are assumed to be known at their event time. Aggregates of the events that
 were known are computed again, and so is what is computed on demand. The query of a derived view is not run again, and the output says so.
+A target is a label, and is meant to come from after its time. It is compared with what the rows say for that later time.
 The store corrects some results of DataFusion. A column that corrected.txt lists, and that DataFusion computes otherwise, is named as not recomputed.
 It does not pass: if nothing else is wrong, the exit code is 2.
 VKEY is the public key that you trust, as for verify.py.
 """
 
+import copy
 import datetime
 import pathlib
 import sys
@@ -420,6 +422,34 @@ class Expected:
         return rows[view[9][place][2]].take(self.matched[alias, period])
 
 
+class Target(Expected):
+    """The values that a target must have: those of a feature some time after each label, in mode `event`."""
+
+    def __init__(self, features: Expected, target: dict):
+        dataset, labels, self.features = features.evidence.dataset, features.labels, features
+        self.name, view, self.feature, after, complete_until = (target[field] for field in (0, 1, 2, 4, 5))
+        self.view = features.evidence.form(view)
+        times = labels[dataset[5][2]].cast(pa.int64()).to_numpy()
+        self.is_incomplete = times > complete_until - after
+        later = pa.array(np.minimum(times, complete_until - after) + after, ARROW_TYPES["timestamp"])
+        evidence = copy.copy(features.evidence)
+        evidence.dataset = dataset | {5: dataset[5] | {2: "__later"}, 6: "event"}
+        keys = [(key, column) for (key, _), column in zip(self.view[4], target[3], strict=True)]
+        service = [None, None, None, [(self.view[1], self.view[2], self.name, self.feature, keys)]]
+        super().__init__(evidence, labels.append_column("__later", later), service)
+
+    def rows(self, view: list) -> pa.Table:
+        """The ledger has recorded them for the mode of the training set."""
+        return self.features.rows(view)
+
+    def column(self) -> pa.Array | pa.ChunkedArray:
+        return self.values(self.name, self.feature).take(pa.array(np.arange(len(self.labels)), mask=self.is_incomplete))
+
+    def described(self) -> str:
+        unchecked = " (not checked: the query of that view)" if optional(self.view, 15) else ""
+        return f"{self.view[1]}.{self.feature} at the later time of the target{unchecked}"
+
+
 def differing(column: pa.ChunkedArray, expected: pa.ChunkedArray, what: str) -> str:
     """Says which values differ from the expected ones."""
     pairs = enumerate(zip(column.to_pylist(), expected.to_pylist()), start=1)
@@ -475,6 +505,10 @@ def check(evidence: Evidence) -> int:
     expected = Expected(evidence, labels, service)
     # The rows of all views may not fit into memory together.
     last_use = {name: place for place, feature in enumerate(service[3]) for name in expected.needed_by(feature[2])}
+    for target in (Target(expected, recorded) for recorded in dataset[5].get(5, ())):
+        what = target.described()
+        wrong += is_wrong(target.name, target.column, f"is a label; every value is {what}", what, target.has_corrections(target.name))
+    expected.forget(set(expected.checked) - set(last_use))
     for place, (_, _, alias, feature, _) in enumerate(service[3]):
         certain, has_corrections = expected.certain(alias), expected.has_corrections(alias)
         wrong += is_wrong(f"{alias}__{feature}", lambda: expected.values(alias, feature), certain, "what was known then", has_corrections)

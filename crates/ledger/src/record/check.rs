@@ -144,6 +144,15 @@ fn check_dataset(dataset: &Dataset) -> Result<()> {
     if dataset.spine.split.is_some() && spine.last().is_none_or(|column| column.name != SPLIT_COLUMN) {
         return invalid(format!("it is split, but the last column of its spine is not `{SPLIT_COLUMN}`"));
     }
+    if dataset.spine.targets.as_ref().is_some_and(Vec::is_empty) {
+        return invalid("its list of targets is empty".to_owned());
+    }
+    for target in dataset.spine.targets.iter().flatten() {
+        let is_label = spine.iter().any(|column| column.name == target.name.as_str());
+        if !is_label || !dataset.views.contains(&target.view) {
+            return invalid(format!("it lacks the column or the view of its target `{}`", target.name));
+        }
+    }
     // A training set can be pinned without being stored. Then it has no files.
     let stored = sum(dataset.files.iter().map(|file| file.rows));
     if !dataset.files.is_empty() && stored != Some(dataset.rows) {

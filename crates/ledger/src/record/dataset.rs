@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use lineate_types::{Hash, MatchMode, Name, TimestampUs};
+use lineate_types::{DurationUs, Hash, MatchMode, Name, TimestampUs};
 use minicbor::{Decode, Encode};
 
 use crate::Commitment;
@@ -26,6 +26,33 @@ pub struct Spine {
     /// The records of the files after the first one, in order, if there are any. Since level 4.
     #[n(4)]
     pub further_sources: Option<Vec<Hash>>,
+    /// The columns that the store has computed from later rows, if there are any. Since level 11.
+    #[n(5)]
+    pub targets: Option<Vec<Target>>,
+}
+
+/// A column of the labels that is the value of a feature some time after each label, in mode `event`.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Target {
+    /// The name of the column.
+    #[n(0)]
+    pub name: Name,
+    /// The record of the view version. It is one of [`Dataset::views`].
+    #[n(1)]
+    pub view: Hash,
+    /// The feature.
+    #[n(2)]
+    pub feature: Name,
+    /// The column of the labels for each key of the view, in order.
+    #[n(3)]
+    pub keys: Vec<Name>,
+    /// How long after its label a value is for.
+    #[n(4)]
+    pub after: DurationUs,
+    /// Values for later times than this are null.
+    #[n(5)]
+    pub complete_until: TimestampUs,
 }
 
 impl Spine {
@@ -75,7 +102,7 @@ pub struct Dataset {
     /// The record of the service version.
     #[n(3)]
     pub service: Hash,
-    /// The records of the view versions that were joined.
+    /// The records of the view versions that were joined: those of the service, and those of the targets.
     #[n(4)]
     pub views: BTreeSet<Hash>,
     /// The labels.

@@ -25,7 +25,7 @@ mod signing_key;
 
 pub use assertion::Assertion;
 pub use collection::Collection;
-pub use dataset::{Column, Dataset, File, Spine};
+pub use dataset::{Column, Dataset, File, Spine, Target};
 pub use definition::{Service, View};
 pub(crate) use edge::allowed;
 pub use edge::{Edge, Role};

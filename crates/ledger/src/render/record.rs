@@ -267,5 +267,18 @@ fn dataset_fields(dataset: &Dataset, context: RecordContext<'_>) -> Value {
     if let (Some(fields), Some(split)) = (fields.as_object_mut(), &dataset.spine.split) {
         fields.insert("split".to_owned(), split.as_str().into());
     }
+    if let (Some(fields), Some(targets)) = (fields.as_object_mut(), &dataset.spine.targets) {
+        let targets = targets.iter().map(|target| {
+            json!({
+                "name": target.name.as_str(),
+                "view": (context.node)(target.view),
+                "feature": target.feature.as_str(),
+                "keys": target.keys.iter().map(ToString::to_string).collect::<Vec<_>>(),
+                "after": target.after.to_string(),
+                "complete_until": target.complete_until.to_string(),
+            })
+        });
+        fields.insert("targets".to_owned(), targets.collect());
+    }
     fields
 }

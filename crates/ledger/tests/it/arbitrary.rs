@@ -153,7 +153,7 @@ fn dataset() -> impl Strategy<Value = Record> {
                 version,
                 service,
                 views,
-                spine: Spine { source, columns: 1, time_column, split: None, further_sources: None },
+                spine: Spine { source, columns: 1, time_column, split: None, further_sources: None, targets: None },
                 mode,
                 snapshot,
                 contract_version,

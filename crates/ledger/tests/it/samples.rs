@@ -113,6 +113,7 @@ pub(crate) fn dataset(version: u32, service: Hash, views: &[Hash], inputs: &[Has
             columns: 2,
             time_column: "event_timestamp".into(),
             split: None,
+            targets: None,
             further_sources: None,
         },
         mode: Some(MatchMode::Known),

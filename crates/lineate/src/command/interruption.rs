@@ -155,6 +155,7 @@ impl Unfinished {
             | Command::Cluster(cluster::Command::Compare | cluster::Command::Status)
             | Command::Show(_)
             | Command::Search(_)
+            | Command::Preview(_)
             | Command::Get(_)
             | Command::Sql(_)
             | Command::Trace(_)

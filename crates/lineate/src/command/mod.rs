@@ -31,6 +31,7 @@ mod link;
 mod model;
 mod model_evaluate;
 mod model_pull;
+mod preview;
 mod push;
 mod reading;
 mod recall;
@@ -98,6 +99,8 @@ pub(crate) enum Command {
     Infer(infer::Arguments),
     /// Define entities, feature views and feature services
     Apply(apply::Arguments),
+    /// Compute features for some labels without applying their definitions
+    Preview(preview::Arguments),
     /// Print the JSON Schema of definition files, for editors
     Schema(schema::Arguments),
     /// Choose the project of names that are written without one
@@ -313,7 +316,7 @@ async fn open(
         Command::Apply(arguments) if arguments.plan => {
             progress::patiently(OPENING, Session::open_to_plan(target, connection, format)).await
         }
-        Command::Ingest(_) | Command::Dataset(_) | Command::Export(_) => {
+        Command::Ingest(_) | Command::Dataset(_) | Command::Export(_) | Command::Preview(_) => {
             progress::patiently(OPENING, Session::open_without_cache(target, connection)).await
         }
         // For any other command, a mistyped directory must not become a store.
@@ -327,6 +330,7 @@ async fn open(
 async fn perform(command: Command, client: &Client, output: &mut Output) -> Result<Outcome, Error> {
     match command {
         Command::Apply(arguments) => apply::run(arguments, client, output).await,
+        Command::Preview(arguments) => preview::run(arguments, client, output).await,
         Command::DefaultProject(arguments) => default_project::run(arguments, client, output).await,
         Command::Show(arguments) => show::run(arguments, client, output).await,
         Command::Search(arguments) => search::run(arguments, client, output).await,

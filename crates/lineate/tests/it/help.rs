@@ -4,7 +4,7 @@ use std::{path::Path, process::Command};
 
 use crate::program::{run_command, run_in};
 
-const COMMANDS: [&str; 84] = [
+const COMMANDS: [&str; 85] = [
     "demo",
     "tutorial",
     "init",
@@ -12,6 +12,7 @@ const COMMANDS: [&str; 84] = [
     "ui",
     "infer",
     "apply",
+    "preview",
     "schema",
     "default-project",
     "show",

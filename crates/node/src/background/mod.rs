@@ -28,6 +28,7 @@ pub use erasure::row_eraser::{RowEraser, SegmentsErased};
 pub use erasure::row_hashes::{HashedRows, RowHashes};
 pub use erasure::wanted_keys::{WantedEntity, WantedKeys};
 pub(crate) use event_copies::CopyFiller;
+pub use event_copies::TemporaryCopy;
 pub(crate) use files::objects::ObjectMover;
 pub(crate) use files::scrub::Scrubber;
 pub(crate) use retention::OldRowRemover;

@@ -14,7 +14,7 @@ use lineate_ledger::{
 use lineate_state::{
     LoadId,
     catalog::watches::holds_rows_of,
-    meta::{LoadState, Meta},
+    meta::{DatasetState, LoadState, Meta},
 };
 use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition, ViewId};
 
@@ -39,6 +39,8 @@ pub(super) enum Dependency {
     Serves,
     /// A training set was made with a service.
     Joined,
+    /// A training set has a feature of a view as a target.
+    Target,
     /// A collection has a load, a seal or another collection.
     Member,
     /// A training set, refresh, fill or release has read a load, a seal or a collection.
@@ -268,6 +270,11 @@ impl Dependencies {
         // The store repeats the inputs of a computed view as links.
         let computed = ends(&edges, Dependency::Computed);
         edges.retain(|(dependency, far)| *dependency != Dependency::Names || !computed.contains(far));
+        // The other views of a training set are reached through its service.
+        edges.retain(|&(dependency, far)| {
+            let (dataset, view) = if direction == Direction::Up { (id, far) } else { (far, id) };
+            dependency != Dependency::Target || !target_features(meta, dataset, view).is_empty()
+        });
         edges
     }
 
@@ -463,6 +470,25 @@ pub(super) fn is_query(node: &Node) -> bool {
     node.kind == Some(Kind::Run) && node.name.as_ref().is_some_and(|job| job.as_str() == QUERY_JOB)
 }
 
+/// The features of a view that a training set has as targets. Both are given by their records.
+pub(super) fn target_features(meta: &Meta, dataset: Hash, view: Hash) -> BTreeSet<String> {
+    let Some(node) = meta.ledger().graph().node(dataset) else { return BTreeSet::new() };
+    if let Some(set) = stored_dataset(meta, &node) {
+        let targets = set.draft.spine.targets().iter();
+        let of_view = targets.filter(|target| meta.view_record(target.view) == Some(view));
+        return of_view.map(|target| target.feature.to_string()).collect();
+    }
+    let Ok(Some(Record::Dataset(removed))) = meta.ledger().record(&dataset) else { return BTreeSet::new() };
+    let targets = removed.spine.targets.into_iter().flatten();
+    targets.filter(|target| target.view == view).map(|target| target.feature.to_string()).collect()
+}
+
+/// The training set with this node, unless it was removed.
+pub(super) fn stored_dataset<'m>(meta: &'m Meta, node: &Node) -> Option<&'m DatasetState> {
+    let versions = meta.dataset_versions(node.project.as_ref()?, node.name.as_ref()?);
+    versions.get(versions.binary_search_by_key(&node.version?, |set| set.version).ok()?)
+}
+
 /// The load with this record.
 pub fn load_of(meta: &Meta, record: Hash) -> Option<(LoadId, &LoadState)> {
     let name = meta.ledger().graph().node(record).filter(|node| node.kind == Some(Kind::Load))?.name?;
@@ -492,9 +518,10 @@ fn classify(relation: &Relation, later: Kind, earlier: Kind) -> Option<Dependenc
         Role::HadMember if is_definition => Dependency::Serves,
         Role::HadMember => Dependency::Member,
         Role::HadPlan if earlier == Kind::Service => Dependency::Joined,
+        Role::HadPlan if earlier == Kind::View => Dependency::Target,
         Role::SpecializationOf => Dependency::WrittenTo,
         Role::About | Role::WasRevisionOf if later == Kind::RunEvent => Dependency::Continues,
-        // The views of a training set are reached through its service, and a reported output by the edge that is learned from it.
+        // A reported output is reached by the edge that is learned from it.
         Role::HadPlan
         | Role::Generated
         | Role::About

@@ -117,7 +117,8 @@ impl Reads {
                     | Dependency::Filled
                     | Dependency::Held
                     | Dependency::Serves
-                    | Dependency::Joined => continue,
+                    | Dependency::Joined
+                    | Dependency::Target => continue,
                 };
                 steps += 1;
                 let Some(entry) = meta.ledger().entry(&far) else { continue };

@@ -17,7 +17,7 @@ use lineate_types::{Hash, MatchMode, TimestampUs, ViewDefinition};
 use super::{
     ColumnStep, ColumnTrace, Dependencies, Doubt, Impact, Origin, Reached, Verdict,
     columns::{self, Columns, Link},
-    dependencies::{Dependency, Edge, is_query, load_of, read_up_to},
+    dependencies::{Dependency, Edge, is_query, load_of, read_up_to, stored_dataset, target_features},
     origin::{Arrival, Part, withdrawn_starts},
     searched::has_only_entity,
 };
@@ -312,7 +312,11 @@ impl Crossing<'_> {
             // A derived view answers with what its refreshes have stored.
             Dependency::Computed if only_answers && self.view(self.far)?.derived().is_some() => None,
             Dependency::Computed => surely(self.linked(columns::computed)?),
-            Dependency::Filled | Dependency::Held | Dependency::Joined | Dependency::Names
+            Dependency::Filled
+            | Dependency::Held
+            | Dependency::Joined
+            | Dependency::Target
+            | Dependency::Names
                 if only_answers =>
             {
                 None
@@ -321,6 +325,14 @@ impl Crossing<'_> {
             Dependency::Held => possibly(self.linked(columns::copied)?, Doubt::Held),
             Dependency::Serves => surely(self.served()?),
             Dependency::Joined => surely(Part::Whole),
+            Dependency::Target => match self.part {
+                Part::Features(reached)
+                    if reached.is_disjoint(&target_features(self.meta, self.far.id, self.near.id)) =>
+                {
+                    None
+                }
+                _ => surely(Part::Whole),
+            },
             Dependency::ReadRows if by_definitions => None,
             Dependency::ReadRows => Some((Part::Whole, self.saw_rows(origin)?)),
             Dependency::CouldRead => possibly(Part::Whole, Doubt::UnrecordedRead),
@@ -346,7 +358,9 @@ impl Crossing<'_> {
             Dependency::SharesRows if *self.part == Part::Answers => None,
             // The loads of fills and releases lead to just the rows that they have copied.
             Dependency::Filled | Dependency::Held => None,
-            Dependency::WrittenTo | Dependency::Joined | Dependency::Names => surely(Part::Answers),
+            Dependency::WrittenTo | Dependency::Joined | Dependency::Target | Dependency::Names => {
+                surely(Part::Answers)
+            }
             Dependency::SharesRows | Dependency::Computed | Dependency::Serves => surely(self.part.clone()),
             Dependency::CouldRead => possibly(Part::Whole, Doubt::UnrecordedRead),
             Dependency::LaterInput => possibly(Part::Whole, Doubt::LaterInput),
@@ -377,6 +391,7 @@ impl Crossing<'_> {
             Dependency::WrittenTo | Dependency::ReadRows | Dependency::Held => None,
             Dependency::Serves
             | Dependency::Joined
+            | Dependency::Target
             | Dependency::Member
             | Dependency::Names
             | Dependency::CouldRead
@@ -495,9 +510,7 @@ impl Crossing<'_> {
 
     /// Those of the far training set. Its record is only read if it was removed.
     fn snapshot_and_mode(&self) -> Option<(TimestampUs, Option<MatchMode>)> {
-        let versions = self.meta.dataset_versions(self.far.project.as_ref()?, self.far.name.as_ref()?);
-        let place = versions.binary_search_by_key(&self.far.version?, |set| set.version).ok();
-        if let Some(set) = place.and_then(|place| versions.get(place)) {
+        if let Some(set) = stored_dataset(self.meta, self.far) {
             return Some((set.draft.snapshot, set.draft.mode));
         }
         let Record::Dataset(set) = self.meta.ledger().record(&self.far.id).ok()?? else { return None };

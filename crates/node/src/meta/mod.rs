@@ -14,6 +14,7 @@ pub(crate) use access::{grant as grant_access, revoke as revoke_access, revoke_r
 pub(crate) use clock::accept_clock;
 pub use definitions::annotations::Annotations;
 pub(crate) use definitions::annotations::annotations_of;
+pub use definitions::unapplied::Unapplied;
 pub(crate) use definitions::{Applying, engine::Engine, set_default_project};
 pub(crate) use erasure::{
     ERASED_BEFORE, OtherBlobs, erasable, erase, erase_again, erase_from_blobs, forget_unnamed_texts,

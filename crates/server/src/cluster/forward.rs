@@ -1,6 +1,6 @@
 //! Decides which node answers a request, so that a client can use any of them.
 //!
-//! - Lookups, stored training sets, exports, backups and verifications are answered where they arrive. So they spread over the nodes.
+//! - Lookups, previews, stored training sets, exports, backups and verifications are answered where they arrive. So they spread over the nodes.
 //!   The same holds for definitions and records if the answer may be old.
 //! - Everything else is passed on to the leader.
 //!
@@ -33,8 +33,9 @@ const NO_LEADER: &str =
     "the cluster has no leader yet; `lineate cluster status` says what is wrong with its nodes";
 const LEADER_CHANGED: &str = "the leader of the cluster has changed; retry";
 /// Reads that obtain their own read point. Lookups may allow an older one.
-const LOOKUPS: [&str; 6] = [
+const LOOKUPS: [&str; 7] = [
     "/arrow.flight.protocol.FlightService/DoExchange",
+    "/lineate.v1.Datasets/Preview",
     "/lineate.v1.Online/GetBatch",
     "/lineate.v1.Online/GetFeatures",
     "/lineate.v1.Online/GetFeaturesInPieces",

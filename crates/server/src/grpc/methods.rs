@@ -15,7 +15,7 @@ use lineate_proto::v1::{
     InclusionProof, IngestEvent, IngestPlanEvent, IngestRequest, Link, LinkDeltaTableRequest, LinkRequest,
     LinkedDeltaTable, ListCallersRequest, ListCatalogRequest, ListChecksRequest, ListDatasetsRequest,
     ListErasedRequest, ListModelsRequest, ListRunsRequest, Model, ModelListing, NodeDetail,
-    OpenSessionRequest, OpenWriterRequest, Piece, Plan, PlanEvent, PromoteModelRequest, Promotion,
+    OpenSessionRequest, OpenWriterRequest, Piece, Plan, PlanEvent, PreviewEvent, PromoteModelRequest, Promotion,
     ProveRequest, PushAck, PushRequest, RecallEvent, RecallReply, RecallRequest, RefreshEvent,
     RefreshOutdatedEvent, RefreshOutdatedRequest, RefreshRequest, RegisterModelRequest, Removal, RemoveEvent,
     RemoveNodeReply, RemoveNodeRequest, RemoveRequest, ReplaceKeyReply, ReplaceKeyRequest, ReplaceNodeReply,
@@ -35,7 +35,7 @@ use lineate_service::{
     admin::{self, backups, comparison, grants},
     blocking, catalog, checks, datasets, erasure, ledger,
     lineage::{self, diff, links, recall, show},
-    lookup, model_files, models, runs,
+    lookup, model_files, models, preview, runs,
     streams::Events,
     verify,
     views::{delta_tables, row_counts},
@@ -136,6 +136,7 @@ grpc_service! {
         type CreateStream = Events<CreateDatasetEvent>;
         type DownloadStream = Events<DownloadDatasetEvent>;
         type VerifyStream = Events<VerifyDatasetEvent>;
+        type PreviewStream = Events<PreviewEvent>;
 
         fn create(CreateDatasetRequest) -> Events<CreateDatasetEvent> =
             datasets::create(app, request.into_inner())?;
@@ -148,6 +149,7 @@ grpc_service! {
             datasets::download(app, request.into_inner().dataset).await?;
         fn verify(VerifyDatasetRequest) -> Events<VerifyDatasetEvent> =
             datasets::verify(app, &request.into_inner().dataset)?;
+        fn preview(Streaming<Piece>) -> Events<PreviewEvent> = preview::run(app, request.into_inner()).await?;
     }
 }
 

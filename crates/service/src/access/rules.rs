@@ -92,6 +92,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/lineate.v1.Datasets/Create", WRITE),
     ("/lineate.v1.Datasets/Download", READ),
     ("/lineate.v1.Datasets/List", READ),
+    ("/lineate.v1.Datasets/Preview", READ),
     ("/lineate.v1.Datasets/Show", READ),
     ("/lineate.v1.Datasets/Verify", READ),
     ("/lineate.v1.DerivedViews/RefreshOutdated", WRITE),

@@ -9,7 +9,7 @@ pub(crate) mod results;
 pub mod search;
 pub(crate) mod sources;
 mod watches;
-mod yaml;
+pub(crate) mod yaml;
 
 use std::sync::Arc;
 

@@ -1,6 +1,7 @@
 //! Training sets: creating, describing, verifying and downloading them.
 
 pub mod rows;
+pub(crate) mod targets;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -211,6 +212,7 @@ pub fn find(app: &App, text: &str) -> Result<DatasetState> {
 fn label_options(request: &mut CreateDatasetRequest) -> Result<LabelOptions> {
     let mut labels = LabelOptions::default();
     labels.split = Some(std::mem::take(&mut request.split)).filter(|rule| !rule.is_empty());
+    labels.targets = targets::of_request(&request.targets, request.complete_until_us)?;
     labels.files = file_options(request.file_options.take())?;
     for file in std::mem::take(&mut request.further_spines) {
         let path = if file.name.is_empty() { SPINE.to_owned() } else { file.name };
@@ -272,7 +274,7 @@ fn summary(app: &App, state: &DatasetState) -> Dataset {
 
 /// Warns about a likely mistake. Rows without a created time count as known from their commit, so in mode `known` a
 /// label does not see rows that were loaded after its time.
-fn warnings(plan: &ServicePlan, mode: Option<MatchMode>) -> Vec<String> {
+pub(crate) fn warnings(plan: &ServicePlan, mode: Option<MatchMode>) -> Vec<String> {
     let views = plan.views.iter().map(|view| &view.view).filter(|view| view.created_time.is_none());
     let mut names: Vec<String> = views.map(|view| format!("`{}`", view.name)).collect();
     names.sort();
@@ -361,6 +363,8 @@ fn message(app: &App, state: &DatasetState) -> Dataset {
         bytes: file.bytes,
         rows: file.rows,
     });
+    let targets = targets::messages(app, draft.spine.targets());
+    let complete_until_us = draft.spine.targets().first().map(|target| target.complete_until.0);
     let meta = app.node().meta().read();
     let (views, inputs) = match meta.ledger().record(&state.record).ok().flatten() {
         Some(Record::Dataset(record)) => {
@@ -377,7 +381,7 @@ fn message(app: &App, state: &DatasetState) -> Dataset {
         _ => (Vec::new(), Vec::new()),
     };
     let (columns, files) = (columns.collect(), files.collect());
-    Dataset { views, inputs, columns, files, matches, warnings, ..summary(app, state) }
+    Dataset { views, inputs, columns, files, matches, warnings, targets, complete_until_us, ..summary(app, state) }
 }
 
 /// Converts the result of verifying a training set to a message.

@@ -2,32 +2,29 @@
 
 use std::sync::Arc;
 
-use arrow::{array::RecordBatch, datatypes::Schema, error::ArrowError, ipc::writer::StreamWriter};
-use bytes::Bytes;
+use arrow::{array::RecordBatch, datatypes::Schema};
 use lineate_node::{LookupPlan, api::Freshness, removed_rows};
 use lineate_proto::{
     SCHEMA_MODEL, SCHEMA_SERVICE, match_mode,
     v1::{BatchOrigin, GetBatchEvent, GetBatchRequest, get_batch_event::Header},
 };
-use lineate_segment::{
-    ipc::{IpcLimits, decode_ipc_stream},
-    run::batch_bytes,
-};
+use lineate_segment::ipc::{IpcLimits, decode_ipc_stream};
 use lineate_training::{BatchJoin, BatchTime};
 use lineate_types::{TimestampUs, limits};
 
 use super::target::{Metadata, Planned, Target};
 use crate::{
     App, Result,
-    messages::{self, parse, pieces},
+    messages::{
+        self, parse,
+        pieces::{self, encode, parts},
+    },
     streams::{Events, read_ahead},
     trace,
 };
 
 /// Limits on the entities of one request.
 const LIMITS: IpcLimits = IpcLimits { rows: limits::SCORED_ENTITIES, batches: 1, ..IpcLimits::PUSH };
-/// The size of the rows that are encoded at a time, roughly.
-const ENCODED_BYTES: usize = 4 * 1024 * 1024;
 /// The mode of an answer in which each view has its own.
 const DEFAULT_MODE: &str = "default";
 
@@ -125,21 +122,4 @@ async fn plan_of_origin(app: &App, origin: &BatchOrigin) -> Result<Arc<LookupPla
     let freshness = Freshness { seen: TimestampUs(origin.read_point_us), ..Freshness::default() };
     super::time(app, None, freshness).await?;
     super::plan(app, reference.project, &reference.name)
-}
-
-/// Splits rows into parts of about [`ENCODED_BYTES`].
-fn parts(rows: &RecordBatch) -> impl Iterator<Item = RecordBatch> {
-    let all = rows.num_rows();
-    let at_once = all.div_ceil(batch_bytes(rows).div_ceil(ENCODED_BYTES).max(1)).max(1);
-    (0..all).step_by(at_once).map(move |first| rows.slice(first, at_once.min(all - first)))
-}
-
-/// Encodes rows as an Arrow stream of their own.
-fn encode(rows: &RecordBatch) -> lineate_training::Result<Bytes> {
-    let write = |schema: &Schema| -> Result<Vec<u8>, ArrowError> {
-        let mut writer = StreamWriter::try_new(Vec::new(), schema)?;
-        writer.write(rows)?;
-        writer.into_inner()
-    };
-    Ok(write(rows.schema_ref())?.into())
 }

@@ -2,22 +2,20 @@
 //!
 //! Its entities are looked up in parts, so that only one part of the reply is in memory. All parts have the same time and plan.
 
-use std::pin::pin;
-
-use bytes::{Bytes, BytesMut};
-use futures::{Stream, TryStreamExt};
+use bytes::Bytes;
+use futures::Stream;
 use lineate_node::{EncodedFeatures, Error as NodeError, FoundRows, RequestMemory};
 use lineate_proto::v1::{GetFeaturesReply, GetFeaturesRequest, Piece};
 use lineate_types::{ErrorKind, HasKind, limits};
-use prost::{Message, Name};
+use prost::Message;
 use tokio::{runtime::Handle, time::timeout};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{PastLookup, request::entity_rows, target::Planned, without_features};
 use crate::{
     App, Error, Result,
     messages::{self, pieces},
-    streams::{Events, read_ahead, unavailable},
+    streams::{Events, read_ahead, receive},
 };
 
 /// The entities of the first part. The size of its reply decides how many the next one has.
@@ -35,7 +33,14 @@ pub async fn get_features_in_pieces(
 ) -> Result<Events<Piece>> {
     let permit = app.stream_permit()?;
     let waited = app.bounds().send_timeout;
-    let request = timeout(waited, receive(request)).await.map_err(|_| Error::TimedOut { waited })??;
+    let receiving = timeout(waited, receive(request, limits::LOOKUP_BYTES));
+    let request: Option<GetFeaturesRequest> = receiving.await.map_err(|_| Error::TimedOut { waited })??;
+    let request = request.ok_or_else(|| {
+        Error::Busy(format!(
+            "the entities of the lookup have more than {} bytes; leave out columns that the service does not need, or split it",
+            limits::LOOKUP_BYTES
+        ))
+    })?;
     let planned = Planned::of_request(app, &request).await?;
     let (schema, schema_id) = (planned.encoded_schema(), planned.schema_id());
     let (Planned { plan, time, .. }, entities) = (planned, request.entities);
@@ -86,27 +91,4 @@ pub async fn get_features_in_pieces(
 fn lacks_memory(error: &Error) -> bool {
     error.kind() == ErrorKind::ResourceExhausted
         || matches!(error, Error::Node(NodeError::Query { kind: ErrorKind::Unavailable, .. }))
-}
-
-/// Joins the pieces of a request.
-async fn receive(pieces: impl Stream<Item = Result<Piece, Status>>) -> Result<GetFeaturesRequest> {
-    let incomplete = || Error::Invalid("the request ended before its last piece; send it again".into());
-    let failed =
-        |status: Status| if status.code() == Code::Unavailable { unavailable(&status) } else { incomplete() };
-    let (mut pieces, mut request) = (pin!(pieces), BytesMut::new());
-    while let Some(Piece { data, is_last }) = pieces.try_next().await.map_err(failed)? {
-        if request.len() + data.len() > limits::LOOKUP_BYTES {
-            return Err(Error::Busy(format!(
-                "the entities of the lookup have more than {} bytes; leave out columns that the service does not need, or split it",
-                limits::LOOKUP_BYTES
-            )));
-        }
-        request.extend_from_slice(&data);
-        if is_last {
-            lineate_proto::codec::check(GetFeaturesRequest::full_name, &request).map_err(Error::Invalid)?;
-            let decoded = GetFeaturesRequest::decode(request.freeze());
-            return decoded.map_err(|cause| Error::Invalid(format!("the pieces are not a request: {cause}")));
-        }
-    }
-    Err(incomplete())
 }

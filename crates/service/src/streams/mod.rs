@@ -1,6 +1,7 @@
 //! Requests and responses that are streams: progress, and rows in both directions.
 
 mod incoming;
+mod large_request;
 mod paced;
 mod read_ahead;
 pub(crate) mod work;
@@ -17,6 +18,7 @@ use tonic::Status;
 use crate::{App, Error, Result, access::CLOSED_MEANWHILE};
 
 pub use incoming::{Incoming, IncomingBatch};
+pub(crate) use large_request::receive;
 #[doc(hidden)]
 pub use paced::paced;
 pub(crate) use read_ahead::read_ahead;

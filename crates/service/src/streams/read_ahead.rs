@@ -4,10 +4,7 @@ use futures::{StreamExt, future, stream};
 use lineate_node::Error as NodeError;
 use tokio::{
     runtime::Handle,
-    sync::{
-        OwnedSemaphorePermit,
-        mpsc::{self, error::SendTimeoutError},
-    },
+    sync::mpsc::{self, error::SendTimeoutError},
     task::JoinError,
 };
 use tokio_stream::wrappers::ReceiverStream;
@@ -24,7 +21,7 @@ const READ_AHEAD: usize = 2;
 /// stopped reading or disconnected. The permit is released when the last item was read.
 pub(crate) fn read_ahead<T: Send + 'static>(
     app: &App,
-    permit: OwnedSemaphorePermit,
+    permit: impl Send + 'static,
     read: impl FnOnce(&mut dyn FnMut(T) -> Result<(), NodeError>) -> Result<()> + Send + 'static,
 ) -> Events<T> {
     let (sender, receiver) = mpsc::channel::<T>(READ_AHEAD);

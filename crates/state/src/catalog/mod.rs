@@ -387,6 +387,15 @@ impl Catalog {
         self.default_project = Some(project);
     }
 
+    /// Returns what this catalog would be after a plan that was made for it. Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_plan(&self, plan: &Plan) -> Self {
+        let mut planned = self.clone();
+        planned.add(&plan.resolved);
+        planned
+    }
+
     /// Adds the definitions of a plan. The caller has checked that the plan was made for this version.
     pub(crate) fn add(&mut self, resolved: &Resolved) {
         self.version += 1;

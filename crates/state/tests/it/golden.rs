@@ -54,6 +54,7 @@ fn commands() -> Vec<Command> {
         time_column: "t".into(),
         columns: 1,
         split: None,
+        targets: None,
     };
     let source = SourceDraft {
         physical: hash(6),
@@ -63,7 +64,7 @@ fn commands() -> Vec<Command> {
         path: hash(7),
         hashes: hash(4),
         read_as: None,
-        identity: None,
+        identity: None, load_name: None,
     };
     let owner = AssertionDraft {
         service: false,
@@ -285,6 +286,7 @@ fn row_erasures() -> [RowErasureStep; 5] {
         time_column: "t".into(),
         columns: 1,
         split: None,
+        targets: None,
     };
     [
         RowErasureStep::Begin {

@@ -48,6 +48,7 @@ impl Host {
                 time_column: time_column.into(),
                 columns: 1,
                 split: None,
+                targets: None,
             },
             rows: 0,
             columns: vec![column],

@@ -1,4 +1,4 @@
-//! Joins labels that are in memory, for queries. Nothing is stored or recorded, and no rows are sealed.
+//! Joins labels that are in memory, for queries, previews and targets. Nothing is stored or recorded, and no rows are sealed.
 //!
 //! The columns are those that a training set with the same labels and snapshot has. Several threads match and gather, in the same order as
 //! for a training set (`schedule`). The calling thread starts them, so on Linux they have its priority.
@@ -17,7 +17,7 @@ use arrow::{
     datatypes::{Schema, SchemaRef},
 };
 use lineate_intake::SpineIntake;
-use lineate_node::{Node, OnDemandPlan, ServicePlan, ViewPlan, ViewRows, WantedRows};
+use lineate_node::{HistoryRuns, Node, OnDemandPlan, ServicePlan, TemporaryCopy, ViewPlan, ViewRows, WantedRows};
 use lineate_segment::{
     matcher::{Spine, Visibility},
     row_bytes::least_row_bytes,
@@ -28,6 +28,7 @@ use lineate_types::{BucketRange, EntityKey, HistoryId, MatchMode, TimestampUs, l
 
 use super::{
     answers::{Answers, Buffers},
+    copies::Copies,
     features,
     key_features::{Matcher, keys_of, sort_by_features},
     labels::{KeySets, SortedLabels},
@@ -56,9 +57,16 @@ pub struct LabelJoin {
     /// Each feature with its name and type in storage.
     features: Vec<SchemaRef>,
     /// The rows of each view.
-    rows: Vec<Arc<ViewRows>>,
+    rows: Vec<OpenRows>,
     /// For each view, which rows are visible.
     visibility: Vec<Visibility>,
+}
+
+/// The rows that a view reads.
+#[derive(Clone)]
+enum OpenRows {
+    Stored(Arc<ViewRows>),
+    Copied(Arc<TemporaryCopy>),
 }
 
 /// The state of a view that the threads share.
@@ -105,17 +113,32 @@ impl LabelJoin {
         up_to: TimestampUs,
         reads: &Arc<ReadCounts>,
     ) -> Result<Self> {
-        let mut histories: BTreeMap<HistoryId, Arc<ViewRows>> = BTreeMap::new();
+        Self::open_with(node, plan, time_column, up_to, reads, &Copies::default()).await
+    }
+
+    /// Like [`Self::open`], with the copies of events that the store cannot provide.
+    pub(crate) async fn open_with(
+        node: &Node,
+        plan: Arc<ServicePlan>,
+        time_column: &str,
+        up_to: TimestampUs,
+        reads: &Arc<ReadCounts>,
+        copies: &Copies,
+    ) -> Result<Self> {
+        let mut histories: BTreeMap<HistoryId, OpenRows> = BTreeMap::new();
         let mut rows = Vec::new();
         for view in &plan.views {
-            let of_view = match histories.get(&view.view.read_history()).cloned() {
+            let copied = copies.get(view.view.read_history()).map(OpenRows::Copied);
+            let known = copied.or(histories.get(&view.view.read_history()).cloned());
+            let of_view = match known {
                 Some(opened) => opened,
                 None => {
                     // Only the runs are used, so aggregates can stand in for their events.
                     let mut read = (*view.view).clone();
                     read.history = read.read_history();
                     let (view, reads) = (Arc::new(read), reads.clone());
-                    Arc::new(node.reads().open_rows(view, up_to, WantedRows::EVERYTHING, reads).await?)
+                    let opened = node.reads().open_rows(view, up_to, WantedRows::EVERYTHING, reads).await?;
+                    OpenRows::Stored(Arc::new(opened))
                 }
             };
             histories.insert(view.view.read_history(), of_view.clone());
@@ -186,9 +209,7 @@ impl LabelJoin {
         wanted: &[usize],
         take: &mut dyn FnMut(RecordBatch) -> Result<()>,
     ) -> Result<()> {
-        let rows = labels.num_rows();
-        // A single label always fits.
-        let room = Room::up_to(if rows > 1 { WINDOW_BYTES } else { usize::MAX });
+        let (rows, room) = (labels.num_rows(), room_for(labels));
         match self.joined(labels, wanted, &room) {
             Err(_) if room.is_exceeded() => {
                 let half = rows / 2;
@@ -197,6 +218,27 @@ impl LabelJoin {
             }
             joined => take(joined?),
         }
+    }
+
+    /// Returns all features for the first of some converted labels: for as many as fit into memory, and at least for one. Blocks.
+    pub(crate) fn features_of_first(&self, labels: &RecordBatch) -> Result<Vec<ArrayRef>> {
+        let (own, room) = (labels.num_columns(), room_for(labels));
+        let wanted: Vec<usize> = (own..own + self.plan.output.fields().len()).collect();
+        match self.joined(labels, &wanted, &room) {
+            Err(_) if room.is_exceeded() => self.features_of_first(&labels.slice(0, labels.num_rows() / 2)),
+            joined => Ok(joined?.columns().to_vec()),
+        }
+    }
+
+    /// A time after which no view has an event time: [`TimestampUs::MIN`] if they have no rows, and the greatest one if it is not known.
+    pub(crate) fn last_event_time(&self) -> Result<TimestampUs> {
+        let mut last = TimestampUs::MIN;
+        for rows in &self.rows {
+            for run in rows.runs_in(&(0..limits::BUCKETS))? {
+                last = last.max(run.event_times().map_or(TimestampUs::MAX, |times| times.max));
+            }
+        }
+        Ok(last)
     }
 
     fn joined(&self, labels: &RecordBatch, wanted: &[usize], room: &Room) -> Result<RecordBatch> {
@@ -278,10 +320,12 @@ impl LabelJoin {
 
     /// Fails before aggregates are computed if they will probably not fit, because lists can be much larger than their labels.
     fn check_room_for_aggregates(&self, labels: usize, room: &Room) -> Result<()> {
-        let of_view = |(plan, rows): (&ViewPlan, &Arc<ViewRows>)| {
-            rows.runs().iter().map(|run| aggregate_bytes(plan, run.as_ref())).max().unwrap_or(0) as usize
-        };
-        let bytes = self.plan.views.iter().zip(&self.rows).map(of_view).sum::<usize>().saturating_mul(labels);
+        let mut label_bytes = 0;
+        for (plan, rows) in self.plan.views.iter().zip(&self.rows) {
+            let runs = rows.runs_in(&(0..limits::BUCKETS))?;
+            label_bytes += runs.iter().map(|run| aggregate_bytes(plan, run.as_ref())).max().unwrap_or(0) as usize;
+        }
+        let bytes = labels.saturating_mul(label_bytes);
         room.take(bytes).map(|()| room.release(bytes))
     }
 
@@ -310,7 +354,7 @@ impl LabelJoin {
         buckets: &Range<u16>,
     ) -> Result<Vec<RunMatches>> {
         let (rows, visibility) = self.rows.get(view).zip(self.visibility.get(view)).expect(VIEW);
-        Ok(match_runs(plan, &rows.runs_in(buckets), &labels.buckets(buckets.clone()), visibility)?.0)
+        Ok(match_runs(plan, &rows.runs_in(buckets)?, &labels.buckets(buckets.clone()), visibility)?.0)
     }
 
     /// Gathers a feature for all labels.
@@ -318,6 +362,20 @@ impl LabelJoin {
         let feature = self.features.get(feature).expect("invariant: a view has features of its service");
         answers.column(feature, buffers, room)
     }
+}
+
+impl OpenRows {
+    fn runs_in(&self, buckets: &Range<u16>) -> Result<HistoryRuns> {
+        match self {
+            Self::Stored(rows) => Ok(rows.runs_in(buckets)),
+            Self::Copied(copy) => Ok(copy.runs_in(buckets)?),
+        }
+    }
+}
+
+/// The memory for the features of some labels. A single label always fits.
+fn room_for(labels: &RecordBatch) -> Room {
+    Room::up_to(if labels.num_rows() > 1 { WINDOW_BYTES } else { usize::MAX })
 }
 
 /// Splits the buckets for matching. The keys and times of a share are in memory. If there are few keys, each is looked up.

@@ -15,7 +15,7 @@ use lineate_segment::{
     row_bytes::{is_varying, least_row_bytes},
     run::RowSource,
 };
-use lineate_types::{AggregateFunction, BucketRange, TimestampUs, limits};
+use lineate_types::{BucketRange, TimestampUs, limits};
 
 use crate::{Error, Result, worker::Worker};
 
@@ -74,10 +74,7 @@ pub(super) fn aggregate_bytes(plan: &ViewPlan, run: &dyn RowSource) -> u64 {
         plan.view.features.iter().zip(plan.view.aggregates().into_iter().flat_map(|all| &all.features));
     let wanted =
         aggregates.filter(|(feature, _)| plan.features.column_with_name(feature.column.as_str()).is_some());
-    let listed = wanted.map(|(_, aggregate)| match aggregate.function {
-        AggregateFunction::LastK { k } => u64::from(k),
-        _ => 0,
-    });
+    let listed = wanted.map(|(_, aggregate)| aggregate.function.k().map_or(0, u64::from));
     let value_bytes = run.row_bytes(events.columns()).max(size_of::<u64>()) as u64;
     least_row_bytes(&plan.features).saturating_add(listed.sum::<u64>().saturating_mul(value_bytes))
 }

@@ -17,6 +17,7 @@
 //! - a window is written as a whole or not at all, unless the join fails.
 
 mod answers;
+mod copies;
 mod cost;
 mod elsewhere;
 mod key_features;
@@ -57,6 +58,7 @@ use matches::{match_range, visibility};
 use memory::Room;
 use window::join_window;
 
+pub(crate) use copies::{Copies, MissingCopies};
 pub use cost::ViewCost;
 pub use elsewhere::match_labels;
 pub use label_join::{LabelJoin, joined_schema, labels_at_once};

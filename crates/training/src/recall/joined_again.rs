@@ -12,12 +12,12 @@ use arrow::{
 };
 use lineate_node::{Node, ServicePlan, ViewPlan};
 use lineate_state::meta::DatasetState;
-use lineate_types::{TimestampUs, Withdrawals, WithdrawnSpan};
+use lineate_types::{MatchMode, TimestampUs, Withdrawals, WithdrawnSpan};
 
 use super::{late_rows::outside_of, stored_values::StoredValues};
 use crate::{
     Result,
-    join::{KeySets, LabelJoin, labels_at_once, visibility_in, withdrawn},
+    join::{Copies, KeySets, LabelJoin, labels_at_once, visibility_in, withdrawn},
     spine::{StoredSpine, Window},
 };
 
@@ -39,6 +39,13 @@ pub(super) struct JoinedAgain {
     alone: Option<(LabelJoin, LabelJoin)>,
 }
 
+/// How the labels of a training set were joined: with its service, or with a target.
+pub(super) struct Joining<'a> {
+    pub(super) time_column: &'a str,
+    pub(super) mode: Option<MatchMode>,
+    pub(super) copies: &'a Copies,
+}
+
 impl JoinedAgain {
     /// Opens the rows of a service. The late rows are those that the corrected views got or lost in a period.
     ///
@@ -49,13 +56,14 @@ impl JoinedAgain {
         dataset: &DatasetState,
         service: Arc<ServicePlan>,
         views: Vec<ViewPlan>,
+        joining: Joining<'_>,
         is_corrected: impl Fn(&ViewPlan) -> bool,
         (from, up_to): (TimestampUs, TimestampUs),
     ) -> Result<Self> {
-        let draft = &dataset.draft;
+        let (draft, Joining { time_column, mode, copies }) = (&dataset.draft, joining);
         let corrections = node.time().clock_corrections().recorded_by(dataset.created);
         let join =
-            LabelJoin::open(node, service.clone(), &draft.spine.time_column, up_to, &Arc::default()).await?;
+            LabelJoin::open_with(node, service.clone(), time_column, up_to, &Arc::default(), copies).await?;
         let withdrawn: BTreeMap<_, _> =
             service.views.iter().map(|plan| (plan.alias.clone(), withdrawn(node, plan))).collect();
         // `rows` gets whether a view is corrected, and its withdrawals. It returns a snapshot, and the rows to leave out of it.
@@ -63,7 +71,7 @@ impl JoinedAgain {
             join.seeing(|plan| {
                 let all = withdrawn.get(&plan.alias).cloned().unwrap_or_default();
                 let (snapshot, withdrawals) = rows(is_corrected(plan), all);
-                visibility_in(plan, draft.mode, snapshot, &corrections, withdrawals)
+                visibility_in(plan, mode, snapshot, &corrections, withdrawals)
             })
         };
         let after = seeing(&|_, all| (up_to, all))?;

@@ -9,7 +9,7 @@
 //! because another row wins in their place. An on-demand feature is named if one of its inputs is, and its result differs.
 //!
 //! The values of a training set follow from its snapshot. They are only read from its files if rows were withdrawn, erased or removed since.
-//! Aggregates and keys from features are compared in another way (`joined_again`). `uncompared` finds what the rows may reach otherwise.
+//! Aggregates, targets and keys from features are compared in another way (`joined_again`). `uncompared` finds what the rows may reach otherwise.
 
 mod arrivals;
 mod joined_again;
@@ -20,6 +20,7 @@ mod uncompared;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    slice,
     sync::Arc,
 };
 
@@ -31,20 +32,21 @@ use lineate_segment::{
 };
 use lineate_state::meta::DatasetState;
 use lineate_types::{
-    ClockCorrections, HistoryId, Name, TimestampUs, VersionedName, ViewDefinition, ViewId, Withdrawals,
+    ClockCorrections, HistoryId, MatchMode, Name, TimestampUs, VersionedName, ViewDefinition, ViewId, Withdrawals,
 };
 
 pub use self::uncompared::{Uncompared, uncompared};
 use self::{
-    joined_again::{Cell, JoinedAgain},
+    joined_again::{Cell, JoinedAgain, Joining},
     late_rows::{Changes, LateRows, outside_of},
     phase::Phase,
     stored_values::StoredValues,
 };
 use crate::{
     Result,
-    join::{KeySets, visibility_in},
+    join::{Copies, KeySets, MissingCopies, visibility_in},
     spine::{StoredSpine, Window},
+    targets::{LATER_TIME_COLUMN, TargetPlan},
     threads,
     verify::check_contract,
 };
@@ -91,6 +93,8 @@ struct Pinned {
     plan: ServicePlan,
     /// The other views that the corrections concern, and the on-demand features, if there are any.
     joined_again: Option<JoinedAgain>,
+    /// The targets that the corrections concern. Their positions follow the output of the service.
+    targets: Vec<(TargetPlan, JoinedAgain)>,
     /// The corrected view versions that only these read.
     read_again: Vec<Arc<ViewDefinition>>,
     /// Its snapshot, or the beginning of the corrections if that is later.
@@ -106,6 +110,7 @@ struct StoredColumns<'a> {
     /// For each view of [`Pinned::plan`], unless they follow from its rows.
     direct: Vec<Option<StoredValues<'a>>>,
     joined_again: Vec<StoredValues<'a>>,
+    targets: Vec<StoredValues<'a>>,
     on_demand: StoredValues<'a>,
 }
 
@@ -154,7 +159,7 @@ async fn find(
 ) -> Result<Recall> {
     let mut pinned = Vec::new();
     for dataset in datasets {
-        pinned.extend(pin(&node, &corrections, dataset).await?);
+        pinned.extend(pin(&node, &corrections, dataset, &progress, &cancellation).await?);
     }
     let Some(first) = pinned.iter().map(|pinned| pinned.before).min() else { return Ok(Recall::default()) };
     let mut views: BTreeMap<HistoryId, Vec<ViewPlan>> = BTreeMap::new();
@@ -200,7 +205,13 @@ async fn find(
 }
 
 /// Resolves a training set. Returns `None` if the corrections do not concern it: it reads other views, or was made after them.
-async fn pin(node: &Node, corrections: &Corrections, dataset: DatasetState) -> Result<Option<Pinned>> {
+async fn pin(
+    node: &Node,
+    corrections: &Corrections,
+    dataset: DatasetState,
+    progress: &OnProgress,
+    cancellation: &Cancellation,
+) -> Result<Option<Pinned>> {
     let draft = &dataset.draft;
     if draft.snapshot >= corrections.up_to {
         return Ok(None);
@@ -221,20 +232,34 @@ async fn pin(node: &Node, corrections: &Corrections, dataset: DatasetState) -> R
         plan.views.iter().filter(|plan| plan.with_key_sources().any(|read| corrected(read).is_some()));
     let (views, others): (Vec<ViewPlan>, Vec<ViewPlan>) =
         concerned.cloned().partition(|plan| plan.events.is_none() && plan.key_features.is_empty());
-    if views.is_empty() && others.is_empty() {
+    let mut of_targets = TargetPlan::of_spine(node, &draft.spine)?;
+    of_targets.retain(|target| target.plan.views.iter().any(|read| corrected(read).is_some()));
+    if views.is_empty() && others.is_empty() && of_targets.is_empty() {
         return Ok(None);
     }
     check_contract(&dataset)?;
     let before = draft.snapshot.max(corrections.after);
-    let read_again = others.iter().flat_map(ViewPlan::with_key_sources).filter_map(corrected).collect();
+    let mut read_again: Vec<Arc<ViewDefinition>> =
+        others.iter().flat_map(ViewPlan::with_key_sources).filter_map(corrected).collect();
+    let period = (before, corrections.up_to);
     let joined_again = match others.is_empty() && plan.on_demand.is_none() {
         true => None,
         false => {
-            let (is_corrected, period) =
-                (|plan: &ViewPlan| corrected(plan).is_some(), (before, corrections.up_to));
-            Some(JoinedAgain::open(node, &dataset, plan.clone(), others, is_corrected, period).await?)
+            let (is_corrected, copies) = (|plan: &ViewPlan| corrected(plan).is_some(), Copies::default());
+            let joining = Joining { time_column: &draft.spine.time_column, mode: draft.mode, copies: &copies };
+            Some(JoinedAgain::open(node, &dataset, plan.clone(), others, joining, is_corrected, period).await?)
         }
     };
+    let mut targets = Vec::new();
+    for target in of_targets {
+        let (service, read) = (target.plan.clone(), target.plan.views.clone());
+        read_again.extend(read.iter().filter_map(corrected));
+        let missing = MissingCopies::of_stored(node, &read)?;
+        let copies = missing.make(node, corrections.up_to, progress, cancellation).await?;
+        let joining = Joining { time_column: LATER_TIME_COLUMN, mode: Some(MatchMode::Event), copies: &copies };
+        let again = JoinedAgain::open(node, &dataset, service, read, joining, |_: &ViewPlan| true, period).await?;
+        targets.push((target, again));
+    }
     let plan = ServicePlan {
         service: plan.service.clone(),
         views,
@@ -244,7 +269,7 @@ async fn pin(node: &Node, corrections: &Corrections, dataset: DatasetState) -> R
     let clock_corrections = node.time().clock_corrections().recorded_by(dataset.created);
     let withdrawn =
         plan.views.iter().map(|view| (view.view.id, crate::join::withdrawn(node, view))).collect();
-    Ok(Some(Pinned { dataset, plan, joined_again, read_again, before, clock_corrections, withdrawn }))
+    Ok(Some(Pinned { dataset, plan, joined_again, targets, read_again, before, clock_corrections, withdrawn }))
 }
 
 impl Comparison {
@@ -258,22 +283,30 @@ impl Comparison {
         let again = pinned.joined_again.iter().flat_map(|again| &again.views);
         let direct =
             plan.views.iter().map(|view| StoredValues::if_rows_are_removed(node, dataset, plan, view));
+        let targets = pinned.targets.iter().flat_map(|(target, again)| {
+            again.views.iter().map(move |view| StoredValues::of_view(node, dataset, &target.plan, view))
+        });
         let mut stored = StoredColumns {
             direct: direct.collect(),
             joined_again: again.map(|view| StoredValues::of_view(node, dataset, plan, view)).collect(),
+            targets: targets.collect(),
             on_demand: StoredValues::on_demand(node, dataset, plan),
         };
         for window in spine.windows() {
             self.cancellation.check()?;
             labels += self.changed_labels(pinned, &spine, &window, &mut stored, &mut columns)?;
             let of_views = stored.direct.iter_mut().flatten().chain(&mut stored.joined_again);
-            of_views.chain([&mut stored.on_demand]).for_each(|values| values.end_window(window.len()));
+            let others = stored.targets.iter_mut().chain([&mut stored.on_demand]);
+            of_views.chain(others).for_each(|values| values.end_window(window.len()));
             self.compared.add(window.len());
         }
         if labels == 0 {
             return Ok(None);
         }
-        let name = |column: usize| pinned.plan.output.fields().get(column).map(|field| field.name().clone());
+        let features = plan.output.fields().iter().map(|field| field.name().clone());
+        let names: Vec<String> =
+            features.chain(pinned.targets.iter().map(|(target, _)| target.draft.name.to_string())).collect();
+        let name = |column: usize| names.get(column).cloned();
         let columns = columns.into_iter().filter_map(|(column, labels)| Some((name(column)?, labels)));
         Ok(Some(ChangedDataset { dataset: pinned.dataset.clone(), labels, columns: columns.collect() }))
     }
@@ -305,6 +338,15 @@ impl Comparison {
         let again = again.transpose()?;
         if let Some((again, labels)) = &again {
             again.compare(labels, &mut stored.joined_again, &mut changed)?;
+        }
+        let targets = pinned.targets.iter().zip(&mut stored.targets);
+        for (column, ((target, again), stored)) in (pinned.plan.output.fields().len()..).zip(targets) {
+            let (later, is_incomplete) = target.later(&again.labels(spine, window, time)?, time)?;
+            again.compare(&later, slice::from_mut(stored), |label, _| {
+                if !is_incomplete.value(label) {
+                    changed(label, column);
+                }
+            })?;
         }
         for (view, (plan, stored)) in pinned.plan.views.iter().zip(&mut stored.direct).enumerate() {
             let late_rows = self.late_rows.get(&plan.view.history);

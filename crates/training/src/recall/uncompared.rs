@@ -21,7 +21,7 @@ use lineate_node::{
     impact::{self, Doubt, Impact, Origin},
 };
 use lineate_state::{catalog::watches::holds_rows_of, meta::DatasetState};
-use lineate_types::{Hash, HistoryId, TimestampUs, VersionedName, ViewDefinition, limits};
+use lineate_types::{DurationUs, Hash, HistoryId, TimestampUs, VersionedName, ViewDefinition, ViewId, limits};
 use tokio::runtime::Handle;
 
 use super::{Corrections, arrivals::Arrivals, late_rows::Changes};
@@ -371,22 +371,30 @@ impl Search {
     /// Whether a training set reads further rows that arrived after it, and that one of its labels can see.
     fn reason_of_further_rows(&self, dataset: &DatasetState) -> Result<Option<String>> {
         let read = self.histories_of(dataset)?;
-        let rows = self.further.iter().filter(|rows| read.contains(&rows.history));
-        let late = rows
-            .filter_map(|rows| Some((rows.arrivals.earliest_after(dataset.draft.snapshot)?, &rows.reason)));
+        let late = self.further.iter().filter_map(|rows| {
+            let ahead = *read.get(&rows.history)?;
+            Some((rows.arrivals.earliest_after(dataset.draft.snapshot)?.saturating_sub(ahead), &rows.reason))
+        });
         let Some((earliest, reason)) = late.min() else { return Ok(None) };
         Ok(self.has_label_from(dataset, earliest)?.then(|| reason.clone()))
     }
 
-    /// The histories that the service of a training set reads, at any depth.
-    fn histories_of(&self, dataset: &DatasetState) -> Result<BTreeSet<HistoryId>> {
+    /// The histories that the service and the targets of a training set read, at any depth, each with how far its labels look ahead there.
+    fn histories_of(&self, dataset: &DatasetState) -> Result<BTreeMap<HistoryId, DurationUs>> {
         let (meta, draft) = (self.node.meta().read(), &dataset.draft);
         let catalog = meta.catalog();
         let name = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
         let service = catalog.service(&draft.project, &name).map_err(lineate_node::Error::from)?;
-        let views: BTreeSet<_> = service.features.iter().map(|feature| feature.view).collect();
-        let read = views.into_iter().filter_map(|view| catalog.view_by_id(view));
-        Ok(read.flat_map(|view| catalog.with_inputs(view)).map(ViewDefinition::recorded_history).collect())
+        let mut views: BTreeSet<(DurationUs, ViewId)> =
+            service.features.iter().map(|feature| (DurationUs(0), feature.view)).collect();
+        views.extend(draft.spine.targets().iter().map(|target| (target.after, target.view)));
+        let mut histories = BTreeMap::new();
+        // The longest time comes last, and stays.
+        for (ahead, view) in views {
+            let inputs = catalog.view_by_id(view).into_iter().flat_map(|view| catalog.with_inputs(view));
+            histories.extend(inputs.map(|input| (input.recorded_history(), ahead)));
+        }
+        Ok(histories)
     }
 
     fn has_label_from(&self, dataset: &DatasetState, earliest: TimestampUs) -> Result<bool> {

@@ -8,4 +8,4 @@ mod write;
 
 pub(crate) use copy::{CopiedTable, copy_marked};
 pub(crate) use read::{StoredSpine, Window};
-pub(crate) use write::{LabelRules, NewSpine, WindowSize, store_spine};
+pub(crate) use write::{CLOCK_SKEW, LabelRules, NewSpine, WindowSize, store_spine};

@@ -8,24 +8,29 @@ use arrow::{
     datatypes::{FieldRef, TimestampMicrosecondType},
 };
 use lineate_intake::{IntakeBatches, unpacked_bytes};
-use lineate_node::{NewBlobs, api::Progress};
+use lineate_node::{
+    NewBlobs,
+    api::{Notice, Progress},
+};
 use lineate_segment::logical_hash::ColumnHasher;
 use lineate_state::command::{ColumnDraft, SpineDraft, SplitDraft};
 use lineate_types::{DurationUs, Hash, TimestampUs, limits};
 
 use crate::{
     Result,
+    added_columns::ColumnAdder,
     columns::describe,
     entity_labels::ErasedLabels,
     files::{ColumnEncoder, EncodedColumn, TableWriter},
     join::{KeySets, SortedLabels},
     split::Split,
+    targets::TargetJoin,
     threads::{self, Consumer, Consumers, feed},
     worker::Worker,
 };
 
 /// A label for the present can be this much later than the snapshot, because its time is from the clock of another machine.
-const CLOCK_SKEW: DurationUs = DurationUs(5_000_000);
+pub(crate) const CLOCK_SKEW: DurationUs = DurationUs(5_000_000);
 
 /// A spine that was stored.
 pub(crate) struct NewSpine {
@@ -42,6 +47,8 @@ pub(crate) struct NewSpine {
     pub(crate) file_rows: Vec<u64>,
     /// How the files were read.
     pub(crate) read_as: Vec<(String, String)>,
+    /// Which values of targets are null, or may lack rows.
+    pub(crate) of_targets: Vec<Notice>,
     /// The labels, if they are one window and have all keys.
     pub(crate) sorted: Option<SortedLabels>,
 }
@@ -59,7 +66,9 @@ pub(crate) struct WindowSize {
 pub(crate) struct LabelRules {
     /// Those that are left out.
     pub(crate) erased: ErasedLabels,
-    /// How the others are split.
+    /// The columns that the others get from later rows.
+    pub(crate) targets: TargetJoin,
+    /// How they are split.
     pub(crate) split: Option<Split>,
 }
 
@@ -70,21 +79,23 @@ pub(crate) struct LabelRules {
 pub(crate) fn store_spine(
     worker: &Worker,
     batches: IntakeBatches,
-    LabelRules { erased, split }: LabelRules,
+    LabelRules { erased, targets, split }: LabelRules,
     time_column: &str,
     size: WindowSize,
     bytes: u64,
     blobs: &NewBlobs,
 ) -> Result<NewSpine> {
+    let sent = batches.schema();
+    let adder = ColumnAdder::new(sent, targets.fields(), targets.needed(sent), targets.at_once());
     let schema = match split {
-        Some(_) => Arc::new(Split::schema(batches.schema())?),
-        None => batches.schema().clone(),
+        Some(_) => Arc::new(Split::schema(adder.schema())?),
+        None => adder.schema().clone(),
     };
     let mut table = TableWriter::new(blobs, schema.clone())?;
     let mut columns = schema.fields().iter().map(SpineColumn::new).collect::<Result<Vec<_>>>()?;
     let keys = KeySets::of(&worker.plan);
     let time = schema.column_with_name(time_column).map(|(position, _)| position);
-    let source = LabelSource { batches, erased, split, time_column, left_out: 0, split_rows: [0; 3] };
+    let source = LabelSource { batches, erased, targets, adder, split, time_column, left_out: 0, split_rows: [0; 3] };
     let present = worker.corrections.time_of(worker.snapshot.at()).saturating_add(CLOCK_SKEW);
     let mut labels = Labels::begin(source, keys.columns(&schema, time_column), time, present)?;
     while labels.next.is_some() {
@@ -116,6 +127,7 @@ pub(crate) fn store_spine(
     let (file_rows, read_as) = (labels.source.batches.rows_of_files(), labels.source.batches.read_as());
     let split = labels.source.split.as_ref();
     let split = split.map(|split| SplitDraft { rule: split.to_string(), rows: labels.source.split_rows });
+    let (targets, of_targets) = (labels.source.targets.drafts(), labels.source.targets.notices(&worker.node));
     let only_window =
         (labels.windows == 1 && !worker.plan.service.has_key_features()).then_some(labels.window);
     // The labels are sorted while the spine becomes durable.
@@ -132,15 +144,18 @@ pub(crate) fn store_spine(
         time_column: time_column.to_owned(),
         columns: schema.fields().len() as u32,
         split,
+        targets,
     };
     let columns = columns.into_iter().map(SpineColumn::finish).collect();
-    Ok(NewSpine { draft, columns, earliest, ahead, left_out, file_rows, read_as, sorted: sorted? })
+    Ok(NewSpine { draft, columns, earliest, ahead, left_out, file_rows, read_as, of_targets, sorted: sorted? })
 }
 
-/// Reads labels, without those of erased entities, and splits them.
+/// Reads labels, without those of erased entities, adds their targets, and splits them.
 struct LabelSource<'a> {
     batches: IntakeBatches,
     erased: ErasedLabels,
+    targets: TargetJoin,
+    adder: ColumnAdder,
     split: Option<Split>,
     time_column: &'a str,
     /// The number of labels that were left out.
@@ -151,15 +166,29 @@ struct LabelSource<'a> {
 
 impl LabelSource<'_> {
     fn next(&mut self) -> Result<Option<RecordBatch>> {
-        while let Some(labels) = self.batches.next().transpose()? {
-            let (labels, left_out) = self.erased.leave_out(labels, self.time_column)?;
-            self.left_out += left_out;
-            if left_out == 0 || labels.num_rows() > 0 {
-                let Some(split) = &self.split else { return Ok(Some(labels)) };
-                return split.add(&labels, self.time_column, &mut self.split_rows).map(Some);
+        let Some(labels) = self.with_targets()? else { return Ok(None) };
+        let Some(split) = &self.split else { return Ok(Some(labels)) };
+        split.add(&labels, self.time_column, &mut self.split_rows).map(Some)
+    }
+
+    fn with_targets(&mut self) -> Result<Option<RecordBatch>> {
+        let Self { batches, erased, targets, adder, time_column, left_out, .. } = self;
+        let mut read = || -> Result<Option<RecordBatch>> {
+            while let Some(labels) = batches.next().transpose()? {
+                let (labels, of_erased) = erased.leave_out(labels, time_column)?;
+                *left_out += of_erased;
+                if of_erased == 0 || labels.num_rows() > 0 {
+                    return Ok(Some(labels));
+                }
             }
+            Ok(None)
+        };
+        if targets.is_empty() {
+            return read();
         }
-        Ok(None)
+        let labels = adder.next_batch(read, |labels| targets.compute(labels))?;
+        labels.iter().try_for_each(|labels| targets.count(labels))?;
+        Ok(labels)
     }
 }
 

@@ -260,6 +260,7 @@ impl<'a> Converter<'a> {
         });
         let state = LoadState {
             contents: None,
+            name: None,
             view: state.view,
             history: state.history,
             files: state.sources.iter().map(|file| Some(file.physical)).collect(),
@@ -322,6 +323,7 @@ impl<'a> Converter<'a> {
                 columns: labels,
                 time_column: old.spine.time_column,
                 split: None,
+                targets: None,
             },
             mode: draft.mode,
             snapshot: old.snapshot,
@@ -347,7 +349,7 @@ impl<'a> Converter<'a> {
             service_version: draft.service_version,
             mode: draft.mode,
             snapshot: draft.snapshot,
-            spine: SpineDraft { physical, bytes, rows, time_column, columns: labels, split: None },
+            spine: SpineDraft { physical, bytes, rows, time_column, columns: labels, split: None, targets: None },
             rows: draft.rows,
             columns: columns.collect(),
             files: draft.files,

@@ -94,7 +94,11 @@ fn used_by(app: &App, models: &[(Summary, Vec<InputRole>)], doubts: &users::Doub
 
 fn hashes(dataset: &Dataset) -> Section {
     let row = |column: &DatasetColumn| {
-        let origin = if column.from_spine { "labels" } else { "service" };
+        let origin = match dataset.targets.iter().find(|target| target.name == column.name) {
+            Some(_) => "target",
+            None if column.from_spine => "labels",
+            None => "service",
+        };
         vec![
             column.name.as_str().into(),
             Cell::code(&column.r#type),

@@ -13,13 +13,13 @@ use arrow::{
 use clap::Args;
 use lineate_client::{
     Client,
-    v1::{Dataset, View},
+    v1::{Dataset, Target, View},
 };
 use lineate_evidence::{
     archive::{EVIDENCE, LEAK_SCRIPTS, WINDOWS_SCRIPT},
     certificate::{DatasetEvidence, Obstacle, RowTally},
 };
-use lineate_types::{ErrorKind, HasKind, TimestampUs};
+use lineate_types::{ErrorKind, HasKind, Revision, TimestampUs};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -71,7 +71,7 @@ pub(crate) async fn run(
     let Arguments { name, output: directory } = arguments;
     let started = Instant::now();
     let part = begin(&directory)?;
-    let Dataset { project, name, version, rows, views, service, mode, snapshot_us, files, .. } =
+    let Dataset { project, name, version, rows, views, service, mode, snapshot_us, files, targets, .. } =
         client.show_dataset(&name).await?;
     let dataset = format!("{project}/{name}@v{version}");
     let refusal = |why: String| Error::Uncertifiable { dataset: dataset.clone(), why };
@@ -92,7 +92,7 @@ pub(crate) async fn run(
     if !causes.is_empty() {
         return Err(refusal(causes.join(". Also, ")));
     }
-    let corrected = corrected::columns(client, &project, &service, &|_| true).await?;
+    let corrected = corrected_columns(client, &project, &service, &targets, &|_| true).await?;
     if !corrected.is_empty() {
         let path = part.path().join("corrected.txt");
         fs::write(&path, corrected.join("\n") + "\n").map_err(|source| unwritten(&path, source))?;
@@ -127,7 +127,7 @@ pub(crate) async fn run(
         true => Vec::new(),
         false => {
             let differs = |one: &corrected::Corrected<'_>| uncorrected::differs(one, part.path(), &evidence);
-            corrected::columns(client, &project, &service, &differs).await?
+            corrected_columns(client, &project, &service, &targets, &differs).await?
         }
     };
     lineate_os::rename_closed(part.path(), &directory).map_err(|source| unwritten(&directory, source))?;
@@ -147,6 +147,28 @@ pub(crate) async fn run(
     };
     output.report(&report)?;
     Ok(if report.passes() { Outcome::Done } else { Outcome::NotVerified })
+}
+
+/// The features and the targets whose corrections count.
+async fn corrected_columns(
+    client: &Client,
+    project: &str,
+    service: &str,
+    targets: &[Target],
+    counts: corrected::Counts<'_>,
+) -> Result<Vec<String>, Error> {
+    let mut columns = corrected::columns(client, project, service, counts).await?;
+    for target in targets {
+        let Some((view, feature)) = target.feature.split_once('.') else { continue };
+        let view = corrected::view(client, project, view).await?;
+        if !view.events.is_empty() && view.revision > Revision::FIRST.number() {
+            let events = corrected::view(client, project, &view.events).await?;
+            if corrected::of_aggregates(&view, &events, counts).contains(&feature) {
+                columns.push(target.name.clone());
+            }
+        }
+    }
+    Ok(columns)
 }
 
 /// Has the server do what the checker will do: hash the rows, and compute the values from them. Returns whether it has hashed them,
@@ -383,7 +405,7 @@ mod tests {
 
     #[test]
     fn every_package_that_the_script_imports_is_named() {
-        let own = "bisect collections dataclasses datetime decimal fractions math pathlib struct sys typing verify hashes windows";
+        let own = "bisect collections copy dataclasses datetime decimal fractions math pathlib struct sys typing verify hashes windows";
         let lines = LEAK_SCRIPTS.iter().chain([&WINDOWS_SCRIPT]).flat_map(|(_, script)| script.lines());
         let imports = lines.filter(|line| line.starts_with("import ") || line.starts_with("from "));
         let modules = imports.filter_map(|line| line.split([' ', '.']).nth(1));

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use lineate_client::{
     Client, UploadSource,
     v1::{CreateDatasetRequest, Dataset, FileOptions, Progress, ViewCost},
@@ -13,7 +13,7 @@ use lineate_client::{
 use lineate_types::TimestampUs;
 use serde_json::{Value, json};
 
-use super::{RowsToSend, pull, show, spine};
+use super::{Mode, RowsToSend, TargetArguments, pull, show, spine};
 use crate::{
     cli,
     command::{Outcome, ingest::upload, reading::FileArguments},
@@ -42,7 +42,9 @@ served (the row must also have been committed to this store by then).
 
 --split adds the column `split`: train, validation or test. time:2024-05-01,2024-06-01 says when validation and test begin. \
 key:80,10,10 splits by a hash of the keys, in percent, and key=COLUMN:80,10,10 by one key. With one time or two \
-percentages, there is no validation.";
+percentages, there is no validation.
+
+--target trips=stats.trips_28d+28d adds the label `trips`: that feature 28 days after each label, in mode event.";
 
 /// Joins labels with features as they were known at each label's time
 #[derive(Debug, Args)]
@@ -71,6 +73,8 @@ pub(crate) struct Arguments {
     /// Split the labels by time or by key, see below
     #[arg(long, value_name = "RULE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     split: Option<String>,
+    #[command(flatten)]
+    targets: TargetArguments,
     /// The run that creates it (see `lineate run`)
     #[arg(long, value_name = "RUN", default_value = "", hide_default_value = true)]
     run: String,
@@ -85,14 +89,6 @@ pub(crate) struct Arguments {
     options: FileArguments,
 }
 
-/// Which rows count as known at a label's time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Mode {
-    Known,
-    Event,
-    Served,
-}
-
 /// What to join.
 pub(crate) struct Recipe {
     pub(crate) name: String,
@@ -103,6 +99,7 @@ pub(crate) struct Recipe {
     pub(crate) mode: String,
     pub(crate) snapshot: Option<TimestampUs>,
     pub(crate) split: String,
+    pub(crate) targets: TargetArguments,
     pub(crate) run: String,
 }
 
@@ -120,12 +117,6 @@ pub(crate) async fn run(
         file.check(inputs.same_as(file.path()))?;
     }
     let started = Instant::now();
-    let mode = match arguments.mode {
-        None => "",
-        Some(Mode::Known) => "known",
-        Some(Mode::Event) => "event",
-        Some(Mode::Served) => "served",
-    };
     let result = match arguments.labels.spine_sql {
         Some(statement) => Some(RowsToSend::of_query(client, statement).await?),
         None => None,
@@ -140,9 +131,10 @@ pub(crate) async fn run(
         file_options,
         service: arguments.service,
         time_column: arguments.time.unwrap_or_default(),
-        mode: mode.to_owned(),
+        mode: Mode::text(arguments.mode),
         snapshot: arguments.snapshot,
         split: arguments.split.unwrap_or_default(),
+        targets: arguments.targets,
         run,
     };
     let dataset = create(client, recipe, output.format()).await?;
@@ -171,6 +163,8 @@ pub(crate) async fn create(client: &Client, recipe: Recipe, format: Format) -> R
         snapshot_us: recipe.snapshot.map(|time| time.0),
         run: recipe.run,
         split: recipe.split,
+        targets: recipe.targets.targets,
+        complete_until_us: recipe.targets.complete_until.map(|time| time.0),
         file_options: recipe.file_options,
         ..CreateDatasetRequest::default()
     };

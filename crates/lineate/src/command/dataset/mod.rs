@@ -3,6 +3,7 @@
 mod certify;
 mod corrected;
 mod create;
+mod joining;
 mod list;
 mod pull;
 mod rows_to_send;
@@ -18,8 +19,10 @@ use super::Outcome;
 use crate::{error::Error, output::Output};
 
 pub(crate) use create::{Created, Recipe, create};
+pub(crate) use joining::{Mode, TargetArguments};
 pub(crate) use pull::{Saved, save};
 pub(crate) use rows_to_send::RowsToSend;
+pub(crate) use spine::Labels;
 
 /// Creates, lists, shows, downloads and verifies training sets
 #[derive(Debug, Subcommand)]

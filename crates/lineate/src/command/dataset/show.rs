@@ -2,7 +2,7 @@
 
 use clap::Args;
 use lineate_client::{Client, v1::Dataset};
-use lineate_types::SPLIT_PARTS;
+use lineate_types::{DurationUs, SPLIT_PARTS};
 use serde_json::{Value, json};
 
 use super::super::Outcome;
@@ -84,11 +84,16 @@ pub(super) fn facts(page: &mut Page, dataset: &Dataset) {
     let mode = if dataset.mode.is_empty() { "each view's default" } else { &dataset.mode };
     let parts = SPLIT_PARTS.iter().zip(&dataset.split_rows);
     let parts: Vec<String> = parts.map(|(part, rows)| format!("{} {part}", number::count(*rows))).collect();
+    let targets = dataset.targets.iter();
+    let targets: Vec<String> =
+        targets.map(|target| format!("{}={}+{}", target.name, target.feature, DurationUs(target.after_us))).collect();
     page.facts([
         ("service", dataset.service.clone()),
         ("views", dataset.views.join(", ")),
         ("mode", mode.to_owned()),
         ("snapshot", number::time(dataset.snapshot_us)),
+        ("targets", targets.join(", ")),
+        ("complete until", dataset.complete_until_us.map(number::time).unwrap_or_default()),
         ("split", dataset.split.clone()),
         ("parts", parts.join(" · ")),
         ("files", format!("{} · {}", number::count(dataset.files.len() as u64), number::bytes(bytes))),
@@ -141,6 +146,15 @@ pub(crate) fn document(dataset: &Dataset) -> Value {
     let parts = SPLIT_PARTS.iter().zip(&dataset.split_rows);
     let parts: Value = parts.map(|(part, rows)| (*part, *rows)).collect();
     let split = (!dataset.split.is_empty()).then(|| json!({"rule": dataset.split, "rows": parts}));
+    let targets = dataset.targets.iter().map(|target| {
+        json!({
+            "name": target.name,
+            "feature": target.feature,
+            "after": DurationUs(target.after_us).to_string(),
+            "complete_until": dataset.complete_until_us.map(number::time),
+        })
+    });
+    let targets: Vec<Value> = targets.collect();
     json!({
         "project": dataset.project,
         "name": dataset.name,
@@ -154,6 +168,7 @@ pub(crate) fn document(dataset: &Dataset) -> Value {
         "rows": dataset.rows,
         "time_column": dataset.time_column,
         "split": split,
+        "targets": targets,
         "spine_hash": dataset.spine_hash,
         "commit_time": number::time_or_null(dataset.commit_time_us),
         "columns": columns,

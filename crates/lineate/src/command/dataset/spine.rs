@@ -7,11 +7,11 @@ use clap::Args;
 /// Where the labels come from.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
-pub(super) struct Labels {
+pub(crate) struct Labels {
     /// The labels: a file, a directory, a pattern, a URL, a Delta table or -; can be repeated
     #[arg(long, value_name = "FILE")]
-    pub(super) spine: Vec<PathBuf>,
+    pub(crate) spine: Vec<PathBuf>,
     /// A query in SQL that returns the labels (see `lineate sql`)
     #[arg(long, value_name = "STATEMENT")]
-    pub(super) spine_sql: Option<String>,
+    pub(crate) spine_sql: Option<String>,
 }

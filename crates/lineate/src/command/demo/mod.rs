@@ -262,6 +262,7 @@ async fn make(client: &Client, files: &Files, name: &str, mode: &str) -> Result<
     let started = Instant::now();
     let recipe = Recipe {
         split: String::new(),
+        targets: Default::default(),
         name: name.to_owned(),
         spine: vec![UploadSource::File(files.rides.clone())],
         file_options: None,

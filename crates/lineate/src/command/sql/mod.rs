@@ -187,6 +187,11 @@ struct Printed {
     is_zero: bool,
 }
 
+/// Prints the rows of another command as those of a query, and returns their number.
+pub(super) async fn print_rows(rows: Receiving, output: &mut Output) -> Result<u64, Error> {
+    Ok(print(rows, output).await?.count)
+}
+
 /// Prints rows as tables.
 async fn print(mut rows: Receiving, output: &mut Output) -> Result<Printed, Error> {
     let schema = rows.schema();

@@ -7,6 +7,7 @@
 //! - compaction changes no rows, and a removal of old rows takes all versions of an event at once;
 //! - the command is refused if an erasure has begun since the erased keys were read, or if the copy was removed.
 
+mod temporary;
 mod writer;
 
 use std::{sync::Arc, time::Duration};
@@ -28,6 +29,7 @@ use lineate_storage::blob::{BlobStore, Lease};
 use lineate_types::{BucketRange, ErrorKind, HasKind, HistoryId, TimestampUs, ViewDefinition};
 use tokio_util::sync::CancellationToken;
 
+pub use self::temporary::TemporaryCopy;
 use self::writer::CopyWriter;
 use super::Sealer;
 use crate::{

@@ -6,6 +6,7 @@ mod identity;
 mod new_copies;
 mod old_rows;
 mod serving_memory;
+pub(super) mod unapplied;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

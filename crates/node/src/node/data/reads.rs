@@ -8,11 +8,14 @@ use lineate_replica::{
     read::{RowRange, ServicePlan, Snapshot, ViewRows, WantedRows, count_rows, count_rows_without},
 };
 use lineate_segment::segment::ReadCounts;
-use lineate_types::{HistoryId, TimestampUs, ViewDefinition, Withdrawals};
+use lineate_state::catalog::{Catalog, Revising, authored};
+use lineate_types::{HistoryId, ServiceDefinition, TimestampUs, ViewDefinition, Withdrawals};
 
 use crate::{
     Result,
-    api::Freshness,
+    api::{Freshness, OnProgress},
+    background::TemporaryCopy,
+    meta::Unapplied,
     node::{Inner, Node},
 };
 
@@ -28,6 +31,33 @@ impl ReadsHandle<'_> {
     pub fn unshared_plan(self, shared: &ServicePlan) -> Result<Arc<ServicePlan>> {
         let replica = &self.node.inner.replica;
         Ok(Arc::new(ServicePlan::of(replica.meta().catalog(), &shared.service, replica.expressions)?))
+    }
+
+    /// Resolves a service with a catalog that has its views. Neither has to be applied.
+    #[doc(hidden)]
+    pub fn plan_in(self, catalog: &Catalog, service: &ServiceDefinition) -> Result<ServicePlan> {
+        ServicePlan::of(catalog, service, self.node.inner.replica.expressions)
+    }
+
+    /// Resolves definitions without applying them. Blocks.
+    #[doc(hidden)]
+    pub fn unapplied(self, file: &authored::Definitions, revising: Revising) -> Result<Unapplied> {
+        Unapplied::of(&self.node.inner.replica, file, revising)
+    }
+
+    /// Sorts the events of `original` by the keys of `copy`, up to a time as in [`Self::open_rows`].
+    #[doc(hidden)]
+    pub async fn copy_events(
+        self,
+        original: ViewDefinition,
+        copy: ViewDefinition,
+        up_to: TimestampUs,
+        progress: OnProgress,
+        cancellation: Cancellation,
+    ) -> Result<TemporaryCopy> {
+        let replica = self.node.inner.replica.clone();
+        let write = move || TemporaryCopy::write(replica, original, &copy, up_to, &progress, &cancellation);
+        tokio::task::spawn_blocking(write).await?
     }
 
     /// Returns a snapshot of some histories at a commit time, or at the current time if `at` is `None`. Seals their

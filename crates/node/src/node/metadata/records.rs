@@ -43,6 +43,12 @@ impl RecordsHandle<'_> {
         self.node.inner.replica.require_level(Level::WITHDRAWALS).await
     }
 
+    /// Checks that all nodes can record targets. Internal.
+    #[doc(hidden)]
+    pub async fn require_targets(self) -> Result<()> {
+        self.node.inner.replica.require_level(Level::RANKING_FEATURES).await
+    }
+
     /// Stores `texts` as erasable texts, then proposes the command that `command` builds from their commitments. The command creates a
     /// version and references `blobs`. If it is rejected or was already applied, these blobs become garbage. If its
     /// outcome is unknown, they remain until the store is reopened; in a cluster, until it is known. `erased` is what

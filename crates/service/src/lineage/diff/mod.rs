@@ -372,6 +372,11 @@ fn dataset_facts(app: &App, state: &DatasetState, inputs: &BTreeSet<Hash>, spine
         (about("time column"), draft.spine.time_column.clone()),
     ]);
     facts.extend(draft.spine.split.iter().map(|split| (about("split"), split.rule.clone())));
+    for target in spine.targets.iter().flatten() {
+        let what = format!("{}.{} after {}", title(app, target.view), target.feature, target.after);
+        facts.insert(("target", target.name.to_string()), what);
+        facts.insert(about("complete until"), target.complete_until.to_string());
+    }
     for (position, column) in draft.columns.iter().enumerate() {
         let values = hashes.get(position).map(|hash| format!(" {}", short(hash))).unwrap_or_default();
         facts.insert(("column", column.name.clone()), format!("{}{values}", column.data_type));

@@ -13,7 +13,7 @@ use minicbor::{Decode, Encode};
 
 use crate::{
     Error, Position, Result, codec,
-    command::{ColumnDraft, CreateDataset, Promote, RegisterModel, Reply, RunEventDraft},
+    command::{ColumnDraft, CreateDataset, Promote, RegisterModel, Reply, RunEventDraft, TargetDraft},
     level::Level,
     meta::{Meta, layout, ledger::ledger_state::erasable},
 };
@@ -92,11 +92,14 @@ impl Meta {
         if draft.further_sources.is_some() {
             self.check_level(Level::FILES, "a training set of several files")?;
         }
+        if draft.spine.targets.is_some() {
+            self.check_level(Level::RANKING_FEATURES, "a target")?;
+        }
         let wanted = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
         let service = self.catalog.live_service(&draft.project, &wanted)?.clone();
         let key = (draft.project.clone(), draft.name.clone());
         let version = self.next_version(NodeKind::Dataset, &draft.project, &draft.name);
-        let histories = self.histories_of(&service)?;
+        let histories = self.histories_of(&service, &draft)?;
         let inputs = self.inputs_in_mode(&draft.project, &histories, draft.snapshot, draft.mode)?;
         let sources = draft.sources().flatten().map(|source| self.source_record(&draft.project, source));
         let sources: Vec<Record> = sources.collect::<Result<_>>()?;
@@ -116,7 +119,7 @@ impl Meta {
             version,
             record: id,
             created: at.commit_time,
-            contract_version: self.contract_version(&service),
+            contract_version: self.contract_version(&service, &draft),
             draft,
         };
         batch.put(layout::dataset(&id), codec::encode(&state));
@@ -144,16 +147,16 @@ impl Meta {
         newest.ok().and_then(|node| node.version).unwrap_or(0) + 1
     }
 
-    /// Returns the distinct histories that a service reads.
-    fn histories_of(&self, service: &ServiceDefinition) -> Result<BTreeSet<HistoryId>> {
+    /// Returns the distinct histories that a training set reads.
+    fn histories_of(&self, service: &ServiceDefinition, draft: &CreateDataset) -> Result<BTreeSet<HistoryId>> {
         let history =
             |view| Ok(self.catalog.view_by_id(view).ok_or_else(|| Error::no_view(view))?.recorded_history());
-        views_of(service).into_iter().map(history).collect()
+        views_of(service, draft).into_iter().map(history).collect()
     }
 
-    /// The least version of the contract that has the rules for a service.
-    fn contract_version(&self, service: &ServiceDefinition) -> u32 {
-        let mut views = views_of(service).into_iter().filter_map(|view| self.catalog.view_by_id(view));
+    /// The least version of the contract that has the rules for a training set.
+    fn contract_version(&self, service: &ServiceDefinition, draft: &CreateDataset) -> u32 {
+        let mut views = views_of(service, draft).into_iter().filter_map(|view| self.catalog.view_by_id(view));
         match service.has_key_features() || views.any(|view| view.aggregates().is_some()) {
             true => COMPUTED_CONTRACT_VERSION,
             false => CONTRACT_VERSION,
@@ -168,7 +171,9 @@ impl Meta {
         inputs: BTreeSet<Hash>,
         agent: Hash,
     ) -> Result<record::Dataset> {
-        let views = views_of(service).into_iter().map(|view| self.recorded_view(view));
+        let views = views_of(service, draft).into_iter().map(|view| self.recorded_view(view));
+        let targets = draft.spine.targets().iter().map(|target| self.target_record(&draft.project, target));
+        let targets: Vec<record::Target> = targets.collect::<Result<_>>()?;
         let node = NodeRef::Named {
             kind: NodeKind::Service,
             project: Some(draft.project.clone()),
@@ -186,10 +191,11 @@ impl Meta {
                 columns: draft.spine.columns,
                 time_column: draft.spine.time_column.clone(),
                 split: draft.spine.split.as_ref().map(|split| split.rule.clone()),
+                targets: draft.spine.targets.is_some().then_some(targets),
             },
             mode: draft.mode,
             snapshot: draft.snapshot,
-            contract_version: self.contract_version(service),
+            contract_version: self.contract_version(service, draft),
             inputs,
             rows: draft.rows,
             columns: draft.columns.iter().map(column_record).collect(),
@@ -202,6 +208,17 @@ impl Meta {
             principal: erasable(agent),
             run: None,
         })
+    }
+
+    fn target_record(&self, project: &Name, target: &TargetDraft) -> Result<record::Target> {
+        let TargetDraft { name, view: id, feature, keys, after, complete_until } = target.clone();
+        let view = self.catalog.view_by_id(id).ok_or_else(|| Error::no_view(id))?;
+        // It may have been removed during the join.
+        self.catalog.view(project, &VersionedName { name: view.name.clone(), version: Some(view.version) })?;
+        if view.project != *project || view.feature(feature.as_str()).is_none() || view.keys.len() != keys.len() {
+            return Err(Error::Invalid(format!("target `{name}` does not fit view {view}")));
+        }
+        Ok(record::Target { name, view: self.recorded_view(id)?, feature, keys, after, complete_until })
     }
 
     pub(crate) fn register_model(
@@ -408,8 +425,10 @@ enum MadeBy {
     New(Record),
 }
 
-fn views_of(service: &ServiceDefinition) -> BTreeSet<ViewId> {
-    service.features.iter().map(|feature| feature.view).collect()
+/// The views of the service and of the targets of a training set.
+fn views_of(service: &ServiceDefinition, draft: &CreateDataset) -> BTreeSet<ViewId> {
+    let of_targets = draft.spine.targets().iter().map(|target| target.view);
+    service.features.iter().map(|feature| feature.view).chain(of_targets).collect()
 }
 
 fn column_record(column: &ColumnDraft) -> record::Column {

@@ -239,11 +239,11 @@ impl Meta {
             unvisited.extend(filled_from.map(|view| view.history));
         }
         for (id, load) in &mut self.loads {
-            if needed.contains(&load.history) || load.files.iter().all(Option::is_none) {
+            if needed.contains(&load.history) || (load.name.is_none() && load.files.iter().all(Option::is_none)) {
                 continue;
             }
             load.files.fill(None);
-            load.contents = None;
+            (load.contents, load.name) = (None, None);
             for source in self.ledger.inputs_of_load(&load.record) {
                 self.ledger.set_file(source, None);
             }
@@ -326,7 +326,13 @@ impl Meta {
                 let computed = computed.chain(beside.concat().into_iter().filter(|_| is_last));
                 let computed = computed.filter(|other| stays(self.view_record(other.id)));
                 let computed = computed.map(|other| format!("view:{other}"));
-                services.map(|service| format!("service:{service}")).chain(computed).collect()
+                let labelled = self.datasets().filter(|dataset| {
+                    dataset.draft.spine.targets().iter().any(|target| target.view == view.id)
+                        && stays(Some(dataset.record))
+                });
+                let labelled =
+                    labelled.map(|dataset| format!("dataset:{}@v{}", dataset.draft.name, dataset.version));
+                services.map(|service| format!("service:{service}")).chain(computed).chain(labelled).collect()
             }
             Record::Service(record::Service { project, name, version, .. }) => {
                 self.check_newest_service(project, name, *version, &stays)?;
@@ -403,7 +409,10 @@ impl Meta {
         let (mut datasets, mut titles_of_datasets) = (BTreeSet::new(), Vec::new());
         for dataset in self.datasets() {
             let (draft, is_named) = (&dataset.draft, removed.contains(&dataset.record));
-            if is_named || services.contains(&(&draft.project, &draft.service, draft.service_version)) {
+            if is_named
+                || services.contains(&(&draft.project, &draft.service, draft.service_version))
+                || draft.spine.targets().iter().any(|target| views.contains(&target.view))
+            {
                 datasets.insert(dataset.record);
                 let title = || (Some(dataset.record), format!("dataset:{}@v{}", draft.name, dataset.version));
                 titles_of_datasets.extend((!is_named).then(title));

@@ -1,0 +1,111 @@
+//! A copy of events for one request, if the store has none by that key yet, or is still filling it.
+//!
+//! No command refers to its segments. They stay on this node, and become garbage when the copy is dropped or the process ends.
+
+use std::{ops::Range, sync::Arc};
+
+use arrow::datatypes::Schema;
+use lineate_bulk::Target;
+use lineate_replica::{
+    Cancellation, Replica,
+    read::{HistoryRuns, ViewRows, WantedRows},
+};
+use lineate_segment::{
+    merge::{Scan, ScannedKeys},
+    run::RowSource,
+    schema::ViewSchema,
+    segment::Segment,
+};
+use lineate_state::Refusal;
+use lineate_storage::blob::Lease;
+use lineate_types::{BucketRange, HistoryId, TimestampUs, ViewDefinition};
+
+use super::writer::CopyWriter;
+use crate::{
+    Error, Result,
+    api::{OnProgress, Progress},
+};
+
+/// The events of a history by another key, with their commit times and ordinals. Internal.
+#[doc(hidden)]
+pub struct TemporaryCopy {
+    segments: Vec<Arc<Segment>>,
+    replica: Replica,
+    /// The number of erasures that had begun before the events were read.
+    erasures: u64,
+    /// Keeps the files of the segments.
+    _lease: Lease,
+}
+
+impl TemporaryCopy {
+    /// Copies the events that were committed up to a time, sealed or not. Reads only the columns that `copy` has. Blocks.
+    pub(crate) fn write(
+        replica: Replica,
+        original: ViewDefinition,
+        copy: &ViewDefinition,
+        up_to: TimestampUs,
+        progress: &OnProgress,
+        cancellation: &Cancellation,
+    ) -> Result<Self> {
+        let (erasures, lease) = (replica.rows().erasures().begun(), replica.blobs.lease());
+        // The copy is at most about as large as the original.
+        replica.blobs.check_space_for(sealed_bytes(&replica, original.history))?;
+        let (stored, wanted) = (ViewSchema::of(&original).stored(true), ViewSchema::of(copy).stored(true));
+        let fields = stored.fields().iter().filter(|field| wanted.column_with_name(field.name()).is_some());
+        let columns = Arc::new(Schema::new(fields.cloned().collect::<Vec<_>>()));
+        let rows = ViewRows::open(&replica, Arc::new(original), up_to, WantedRows::EVERYTHING, &Arc::default())?;
+        let (total, mut done) = (rows.statistics(&[])?.rows, 0);
+
+        let blobs = replica.blobs.new_blobs(&lease);
+        let target = Target { blobs: &blobs, history: copy.history, schema: ViewSchema::of(copy) };
+        let mut writer = CopyWriter::new(target, cancellation);
+        for range in BucketRange::all() {
+            // One run at a time, so that only its keys are in memory.
+            for run in rows.runs_in(&range.buckets()) {
+                let keys = ScannedKeys::Buckets(range.buckets());
+                let scan = Scan { runs: &[run.as_ref()], keys, schema: &columns, first_rows: usize::MAX };
+                scan.versions(
+                    |_, rank| rank.commit_time <= up_to,
+                    |events| {
+                        cancellation.check()?;
+                        check_erasures(&replica, erasures)?;
+                        writer.push(events)?;
+                        done += events.num_rows() as u64;
+                        let total = Some(total.max(done));
+                        progress(Progress { phase: "copying events", done, total, unit: "rows", rows: done });
+                        Ok::<_, Error>(())
+                    },
+                )?;
+            }
+        }
+        // Not through the cache of open segments, which would keep them.
+        let mut segments = Vec::new();
+        for info in writer.finish()? {
+            segments.push(Arc::new(Segment::open(&blobs, &info)?));
+        }
+        Ok(Self { segments, replica, erasures, _lease: lease })
+    }
+
+    /// The runs that may have events in a range of buckets, end exclusive.
+    ///
+    /// # Errors
+    /// An erasure has begun since the events were read. It does not reach this copy, which must be dropped.
+    pub fn runs_in(&self, buckets: &Range<u16>) -> Result<HistoryRuns> {
+        check_erasures(&self.replica, self.erasures)?;
+        let overlapping = self.segments.iter().filter(|segment| {
+            segment.info().first_bucket.0 < buckets.end && buckets.start <= segment.info().last_bucket.0
+        });
+        Ok(overlapping.map(|segment| -> Arc<dyn RowSource> { segment.clone() }).collect())
+    }
+}
+
+fn check_erasures(replica: &Replica, known: u64) -> Result<()> {
+    let begun = replica.rows().erasures().begun();
+    if begun == known { Ok(()) } else { Err(Refusal::RowsErased.into()) }
+}
+
+fn sealed_bytes(replica: &Replica, history: HistoryId) -> u64 {
+    let rows = replica.rows();
+    let sealed = rows.history(history).into_iter().flat_map(|history| history.sealed.values());
+    sealed.map(|run| run.segment.segment_bytes + run.segment.key_index_bytes).sum()
+}

@@ -1,0 +1,182 @@
+//! Previews of definitions that are not applied. They change nothing, so the role to read is enough, and every node answers them.
+
+use std::sync::Arc;
+
+use arrow::array::RecordBatch;
+use futures::{Stream, StreamExt, stream};
+use lineate_intake::ForeignFile;
+use lineate_node::{
+    api::{Freshness, Notice, NoticeKind, OnProgress},
+    refresh::plan_queries_revising,
+};
+use lineate_proto::{
+    file_options, match_mode,
+    v1::{
+        Column, DefinitionFile, Piece, PreviewEvent, PreviewRequest, Progress,
+        preview_event::{End, Event, Header},
+    },
+};
+use lineate_state::catalog::{Revising, authored::Definitions};
+use lineate_training::{Preview, PreviewLabels, PreviewPlan};
+use lineate_types::{Name, limits};
+use tokio::time::timeout;
+use tonic::Status;
+
+use crate::{
+    App, Error, Result, blocking,
+    catalog::{self, yaml},
+    datasets::{self, targets},
+    lookup,
+    messages::{self, parse, pieces},
+    streams::{Events, read_ahead, receive, work},
+    trace,
+};
+
+/// What happens before the first rows.
+enum Step {
+    Progress(Progress),
+    Opened(Box<Opened>),
+}
+
+struct Opened {
+    preview: Preview,
+    /// Without what only the preview knows.
+    header: Header,
+    warnings: Vec<String>,
+    /// Holds the permit, and keeps the work listed.
+    progress: OnProgress,
+}
+
+/// Streams the rows that a training set would have after the definitions of a request were applied.
+///
+/// # Errors
+/// The request is too large or invalid, the caller lacks the role in its project, the store lacks the rows of a view, or there are too many
+/// heavy requests. If the labels do not fit, the stream ends with an error.
+pub async fn run(app: &App, request: impl Stream<Item = Result<Piece, Status>>) -> Result<Events<PreviewEvent>> {
+    let (permit, waited) = (app.heavy_permit()?, app.bounds().send_timeout);
+    let receiving = timeout(waited, receive(request, limits::PREVIEW_BYTES));
+    let request: Option<PreviewRequest> = receiving.await.map_err(|_| Error::TimedOut { waited })??;
+    let mut request = request.ok_or_else(|| {
+        let limit = limits::PREVIEW_BYTES >> 20;
+        Error::Invalid(format!("the labels and definitions of a preview have at most {limit} MiB; take a sample"))
+    })?;
+    let labels = labels(&mut request)?;
+    let plan = plan(app, request).await?;
+    let inputs = plan.inputs()?.into_iter().map(|(name, data_type)| Column {
+        name: name.to_string(),
+        r#type: data_type.to_string(),
+        ..Column::default()
+    });
+    let features = plan.service().output.fields().len() as u32;
+    let header = Header { features, inputs: inputs.collect(), ..Header::default() };
+    if labels.files.is_empty() {
+        return Ok(only(Ok(event(Event::Header(header)))));
+    }
+    let (service, warnings) = (&plan.service().service, datasets::warnings(plan.service(), labels.mode));
+    trace::about("service", service.name.as_str());
+    let listed = app.node().tasks().list_work("preview", Some(service.project.clone()), service.name.to_string());
+    let (node, app) = (app.node().clone(), app.clone());
+    let opening = move |progress: OnProgress| async move {
+        let progress = listed.following(progress);
+        let preview = plan.open(&node, labels, progress.clone()).await?;
+        Ok(Box::new(Opened { preview, header, warnings, progress }))
+    };
+    let steps = work::stream(Some(permit), opening, Step::Progress, Step::Opened);
+    let events = steps.flat_map(move |step| match step {
+        Ok(Step::Progress(progress)) => only(Ok(event(Event::Progress(progress)))),
+        Ok(Step::Opened(opened)) => rows(&app, *opened),
+        Err(status) => only(Err(status)),
+    });
+    Ok(events.boxed())
+}
+
+/// Takes what a request says about its labels.
+fn labels(request: &mut PreviewRequest) -> Result<PreviewLabels> {
+    if request.labels.len() > limits::LOAD_FILES {
+        let (files, limit) = (request.labels.len(), limits::LOAD_FILES);
+        return Err(Error::Invalid(format!("the labels are in {files} files, but the limit is {limit}; join some")));
+    }
+    let files = request.labels.drain(..).map(|file| ForeignFile::from_bytes(&file.name, file.content)).collect();
+    Ok(PreviewLabels {
+        files,
+        options: file_options(request.file_options.take())?,
+        time_column: std::mem::take(&mut request.time_column),
+        mode: match_mode("mode", &request.mode)?,
+    })
+}
+
+async fn plan(app: &App, request: PreviewRequest) -> Result<PreviewPlan> {
+    let targets = targets::of_request(&request.targets, request.complete_until_us)?;
+    let (project, service) = match request.service.as_str() {
+        "" => (None, None),
+        named => parse::reference("service", named).map(|named| (named.project, Some(named.name)))?,
+    };
+    // First, so that the catalog has all that was applied before the request.
+    let read_point = lookup::time(app, None, Freshness::default()).await?.read_point();
+    let mut file = definitions(app, request.definitions, project).await?;
+    // Unlike `apply`, this must not raise the level of the store.
+    let level = app.node().meta().read().level();
+    let revising = Revising { latest: Revising::latest_at(level), upgrade: false };
+    let has_queries = file.views.iter().any(|view| view.derived().is_some());
+    if has_queries {
+        file = plan_queries_revising(app.node(), app.sql_engine().await?, file, revising).await?.0;
+    }
+    let node = app.node().clone();
+    blocking(move || Ok(PreviewPlan::new(&node, file, revising, service, &targets, read_point)?)).await
+}
+
+/// Reads definitions, without their checks and monitors. `project` is that of the service, if the request names one.
+async fn definitions(app: &App, files: Vec<DefinitionFile>, project: Option<Name>) -> Result<Definitions> {
+    let files = match files.is_empty() {
+        true => {
+            let project = catalog::project(app, project.clone())?;
+            vec![DefinitionFile { name: String::new(), yaml: format!("project: \"{project}\"") }]
+        }
+        false => files,
+    };
+    let mut file = blocking(move || yaml::read(&files)).await?;
+    app.check_project(&file.project)?;
+    if let Some(other) = project.filter(|project| *project != file.project) {
+        return Err(Error::Invalid(format!(
+            "the service is in project `{other}`, but the definitions are in `{}`; preview one project at a time",
+            file.project
+        )));
+    }
+    file.checks.clear();
+    file.monitors.clear();
+    file.check_counts()?;
+    Ok(file)
+}
+
+fn rows(app: &App, Opened { preview, header, warnings, progress }: Opened) -> Events<PreviewEvent> {
+    let reader = app.clone();
+    read_ahead(app, progress, move |send| {
+        let schema = pieces::encode(&RecordBatch::new_empty(Arc::clone(preview.schema())))?;
+        send(event(Event::Header(Header { schema, as_of_us: preview.as_of().0, ..header })))?;
+        let mut notices = preview.run(&mut |rows: RecordBatch| -> lineate_training::Result<()> {
+            reader.metrics().rows_read(rows.num_rows() as u64);
+            for part in pieces::parts(&rows) {
+                for piece in pieces::cut(pieces::encode(&part)?) {
+                    send(event(Event::Rows(piece)))?;
+                }
+            }
+            Ok(())
+        })?;
+        notices.extend(warnings.into_iter().map(|message| Notice {
+            kind: NoticeKind::Empty,
+            file: String::new(),
+            column: String::new(),
+            message,
+            rows: 0,
+        }));
+        Ok(send(event(Event::End(End { notices: messages::notices(notices) })))?)
+    })
+}
+
+fn event(event: Event) -> PreviewEvent {
+    PreviewEvent { event: Some(event) }
+}
+
+fn only(event: Result<PreviewEvent, Status>) -> Events<PreviewEvent> {
+    stream::iter([event]).boxed()
+}

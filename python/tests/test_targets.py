@@ -1,0 +1,111 @@
+"""Labels from later events, wherever a column of a training set is used."""
+
+import pickle
+
+import pytest
+from program import Lineate, module_of
+
+import lineate
+from lineate import Target
+
+pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+
+DEFINITIONS = """
+project: shop
+entities:
+  - {name: customer, keys: [{name: customer_id, type: int64}]}
+  - {name: branch, keys: [{name: branch_id, type: int64}]}
+views:
+  - {name: profiles, entity: customer, event_time: at, features: [{name: age, type: int64}]}
+  - name: purchases
+    entity: customer
+    event_time: at
+    created_time: known
+    identity: []
+    features: [{name: branch_id, type: int64}]
+  - {name: stats, entity: customer, events: purchases, aggregates: [{name: trips, count: "*", over: [7d]}]}
+  - {name: sales, entity: branch, events: purchases, aggregates: [{name: sold, count: "*", over: [7d]}]}
+services:
+  - {name: churn, features: [profiles.age]}
+"""
+TRIPS = {"trips": Target("stats.trips_7d", after="7d")}
+
+
+def day(number):
+    return f"2024-03-{number:02}T00:00:00Z"
+
+
+def purchases(*events):
+    """All become known long after the labels."""
+    return [{"customer_id": who, "at": day(at), "known": day(30), "branch_id": where} for who, at, where in events]
+
+
+LABELS = [
+    {"customer_id": who, "branch_id": where, "event_timestamp": day(at)}
+    for who, where, at in [(7, 1, 1), (8, 2, 1), (7, 1, 8), (8, 1, 9)]
+]
+
+
+@pytest.fixture
+def shop(opened):
+    opened.apply(DEFINITIONS, quiet=True)
+    opened.ingest("profiles", [{"customer_id": who, "at": day(1), "age": 30 + who} for who in (7, 8)])
+    return opened
+
+
+def column(made, name):
+    return made.to_arrow()[name].to_pylist()
+
+
+def test_a_target_is_a_label_with_the_lineage_of_a_feature(shop, tmp_path, capsys):
+    program = Lineate(tmp_path, ("--addr", shop.address))
+    # The first event is exactly at the time of a label, and the third exactly seven days later.
+    load = shop.ingest("purchases", purchases((7, 1, 1), (7, 5, 2), (7, 8, 1), (8, 2, 2)))
+    assert (load, load.node, load.view, load.already_loaded) == (4, "load:l2", "purchases@v1", False)
+    assert pickle.loads(pickle.dumps(load)).node == load.node and repr(load) == "4"
+    targets = TRIPS | {"sold": Target("sales.sold_7d", after="7d")}
+    with pytest.warns(lineate.DataWarning) as said:
+        made = shop.training_set(LABELS, "churn", targets=targets, complete_until=day(15), split="time:2024-03-05")
+    assert any("`trips`: null for 1 of 4 labels" in str(one.message) for one in said)
+    assert list(made.columns)[3:] == ["trips", "sold", "split", "profiles__age"] and made.features == ["profiles__age"]
+    assert (column(made, "trips"), column(made, "sold")) == ([2, 1, 1, None], [1, 2, 1, None])
+    assert made.targets["trips"] == Target("stats@v1.trips_7d", after="7d")
+    assert column(shop.sql("SELECT sum(trips) AS total FROM churn__dataset"), "total") == [4]
+
+    model = shop.register_model("stays", datasets=[made])
+    assert shop.evaluate(model, made, [2.0, 1.0, 4.0, 0.0], label="trips").metrics["mae"] == 1.0
+    assert "load:shop/l2" in [node.title for node in shop.trace(model).nodes]
+    assert "model:shop/stays@v1" in [node.title for node in shop.trace("view:stats", down=True).nodes]
+    assert shop.withdraw(load, plan=True).models == ["model:shop/stays@v1"]
+    with pytest.raises(lineate.ConflictError, match="used by dataset:churn@v1"):
+        shop.remove("view:stats", plan=True)
+
+    program.json("dataset", "certify", "churn", "--output", "certificate")
+    leaks = module_of(tmp_path / "certificate/leaks.py")
+    assert leaks.check(leaks.Evidence((tmp_path / "certificate/evidence.cbor").read_bytes())) == 0
+    assert "trips: is a label; every value is stats.trips_7d at the later time" in capsys.readouterr().out
+
+    # The second event would only change a value that is null.
+    late = shop.ingest("purchases", purchases((8, 3, 3), (8, 10, 3)))
+    (changed,) = program.json("recall", late.node)["datasets"]
+    assert (changed["changed"], changed["columns"]) == (1, [{"name": "trips", "changed": 1}])
+    assert made.verify().verified
+    again = shop.training_set(LABELS, "churn", targets=TRIPS)
+    assert column(again, "trips") == [2, 2, 1, 1]
+    assert any("sales@v1.sold_7d after 7d" in one.left for one in shop.diff(made, again).differences)
+
+    # Only a target has this entity.
+    program.json("erase", "--entity", "branch=2", "--order", "case 7", "--yes")
+    assert column(shop.dataset("churn@v1"), "branch_id") == [1, 1, 1]
+
+
+def test_a_wrong_target_is_refused_and_nothing_is_recorded(shop):
+    for options, why in [
+        ({"targets": {"x": Target("stats.trips_8d", after="7d")}}, "did you mean `trips_7d`"),
+        ({"targets": {"x": Target("trips_7d", after="7d")}}, "write VIEW.FEATURE"),
+        ({"targets": {"branch_id": TRIPS["trips"]}}, "branch_id"),
+        ({"targets": TRIPS, "complete_until": "2999-01-01"}, "choose an earlier time for `complete_until`"),
+    ]:
+        with pytest.raises(lineate.InvalidError, match=why):
+            shop.training_set(LABELS, "churn", **options)
+    assert shop.datasets() == []
