@@ -251,3 +251,17 @@ def test_avro_of_two_schemas_arrives_over_tls_for_a_user_without_groups(world):
     found = world.rows(f"SELECT id, paid_at, amount FROM {topic}__history WHERE kafka_offset = 3")
     assert found == [(1, DAY, 12.5)]
     assert world.rows(f"SELECT payload, payload_bytes, error FROM {topic}_rejected ORDER BY place") == rejected[::2]
+
+
+def test_messages_without_any_feature_fail_the_check_until_one_has_a_value(world):
+    topic = world.broker.topic()
+    misnamed = json.dumps({"id": 1, "paid_at": DAY.isoformat(), "sum": 1.5})
+    world.follow(topic)
+    for message, state in [(misnamed, "failed"), (payment(2), "passed"), (misnamed, "passed")]:
+        world.send(topic, [message])
+        world.wait(topic)
+        # A new task knows nothing but what is stored.
+        world.store.pause_source(topic)
+        world.store.resume_source(topic)
+        world.wait(topic)
+        assert world.store.check(f"source:{topic}").results[0].state == state

@@ -11,7 +11,7 @@ use super::SourceWriter;
 use crate::{
     Result,
     api::Messages,
-    write::{Converted, RejectedChange},
+    write::{Converted, Rejected},
 };
 
 /// A backlog costs nothing while it is in its topic. So batches of at least this size wait for sealing long before pushes do.
@@ -26,7 +26,8 @@ const SEALING_POLL: Duration = Duration::from_millis(5);
 pub struct ConvertedBatch {
     /// For each version.
     rows: Vec<RecordBatch>,
-    rejected: Vec<RejectedChange>,
+    /// The other messages, with their positions.
+    rejected: Vec<(usize, Rejected)>,
 }
 
 impl SourceWriter<'_> {
@@ -41,7 +42,7 @@ impl SourceWriter<'_> {
                 one.envelope.place = format!("{topic}/{partition}/{offset}");
             }
         }
-        Ok(ConvertedBatch { rows, rejected: self.additions(rejected) })
+        Ok(ConvertedBatch { rows, rejected })
     }
 
     /// Commits messages as streamed rows, with a step. Returns false if they are too large for one command. Then nothing was committed.
@@ -49,12 +50,18 @@ impl SourceWriter<'_> {
     /// # Errors
     /// The step is outdated, the disk is full, or this node does not lead.
     pub async fn write(&mut self, batch: ConvertedBatch, step: SourceStep) -> Result<bool> {
-        let ConvertedBatch { rows, rejected } = batch;
+        let ConvertedBatch { rows, mut rejected } = batch;
         let (bytes, since) = (rows.iter().map(batch_bytes).sum::<usize>(), Instant::now());
         while bytes >= BACKLOG_BYTES && self.is_sealing_behind() && since.elapsed() < SEALING_WAIT {
             sleep(SEALING_POLL).await;
         }
-        self.write_rows(rows, &rejected, step).await
+        // The batch before can have been committed since the conversion. A retry would take its rows for corrections.
+        let now = self.node.time().now();
+        for (_, one) in &mut rejected {
+            one.rejected_at = now;
+        }
+        let additions = self.additions(rejected);
+        self.write_rows(rows, &additions, step).await
     }
 
     fn is_sealing_behind(&self) -> bool {

@@ -1,6 +1,8 @@
 //! Commits what sources have read, and says how far they are (`docs/design/sources.md`). `lineate-sources` runs their tasks. Internal.
 
 mod advice;
+mod batches;
+mod decoding;
 mod empty_rows;
 mod leader;
 mod rejected;
@@ -22,6 +24,7 @@ use crate::{
     api::{ForeignName, SourceState, SourceStatus},
 };
 pub use crate::{work::sources::Observation, write::SourceFile};
+pub use batches::ConvertedBatch;
 pub use retry::Retried;
 pub use spool::SpooledRows;
 pub use writer::{FileOutcome, RejectedFile, SourceWriter};

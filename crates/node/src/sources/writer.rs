@@ -33,6 +33,7 @@ const NOTICES: usize = 16;
 const MODIFICATION_TIMES: Range<i64> = 0..253_402_300_800_000_000;
 
 /// Commits the steps of a source from a stored position on. After any error it is unknown what was committed, and another one is needed.
+#[derive(Clone)]
 pub struct SourceWriter<'a> {
     pub(super) node: &'a Node,
     /// As it was when this was opened, with the number of the last step since.
@@ -158,15 +159,6 @@ impl<'a> SourceWriter<'a> {
         self.node.sources().step(&system(), (project, &source.view), self.next(step), None).await?;
         self.stored.number += 1;
         Ok(())
-    }
-
-    /// Commits messages as streamed rows, with a step. Returns false if they are too large for one command. Then nothing was committed.
-    ///
-    /// # Errors
-    /// The step is outdated, the disk is full, or this node does not lead.
-    pub async fn write(&mut self, messages: Vec<Messages>, step: SourceStep) -> Result<bool> {
-        let Converted { rows, rejected, .. } = self.convert(messages).await?;
-        self.write_rows(rows, &self.additions(rejected), step).await
     }
 
     /// Loads files, and commits what became of others, with a step.
