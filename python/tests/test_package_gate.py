@@ -81,6 +81,8 @@ def test_wrong_outputs_say_what_is_right(store, holdout):
     parts = store.training_set(holdout.iloc[:, :3], "churn", name="parts", mode="event", split="key:80,20")
     with pytest.raises(lineate.InvalidError, match="more outputs than the .* rows of the part `test` of parts@v1"):
         store.evaluate(model, parts.split("test"), scores, label="churned")
+    with pytest.raises(lineate.InvalidError, match="puts rows of one `usage__region` into different parts"):
+        store.evaluate(model, parts.split("test"), scores, label="churned", group="usage__region")
 
 
 def test_several_classes_have_the_macro_averages_of_scikit_learn(store, holdout):

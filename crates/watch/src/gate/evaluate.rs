@@ -28,6 +28,7 @@ use lineate_training::DatasetRequest;
 use lineate_types::{Name, NodeRef, Principal, VersionedName, limits};
 
 use super::{
+    groups::check_uncut,
     scored::{ALL_ROWS, MOST_ROWS, Scored},
     test_rows::{self, TestRows, position_of},
 };
@@ -110,6 +111,7 @@ pub async fn evaluate_with(
     let (reader, set, name, asked) = (node.clone(), test.clone(), label.clone(), options.clone());
     let (rows, outputs) = blocking(move || {
         let rows = TestRows::new(&reader, &set, asked.split.as_deref())?;
+        asked.group.iter().try_for_each(|group| check_uncut(&rows, group))?;
         let outputs = checked_outputs(&rows, &name, &asked, &ForeignFile::open_as(upload.path(), &path)?)?;
         Ok((rows, outputs))
     })

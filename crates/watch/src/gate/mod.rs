@@ -22,8 +22,9 @@ use serde::{Deserialize, Serialize};
 
 pub use self::evaluate::{EvaluationOptions, EvaluationRequest, evaluate, evaluate_with};
 use self::{
+    groups::check_uncut,
     scored::{ALL_ROWS, Scored},
-    test_rows::{check_part, position_of},
+    test_rows::{TestRows, check_part, position_of},
 };
 use crate::{CheckResult, Finding, Result, State, models};
 
@@ -179,6 +180,9 @@ fn judge_outputs(
     let test = node.records().dataset(&model.draft.project, &wanted)?;
     [&gate.label].into_iter().chain(&gate.group).try_for_each(|name| position_of(&test, name).map(drop))?;
     gate.split.iter().try_for_each(|part| check_part(&test, part))?;
+    if let (Some(part), Some(group)) = (&gate.split, &gate.group) {
+        check_uncut(&TestRows::new(node, &test, Some(part.as_str()))?, group)?;
+    }
     let tested = test_rows::title(&test, gate.split.as_deref());
     let withdrawn = withdrawals_behind(node.meta(), test.record);
     warnings.extend(withdrawn.iter().map(|input| format!("the test set was {}", made_from(input))));
@@ -252,9 +256,12 @@ fn judge_outputs(
     if is_needed && current.is_none() {
         *passed += "; no other version has the alias, so expectations with `current` do not apply";
     }
-    // A version names the whole set, also if it learned only from another part.
-    if gate.split.is_none() && models::training_sets(&node.meta().read(), model).contains(&test.record) {
+    if models::training_sets(&node.meta().read(), model).contains(&test.record) {
         *passed += "; the version was trained on this set, so its metrics flatter it";
+        // A version names the whole set, also if it learned only from another part.
+        if let Some(part) = &gate.split {
+            *passed += &format!(", unless its training left out the part `{part}`");
+        }
     }
     Ok(())
 }

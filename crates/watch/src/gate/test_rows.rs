@@ -35,6 +35,12 @@ impl TestRows {
         Ok(Self { chosen: Some(BooleanArray::new(chosen.finish(), None)), ..all })
     }
 
+    /// The rows of the other parts. `None` if these are all rows.
+    pub(super) fn others(&self) -> Option<Self> {
+        let unchosen = BooleanArray::new(!self.chosen.as_ref()?.values(), None);
+        Some(Self { node: self.node.clone(), set: self.set.clone(), chosen: Some(unchosen) })
+    }
+
     pub(super) fn count(&self) -> u64 {
         self.chosen.as_ref().map_or(self.set.draft.rows, |chosen| chosen.true_count() as u64)
     }

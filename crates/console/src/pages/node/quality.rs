@@ -78,7 +78,9 @@ pub(super) fn evaluations(model: &Model) -> Option<Section> {
     let metrics: BTreeSet<&str> =
         model.evaluations.iter().flat_map(|one| one.metrics.keys()).map(String::as_str).collect();
     let row = |one: &Evaluation| {
-        let test = Cell::node(&format!("dataset:{}", one.test)).below(&format!("predicts {}", one.label));
+        let part = if one.split.is_empty() { String::new() } else { format!("part {}: ", one.split) };
+        let ranked = if one.group.is_empty() { String::new() } else { format!(" within each {}", one.group) };
+        let test = Cell::node(&format!("dataset:{}", one.test)).below(&format!("{part}predicts {}{ranked}", one.label));
         let value =
             |name: &&str| one.metrics.get(*name).map(|value| words::rounded(*value)).unwrap_or_default();
         let time = Cell::time(TimestampUs(one.commit_time_us)).to(links::node(&one.record));
