@@ -30,6 +30,7 @@ pub(super) fn actor(counted: &Counted, keys: &[usize], named: &[usize]) -> Optio
         counted.entities(&[*at]) >= LEAST_ACTORS
             && 2 * counted.entities(&both) > counted.rows() as u64
             && is_irregular(counted, &[*at])
+            && (keys.contains(at) || !is_attribute(counted, keys, &both))
     })
 }
 
@@ -64,6 +65,12 @@ pub(super) fn identity(
         () if has_created_time => (are_events && !added.is_empty()).then_some(Identity::Columns(added)),
         () => are_events.then_some(Identity::Row),
     }
+}
+
+/// Whether `keys` recur, and mostly with the same value in the column that `both` adds, as a customer does with a country.
+fn is_attribute(counted: &Counted, keys: &[usize], both: &[usize]) -> bool {
+    let unchanged = counted.gaps(both).len();
+    unchanged >= LEAST_GAPS && 2 * unchanged > counted.gaps(keys).len()
 }
 
 /// Whether keys have several rows, at times of day, and with long and short gaps between them. Measurements have one usual gap.

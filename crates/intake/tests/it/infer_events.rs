@@ -60,6 +60,9 @@ fn measurements_and_corrections_are_no_events() {
     assert_eq!(found(&[], "store_id,timestamp,product_id,stock", stock), "store_id+product_id: none");
     let corrected = |row: usize| format!("{},2024-02-0{}T00:00:00Z,{row}.5", visit(row / 2), 1 + row % 2);
     assert_eq!(found(&[], "user_id,timestamp,created_at,score", corrected), "user_id: none");
+    // A third of 450 customers have a second row, and none has moved.
+    let changed = |row: usize| format!("{},{}", visit(row), row % 450);
+    assert_eq!(found(&[], "country_code,timestamp,customer_id", changed), "customer_id: none");
 }
 
 /// The type of the last column.
