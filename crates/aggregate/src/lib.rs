@@ -5,6 +5,7 @@
 //!
 //! Deliberately absent: reading rows and evaluating expressions (see `lineate-replica`), clocks and randomness.
 
+mod category;
 mod error;
 mod exact;
 mod percentile;
@@ -13,11 +14,12 @@ mod results;
 mod sweep;
 pub mod tree;
 mod value_bytes;
+mod window;
 mod windows;
 mod words;
 
 pub use error::{Error, Result};
 pub use rank::event_rank;
 pub use results::Scalar;
-pub use sweep::{EventColumns, Slices, Sweep, Version};
+pub use sweep::{EventColumns, Part, Slices, Sweep, Version};
 pub use windows::{Input, Windows};

@@ -1,14 +1,17 @@
 //! The results of aggregates: single values, and the columns that they are collected in.
 
 use arrow::{
-    array::{ArrayData, ArrayRef, NullBufferBuilder, make_array},
+    array::{Array, ArrayData, ArrayRef, Int64Array, NullBufferBuilder, make_array},
     buffer::{BooleanBuffer, Buffer, MutableBuffer},
     datatypes::DataType as ArrowType,
 };
 use lineate_segment::schema::arrow_type;
 use lineate_types::DataType;
 
-use crate::{Error, Result};
+use crate::{
+    Error, Result,
+    category::{Category, TextBuffer},
+};
 
 /// The result of an aggregate, unless it is a list.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -31,11 +34,13 @@ pub(crate) struct ResultColumn {
     data_type: ArrowType,
     /// The bytes of a scalar.
     width: usize,
-    /// The scalars, or the values of all lists.
+    /// The single values, the values of all lists, or the keys of all maps.
     values: MutableBuffer,
-    /// Where each list starts among the values, and finally the end.
+    /// The counts of all maps.
+    counts: Vec<i64>,
+    /// Where each list or map starts among the values, and finally the end.
     list_starts: Vec<usize>,
-    /// Where the bytes of each value of a list start, and finally the end.
+    /// Where the bytes of each value start, and finally the end. Empty for scalars.
     value_starts: Vec<usize>,
     nulls: NullBufferBuilder,
 }
@@ -50,6 +55,7 @@ impl ResultColumn {
             data_type,
             width,
             values: MutableBuffer::with_capacity(rows * width),
+            counts: Vec::new(),
             list_starts: starts(),
             value_starts: starts(),
             nulls: NullBufferBuilder::new(rows),
@@ -81,25 +87,82 @@ impl ResultColumn {
         self.nulls.append(self.value_starts.len() > before);
     }
 
+    /// Appends the result of `top_k`, `mode` or `histogram`, whichever has the type of the column. Takes the values that the result
+    /// has, with their counts. Without any, it is null.
+    pub(crate) fn push_counted<'v>(&mut self, mut counted: impl Iterator<Item = (Category<'v>, u64)>) {
+        let before = self.value_starts.len();
+        match &self.data_type {
+            ArrowType::Map(..) => {
+                for (value, count) in counted {
+                    self.push_item(Category::Text(value.text(&mut TextBuffer::default())), false);
+                    self.counts.push(count as i64);
+                }
+            }
+            ArrowType::List(element) => {
+                let is_narrow = *element.data_type() == ArrowType::Int32;
+                counted.for_each(|(value, _)| self.push_item(value, is_narrow));
+            }
+            _ => return self.push_single(counted.next().map(|(value, _)| value)),
+        }
+        self.list_starts.push(self.value_starts.len() - 1);
+        self.nulls.append(self.value_starts.len() > before);
+    }
+
     /// # Errors
     /// The lists are too large, or the results do not have the type of the column.
-    pub(crate) fn finish(mut self) -> Result<ArrayRef> {
-        let column =
-            ArrayData::builder(self.data_type.clone()).len(self.nulls.len()).nulls(self.nulls.finish());
-        let ArrowType::List(element) = &self.data_type else {
-            return Ok(make_array(column.add_buffer(self.values.into()).align_buffers(true).build()?));
+    pub(crate) fn finish(self) -> Result<ArrayRef> {
+        let Self { data_type, values, counts, list_starts, value_starts, mut nulls, .. } = self;
+        let column = ArrayData::builder(data_type.clone()).len(nulls.len()).nulls(nulls.finish());
+        let items = |data_type: &ArrowType, values: MutableBuffer| -> Result<ArrayData> {
+            let items = ArrayData::builder(data_type.clone()).len(value_starts.len() - 1);
+            Ok(items.buffers(buffers(data_type, values, &value_starts)?).align_buffers(true).build()?)
         };
-        let buffers = match element.data_type() {
-            ArrowType::Boolean => {
-                vec![self.values.iter().map(|byte| *byte != 0).collect::<BooleanBuffer>().into_inner()]
+        let column = match &data_type {
+            ArrowType::List(element) => {
+                column.add_buffer(offsets(&list_starts)?).add_child_data(items(element.data_type(), values)?)
             }
-            ArrowType::Utf8 | ArrowType::Binary => vec![offsets(&self.value_starts)?, self.values.into()],
-            _ => vec![self.values.into()],
+            ArrowType::Map(entries, _) => {
+                let entries = ArrayData::builder(entries.data_type().clone()).len(counts.len());
+                let both = vec![items(&ArrowType::Utf8, values)?, Int64Array::from(counts).into_data()];
+                column.add_buffer(offsets(&list_starts)?).add_child_data(entries.child_data(both).build()?)
+            }
+            single => column.buffers(buffers(single, values, &value_starts)?),
         };
-        let values = ArrayData::builder(element.data_type().clone()).len(self.value_starts.len() - 1);
-        let values = values.buffers(buffers).align_buffers(true).build()?;
-        Ok(make_array(column.add_buffer(offsets(&self.list_starts)?).add_child_data(values).build()?))
+        Ok(make_array(column.align_buffers(true).build()?))
     }
+
+    fn push_single(&mut self, value: Option<Category<'_>>) {
+        match value {
+            // An unsigned integer keeps its bits.
+            Some(Category::Integer(integer)) => return self.push(Scalar::Integer(integer as i64)),
+            Some(other) => self.push_item(other, false),
+            None if self.width > 0 => return self.push(Scalar::Null),
+            None if self.data_type == ArrowType::Boolean => self.push_item(Category::Bool(false), false),
+            None => self.push_item(Category::Text(b""), false),
+        }
+        self.nulls.append(value.is_some());
+    }
+
+    /// Appends to the values. `is_narrow` says that integers have 32 bits.
+    #[inline]
+    fn push_item(&mut self, value: Category<'_>, is_narrow: bool) {
+        match value {
+            Category::Bool(value) => self.values.push(u8::from(value)),
+            Category::Integer(value) if is_narrow => self.values.push(value as i32),
+            Category::Integer(value) => self.values.push(value as i64),
+            Category::Text(text) => self.values.extend_from_slice(text),
+        }
+        self.value_starts.push(self.values.len());
+    }
+}
+
+/// The buffers of single values. Each boolean is given as a byte.
+fn buffers(data_type: &ArrowType, values: MutableBuffer, starts: &[usize]) -> Result<Vec<Buffer>> {
+    Ok(match data_type {
+        ArrowType::Boolean => vec![values.iter().map(|byte| *byte != 0).collect::<BooleanBuffer>().into_inner()],
+        ArrowType::Utf8 | ArrowType::Binary => vec![offsets(starts)?, values.into()],
+        _ => vec![values.into()],
+    })
 }
 
 fn offsets(starts: &[usize]) -> Result<Buffer> {

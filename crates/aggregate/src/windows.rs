@@ -2,17 +2,30 @@
 
 use arrow::{array::ArrayRef, row::Rows};
 use lineate_segment::versions::sort_keys;
-use lineate_types::{Aggregate, AggregateFunction, BucketValue, DataType, DurationUs, EventExpression};
+use lineate_types::{
+    Aggregate, AggregateFunction, BucketValue, DataType, DurationUs, EventExpression, TimestampUs,
+};
 
-use crate::{Error, Result};
+use crate::{Error, Result, exact::Decay, window::Window};
 
 /// Some aggregates, grouped by distinct input and window.
 #[derive(Debug, Clone)]
 pub struct Windows {
     inputs: Vec<Input>,
+    /// One for each input but those that break ties.
+    treatments: Vec<Treatment>,
     lengths: Vec<DurationUs>,
+    horizon: DurationUs,
     outputs: Vec<Output>,
     tie_breakers: TieBreakers,
+}
+
+/// What all aggregates of an input have in common beside its values. Aggregates that differ in this share no state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Treatment {
+    pub(crate) decay: Option<Decay>,
+    /// Whether their windows have no start.
+    pub(crate) is_lifetime: bool,
 }
 
 /// The last inputs, by which `last_k` orders the events of one time. Without any, it orders them by rank.
@@ -38,8 +51,7 @@ pub(crate) struct Output {
     pub(crate) function: AggregateFunction,
     /// A position in [`Windows::inputs`].
     pub(crate) input: usize,
-    /// A position in [`Windows::lengths`].
-    pub(crate) window: usize,
+    pub(crate) window: Window,
     /// The type of the result.
     pub(crate) data_type: DataType,
 }
@@ -48,27 +60,33 @@ impl Windows {
     /// Groups aggregates. Results have their order.
     ///
     /// # Errors
-    /// A function does not take the type of its value.
+    /// A function does not take the type of its value, or its window.
     pub fn new(aggregates: &[Aggregate]) -> Result<Self> {
         let mut lengths: Vec<DurationUs> = aggregates.iter().map(|aggregate| aggregate.window).collect();
         lengths.sort_unstable();
         lengths.dedup();
-        let (mut inputs, mut outputs) = (Vec::new(), Vec::with_capacity(aggregates.len()));
+        let (mut treated, mut outputs) = (Vec::new(), Vec::with_capacity(aggregates.len()));
         for aggregate in aggregates {
-            let Aggregate { function, value, filter, bucket, window } = aggregate.clone();
+            let Aggregate { function, value, filter, bucket, .. } = aggregate.clone();
             let input = Input { value, filter, bucket };
             let data_type = function.result_type(input.data_type());
             let data_type = data_type.ok_or_else(|| {
                 Error::Mismatch(format!("`{aggregate}` has values of type {}", input.data_type()))
             })?;
-            let input = inputs.iter().position(|known| *known == input).unwrap_or_else(|| {
-                inputs.push(input);
-                inputs.len() - 1
+            let window = Window::of(aggregate);
+            if window.offset.0 < 0 || !is_in_bounds(function, window) {
+                return Err(Error::Mismatch(format!("`{aggregate}` has a window that its function does not take")));
+            }
+            let wanted = (input, Treatment { decay: Decay::of(function), is_lifetime: window.is_lifetime });
+            let input = treated.iter().position(|known| *known == wanted).unwrap_or_else(|| {
+                treated.push(wanted);
+                treated.len() - 1
             });
-            let window = lengths.partition_point(|length| *length < window);
             outputs.push(Output { function, input, window, data_type });
         }
-        Ok(Self { inputs, lengths, outputs, tie_breakers: TieBreakers::default() })
+        let (inputs, treatments) = treated.into_iter().unzip();
+        let horizon = aggregates.iter().map(Aggregate::horizon).max().unwrap_or(DurationUs(0));
+        Ok(Self { inputs, treatments, lengths, horizon, outputs, tie_breakers: TieBreakers::default() })
     }
 
     /// Makes `last_k` order the events of one time by their `ids`, and then by the value of each `last_k` in `of_view`. These become
@@ -76,11 +94,10 @@ impl Windows {
     #[doc(hidden)]
     #[must_use]
     pub fn with_tie_breakers(mut self, ids: &[EventExpression], of_view: &[Aggregate]) -> Self {
-        let is_list = |function| matches!(function, AggregateFunction::LastK { .. });
-        if !self.outputs.iter().any(|output| is_list(output.function)) {
+        if !self.outputs.iter().any(|output| output.function.is_last_k()) {
             return self;
         }
-        let lists = of_view.iter().filter(|aggregate| is_list(aggregate.function));
+        let lists = of_view.iter().filter(|aggregate| aggregate.function.is_last_k());
         for value in ids.iter().chain(lists.filter_map(|aggregate| aggregate.value.as_ref())) {
             let input = Input { value: Some(value.clone()), filter: None, bucket: Vec::new() };
             if !self.inputs.iter().rev().take(self.tie_breakers.inputs).any(|known| *known == input) {
@@ -91,7 +108,8 @@ impl Windows {
         self
     }
 
-    /// The distinct inputs, in the order of their first aggregates. Any that break ties follow.
+    /// The inputs, in the order of their first aggregates. Any that break ties follow. One can occur again for aggregates that decay,
+    /// or whose windows have no start.
     pub fn inputs(&self) -> &[Input] {
         &self.inputs
     }
@@ -101,9 +119,39 @@ impl Windows {
         &self.lengths
     }
 
-    /// The length of the longest window.
+    /// The length of the longest window, with its offset. It is the greatest duration if a window has no start.
     pub fn longest(&self) -> DurationUs {
-        self.lengths.last().copied().unwrap_or(DurationUs(0))
+        self.outputs.iter().map(|output| output.window.reach()).max().unwrap_or(DurationUs(0))
+    }
+
+    /// Whether a window has no start.
+    #[doc(hidden)]
+    pub fn has_lifetime(&self) -> bool {
+        self.treatments.iter().any(|treatment| treatment.is_lifetime)
+    }
+
+    /// The earliest event time in any window at a time.
+    #[doc(hidden)]
+    pub fn earliest(&self, at: TimestampUs) -> TimestampUs {
+        self.outputs.iter().map(|output| output.window.start(at.0)).min().map_or(at, TimestampUs)
+    }
+
+    /// The greatest [`Aggregate::horizon`].
+    #[doc(hidden)]
+    pub fn horizon(&self) -> DurationUs {
+        self.horizon
+    }
+
+    pub(crate) fn treatment(&self, input: usize) -> Treatment {
+        *self.treatments.get(input).expect("invariant: callers pass the position of an aggregated input")
+    }
+
+    /// The aggregates of an input with their positions, in the order of their windows.
+    pub(crate) fn outputs_of(&self, input: usize) -> Vec<(usize, &Output)> {
+        let mut outputs: Vec<_> =
+            self.outputs.iter().enumerate().filter(|(_, output)| output.input == input).collect();
+        outputs.sort_by_key(|(_, output)| output.window);
+        outputs
     }
 
     /// The inputs without those that break ties.
@@ -134,5 +182,16 @@ impl Input {
     /// The type of its column.
     pub fn data_type(&self) -> &DataType {
         self.value.as_ref().map_or(&DataType::Bool, |value| &value.data_type)
+    }
+}
+
+/// Whether the state of a function is bounded for a window, which summaries and decayed sums rely on.
+fn is_in_bounds(function: AggregateFunction, window: Window) -> bool {
+    match function.half_life() {
+        _ if window.is_lifetime => function.takes_lifetime(),
+        Some(DurationUs(half_life)) => {
+            half_life > 0 && window.length.0 <= half_life.saturating_mul(AggregateFunction::HALF_LIVES)
+        }
+        None => true,
     }
 }

@@ -38,4 +38,4 @@ pub use keys::LookupKeys;
 pub use lookup::{LookupCaches, Online};
 pub use moment::Moment;
 pub use plan::LookupPlan;
-pub use table::bytes_per_event;
+pub use table::{bytes_per_event, bytes_per_key};

@@ -65,9 +65,15 @@ pub struct Aggregate {
     /// Only events with all of these values count (`for_each`).
     #[n(3)]
     pub bucket: Vec<BucketValue>,
-    /// At time T, events count whose time is at least T minus this, and before T.
+    /// The length of the window. It includes its start, and not its end. With `over_all`, this is the greatest duration.
     #[n(4)]
     pub window: DurationUs,
+    /// At time T, the window ends this long before T. `None` if it ends at T. Since level 11.
+    #[n(5)]
+    pub offset: Option<DurationUs>,
+    /// `Some(true)` if the window has no start (`over: all`), and otherwise `None`. Since level 11.
+    #[n(6)]
+    pub over_all: Option<bool>,
 }
 
 /// A function of the values in a window.
@@ -107,6 +113,44 @@ pub enum AggregateFunction {
         /// The maximum length of the list.
         #[n(0)]
         k: u32,
+    },
+    /// A list of the most frequent values. Of equally frequent ones, the least comes first. This and the following need level 11.
+    #[n(9)]
+    TopK {
+        /// The maximum length of the list.
+        #[n(0)]
+        k: u32,
+    },
+    /// The first value of [`Self::TopK`].
+    #[n(10)]
+    Mode,
+    /// The values of [`Self::TopK`] as text, each with the number of its events.
+    #[n(11)]
+    Histogram {
+        /// The maximum number of entries.
+        #[n(0)]
+        k: u32,
+    },
+    /// Like [`Self::LastK`], with only the latest event of each value. Floats are compared by their bits.
+    #[n(12)]
+    LastUnique {
+        /// The maximum length of the list.
+        #[n(0)]
+        k: u32,
+    },
+    /// The sum of the values, each times `2^(-age / half_life)`.
+    #[n(13)]
+    DecayedSum {
+        /// The age at which a value counts half.
+        #[n(0)]
+        half_life: DurationUs,
+    },
+    /// Like [`Self::DecayedSum`], as if each value were 1.
+    #[n(14)]
+    DecayedCount {
+        /// The age at which a value counts half.
+        #[n(0)]
+        half_life: DurationUs,
     },
 }
 
@@ -148,25 +192,94 @@ impl Aggregates {
     pub fn longest_window(&self) -> DurationUs {
         self.features.iter().map(|feature| feature.window).max().unwrap_or(DurationUs(0))
     }
+
+    /// The greatest [`Aggregate::reach`]. `None` means forever.
+    pub fn reach(&self) -> Option<DurationUs> {
+        self.features.iter().try_fold(DurationUs(0), |longest, feature| Some(longest.max(feature.reach()?)))
+    }
+}
+
+impl Aggregate {
+    /// Whether its window has no start (`over: all`).
+    pub fn is_lifetime(&self) -> bool {
+        self.over_all == Some(true)
+    }
+
+    /// How long an event can count after its event time: the offset plus the window. `None` means forever.
+    pub fn reach(&self) -> Option<DurationUs> {
+        let offset = self.offset.map_or(0, |offset| offset.0);
+        (!self.is_lifetime()).then_some(DurationUs(self.window.0.saturating_add(offset)))
+    }
+
+    /// How long lookups need each single event. Without a start, older events only count as a summary. Internal.
+    #[doc(hidden)]
+    pub fn horizon(&self) -> DurationUs {
+        /// An event behind the summary has its key read again, so events that are a little late must not be.
+        const DAY: DurationUs = DurationUs(86_400_000_000);
+        self.reach().unwrap_or_else(|| self.offset.map_or(DAY, |offset| offset.max(DAY)))
+    }
+
+    /// Whether stores below level 11 cannot have it. Internal.
+    #[doc(hidden)]
+    pub fn needs_level_11(&self) -> bool {
+        use AggregateFunction::{Avg, Count, Distinct, LastK, Max, Min, Percentile, Sum, Variance};
+        let has_earlier_function = matches!(
+            self.function,
+            Count | Sum | Avg | Min | Max | Variance | Distinct | Percentile { .. } | LastK { .. }
+        );
+        !has_earlier_function || self.offset.is_some() || self.over_all.is_some()
+    }
 }
 
 impl AggregateFunction {
     /// The greatest precision of a decimal that can be summed or compared, because its digits fit into 64 bits.
     pub const DECIMAL_DIGITS: u8 = 18;
+    /// The most half-lives in a window.
+    pub const HALF_LIVES: i64 = 256;
 
     /// Its name in definitions.
     pub const fn as_str(self) -> &'static str {
         match self {
-            Self::Count => "count",
-            Self::Sum => "sum",
+            Self::Count | Self::DecayedCount { .. } => "count",
+            Self::Sum | Self::DecayedSum { .. } => "sum",
             Self::Avg => "avg",
             Self::Min => "min",
             Self::Max => "max",
             Self::Variance => "variance",
             Self::Distinct => "distinct",
             Self::Percentile { .. } => "percentile",
-            Self::LastK { .. } => "last_k",
+            Self::LastK { .. } | Self::LastUnique { .. } => "last_k",
+            Self::TopK { .. } => "top_k",
+            Self::Mode => "mode",
+            Self::Histogram { .. } => "histogram",
         }
+    }
+
+    /// The most values in its result, if that is a list or a map.
+    pub const fn k(self) -> Option<u32> {
+        match self {
+            Self::LastK { k } | Self::LastUnique { k } | Self::TopK { k } | Self::Histogram { k } => Some(k),
+            _ => None,
+        }
+    }
+
+    /// Its half-life, if values decay.
+    pub const fn half_life(self) -> Option<DurationUs> {
+        match self {
+            Self::DecayedSum { half_life } | Self::DecayedCount { half_life } => Some(half_life),
+            _ => None,
+        }
+    }
+
+    /// Whether it is `last_k`, with or without `unique`.
+    pub const fn is_last_k(self) -> bool {
+        matches!(self, Self::LastK { .. } | Self::LastUnique { .. })
+    }
+
+    /// Whether its window can be `all`. That needs a summary of any number of events that does not grow with them.
+    pub const fn takes_lifetime(self) -> bool {
+        matches!(self, Self::Count | Self::Sum | Self::Avg | Self::Variance | Self::Min | Self::Max)
+            || self.is_last_k()
     }
 
     /// Returns the type of the result for values of a type. `None` if the function does not take them.
@@ -178,14 +291,16 @@ impl AggregateFunction {
         let is_short_decimal =
             matches!(values, Decimal { precision, .. } if *precision <= Self::DECIMAL_DIGITS);
         let is_scalar = !matches!(values, List(_) | Map(_) | Struct(_) | Vector { .. });
+        let is_category = matches!(values, DataType::String | DataType::Bool | DataType::UInt64 | Int32 | Int64);
         match (self, values) {
             (Self::Count, _) => Some(Int64),
+            (Self::DecayedCount { .. }, _) => Some(Float64),
             (Self::Sum, Int32 | Int64) => Some(Int64),
             (Self::Sum, Duration) => Some(Duration),
             (Self::Sum, Decimal { scale, .. }) => {
                 is_short_decimal.then_some(Decimal { precision: 38, scale: *scale })
             }
-            (Self::Sum | Self::Avg | Self::Variance | Self::Percentile { .. }, _) => {
+            (Self::Sum | Self::DecayedSum { .. } | Self::Avg | Self::Variance | Self::Percentile { .. }, _) => {
                 is_number.then_some(Float64)
             }
             (Self::Min | Self::Max, _) => {
@@ -193,7 +308,12 @@ impl AggregateFunction {
                     .then(|| values.clone())
             }
             (Self::Distinct, _) => is_scalar.then_some(Int64),
-            (Self::LastK { .. }, _) => is_scalar.then(|| List(Box::new(values.clone()))),
+            (Self::LastK { .. } | Self::LastUnique { .. }, _) => {
+                is_scalar.then(|| List(Box::new(values.clone())))
+            }
+            (Self::TopK { .. }, _) => is_category.then(|| List(Box::new(values.clone()))),
+            (Self::Mode, _) => is_category.then(|| values.clone()),
+            (Self::Histogram { .. }, _) => is_category.then(|| Map(Box::new(Int64))),
         }
     }
 }
@@ -212,10 +332,19 @@ impl fmt::Display for Aggregate {
         write!(f, "{}({value}", self.function.as_str())?;
         match self.function {
             AggregateFunction::Percentile { millionths } => write!(f, ", {}", f64::from(millionths) / 1e6)?,
-            AggregateFunction::LastK { k } => write!(f, ", {k}")?,
-            _ => {}
+            AggregateFunction::LastUnique { k } => write!(f, ", {k}, unique")?,
+            other => other.k().map_or(Ok(()), |k| write!(f, ", {k}"))?,
         }
-        write!(f, ") over {}", self.window)?;
+        match self.is_lifetime() {
+            true => f.write_str(") over all")?,
+            false => write!(f, ") over {}", self.window)?,
+        }
+        if let Some(offset) = self.offset {
+            write!(f, " before {offset}")?;
+        }
+        if let Some(half_life) = self.function.half_life() {
+            write!(f, " with half-life {half_life}")?;
+        }
         if let Some(filter) = &self.filter {
             write!(f, " where {}", filter.text)?;
         }

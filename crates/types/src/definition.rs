@@ -219,9 +219,9 @@ impl ViewDefinition {
         of_events.or(self.copy().map(|copy| copy.of)).unwrap_or(self.history)
     }
 
-    /// How long a row can affect its features after its event time: the TTL, or the longest window. `None` means forever.
+    /// How long a row can affect its features after its event time: the TTL, or the longest window with its offset. `None` means forever.
     pub fn reach(&self) -> Option<DurationUs> {
-        self.aggregates().map(Aggregates::longest_window).or(self.ttl)
+        self.aggregates().map_or(self.ttl, Aggregates::reach)
     }
 
     /// The stored name and the type of a key, a time or a feature.

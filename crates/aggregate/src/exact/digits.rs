@@ -43,19 +43,30 @@ impl Digits {
     }
 
     pub(super) fn merge(&mut self, other: &Self) {
-        self.digits.iter_mut().zip(&other.digits).for_each(|(digit, more)| *digit += more);
+        self.merge_lowered(other, 0);
+    }
+
+    /// Adds `other * 2^-bits`. The bits must be whole digits, and so many of its lowest digits must be zero.
+    pub(super) fn merge_lowered(&mut self, other: &Self, bits: i32) {
+        let (_, kept) = other.digits.split_at((bits / BITS) as usize);
+        self.digits.iter_mut().zip(kept).for_each(|(digit, more)| *digit += more);
         self.count(other.additions + 1);
     }
 
     /// Returns the nearest float. Zero is positive.
-    pub(super) fn rounded(mut self) -> f64 {
+    pub(super) fn rounded(self) -> f64 {
+        self.rounded_times(0)
+    }
+
+    /// Returns the float that is nearest to `self * 2^scale`. Zero is positive.
+    pub(super) fn rounded_times(mut self, scale: i32) -> f64 {
         let was_negative = self.remove_sign();
         let used = self.digits.iter().rposition(|digit| *digit != 0).map_or(0, |highest| highest + 1);
         let (used, _) = self.digits.split_at(used);
         let (low, high) = used.split_at(used.len().saturating_sub(4));
         let high = high.iter().rev().fold(0, |high, digit| high << BITS | *digit as u128);
         let has_more = low.iter().any(|digit| *digit != 0);
-        let size = nearest(high | u128::from(has_more), exponent_of(low.len()));
+        let size = nearest(high | u128::from(has_more), exponent_of(low.len()) + scale);
         if was_negative { -size } else { size }
     }
 
@@ -82,11 +93,17 @@ impl Digits {
 
     /// Makes this its absolute value, with all carries done. Returns whether it was negative.
     fn remove_sign(&mut self) -> bool {
-        self.carry();
-        let is_negative = self.digits.last().is_some_and(|highest| *highest < 0);
+        let is_used = |digit: &i64| *digit != 0;
+        let Some(lowest) = self.digits.iter().position(is_used) else { return false };
+        let highest = self.digits.iter().rposition(is_used).unwrap_or(lowest);
+        // Few digits are in use. The one above them takes the last carry.
+        let used = self.digits.get_mut(lowest..DIGITS.min(highest + 2));
+        let used = used.expect("invariant: both positions were found in the digits");
+        carry(used);
+        let is_negative = used.last().is_some_and(|highest| *highest < 0);
         if is_negative {
-            self.digits.iter_mut().for_each(|digit| *digit = -*digit);
-            self.carry();
+            used.iter_mut().for_each(|digit| *digit = -*digit);
+            carry(used);
         }
         is_negative
     }
@@ -98,17 +115,21 @@ impl Digits {
         }
     }
 
-    /// Reduces each digit to its bits, except the highest, which has the sign.
     fn carry(&mut self) {
-        let [lower @ .., highest] = &mut self.digits;
-        let mut carried = 0;
-        for digit in lower {
-            let sum = *digit + carried;
-            (*digit, carried) = (sum & MASK, sum >> BITS);
-        }
-        *highest += carried;
+        carry(&mut self.digits);
         self.additions = 0;
     }
+}
+
+/// Reduces each digit to its bits, except the highest, which has the sign.
+fn carry(digits: &mut [i64]) {
+    let [lower @ .., highest] = digits else { return };
+    let mut carried = 0;
+    for digit in lower {
+        let sum = *digit + carried;
+        (*digit, carried) = (sum & MASK, sum >> BITS);
+    }
+    *highest += carried;
 }
 
 fn exponent_of(position: usize) -> i32 {

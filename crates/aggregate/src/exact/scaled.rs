@@ -2,7 +2,7 @@
 
 use arrow::datatypes::i256;
 
-use super::digits::Digits;
+use super::{digits::Digits, rounding::nearest};
 
 /// A signed integer.
 pub(super) trait Whole: Copy + Default + PartialEq {
@@ -52,6 +52,18 @@ impl<W: Whole> Scaled<W> {
         let mut digits = self.overflow.as_deref().cloned().unwrap_or_default();
         self.whole.add_to(&mut digits, self.exponent);
         digits
+    }
+}
+
+impl Scaled<i128> {
+    /// Returns the float that is nearest to `self * 2^scale`. Zero is positive.
+    #[inline]
+    pub(super) fn rounded(&self, scale: i32) -> f64 {
+        if self.overflow.is_some() {
+            return self.digits().rounded_times(scale);
+        }
+        let size = nearest(self.whole.unsigned_abs(), self.exponent + scale);
+        if self.whole < 0 { -size } else { size }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use lineate_types::DataType;
 
-use super::{rounding::nearest, scaled::Scaled};
+use super::scaled::Scaled;
 use crate::Scalar;
 
 /// A value that can be summed.
@@ -113,20 +113,21 @@ impl Sum {
         self.infinities.as_deref().is_none_or(|counts| *counts == [0, 0])
     }
 
+    /// The sum, if a number is infinite or NaN.
+    #[inline]
+    pub(super) fn not_finite(&self) -> Option<f64> {
+        match self.infinities.as_deref()? {
+            [0, 0] => None,
+            [_, 0] => Some(f64::INFINITY),
+            [0, _] => Some(f64::NEG_INFINITY),
+            _ => Some(f64::NAN),
+        }
+    }
+
     /// Returns the nearest float. Zero is positive.
     #[inline]
     fn rounded(&self) -> f64 {
-        match self.infinities.as_deref() {
-            None | Some([0, 0]) => {}
-            Some([_, 0]) => return f64::INFINITY,
-            Some([0, _]) => return f64::NEG_INFINITY,
-            Some(_) => return f64::NAN,
-        }
-        let Scaled { whole, exponent, overflow: None } = self.finite else {
-            return self.finite.digits().rounded();
-        };
-        let size = nearest(whole.unsigned_abs(), exponent);
-        if whole < 0 { -size } else { size }
+        self.not_finite().unwrap_or_else(|| self.finite.rounded(0))
     }
 
     #[inline(always)]

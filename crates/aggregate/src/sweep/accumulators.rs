@@ -1,6 +1,6 @@
 //! What a sliding window keeps about the values in it.
 
-use crate::exact::{Number, Squares, Sum};
+use crate::exact::{DecayedSum, Number, Squares, Sum, Term};
 
 /// Values can be added, and subtracted again.
 pub(super) trait Accumulator {
@@ -93,10 +93,28 @@ impl<F: Fn(i64) -> Number, const SQUARES: bool> Accumulator for Sums<F, SQUARES>
     }
 }
 
+impl Accumulator for DecayedSum {
+    type Value = Term;
+
+    #[inline]
+    fn add(&mut self, term: Term) {
+        self.add_term(term);
+    }
+
+    #[inline]
+    fn subtract(&mut self, term: Term) {
+        self.subtract_term(term);
+    }
+
+    fn clear(&mut self, _: impl Iterator<Item = Term>) {
+        *self = Self::default();
+    }
+}
+
 impl DistinctValues {
-    /// Makes room for some numbers. It must be empty.
-    pub(super) fn resize(&mut self, numbers: usize) {
-        self.counts.resize(numbers, 0);
+    /// Makes room for some numbers.
+    pub(super) fn grow(&mut self, numbers: usize) {
+        self.counts.resize(numbers.max(self.counts.len()), 0);
     }
 
     #[inline]

@@ -9,10 +9,16 @@ use arrow::{
 };
 use foldhash::HashMap;
 use lineate_segment::{schema::arrow_type, versions::EventIds};
-use lineate_types::AggregateFunction::{Avg, Distinct, LastK, Max, Min, Percentile, Sum, Variance};
+use lineate_types::{
+    AggregateFunction::{
+        self, Avg, DecayedSum, Distinct, LastUnique, Max, Min, Percentile, Sum, Variance,
+    },
+    DataType,
+};
 
 use crate::{
     Error, Result, Windows,
+    category::{Category, counted_values},
     percentile::bin_of,
     value_bytes::ValueBytes,
     words::{WordType, words_of},
@@ -32,12 +38,21 @@ pub(super) struct InputColumn {
     /// Null where an event is skipped.
     pub(super) nulls: Option<NullBuffer>,
     pub(super) words: Option<(WordType, ScalarBuffer<i64>)>,
-    /// For `last_k`.
+    /// For `last_k`, and for the dictionary.
     pub(super) bytes: Option<ValueBytes>,
-    /// For `distinct`: the number of the value of each row, and how many numbers there are.
-    pub(super) numbers: Option<(Vec<u32>, usize)>,
+    /// For `distinct`, `unique`, `top_k`, `mode` and `histogram`.
+    pub(super) dictionary: Option<Dictionary>,
     /// For percentiles: the position of the bin of each row, and the bins in ascending order.
     pub(super) bins: Option<(Vec<u32>, Vec<i64>)>,
+}
+
+/// The distinct values of a column, numbered from zero. If they are counted, the numbers have the order of the values.
+#[derive(Debug)]
+pub(super) struct Dictionary {
+    /// The number of the value of each row.
+    pub(super) numbers: Vec<u32>,
+    /// For each number, a row with its value.
+    pub(super) rows: Vec<u32>,
 }
 
 impl EventColumns {
@@ -57,54 +72,80 @@ impl EventColumns {
         let ids = ids.map(EventIds::of).transpose().map_err(|cause| Error::Mismatch(cause.to_string()))?;
         let inputs =
             windows.aggregated_inputs().iter().zip(inputs).enumerate().map(|(position, (input, column))| {
-                InputColumn::of(windows, position, WordType::of(input.data_type()), column)
+                InputColumn::of(windows, position, input.data_type(), column)
             });
         Ok(Self { inputs: inputs.collect::<Result<_>>()?, ids, tie_breakers })
     }
 }
 
 impl InputColumn {
-    fn of(windows: &Windows, input: usize, word_type: Option<WordType>, column: &dyn Array) -> Result<Self> {
+    fn of(windows: &Windows, input: usize, data_type: &DataType, column: &dyn Array) -> Result<Self> {
         let functions =
             || windows.outputs().iter().filter(|output| output.input == input).map(|output| output.function);
-        let has_words = functions()
-            .any(|function| matches!(function, Sum | Avg | Variance | Min | Max | Percentile { .. }));
+        let has_words = functions().any(|function| {
+            matches!(function, Sum | DecayedSum { .. } | Avg | Variance | Min | Max | Percentile { .. })
+        });
+        let word_type = WordType::of(data_type);
         let words = word_type.filter(|_| has_words).zip(has_words.then(|| words_of(column)).transpose()?);
-        let has_bytes = functions().any(|function| matches!(function, Distinct | LastK { .. }));
+        let is_counted = functions().any(|function| counted_values(function).is_some());
+        let has_numbers = is_counted || functions().any(|function| matches!(function, Distinct | LastUnique { .. }));
+        let has_bytes = has_numbers || functions().any(AggregateFunction::is_last_k);
         let bytes = has_bytes.then(|| ValueBytes::of(column)).transpose()?;
-        let numbers =
-            bytes.as_ref().filter(|_| functions().any(|function| function == Distinct)).map(|bytes| {
-                let (numbers, distinct) = numbered((0..column.len()).map(|row| bytes.get(row)));
-                (numbers, distinct.len())
-            });
+        let dictionary = bytes.as_ref().filter(|_| has_numbers).map(|bytes| {
+            let dictionary = Dictionary::of((0..column.len()).map(|row| bytes.get(row)));
+            match is_counted {
+                true => dictionary.sorted_by(|row| Category::of(data_type, bytes.get(row))),
+                false => dictionary,
+            }
+        });
         let has_bins = functions().any(|function| matches!(function, Percentile { .. }));
         let bins = words.as_ref().filter(|_| has_bins).map(|(word_type, words)| bins(*word_type, words));
         let nulls = column.nulls().filter(|nulls| nulls.null_count() > 0).cloned();
-        Ok(Self { nulls, words, bytes, numbers, bins })
+        Ok(Self { nulls, words, bytes, dictionary, bins })
     }
 }
+
+impl Dictionary {
+    /// Numbers values in the order in which they first occur.
+    fn of<T: Eq + Hash>(values: impl Iterator<Item = T>) -> Self {
+        let (mut known, mut rows) = (HashMap::default(), Vec::new());
+        let number_of = |(value, row): (T, u32)| {
+            *known.entry(value).or_insert_with(|| {
+                rows.push(row);
+                rows.len() as u32 - 1
+            })
+        };
+        let numbers = values.zip(0..).map(number_of).collect();
+        Self { numbers, rows }
+    }
+
+    /// Numbers them in ascending order instead, given the value of a row.
+    fn sorted_by<T: Ord>(mut self, value: impl Fn(usize) -> T) -> Self {
+        self.rows.sort_by_cached_key(|row| value(*row as usize));
+        let mut new_numbers = vec![0; self.rows.len()];
+        for (row, new) in self.rows.iter().zip(0..) {
+            let old = *self.numbers.get(*row as usize).expect(NUMBERED);
+            *new_numbers.get_mut(old as usize).expect(NUMBERED) = new;
+        }
+        for number in &mut self.numbers {
+            *number = *new_numbers.get(*number as usize).expect(NUMBERED);
+        }
+        self
+    }
+
+    /// A row with the value of a number.
+    #[inline]
+    pub(super) fn row(&self, number: u32) -> u32 {
+        *self.rows.get(number as usize).expect(NUMBERED)
+    }
+}
+
+const NUMBERED: &str = "invariant: each row has a number, and each number has a row";
 
 /// Returns the position of the bin of each word, and the distinct bins in ascending order.
 fn bins(word_type: WordType, words: &[i64]) -> (Vec<u32>, Vec<i64>) {
-    let (mut numbers, distinct) = numbered(words.iter().map(|word| bin_of(word_type.float(*word))));
-    let mut sorted = distinct.clone();
-    sorted.sort_unstable();
-    let positions: Vec<usize> =
-        distinct.iter().map(|bin| sorted.partition_point(|other| other < bin)).collect();
-    for number in &mut numbers {
-        *number = *positions.get(*number as usize).expect("invariant: each number has a bin") as u32;
-    }
-    (numbers, sorted)
-}
-
-/// Returns the number of each value, and the distinct values in the order of their numbers.
-fn numbered<T: Copy + Eq + Hash>(values: impl Iterator<Item = T>) -> (Vec<u32>, Vec<T>) {
-    let (mut numbers, mut distinct) = (HashMap::default(), Vec::new());
-    let number_of = |value: T| {
-        *numbers.entry(value).or_insert_with(|| {
-            distinct.push(value);
-            distinct.len() as u32 - 1
-        })
-    };
-    (values.map(number_of).collect(), distinct)
+    let bin = |word: &i64| bin_of(word_type.float(*word));
+    let bin_in = |row: usize| bin(words.get(row).expect(NUMBERED));
+    let Dictionary { numbers, rows } = Dictionary::of(words.iter().map(bin)).sorted_by(bin_in);
+    (numbers, rows.iter().map(|row| bin_in(*row as usize)).collect())
 }

@@ -1,21 +1,26 @@
 //! Computes all aggregates of one input, one function and window at a time. So each inner loop does one thing.
 
+use std::{mem, ops::Range};
+
 use lineate_types::{
-    AggregateFunction::{self, Avg, Count, Distinct, LastK, Max, Min, Percentile, Sum, Variance},
-    DataType, DurationUs,
+    AggregateFunction::{self, Avg, Count, Distinct, Max, Min, Percentile, Sum, Variance},
+    DataType,
 };
 
 use super::{
-    columns::InputColumn,
-    max_tree::NONE,
+    columns::{Dictionary, InputColumn},
     partials::Partials,
     windows::{Buffers, LabelWindows},
 };
 use crate::{
-    Scalar, Windows, exact,
+    Input, Scalar, Windows,
+    category::{Category, counted_values},
+    exact::{self, Decay},
     percentile::{rank_of, value_of},
     results::ResultColumn,
     value_bytes::ValueBytes,
+    window::Window,
+    windows::{Output, Treatment},
     words::WordType,
 };
 
@@ -25,50 +30,65 @@ const EXTREMES: [(AggregateFunction, i64); 2] = [(Max, 0), (Min, -1)];
 /// The aggregates of an input.
 #[derive(Debug)]
 pub(super) struct InputSweep {
-    word_type: Option<WordType>,
-    /// From the shortest.
+    pub(super) treatment: Treatment,
+    data_type: DataType,
+    /// In ascending order.
     windows: Vec<LabelWindows>,
     /// One for each of `windows`.
     aggregates: Vec<Aggregates>,
 }
 
-/// The aggregates with one length of window.
+/// The aggregates with one window.
 #[derive(Debug)]
 struct Aggregates {
     outputs: Vec<OutputColumn>,
     /// Empty unless a key is swept in slices.
     partials: Partials,
+    /// What slices add to all labels from a position on, as the state of one label.
+    lasting: Vec<(usize, Partials)>,
 }
 
+/// One aggregate with its results.
 #[derive(Debug)]
-struct OutputColumn {
+pub(super) struct OutputColumn {
     /// Its position among all aggregates.
     position: usize,
-    function: AggregateFunction,
-    data_type: DataType,
-    results: ResultColumn,
+    pub(super) function: AggregateFunction,
+    pub(super) data_type: DataType,
+    pub(super) results: ResultColumn,
 }
 
 impl InputSweep {
-    pub(super) fn new(windows: &Windows, input: usize, labels: usize) -> Self {
-        let of_length = |(window, length): (usize, &DurationUs)| {
-            let outputs = windows.outputs().iter().enumerate();
-            let outputs = outputs.filter(|(_, output)| output.input == input && output.window == window);
-            let outputs = outputs.map(|(position, output)| OutputColumn {
-                position,
+    pub(super) fn new(windows: &Windows, position: usize, input: &Input, labels: usize) -> Self {
+        let of_window = |outputs: &[(usize, &Output)]| {
+            let (_, first) = outputs.first()?;
+            let outputs = outputs.iter().map(|(position, output)| OutputColumn {
+                position: *position,
                 function: output.function,
                 data_type: output.data_type.clone(),
                 results: ResultColumn::new(&output.data_type, labels),
             });
-            (
-                LabelWindows::new(*length),
-                Aggregates { outputs: outputs.collect(), partials: Partials::default() },
-            )
+            let aggregates =
+                Aggregates { outputs: outputs.collect(), partials: Partials::default(), lasting: Vec::new() };
+            Some((LabelWindows::new(first.window), aggregates))
         };
-        let word_type = windows.inputs().get(input).and_then(|input| WordType::of(input.data_type()));
-        let lengths = windows.lengths().iter().enumerate().map(of_length);
-        let (windows, aggregates) = lengths.filter(|(_, aggregates)| !aggregates.outputs.is_empty()).unzip();
-        Self { word_type, windows, aggregates }
+        let (treatment, outputs) = (windows.treatment(position), windows.outputs_of(position));
+        let (windows, aggregates) =
+            outputs.chunk_by(|(_, a), (_, b)| a.window == b.window).filter_map(of_window).unzip();
+        Self { treatment, data_type: input.data_type().clone(), windows, aggregates }
+    }
+
+    /// Its distinct windows.
+    pub(super) fn windows(&self) -> impl Iterator<Item = Window> {
+        self.windows.iter().map(|windows| windows.window)
+    }
+
+    /// The memory for each label in slices. `None` if a function needs all events of a window at once.
+    pub(super) fn sliced_bytes(&self) -> Option<usize> {
+        let of_window = |(aggregates, window): (&Aggregates, Window)| -> Option<usize> {
+            aggregates.outputs.iter().map(|output| Partials::bytes(output.function, window)).sum()
+        };
+        self.aggregates.iter().zip(self.windows()).map(of_window).sum()
     }
 
     /// Finds the events in the windows of some labels, up to the first label for which `start` returns `None`.
@@ -76,16 +96,20 @@ impl InputSweep {
         &mut self,
         buffers: &mut Buffers,
         labels: &[i64],
-        start: impl Fn(i64, DurationUs) -> Option<i64>,
+        start: impl Fn(i64, Window) -> Option<i64>,
     ) {
         for windows in &mut self.windows {
-            let length = windows.length;
-            windows.place(buffers, labels.iter().map_while(|label| start(*label, length)));
+            let window = windows.window;
+            windows.place(buffers, labels, labels.iter().map_while(|label| start(*label, window)));
         }
     }
 
     /// Appends the results for the labels whose windows were placed.
-    pub(super) fn answer(&mut self, column: &InputColumn, buffers: &mut Buffers) {
+    pub(super) fn answer(&mut self, column: &InputColumn, labels: &[i64], buffers: &mut Buffers) {
+        if let Some(decay) = self.treatment.decay {
+            buffers.gather_terms(decay, column);
+            return self.each(|aggregates, windows| aggregates.decayed(windows, decay, labels, buffers));
+        }
         self.each(Aggregates::count);
         if let Some((word_type, words)) = &column.words {
             buffers.gather_words(words);
@@ -98,10 +122,13 @@ impl InputSweep {
                 }
             }
         }
-        if let Some((numbers, count)) = &column.numbers {
-            buffers.timeline.gather(numbers, &mut buffers.numbers);
-            buffers.distinct.resize(*count);
-            self.each(|aggregates, windows| aggregates.distinct(windows, buffers));
+        if let Some((dictionary, bytes)) = column.dictionary.as_ref().zip(column.bytes.as_ref()) {
+            buffers.timeline.gather(&dictionary.numbers, &mut buffers.numbers);
+            let category = |number: u32| Category::of(&self.data_type, bytes.get(dictionary.row(number) as usize));
+            for (aggregates, windows) in self.aggregates.iter_mut().zip(&self.windows) {
+                aggregates.distinct(windows, dictionary, buffers);
+                aggregates.frequent(windows, dictionary, category, buffers);
+            }
         }
         if let Some((positions, bins)) = &column.bins {
             buffers.timeline.gather(positions, &mut buffers.numbers);
@@ -109,20 +136,26 @@ impl InputSweep {
             self.each(|aggregates, windows| aggregates.percentiles(windows, bins, buffers));
         }
         if let Some(bytes) = &column.bytes {
-            self.each(|aggregates, windows| aggregates.last_values(windows, bytes, buffers));
+            self.each(|aggregates, windows| aggregates.last_values(windows, column, bytes, buffers));
         }
     }
 
     /// Prepares for slices of events.
     pub(super) fn begin_slices(&mut self, labels: usize) {
-        for Aggregates { outputs, partials } in &mut self.aggregates {
-            *partials = Partials::new(outputs.iter().map(|output| output.function), labels);
+        for Aggregates { outputs, partials, lasting } in &mut self.aggregates {
+            *partials = Partials::new(outputs, labels);
+            lasting.clear();
         }
     }
 
     /// Adds the windows that were placed to those of the labels from `first` on.
     pub(super) fn add_slice(&mut self, first: usize, column: &InputColumn, buffers: &mut Buffers) {
+        if let Some(decay) = self.treatment.decay {
+            buffers.gather_terms(decay, column);
+            return self.each(|aggregates, windows| aggregates.partials.add_decayed(first, windows, buffers));
+        }
         self.each(|aggregates, windows| aggregates.partials.add_counts(first, windows));
+        self.each(|aggregates, windows| aggregates.partials.add_lists(first, column, windows, buffers));
         let Some((word_type, words)) = &column.words else { return };
         buffers.gather_words(words);
         self.each(|aggregates, windows| aggregates.partials.add_sums(first, *word_type, windows, buffers));
@@ -134,16 +167,30 @@ impl InputSweep {
         }
     }
 
-    /// Appends the results of all slices.
-    pub(super) fn finish_slices(&mut self) {
-        for Aggregates { outputs, partials } in &mut self.aggregates {
-            let partials = std::mem::take(partials);
-            for OutputColumn { function, data_type, results, .. } in outputs {
-                for label in 0..partials.labels() {
-                    results.push(partials.result(label, *function, data_type, self.word_type));
-                }
-            }
+    /// Adds the windows that were placed to those of some labels, and the last of them also to all later labels. There must be one.
+    pub(super) fn add_lasting_slice(&mut self, labels: Range<usize>, column: &InputColumn, buffers: &mut Buffers) {
+        let set_aside = |Aggregates { outputs, partials, .. }: &mut Aggregates| {
+            mem::replace(partials, Partials::new(outputs, labels.len()))
+        };
+        let earlier: Vec<Partials> = self.aggregates.iter_mut().map(set_aside).collect();
+        self.add_slice(0, column, buffers);
+        for (Aggregates { outputs, partials, lasting }, earlier) in self.aggregates.iter_mut().zip(earlier) {
+            let (slice, mut last) = (mem::replace(partials, earlier), Partials::new(outputs, 1));
+            labels.clone().enumerate().for_each(|(from, label)| partials.merge(label, &slice, from));
+            last.merge(0, &slice, labels.len() - 1);
+            lasting.push((labels.end, last));
         }
+    }
+
+    /// Appends the results of all slices.
+    pub(super) fn finish_slices(&mut self, labels: &[i64]) {
+        let word_type = WordType::of(&self.data_type);
+        self.each(|aggregates, windows| {
+            let partials = aggregates.take_partials(labels.len());
+            for output in &mut aggregates.outputs {
+                partials.finish(labels, windows.window, word_type, output);
+            }
+        });
     }
 
     /// The results, each with its position among all aggregates.
@@ -169,6 +216,29 @@ impl InputSweep {
 impl Aggregates {
     fn has(&self, is_wanted: impl Fn(AggregateFunction) -> bool) -> bool {
         self.outputs.iter().any(|output| is_wanted(output.function))
+    }
+
+    /// Returns the state of each label, with all that lasts.
+    fn take_partials(&mut self, labels: usize) -> Partials {
+        let (mut partials, mut lasting) = (mem::take(&mut self.partials), mem::take(&mut self.lasting));
+        lasting.sort_by_key(|(first, _)| *first);
+        let mut so_far = Partials::new(&self.outputs, 1);
+        for (position, (first, more)) in lasting.iter().enumerate() {
+            so_far.merge(0, more, 0);
+            let end = lasting.get(position + 1).map_or(labels, |(next, _)| *next);
+            (*first..end).for_each(|label| partials.merge(label, &so_far, 0));
+        }
+        partials
+    }
+
+    /// Computes decayed sums or counts. All aggregates are the same one then.
+    fn decayed(&mut self, windows: &LabelWindows, decay: Decay, labels: &[i64], buffers: &mut Buffers) {
+        let mut labels = labels.iter().copied();
+        buffers.decayed_sums(windows, |sum| {
+            let label = labels.next().expect("invariant: each window has a label");
+            let result = sum.result(decay, label, windows.window.end(label));
+            self.outputs.iter_mut().for_each(|output| output.results.push(result));
+        });
     }
 
     fn count(&mut self, windows: &LabelWindows) {
@@ -217,13 +287,37 @@ impl Aggregates {
     fn distinct(
         &mut self,
         windows: &LabelWindows,
+        dictionary: &Dictionary,
         Buffers { timeline, numbers, distinct, .. }: &mut Buffers,
     ) {
         for output in self.outputs.iter_mut().filter(|output| output.function == Distinct) {
+            distinct.grow(dictionary.rows.len());
             timeline.slide(numbers, &windows.events, distinct, |values| {
                 output.results.push(Scalar::Integer(values.distinct))
             });
         }
+    }
+
+    /// Computes `top_k`, `mode` and `histogram`. `category` returns the value of a number.
+    fn frequent<'v>(
+        &mut self,
+        windows: &LabelWindows,
+        dictionary: &Dictionary,
+        category: impl Fn(u32) -> Category<'v>,
+        Buffers { timeline, numbers, frequent, .. }: &mut Buffers,
+    ) {
+        let Some(most) = self.outputs.iter().filter_map(|output| counted_values(output.function)).max() else {
+            return;
+        };
+        frequent.grow(dictionary.rows.len());
+        timeline.slide(numbers, &windows.events, frequent, |frequent| {
+            let first = frequent.first(most);
+            for output in &mut self.outputs {
+                let Some(k) = counted_values(output.function) else { continue };
+                let counted = first.iter().take(k).map(|value| (category(value.number()), u64::from(value.score())));
+                output.results.push_counted(counted);
+            }
+        });
     }
 
     fn percentiles(
@@ -249,29 +343,14 @@ impl Aggregates {
     fn last_values(
         &mut self,
         windows: &LabelWindows,
+        column: &InputColumn,
         bytes: &ValueBytes,
-        Buffers { timeline, tree, .. }: &mut Buffers,
+        buffers: &mut Buffers,
     ) {
-        let rows = timeline.rows();
-        let value = |event: usize| Some(bytes.get(*rows.get(event)? as usize));
-        for output in &mut self.outputs {
-            let LastK { k } = output.function else { continue };
-            if !timeline.has_changes() {
-                for events in &windows.events {
-                    output.results.push_list(events.clone().rev().take(k as usize).filter_map(value));
-                }
-                continue;
-            }
-            // The word of an event is its position, so the maximum is the latest event that counts.
-            tree.build(0..rows.len() as i64, timeline.late_events());
-            for (events, changes) in windows.events.iter().zip(timeline.changes()) {
-                for change in changes {
-                    tree.set(change.event, if change.enters { change.event as i64 } else { NONE });
-                }
-                let before = |end: &usize| usize::try_from(tree.max(events.start..*end)).ok();
-                let latest_first = std::iter::successors(before(&events.end), before);
-                output.results.push_list(latest_first.take(k as usize).filter_map(value));
-            }
+        for OutputColumn { function, results, .. } in &mut self.outputs {
+            buffers.lists(*function, column, windows, |rows| {
+                results.push_list(rows.iter().rev().map(|row| bytes.get(*row as usize)))
+            });
         }
     }
 }

@@ -2,18 +2,21 @@
 //!
 //! Versions first become events, each with the labels for which it counts. A window then slides over the events, which are added when
 //! they enter it and subtracted when they leave. An event that is late, corrected or deleted also enters or leaves in the middle. If none
-//! does, all windows share running totals. So the cost is linear in events plus labels, times a logarithm for minima, maxima, percentiles
-//! and `last_k`.
+//! does, all windows share running totals. So the cost is linear in events plus labels, times a logarithm for minima, maxima, percentiles,
+//! lists and maps.
 
 mod accumulators;
 mod columns;
 mod input;
+mod leaders;
 mod max_tree;
 mod partials;
 mod slices;
 mod timeline;
 mod versions;
 mod windows;
+
+use std::ops::Range;
 
 use arrow::array::ArrayRef;
 use lineate_types::DurationUs;
@@ -23,7 +26,7 @@ pub use slices::Slices;
 pub use versions::Version;
 
 use self::{input::InputSweep, versions::Events, windows::Buffers};
-use crate::{Result, Windows};
+use crate::{Result, Windows, window::Window};
 
 /// Collects the results of some aggregates, one row for each label. Its buffers are reused from key to key.
 #[derive(Debug)]
@@ -31,29 +34,75 @@ pub struct Sweep {
     inputs: Vec<InputSweep>,
     events: Events,
     buffers: Buffers,
-    longest: DurationUs,
-    takes_slices: bool,
+    part: Part,
+    /// Covers the windows of the part. `None` if it has none.
+    cover: Option<Window>,
+}
+
+/// Some of the aggregates. Those of a large key are computed apart, so that a window without a start does not make the others read
+/// all of its events at once.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Part {
+    /// All of them.
+    Whole,
+    /// Those whose windows have a start.
+    Bounded,
+    /// The others. They can all be computed in slices.
+    Lifetime,
+}
+
+impl Part {
+    fn has(self, input: &InputSweep) -> bool {
+        self == Self::Whole || (self == Self::Lifetime) == input.treatment.is_lifetime
+    }
+
+    /// The shortest window that covers all of its windows.
+    fn cover(self, inputs: &[InputSweep]) -> Option<Window> {
+        inputs.iter().filter(|input| self.has(input)).flat_map(InputSweep::windows).reduce(Window::with)
+    }
 }
 
 impl Sweep {
     /// Begins without rows, with room for the results of some labels.
     pub fn new(windows: &Windows, labels: usize) -> Self {
-        let inputs =
-            (0..windows.aggregated_inputs().len()).map(|input| InputSweep::new(windows, input, labels));
-        Self {
-            inputs: inputs.collect(),
-            events: Events::default(),
-            buffers: Buffers::default(),
-            longest: windows.longest(),
-            takes_slices: Slices::bytes_per_label(windows).is_some(),
-        }
+        let inputs = windows.aggregated_inputs().iter().enumerate();
+        let inputs: Vec<InputSweep> =
+            inputs.map(|(position, input)| InputSweep::new(windows, position, input, labels)).collect();
+        let (part, cover) = (Part::Whole, Part::Whole.cover(&inputs));
+        Self { inputs, events: Events::default(), buffers: Buffers::default(), part, cover }
+    }
+
+    /// Only computes a part from now on. In the end, each aggregate must have got the same labels in the same order.
+    #[doc(hidden)]
+    pub fn select(&mut self, part: Part) {
+        (self.part, self.cover) = (part, part.cover(&self.inputs));
+    }
+
+    /// The part that is computed.
+    #[doc(hidden)]
+    pub fn part(&self) -> Part {
+        self.part
+    }
+
+    /// The event times in its windows for some ascending labels, and between them.
+    #[doc(hidden)]
+    #[inline]
+    pub fn reach(&self, labels: &[i64]) -> Range<i64> {
+        self.cover.map_or(0..0, |cover| cover.times(labels))
+    }
+
+    /// Like [`Slices::bytes_per_label`], for the part that is computed.
+    #[doc(hidden)]
+    pub fn sliced_bytes(&self) -> Option<usize> {
+        self.inputs.iter().filter(|input| self.part.has(input)).map(InputSweep::sliced_bytes).sum()
     }
 
     /// Appends a row for each label of one key. `versions` must be in ascending order of rank, and refer to rows of `columns`. `labels`
     /// are times in ascending order.
     ///
-    /// A window ends before its label. `start` returns its first time, given the label and its length. That is usually
-    /// [`Self::exact_start`], and must not decrease as labels get later.
+    /// A window ends before its label, less its offset. `start` returns its first time, given that end and its length. That is usually
+    /// [`Self::exact_start`], and must not decrease as labels get later. It is not asked about windows without a start.
     pub fn answer(
         &mut self,
         columns: &EventColumns,
@@ -65,14 +114,16 @@ impl Sweep {
         if let Some(tie_breakers) = &columns.tie_breakers {
             versions::break_ties(events, tie_breakers);
         }
-        let mut has_all_events = false;
-        for (input, column) in self.inputs.iter_mut().zip(&columns.inputs) {
+        let (part, mut has_all_events) = (self.part, false);
+        for (input, column) in self.inputs.iter_mut().zip(&columns.inputs).filter(|(input, _)| part.has(input)) {
             if !has_all_events || column.nulls.is_some() {
                 self.buffers.timeline.fill(events, column.nulls.as_ref(), labels);
                 has_all_events = column.nulls.is_none();
             }
-            input.place_windows(&mut self.buffers, labels, |label, length| Some(start(label, length)));
-            input.answer(column, &mut self.buffers);
+            input.place_windows(&mut self.buffers, labels, |label, window| {
+                Some(if window.is_lifetime { i64::MIN } else { start(window.end(label), window.length) })
+            });
+            input.answer(column, labels, &mut self.buffers);
         }
     }
 

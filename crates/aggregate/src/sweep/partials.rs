@@ -1,62 +1,93 @@
 //! What the slices of the events of a key have added to the windows of its labels so far.
 
-use lineate_types::{
-    AggregateFunction::{self, Avg, Count, Distinct, LastK, Max, Min, Percentile, Sum as Total, Variance},
-    DataType,
+use std::{cmp::Reverse, sync::Arc};
+
+use foldhash::{HashMap, HashSet};
+use lineate_types::AggregateFunction::{
+    self, Avg, Count, DecayedCount, DecayedSum as DecayedTotal, Distinct, Histogram, LastK, LastUnique, Max,
+    Min, Mode, Percentile, Sum as Total, TopK, Variance,
 };
 
 use super::{
+    columns::InputColumn,
+    input::OutputColumn,
     max_tree::NONE,
     windows::{Buffers, LabelWindows},
 };
 use crate::{
     Scalar,
-    exact::{Squares, Sum},
+    exact::{Decay, DecayedSum, Squares, Sum},
+    window::Window,
     words::WordType,
 };
 
 const LABEL: &str = "invariant: there is room for each label of the slices, for each function";
+/// About the memory of a value in a list, if no other list has it.
+const LISTED_BYTES: usize = size_of::<Listed>() + 32;
 
-/// The state of one input and length of window, for each label. What no function needs is empty.
+/// The state of one input and window, for each label. What no function needs is empty.
 #[derive(Debug, Default)]
 pub(super) struct Partials {
     counts: Vec<u64>,
     sums: Vec<Sum>,
     squares: Vec<Squares>,
+    decayed: Vec<DecayedSum>,
     greatest: Vec<i64>,
     /// The greatest of the inverted words.
     least: Vec<i64>,
+    /// For each distinct `last_k`, the list of each label.
+    lists: Vec<(AggregateFunction, Vec<Vec<Listed>>)>,
+}
+
+/// A value in a list.
+#[derive(Debug, Clone)]
+struct Listed {
+    /// A time in its slice.
+    slice: i64,
+    value: Arc<[u8]>,
 }
 
 impl Partials {
-    /// The most memory that a function needs for a label. `None` if its state grows with the events.
-    pub(super) const fn bytes(function: AggregateFunction) -> Option<usize> {
+    /// About the most memory that a function needs for a label. `None` if it takes a window as a whole.
+    pub(super) const fn bytes(function: AggregateFunction, window: Window) -> Option<usize> {
         let own = match function {
             Count => 0,
             Total | Avg => size_of::<Sum>(),
             Variance => size_of::<Sum>() + size_of::<Squares>(),
+            DecayedTotal { .. } | DecayedCount { .. } => size_of::<DecayedSum>(),
             Min | Max => size_of::<i64>(),
-            Distinct | Percentile { .. } | LastK { .. } => return None,
+            // Merging lists is slow, so it is left to windows that have no other bound.
+            LastK { k } | LastUnique { k } if window.is_lifetime => {
+                size_of::<Vec<Listed>>() + k as usize * LISTED_BYTES
+            }
+            LastK { .. } | LastUnique { .. } => return None,
+            Distinct | Percentile { .. } | TopK { .. } | Mode | Histogram { .. } => return None,
         };
         Some(size_of::<u64>() + own)
     }
 
     /// The state without events.
-    pub(super) fn new(functions: impl Iterator<Item = AggregateFunction> + Clone, labels: usize) -> Self {
+    pub(super) fn new(outputs: &[OutputColumn], labels: usize) -> Self {
+        let functions = || outputs.iter().map(|output| output.function);
         let room = |wanted: &[AggregateFunction]| {
-            if functions.clone().any(|function| wanted.contains(&function)) { labels } else { 0 }
+            if functions().any(|function| wanted.contains(&function)) { labels } else { 0 }
         };
+        let decays = functions().any(|function| function.half_life().is_some());
+        let mut lists: Vec<(AggregateFunction, Vec<Vec<Listed>>)> = Vec::new();
+        for function in functions().filter(|function| function.is_last_k()) {
+            if lists.iter().all(|(known, _)| *known != function) {
+                lists.push((function, vec![Vec::new(); labels]));
+            }
+        }
         Self {
             counts: vec![0; labels],
             sums: vec![Sum::default(); room(&[Total, Avg, Variance])],
             squares: vec![Squares::default(); room(&[Variance])],
+            decayed: vec![DecayedSum::default(); if decays { labels } else { 0 }],
             greatest: vec![NONE; room(&[Max])],
             least: vec![NONE; room(&[Min])],
+            lists,
         }
-    }
-
-    pub(super) fn labels(&self) -> usize {
-        self.counts.len()
     }
 
     /// Adds the counts of the windows of the labels from `first` on.
@@ -84,33 +115,113 @@ impl Partials {
         }
     }
 
+    /// Adds their decayed sums.
+    pub(super) fn add_decayed(&mut self, first: usize, windows: &LabelWindows, buffers: &mut Buffers) {
+        let mut sums = self.decayed.iter_mut().skip(first);
+        buffers.decayed_sums(windows, |sum| sums.next().expect(LABEL).merge(sum));
+    }
+
     /// Adds their maxima, which were found for `min` or `max`.
     pub(super) fn add_maxima(&mut self, first: usize, function: AggregateFunction, windows: &LabelWindows) {
         let words = if function == Min { &mut self.least } else { &mut self.greatest };
         words.iter_mut().skip(first).zip(&windows.maxima).for_each(|(word, more)| *word = *more.max(word));
     }
 
-    /// The result of a label. `word_type` is `None` if there was no slice, or events are only counted.
-    pub(super) fn result(
-        &self,
-        label: usize,
-        function: AggregateFunction,
-        data_type: &DataType,
-        word_type: Option<WordType>,
-    ) -> Scalar {
-        let count = *self.counts.get(label).expect(LABEL);
-        let sum = || self.sums.get(label).expect(LABEL);
-        let extreme = |word: i64| word_type.filter(|_| count > 0).map_or(Scalar::Null, |of| of.scalar(word));
-        match function {
-            Count => Scalar::Integer(count as i64),
-            Total => sum().total(data_type),
-            Avg => sum().average(count),
-            Variance => self.squares.get(label).expect(LABEL).variance(count, sum()),
-            Max => extreme(*self.greatest.get(label).expect(LABEL)),
-            Min => extreme(!*self.least.get(label).expect(LABEL)),
-            Distinct | Percentile { .. } | LastK { .. } => {
-                unreachable!("invariant: `Slices::new` refuses these functions")
-            }
+    /// Adds their lists.
+    pub(super) fn add_lists(
+        &mut self,
+        first: usize,
+        column: &InputColumn,
+        windows: &LabelWindows,
+        buffers: &mut Buffers,
+    ) {
+        let (Some(bytes), Some(&slice)) = (&column.bytes, buffers.timeline.times().first()) else { return };
+        // Labels that follow each other have mostly the same values.
+        let mut copies: HashMap<u32, Arc<[u8]>> = HashMap::default();
+        let mut more = Vec::new();
+        for (function, lists) in &mut self.lists {
+            let (function, mut lists) = (*function, lists.iter_mut().skip(first));
+            buffers.lists(function, column, windows, |rows| {
+                more.clear();
+                for row in rows.iter().rev() {
+                    let value = copies.entry(*row).or_insert_with(|| Arc::from(bytes.get(*row as usize)));
+                    more.push(Listed { slice, value: Arc::clone(value) });
+                }
+                merge_lists(function, lists.next().expect(LABEL), &more);
+            });
         }
     }
+
+    /// Adds the state of the label `from` in other partials of the same functions to that of a label.
+    pub(super) fn merge(&mut self, label: usize, other: &Self, from: usize) {
+        let labels = (label, from);
+        merge_one(&mut self.counts, &other.counts, labels, |count, more| *count += more);
+        merge_one(&mut self.sums, &other.sums, labels, Sum::merge);
+        merge_one(&mut self.squares, &other.squares, labels, Squares::merge);
+        merge_one(&mut self.decayed, &other.decayed, labels, DecayedSum::merge);
+        merge_one(&mut self.greatest, &other.greatest, labels, |word, more| *word = (*word).max(*more));
+        merge_one(&mut self.least, &other.least, labels, |word, more| *word = (*word).max(*more));
+        for ((function, lists), (_, others)) in self.lists.iter_mut().zip(&other.lists) {
+            merge_one(lists, others, labels, |list, more| merge_lists(*function, list, more));
+        }
+    }
+
+    /// Appends the result of each label. `word_type` is `None` if events are only counted.
+    pub(super) fn finish(
+        &self,
+        labels: &[i64],
+        window: Window,
+        word_type: Option<WordType>,
+        OutputColumn { function, data_type, results, .. }: &mut OutputColumn,
+    ) {
+        let function = *function;
+        if let Some((_, lists)) = self.lists.iter().find(|(listed, _)| *listed == function) {
+            return lists.iter().for_each(|list| results.push_list(list.iter().map(|listed| &*listed.value)));
+        }
+        if let Some(decay) = Decay::of(function) {
+            let sums = self.decayed.iter().zip(labels);
+            return sums.for_each(|(sum, label)| results.push(sum.result(decay, *label, window.end(*label))));
+        }
+        for (label, &count) in self.counts.iter().enumerate() {
+            let sum = || self.sums.get(label).expect(LABEL);
+            let extreme = |word: i64| word_type.filter(|_| count > 0).map_or(Scalar::Null, |of| of.scalar(word));
+            results.push(match function {
+                Count => Scalar::Integer(count as i64),
+                Total => sum().total(data_type),
+                Avg => sum().average(count),
+                Variance => self.squares.get(label).expect(LABEL).variance(count, sum()),
+                Max => extreme(*self.greatest.get(label).expect(LABEL)),
+                Min => extreme(!*self.least.get(label).expect(LABEL)),
+                _ => unreachable!("invariant: `Slices::new` refuses the other functions"),
+            });
+        }
+    }
+}
+
+/// Merges the state of one label into that of another, unless no function needs it.
+fn merge_one<T>(own: &mut [T], other: &[T], (label, from): (usize, usize), merge: impl FnOnce(&mut T, &T)) {
+    if let Some((state, more)) = own.get_mut(label).zip(other.get(from)) {
+        merge(state, more);
+    }
+}
+
+/// Merges a list from other slices into a list. Both have the latest first.
+fn merge_lists(function: AggregateFunction, list: &mut Vec<Listed>, more: &[Listed]) {
+    let k = function.k().unwrap_or(0) as usize;
+    let Some(latest) = more.first() else { return };
+    if list.len() == k && list.last().is_some_and(|earliest| earliest.slice > latest.slice) {
+        return;
+    }
+    if list.is_empty() {
+        return list.extend_from_slice(more);
+    }
+    list.extend_from_slice(more);
+    // The values of one slice keep their order.
+    list.sort_by_key(|listed| Reverse(listed.slice));
+    if matches!(function, LastUnique { .. }) {
+        let mut seen: HashSet<Arc<[u8]>> = HashSet::default();
+        list.retain(|listed| seen.insert(Arc::clone(&listed.value)));
+    }
+    list.truncate(k);
+    list.shrink_to(k);
 }

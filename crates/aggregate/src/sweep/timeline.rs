@@ -60,9 +60,9 @@ impl Timeline {
         &self.rows
     }
 
-    /// For each label, how many events are before it.
-    pub(super) fn ends(&self) -> &[usize] {
-        &self.ends
+    /// The time of each event.
+    pub(super) fn times(&self) -> &[i64] {
+        &self.times
     }
 
     /// Replaces `values` by the value of each event in a column.
@@ -73,9 +73,20 @@ impl Timeline {
         values.extend(self.rows.iter().map(value));
     }
 
-    /// Returns the events in the window of each label, given its first time.
-    pub(super) fn windows(&self, starts: impl Iterator<Item = i64>) -> impl Iterator<Item = Range<usize>> {
-        positions(&self.times, starts).zip(&self.ends).map(|(start, end)| start.min(*end)..*end)
+    /// Replaces `windows` by the events in the window of each label, given its first time. Without `ends`, windows end at their labels.
+    pub(super) fn find_windows(
+        &self,
+        starts: impl Iterator<Item = i64>,
+        ends: Option<impl Iterator<Item = i64>>,
+        windows: &mut Vec<Range<usize>>,
+    ) {
+        let starts = positions(&self.times, starts);
+        let window = |(start, end): (usize, usize)| start.min(end)..end;
+        windows.clear();
+        match ends {
+            Some(ends) => windows.extend(starts.zip(positions(&self.times, ends)).map(window)),
+            None => windows.extend(starts.zip(self.ends.iter().copied()).map(window)),
+        }
     }
 
     pub(super) fn has_changes(&self) -> bool {
@@ -100,7 +111,7 @@ impl Timeline {
         values: &[A::Value],
         windows: &[Range<usize>],
         accumulator: &mut A,
-        answer: impl FnMut(&A),
+        answer: impl FnMut(&mut A),
     ) {
         match self.has_changes() {
             false => slide_on_time(values, windows, accumulator, answer),
@@ -113,7 +124,7 @@ impl Timeline {
         values: &[A::Value],
         windows: &[Range<usize>],
         accumulator: &mut A,
-        mut answer: impl FnMut(&A),
+        mut answer: impl FnMut(&mut A),
     ) {
         let mut counting = std::mem::take(&mut self.counting);
         counting.clear();
@@ -153,7 +164,7 @@ fn slide_on_time<A: Accumulator>(
     values: &[A::Value],
     windows: &[Range<usize>],
     accumulator: &mut A,
-    mut answer: impl FnMut(&A),
+    mut answer: impl FnMut(&mut A),
 ) {
     let of = |events: Range<usize>| values.get(events).expect(EVENT).iter().copied();
     let mut held = 0..0;

@@ -1,23 +1,26 @@
-//! The windows of the labels of one key, and their counts, sums and maxima.
+//! The windows of the labels of one key, and their counts, sums, maxima and latest events.
 
 use std::ops::Range;
 
-use lineate_types::DurationUs;
+use lineate_types::AggregateFunction;
 
 use super::{
     accumulators::{Count, DistinctValues, Histogram, Sums},
+    columns::InputColumn,
+    leaders::{LatestValues, Leaders},
     max_tree::{MaxTree, NONE},
     timeline::Timeline,
 };
 use crate::{
-    exact::{Number, RunningTotals, Squares, Sum},
+    exact::{Decay, DecayedSum, Number, RunningTotals, Squares, Sum, Term},
+    window::Window,
     words::WordType,
 };
 
-/// The windows of one length, one for each label.
+/// The windows of one length and offset, one for each label.
 #[derive(Debug)]
 pub(super) struct LabelWindows {
-    pub(super) length: DurationUs,
+    pub(super) window: Window,
     /// The events in each window. The last labels may be left out.
     pub(super) events: Vec<Range<usize>>,
     /// How many of them count.
@@ -31,9 +34,16 @@ pub(super) struct LabelWindows {
 pub(super) struct Buffers {
     pub(super) timeline: Timeline,
     pub(super) numbers: Vec<u32>,
-    pub(super) tree: MaxTree,
     pub(super) distinct: DistinctValues,
     pub(super) histogram: Histogram,
+    pub(super) frequent: Leaders,
+    latest: LatestValues,
+    /// The number of the value of each event, with the position of the event.
+    numbered: Vec<(u32, u32)>,
+    /// The rows of one list.
+    listed: Vec<u32>,
+    tree: MaxTree,
+    terms: Vec<Term>,
     words: Vec<i64>,
     totals: RunningTotals,
     /// Whether `totals` has the words. `None` until a sum is needed.
@@ -43,15 +53,15 @@ pub(super) struct Buffers {
 }
 
 impl LabelWindows {
-    pub(super) fn new(length: DurationUs) -> Self {
-        Self { length, events: Vec::new(), counts: Vec::new(), maxima: Vec::new() }
+    pub(super) fn new(window: Window) -> Self {
+        Self { window, events: Vec::new(), counts: Vec::new(), maxima: Vec::new() }
     }
 
     /// Finds and counts the events in the window of each label, given its first time.
-    pub(super) fn place(&mut self, buffers: &mut Buffers, starts: impl Iterator<Item = i64>) {
-        let Buffers { timeline, numbers, .. } = buffers;
-        self.events.clear();
-        self.events.extend(timeline.windows(starts));
+    pub(super) fn place(&mut self, buffers: &mut Buffers, labels: &[i64], starts: impl Iterator<Item = i64>) {
+        let (Buffers { timeline, numbers, .. }, window) = (buffers, self.window);
+        let ends = (window.offset.0 != 0).then(|| labels.iter().map(move |label| window.end(*label)));
+        timeline.find_windows(starts, ends, &mut self.events);
         self.counts.clear();
         if timeline.has_changes() {
             // Counting needs a value for each event, but ignores it.
@@ -91,12 +101,81 @@ impl Buffers {
         self.timeline.slide(&self.words, &windows.events, &mut sums, |sums| answer(&sums.sum, &sums.squares));
     }
 
-    /// Finds the greatest of `word ^ inverted` in each window, or [`NONE`]. The lengths ascend.
+    /// Computes the terms of the events of the timeline.
+    pub(super) fn gather_terms(&mut self, decay: Decay, column: &InputColumn) {
+        self.terms.clear();
+        let Some((word_type, words)) = &column.words else {
+            return self.terms.extend(self.timeline.times().iter().map(|time| decay.term(1.0, *time)));
+        };
+        self.gather_words(words);
+        let events = self.words.iter().zip(self.timeline.times());
+        self.terms.extend(events.map(|(word, time)| decay.term(word_type.float(*word), *time)));
+    }
+
+    /// Calls `answer` with the sum of the terms in each window.
+    pub(super) fn decayed_sums(&mut self, windows: &LabelWindows, mut answer: impl FnMut(&DecayedSum)) {
+        self.timeline.slide(&self.terms, &windows.events, &mut DecayedSum::default(), |sum| answer(sum));
+    }
+
+    /// If the function is `last_k`, calls `answer` for each window with rows that have the values of its list, the latest last.
+    pub(super) fn lists(
+        &mut self,
+        function: AggregateFunction,
+        column: &InputColumn,
+        windows: &LabelWindows,
+        mut answer: impl FnMut(&[u32]),
+    ) {
+        let Self { timeline, numbers, numbered, latest, listed, .. } = self;
+        match (function, &column.dictionary) {
+            (AggregateFunction::LastK { k }, _) => self.last_rows(k as usize, windows, answer),
+            (AggregateFunction::LastUnique { k }, Some(dictionary)) => {
+                timeline.gather(&dictionary.numbers, numbers);
+                numbered.clear();
+                numbered.extend(numbers.iter().copied().zip(0..));
+                latest.grow(dictionary.rows.len());
+                timeline.slide(numbered, &windows.events, latest, |latest| {
+                    let values = latest.leaders.first(k as usize).iter().rev();
+                    listed.clear();
+                    listed.extend(values.map(|value| dictionary.row(value.number())));
+                    answer(listed);
+                });
+            }
+            _ => {}
+        }
+    }
+
+    /// Finds the greatest of `word ^ inverted` in each window, or [`NONE`]. The windows ascend.
     pub(super) fn find_maxima(&mut self, inverted: i64, lengths: &mut [LabelWindows]) {
         lengths.iter_mut().for_each(|windows| windows.maxima.clear());
         match self.timeline.has_changes() {
-            false => self.maxima_on_time(inverted, lengths),
+            false => lengths
+                .chunk_by_mut(|a, b| a.window.offset == b.window.offset)
+                .for_each(|same_end| self.maxima_on_time(inverted, same_end)),
             true => lengths.iter_mut().for_each(|windows| self.maxima_over_changes(inverted, windows)),
+        }
+    }
+
+    fn last_rows(&mut self, k: usize, windows: &LabelWindows, mut answer: impl FnMut(&[u32])) {
+        let Self { timeline, tree, listed, .. } = self;
+        let rows = timeline.rows();
+        if !timeline.has_changes() {
+            for events in &windows.events {
+                answer(rows.get(events.start.max(events.end.saturating_sub(k))..events.end).unwrap_or_default());
+            }
+            return;
+        }
+        // The word of an event is its position, so the maximum is the latest event that counts.
+        tree.build(0..rows.len() as i64, timeline.late_events());
+        for (events, changes) in windows.events.iter().zip(timeline.changes()) {
+            for change in changes {
+                tree.set(change.event, if change.enters { change.event as i64 } else { NONE });
+            }
+            let before = |end: &usize| usize::try_from(tree.max(events.start..*end)).ok();
+            let latest_first = std::iter::successors(before(&events.end), before);
+            listed.clear();
+            listed.extend(latest_first.take(k).filter_map(|event| rows.get(event)));
+            listed.reverse();
+            answer(listed);
         }
     }
 
@@ -114,19 +193,21 @@ impl Buffers {
         timeline.slide(words, &windows.events, &mut Sums::<_, false>::new(number), |sums| answer(&sums.sum));
     }
 
-    /// All windows of a label end at the same event, so the maximum of each is the first peak in it.
+    /// These windows of a label end at the same event, so the maximum of each is the first peak in it.
     fn maxima_on_time(&mut self, inverted: i64, lengths: &mut [LabelWindows]) {
-        let Self { timeline, words, peaks, .. } = self;
+        let Self { words, peaks, .. } = self;
         peaks.clear();
         let mut next = 0;
-        for (label, end) in timeline.ends().iter().enumerate() {
-            for (word, event) in words.get(next..*end).unwrap_or_default().iter().zip(next..) {
+        for label in 0_usize.. {
+            // The longest window has the most labels.
+            let Some(end) = lengths.last().and_then(|longest| Some(longest.events.get(label)?.end)) else { break };
+            for (word, event) in words.get(next..end).unwrap_or_default().iter().zip(next..) {
                 while peaks.last().is_some_and(|(_, peak)| *peak <= word ^ inverted) {
                     peaks.pop();
                 }
                 peaks.push((event, word ^ inverted));
             }
-            next = *end;
+            next = end;
             for windows in lengths.iter_mut() {
                 let Some(events) = windows.events.get(label) else { continue };
                 let first = peaks.partition_point(|(event, _)| *event < events.start);

@@ -7,7 +7,7 @@ use super::{
     row::{Layout, Overflow, Row, RowMut, Span},
 };
 
-/// The maximum number of rows in a leaf.
+/// The maximum number of rows in a leaf of a tree.
 pub(super) const LEAF_ROWS: usize = 64;
 
 /// Rows in the order of the tree.
@@ -28,13 +28,20 @@ pub(super) struct Version<'a> {
     pub(super) deleted: bool,
 }
 
+impl<'a> Version<'a> {
+    /// A row of a leaf.
+    pub(super) fn of(row: Row<'a>) -> Self {
+        Self { row, rank: row.rank(), span: row.span(), deleted: false }
+    }
+}
+
 impl Leaf {
     /// Copies rows of other leaves. This leaves behind what removed rows had in the overflow.
     pub(super) fn of<'a>(layout: &Layout, rows: impl Iterator<Item = Row<'a>>) -> Self {
         let mut leaf = Self::default();
         make_room(&mut leaf.words, rows.size_hint().0 * layout.width);
         for (index, row) in rows.enumerate() {
-            leaf.insert(layout, index, Version { row, rank: row.rank(), span: row.span(), deleted: false });
+            leaf.insert(layout, index, Version::of(row));
         }
         leaf
     }

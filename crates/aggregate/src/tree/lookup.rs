@@ -1,19 +1,23 @@
 //! Answers the aggregates of one input at one time.
 
+use std::ops::Range;
+
 use arrow::array::{ArrayRef, AsArray};
 use lineate_types::{AggregateFunction, DataType, TimestampUs};
 
 use super::{
     distinct::{NewestTimes, count_in_leaf},
+    fold::Fold,
     latest::Latest,
     leaf::Leaf,
     node::{Body, Node},
     root::Root,
-    row::{FOREVER, Layout},
+    row::{FOREVER, Layout, Row},
     shape::{Feature, InputShape},
     summary::Summary,
+    value_counts::Tally,
 };
-use crate::{Result, Scalar, results::ResultColumn};
+use crate::{Result, Scalar, category::counted_values, results::ResultColumn};
 
 /// The result of an aggregate.
 #[derive(Debug, Clone)]
@@ -32,43 +36,55 @@ pub enum Value {
     Decimal(i128),
     /// The items of a list, the latest first. There is at least one, and none is null.
     List(ArrayRef),
+    /// The result of `top_k`, `mode` or `histogram`, as a column with one row. That is not null.
+    Column(ArrayRef),
 }
 
 pub(super) struct Lookup<'a> {
     pub(super) layout: &'a Layout,
     pub(super) input: &'a InputShape,
     pub(super) root: &'a Root,
+    /// `None` if the windows of the input have a start.
+    pub(super) fold: Option<&'a Fold>,
     pub(super) time: TimestampUs,
 }
 
-impl Lookup<'_> {
+/// Collects the events of a window.
+trait Collector<'a> {
+    /// Adds a row that has a value.
+    fn add_row(&mut self, input: &InputShape, row: Row<'a>);
+
+    /// Adds all final versions below a node. Returns false if its summary does not tell enough.
+    fn add_node(&mut self, input: &InputShape, summary: &'a Summary) -> bool;
+}
+
+impl<'a> Lookup<'a> {
     pub(super) fn answer(&self, out: &mut impl FnMut(usize, Value)) -> Result<()> {
-        // Windows ascend, so each only adds its older part to the summary, which has the events from `end` on.
-        let (mut summary, mut end) = (Summary::new(), self.at());
         let newest_times = self.newest_times();
-        for feature in &self.input.features {
-            let start = self.start(feature);
-            let value = match feature.function {
-                AggregateFunction::LastK { k } => self.last_k(feature, k as usize)?,
-                AggregateFunction::Distinct => {
-                    Value::Int64(self.distinct(newest_times.as_ref(), start) as i64)
-                }
-                _ => {
-                    if start < end {
-                        match self.root {
-                            Root::Small(leaf) => self.fold_leaf(leaf, start, end, &mut summary),
-                            Root::Large(large) => self.fold(&large.node, start, end, &mut summary),
-                        }
-                        end = start;
+        for features in self.input.features.chunk_by(|a, b| a.window.offset == b.window.offset) {
+            // These windows have one end, and their lengths ascend. So each only adds its older part to what was collected from some time on.
+            let (mut summary, mut summarized_from) = (Summary::new(), None);
+            let (mut tally, mut tallied_from): (Option<Tally<'a>>, _) = (None, None);
+            for feature in features {
+                let (times, counted) = (self.times(feature), counted_values(feature.function));
+                let value = if feature.function.is_last_k() {
+                    self.last_k(feature)?
+                } else if feature.is_indexed() {
+                    Value::Int64(self.distinct(newest_times.as_ref(), times.start) as i64)
+                } else if counted.is_some() || feature.function == AggregateFunction::Distinct {
+                    let tally = tally.get_or_insert_default();
+                    self.extend(tally, &mut tallied_from, times);
+                    match counted {
+                        Some(k) => self.most_frequent(feature, tally, k)?,
+                        None => Value::Int64(tally.distinct() as i64),
                     }
-                    let result = summary.result(self.input, feature);
-                    Value::of(
-                        result.expect("invariant: summaries answer all other functions"),
-                        &feature.data_type,
-                    )
-                }
-            };
-            out(feature.position, value);
+                } else {
+                    self.extend(&mut summary, &mut summarized_from, times);
+                    let result = summary.result(self.input, feature, self.time.0);
+                    Value::of(result.expect("invariant: summaries answer all other functions"), &feature.data_type)
+                };
+                out(feature.position, value);
+            }
         }
         Ok(())
     }
@@ -79,31 +95,54 @@ impl Lookup<'_> {
         self.time.0.min(FOREVER - 1)
     }
 
-    fn start(&self, feature: &Feature) -> i64 {
-        self.time.saturating_sub(feature.window).0
+    /// The event times in the window of a feature.
+    #[inline]
+    fn times(&self, feature: &Feature) -> Range<i64> {
+        feature.window.start(self.time.0)..feature.window.end(self.time.0).min(self.at())
     }
 
-    /// Adds the events that count and have a time in `start..end`.
-    fn fold(&self, node: &Node, start: i64, end: i64, summary: &mut Summary) {
+    /// Completes a collector with the events of a window. It has those from `from` on, if that is set.
+    #[inline]
+    fn extend(&self, collector: &mut impl Collector<'a>, from: &mut Option<i64>, times: Range<i64>) {
+        let missing = times.start..from.replace(times.start).unwrap_or(times.end);
+        if missing.is_empty() {
+            return;
+        }
+        self.collect(self.root, &missing, collector);
+        // No window of this input has a start, so this happens once.
+        if let Some(fold) = self.fold {
+            collector.add_node(self.input, fold.summary(self.input.position));
+            self.collect(&fold.waiting, &missing, collector);
+        }
+    }
+
+    /// Adds the events that count and have one of some times.
+    fn collect(&self, root: &'a Root, times: &Range<i64>, collector: &mut impl Collector<'a>) {
+        match root {
+            Root::Small(leaf) => self.collect_leaf(leaf, times, collector),
+            Root::Large(large) => self.collect_node(&large.node, times, collector),
+        }
+    }
+
+    fn collect_node(&self, node: &'a Node, times: &Range<i64>, collector: &mut impl Collector<'a>) {
         let children = match &node.body {
-            Body::Leaf(leaf) => return self.fold_leaf(leaf, start, end, summary),
+            Body::Leaf(leaf) => return self.collect_leaf(leaf, times, collector),
             Body::Children(children) => children,
         };
-        let newest_first = children.iter().rev().skip_while(|child| child.first >= end);
-        for child in newest_first.take_while(|child| child.last >= start) {
-            if child.first >= start && child.last < end && child.settled <= self.at() {
-                summary.merge(self.input, child.summary(self.input.position));
-            } else {
-                self.fold(child, start, end, summary);
+        let newest_first = children.iter().rev().skip_while(|child| child.first >= times.end);
+        for child in newest_first.take_while(|child| child.last >= times.start) {
+            let is_whole = child.first >= times.start && child.last < times.end && child.settled <= self.at();
+            if !(is_whole && collector.add_node(self.input, child.summary(self.input.position))) {
+                self.collect_node(child, times, collector);
             }
         }
     }
 
-    fn fold_leaf(&self, leaf: &Leaf, start: i64, end: i64, summary: &mut Summary) {
+    fn collect_leaf(&self, leaf: &'a Leaf, times: &Range<i64>, collector: &mut impl Collector<'a>) {
         let before = |time: i64| leaf.partition_point(self.layout, &|row| row.time() < time);
-        for row in leaf.rows(self.layout).take(before(end)).skip(before(start)) {
+        for row in leaf.rows(self.layout).take(before(times.end)).skip(before(times.start)) {
             if row.has(self.input.position) && row.span().contains(self.at()) {
-                summary.add(self.input, row);
+                collector.add_row(self.input, row);
             }
         }
     }
@@ -112,9 +151,8 @@ impl Lookup<'_> {
     fn newest_times(&self) -> Option<NewestTimes<'_>> {
         let Root::Large(large) = self.root else { return None };
         let index = large.indexes.of(self.input.position)?;
-        let longest =
-            self.input.features.iter().rfind(|feature| feature.function == AggregateFunction::Distinct)?;
-        Some(index.at(self.layout, self.input, &large.node, self.start(longest), self.at()))
+        let longest = self.input.features.iter().rfind(|feature| feature.is_indexed())?;
+        Some(index.at(self.layout, self.input, &large.node, self.times(longest).start, self.at()))
     }
 
     fn distinct(&self, newest_times: Option<&NewestTimes<'_>>, start: i64) -> usize {
@@ -126,11 +164,21 @@ impl Lookup<'_> {
         }
     }
 
-    fn last_k(&self, feature: &Feature, k: usize) -> Result<Value> {
-        let mut latest = Latest::new(self.layout, self.input.position, k, self.start(feature), self.at());
-        match self.root {
-            Root::Small(leaf) => latest.search_leaf(leaf),
-            Root::Large(large) => latest.search_tree(&large.node),
+    fn most_frequent(&self, feature: &Feature, tally: &Tally<'_>, k: usize) -> Result<Value> {
+        if tally.distinct() == 0 {
+            return Ok(Value::Null);
+        }
+        let mut column = ResultColumn::new(&feature.data_type, 1);
+        column.push_counted(tally.first(&self.input.data_type, k).into_iter());
+        Ok(Value::Column(column.finish()?))
+    }
+
+    fn last_k(&self, feature: &Feature) -> Result<Value> {
+        let mut latest = Latest::new(self.layout, self.input, feature.function, self.times(feature), self.at());
+        latest.search(self.root);
+        if let Some(fold) = self.fold {
+            latest.search(&fold.waiting);
+            latest.search_leaf(&fold.listed);
         }
         let rows = latest.rows();
         if rows.len() == 0 {
@@ -145,6 +193,32 @@ impl Lookup<'_> {
         rows.filter_map(|row| self.input.word(row))
             .for_each(|(word, word_type)| items.push(word_type.scalar(word)));
         Ok(Value::List(items.finish()?))
+    }
+}
+
+impl<'a> Collector<'a> for Summary {
+    #[inline]
+    fn add_row(&mut self, input: &InputShape, row: Row<'a>) {
+        self.add(input, row, row.time());
+    }
+
+    #[inline]
+    fn add_node(&mut self, input: &InputShape, summary: &'a Summary) -> bool {
+        self.merge(input, summary);
+        true
+    }
+}
+
+impl<'a> Collector<'a> for Tally<'a> {
+    #[inline]
+    fn add_row(&mut self, input: &InputShape, row: Row<'a>) {
+        self.add(input.bytes(row), 1);
+    }
+
+    fn add_node(&mut self, _: &InputShape, summary: &'a Summary) -> bool {
+        let Some(values) = summary.values() else { return summary.count() == 0 };
+        values.counts().for_each(|(value, count)| self.add(value, count));
+        true
     }
 }
 

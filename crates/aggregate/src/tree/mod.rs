@@ -8,13 +8,16 @@
 //! Invariants:
 //! - among the versions of an event, one of higher rank begins to count later, and ends the span of the one before it. Versions that could
 //!   never count are not kept. So the rows do not depend on the order of offers;
-//! - a lookup takes time that is logarithmic in the number of events, for each row that is not settled at its time.
+//! - a lookup takes time that is logarithmic in the number of events, for each row that is not settled at its time. Functions
+//!   that count each value also take time for each of them;
+//! - if a window has no start, old rows are not dropped but *folded* into a summary.
 //!
 //! Ids other than one integer are compared by a keyed hash of 64 bits, and only among the rows of one microsecond. `distinct` compares
 //! values that are not numbers or times by a keyed hash of 128 bits. The keys are random, but results do not depend on them.
 
 mod batch;
 mod distinct;
+mod fold;
 mod histogram;
 mod latest;
 mod leaf;
@@ -26,6 +29,7 @@ mod root;
 mod row;
 mod shape;
 mod summary;
+mod value_counts;
 
 use std::cmp::Ordering;
 
@@ -33,7 +37,8 @@ use lineate_segment::Rank;
 use lineate_types::TimestampUs;
 
 use self::{
-    leaf::{Leaf, Version},
+    fold::Fold,
+    leaf::Version,
     lookup::Lookup,
     root::Root,
     row::{FOREVER, Row, Span},
@@ -49,8 +54,9 @@ pub use shape::Shape;
 #[derive(Debug)]
 pub struct EventTree {
     root: Root,
-    /// Events before this time have expired.
+    /// Events before this time have expired, or may be in the fold.
     oldest: TimestampUs,
+    fold: Option<Box<Fold>>,
 }
 
 /// A row of an [`EventBatch`].
@@ -68,14 +74,15 @@ pub struct EventRow {
 
 impl Default for EventTree {
     fn default() -> Self {
-        Self { root: Root::Small(Leaf::default()), oldest: TimestampUs::MIN }
+        Self { root: Root::default(), oldest: TimestampUs::MIN, fold: None }
     }
 }
 
 impl EventTree {
     /// Adds a row. Rows can come in any order, and more than once.
     ///
-    /// Returns false if nothing changed: the row is known, has expired, cannot affect any lookup, or is not in the batch.
+    /// Returns false if nothing changed: the row is known, has expired, is behind the fold, cannot affect any lookup, or is not in the
+    /// batch.
     pub fn offer(&mut self, shape: &Shape, batch: &EventBatch, event: EventRow) -> bool {
         let (rank, deleted) = (event_rank(event.rank), event.deleted);
         let Some(row) = batch.row(event.row) else { return false };
@@ -101,7 +108,10 @@ impl EventTree {
     /// A list is too large for Arrow.
     pub fn read(&self, shape: &Shape, at: TimestampUs, mut out: impl FnMut(usize, Value)) -> Result<()> {
         let (layout, root) = (&shape.layout, &self.root);
-        shape.inputs.iter().try_for_each(|input| Lookup { layout, input, root, time: at }.answer(&mut out))
+        shape.inputs.iter().try_for_each(|input| {
+            let fold = self.fold.as_deref().filter(|_| input.treatment.is_lifetime);
+            Lookup { layout, input, root, fold, time: at }.answer(&mut out)
+        })
     }
 
     /// Drops the events whose time is before `before`, and ignores such events from now on. Some may stay while their leaf also has
@@ -111,14 +121,44 @@ impl EventTree {
         self.root.expire(shape, before.0);
     }
 
-    /// The memory outside of `Self`, as the allocator rounds it. The time that this takes does not depend on the number of events.
-    pub fn bytes(&self) -> usize {
-        self.root.bytes()
+    /// Like [`Self::expire`], but windows without a start keep the events as a summary. Versions that begin or cease to count after
+    /// `settled_by` stay as rows.
+    ///
+    /// Reads stay exact from [`Self::answers_from`] on, if no window starts or ends before `before`, and no row was offered
+    /// [behind the fold](Self::is_behind_fold).
+    #[doc(hidden)]
+    pub fn fold(&mut self, shape: &Shape, before: TimestampUs, settled_by: TimestampUs) {
+        if self.fold.is_none() && self.root.get(&shape.layout, 0).is_none_or(|row| row.time() >= before.0) {
+            return;
+        }
+        let fold = self.fold.get_or_insert_with(|| Box::new(Fold::new(shape)));
+        if let Some(latest) = fold.take_from(shape, &mut self.root, before.0, settled_by.0) {
+            // Later events can still be taken, however old they are.
+            self.oldest = self.oldest.max(TimestampUs(latest + 1));
+        }
     }
 
-    /// Whether there are no rows.
+    /// Whether a row with an event time may be a version of an event that was folded. The tree cannot take it, and must be built anew.
+    #[doc(hidden)]
+    pub fn is_behind_fold(&self, event_time: TimestampUs) -> bool {
+        self.fold.is_some() && event_time < self.oldest
+    }
+
+    /// The earliest time of a lookup for which the fold is right.
+    #[doc(hidden)]
+    #[inline]
+    pub fn answers_from(&self) -> TimestampUs {
+        self.fold.as_ref().map_or(TimestampUs::MIN, |fold| TimestampUs(fold.settled))
+    }
+
+    /// The memory outside of `Self`, as the allocator rounds it. The time that this takes does not depend on the number of events.
+    pub fn bytes(&self) -> usize {
+        self.root.bytes() + self.fold.as_deref().map_or(0, Fold::bytes)
+    }
+
+    /// Whether there are no rows, and none were folded.
     pub fn is_empty(&self) -> bool {
-        matches!(&self.root, Root::Small(leaf) if leaf.is_empty())
+        self.fold.is_none() && matches!(&self.root, Root::Small(leaf) if leaf.is_empty())
     }
 
     /// Fits a version between the other versions of its event, and returns its index. `None` if it is known, or would never count.

@@ -220,7 +220,7 @@ impl Node {
         self.len += 1;
         if !version.deleted {
             for (summary, input) in self.summaries.iter_mut().zip(&shape.inputs) {
-                summary.add_version(input, version.row, version.span, || {
+                summary.add_version(input, version.row, time, version.span, || {
                     version.row.recency(&shape.layout, version.rank)
                 });
             }
@@ -234,7 +234,8 @@ impl Node {
             match &self.body {
                 Body::Leaf(leaf) => {
                     leaf.rows(&shape.layout).for_each(|row| {
-                        summary.add_version(input, row, row.span(), || row.recency(&shape.layout, row.rank()))
+                        let recency = || row.recency(&shape.layout, row.rank());
+                        summary.add_version(input, row, row.time(), row.span(), recency);
                     });
                 }
                 Body::Children(children) => {

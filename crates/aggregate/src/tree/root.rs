@@ -27,7 +27,36 @@ pub(super) struct Large {
 #[derive(Debug)]
 pub(super) struct ValueIndexes(Box<[(usize, ValueIndex)]>);
 
+impl Default for Root {
+    fn default() -> Self {
+        Self::Small(Leaf::default())
+    }
+}
+
 impl Root {
+    pub(super) fn len(&self, layout: &Layout) -> usize {
+        match self {
+            Self::Small(leaf) => leaf.len(layout),
+            Self::Large(large) => large.node.len,
+        }
+    }
+
+    /// From this time on, exactly the final versions count.
+    pub(super) fn settled(&self, layout: &Layout) -> i64 {
+        match self {
+            Self::Small(leaf) => leaf.rows(layout).map(|row| row.span().settled()).fold(i64::MIN, i64::max),
+            Self::Large(large) => large.node.settled,
+        }
+    }
+
+    /// Visits all rows in their order.
+    pub(super) fn for_each_row(&self, layout: &Layout, visit: &mut impl FnMut(Row<'_>)) {
+        match self {
+            Self::Small(leaf) => leaf.rows(layout).for_each(visit),
+            Self::Large(large) => large.node.for_each_row(layout, &|_| true, visit),
+        }
+    }
+
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Small(leaf) => leaf.bytes(),
@@ -107,21 +136,33 @@ impl Root {
 
     /// Removes the rows before a time, except those that share a leaf of a large tree with newer ones.
     pub(super) fn expire(&mut self, shape: &Shape, before: i64) {
+        match self.end_before(&shape.layout, before) {
+            Some(_) => *self = Self::default(),
+            None => self.take_before(shape, before, &mut |_| ()),
+        }
+    }
+
+    /// Like [`Self::expire`], and shows the removed rows to `taken`, in their order.
+    pub(super) fn take_before(&mut self, shape: &Shape, before: i64, taken: &mut impl FnMut(Row<'_>)) {
         let layout = &shape.layout;
         if self.end_before(layout, before).is_some() {
-            *self = Self::Small(Leaf::default());
+            return std::mem::take(self).for_each_row(layout, taken);
         }
         if let Self::Large(large) = self
             && large.node.first < before
         {
             let Large { node, indexes } = &mut **large;
-            node.expire(shape, before, &mut |row| indexes.remove(shape, row));
+            node.expire(shape, before, &mut |row| {
+                indexes.remove(shape, row);
+                taken(row);
+            });
             self.shrink();
         }
         if let Self::Small(leaf) = self
             && leaf.get(layout, 0).is_some_and(|row| row.time() < before)
         {
             let expired = leaf.partition_point(layout, &|row| row.time() < before);
+            leaf.rows(layout).take(expired).for_each(taken);
             *leaf = Leaf::of(layout, leaf.rows(layout).skip(expired));
         }
     }

@@ -2,14 +2,26 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-use arrow::datatypes::Schema;
-use lineate_types::{AggregateFunction, DataType, DurationUs};
+use arrow::datatypes::{Schema, ToByteSlice};
+use lineate_types::{AggregateFunction, DataType};
 
 use super::{
     leaf::LEAF_ROWS,
     row::{Layout, Row},
+    value_counts::MOST_VALUES,
 };
-use crate::{Windows, windows::TieBreakers, words::WordType};
+use crate::{
+    Windows,
+    exact::{Decay, Term},
+    window::Window,
+    windows::{Output, TieBreakers, Treatment},
+    words::WordType,
+};
+
+/// What estimates assume for a node, a summary and a text.
+const NODE_BYTES: usize = 128;
+const SUMMARY_BYTES: usize = 96;
+const TEXT_BYTES: usize = 32;
 
 /// What `distinct` compares: the word of a number or time, or the hash of another value.
 pub(super) type Fingerprint = [u64; 2];
@@ -31,9 +43,10 @@ pub struct Shape {
 pub(super) struct InputShape {
     pub(super) position: usize,
     pub(super) data_type: DataType,
+    pub(super) treatment: Treatment,
     pub(super) cells: Cells,
     pub(super) needs: Needs,
-    /// Its aggregates, from the shortest window.
+    /// Its aggregates, in the order of their windows.
     pub(super) features: Vec<Feature>,
 }
 
@@ -44,7 +57,7 @@ pub(super) struct Cells {
     pub(super) word: Option<(usize, WordType)>,
     /// Two words, for `distinct` of other types.
     pub(super) fingerprint: Option<usize>,
-    /// For `last_k` of other types.
+    /// For functions that return values of other types.
     pub(super) varying: Option<usize>,
 }
 
@@ -57,6 +70,10 @@ pub(super) struct Needs {
     pub(super) histogram: bool,
     pub(super) newest: bool,
     pub(super) value_index: bool,
+    /// A node counts the events of each value, unless it has more values than this.
+    pub(super) counted_values: usize,
+    /// Whether results have values of events, which a hash cannot stand for.
+    values: bool,
 }
 
 /// One aggregate.
@@ -65,7 +82,7 @@ pub(super) struct Feature {
     /// Its position among those that [`Windows::new`] got.
     pub(super) position: usize,
     pub(super) function: AggregateFunction,
-    pub(super) window: DurationUs,
+    pub(super) window: Window,
     /// The type of the result.
     pub(super) data_type: DataType,
 }
@@ -87,7 +104,7 @@ impl Shape {
         layout.tie_breaker = (tie_breakers.inputs > 0).then(|| layout.add_varying());
         let mut inputs: Vec<InputShape> = Vec::new();
         for (position, input) in windows.aggregated_inputs().iter().enumerate() {
-            let features = features_of(windows, position);
+            let features: Vec<Feature> = windows.outputs_of(position).into_iter().map(Feature::of).collect();
             let needs = Needs::of(&features);
             // Inputs that differ only in their filters or buckets store their value once.
             let mut earlier = windows.aggregated_inputs().iter().zip(&inputs).rev();
@@ -97,6 +114,7 @@ impl Shape {
             inputs.push(InputShape {
                 position,
                 data_type: input.data_type().clone(),
+                treatment: windows.treatment(position),
                 cells,
                 needs,
                 features,
@@ -113,20 +131,39 @@ impl Shape {
 
     /// Estimates the memory for one event. It assumes an id, and short texts.
     pub fn bytes_per_event(&self) -> usize {
-        const NODE_BYTES: usize = 128;
-        const SUMMARY_BYTES: usize = 96;
-        const TEXT_BYTES: usize = 32;
+        const VALUE_COUNTS_BYTES: usize = 40;
         const HISTOGRAM_BYTES: usize = 24;
         const VALUE_INDEX_BYTES: usize = 40;
-        let words = self.layout.width + usize::from(self.layout.id.is_empty());
-        let row = words * size_of::<u64>() + self.layout.varying.len() * TEXT_BYTES;
+        let row = self.row_bytes();
         let node = NODE_BYTES + self.inputs.len() * SUMMARY_BYTES;
         let indexes = self.inputs.iter().map(|InputShape { needs, .. }| {
             usize::from(needs.histogram) * HISTOGRAM_BYTES
                 + usize::from(needs.value_index) * VALUE_INDEX_BYTES
+                + usize::from(needs.counted_values >= LEAF_ROWS) * VALUE_COUNTS_BYTES
         });
         // Blocks are rounded up, and leaves are between half full and full.
         row + row / 8 + node.div_ceil(LEAF_ROWS * 3 / 4) + indexes.sum::<usize>()
+    }
+
+    /// Estimates the memory for the events of a key that were [folded](super::EventTree::fold). Zero if all windows have a start.
+    #[doc(hidden)]
+    pub fn bytes_per_fold(&self) -> usize {
+        if self.lifetime_inputs().next().is_none() {
+            return 0;
+        }
+        let features = self.lifetime_inputs().flat_map(|input| &input.features);
+        let listed: usize = features.filter_map(|feature| feature.function.k()).map(|k| k as usize).sum();
+        NODE_BYTES + self.inputs.len() * SUMMARY_BYTES + listed * self.row_bytes()
+    }
+
+    /// The inputs whose windows have no start.
+    pub(super) fn lifetime_inputs(&self) -> impl Iterator<Item = &InputShape> {
+        self.inputs.iter().filter(|input| input.treatment.is_lifetime)
+    }
+
+    fn row_bytes(&self) -> usize {
+        let words = self.layout.width + usize::from(self.layout.id.is_empty());
+        words * size_of::<u64>() + self.layout.varying.len() * TEXT_BYTES
     }
 
     /// Hashes bytes with a key that clients cannot know, so they cannot choose values that collide.
@@ -140,6 +177,26 @@ impl InputShape {
     #[inline]
     pub(super) fn word(&self, row: Row<'_>) -> Option<(i64, WordType)> {
         self.cells.word.map(|(position, word_type)| (row.word(position) as i64, word_type))
+    }
+
+    /// What a row with a value and an event time adds to a decayed sum.
+    #[inline]
+    pub(super) fn term(&self, decay: Decay, row: Row<'_>, time: i64) -> Term {
+        let word = self.word(row).filter(|_| !decay.is_count);
+        decay.term(word.map_or(1.0, |(word, word_type)| word_type.float(word)), time)
+    }
+
+    /// The value of a row that has one, as bytes that are equal if the values are. It is a hash unless results need the value.
+    #[inline]
+    pub(super) fn bytes<'r>(&self, row: Row<'r>) -> &'r [u8] {
+        let words = |position: usize, count: usize| row.words.get(position..position + count);
+        let bytes = match self.cells {
+            Cells { word: Some((position, _)), .. } => words(position, 1).map(<[u64]>::to_byte_slice),
+            Cells { varying: Some(position), .. } => row.varying(position),
+            Cells { fingerprint: Some(position), .. } => words(position, 2).map(<[u64]>::to_byte_slice),
+            _ => None,
+        };
+        bytes.expect("invariant: `Cells::provide` adds a cell for values that are counted, and the row has a value")
     }
 
     /// What `distinct` compares. `None` if the row has no value.
@@ -158,15 +215,16 @@ impl Cells {
     /// Adds the cells that are needed and missing.
     fn provide(&mut self, layout: &mut Layout, data_type: &DataType, needs: Needs) {
         if let Some(word_type) = WordType::of(data_type) {
-            if needs.sum || needs.extremes || needs.histogram || needs.newest || needs.value_index {
+            let is_compared = needs.value_index || needs.counted_values > 0;
+            if needs.sum || needs.extremes || needs.histogram || needs.values || is_compared {
                 self.word.get_or_insert_with(|| (layout.add_words(1), word_type));
             }
             return;
         }
-        if needs.value_index {
+        if needs.value_index || (needs.counted_values > 0 && !needs.values) {
             self.fingerprint.get_or_insert_with(|| layout.add_words(2));
         }
-        if needs.newest {
+        if needs.values {
             self.varying.get_or_insert_with(|| layout.add_varying());
         }
     }
@@ -177,32 +235,37 @@ impl Needs {
         let mut needs = Self::default();
         for feature in features {
             match feature.function {
-                AggregateFunction::Count => {}
-                AggregateFunction::Sum | AggregateFunction::Avg => needs.sum = true,
+                AggregateFunction::Count | AggregateFunction::DecayedCount { .. } => {}
+                AggregateFunction::Sum | AggregateFunction::Avg | AggregateFunction::DecayedSum { .. } => {
+                    needs.sum = true
+                }
                 AggregateFunction::Min | AggregateFunction::Max => needs.extremes = true,
                 AggregateFunction::Variance => (needs.sum, needs.squares) = (true, true),
-                AggregateFunction::Distinct => needs.value_index = true,
+                AggregateFunction::Distinct if feature.is_indexed() => needs.value_index = true,
+                AggregateFunction::Distinct => needs.counted_values = MOST_VALUES,
                 AggregateFunction::Percentile { .. } => needs.histogram = true,
-                AggregateFunction::LastK { .. } => needs.newest = true,
+                AggregateFunction::LastK { .. } => (needs.newest, needs.values) = (true, true),
+                // A search only skips nodes whose values are all in its list.
+                AggregateFunction::LastUnique { k } => {
+                    (needs.newest, needs.values) = (true, true);
+                    needs.counted_values = needs.counted_values.max(k as usize);
+                }
+                AggregateFunction::TopK { .. } | AggregateFunction::Mode | AggregateFunction::Histogram { .. } => {
+                    (needs.counted_values, needs.values) = (MOST_VALUES, true)
+                }
             }
         }
         needs
     }
 }
 
-fn features_of(windows: &Windows, input: usize) -> Vec<Feature> {
-    let mut features = Vec::new();
-    for (index, &window) in windows.lengths().iter().enumerate() {
-        for (position, output) in windows.outputs().iter().enumerate() {
-            if (output.input, output.window) == (input, index) {
-                features.push(Feature {
-                    position,
-                    function: output.function,
-                    window,
-                    data_type: output.data_type.clone(),
-                });
-            }
-        }
+impl Feature {
+    fn of((position, output): (usize, &Output)) -> Self {
+        Self { position, function: output.function, window: output.window, data_type: output.data_type.clone() }
     }
-    features
+
+    /// Whether the index of values answers it. That only knows the newest event of each value, so the window must have no offset.
+    pub(super) fn is_indexed(&self) -> bool {
+        self.function == AggregateFunction::Distinct && self.window.offset.0 == 0
+    }
 }

@@ -8,10 +8,11 @@ use super::{
     memory::{block_bytes, vector_bytes},
     row::{Recency, Row, Span},
     shape::{Feature, InputShape},
+    value_counts::ValueCounts,
 };
 use crate::{
     Scalar,
-    exact::{Number, Squares, Sum},
+    exact::{DecayedSum, Number, Squares, Sum},
     percentile::{bin_of, rank_of, value_of},
 };
 
@@ -41,6 +42,10 @@ struct Costly {
     newest: Option<Rank>,
     /// The tie-breaker of that row.
     tie_breaker: Vec<u8>,
+    /// Takes the place of the sum if the values decay. It only has a meaning if all events are in one window.
+    decayed: Option<Box<DecayedSum>>,
+    /// Only in nodes.
+    values: Option<Box<ValueCounts>>,
 }
 
 impl Summary {
@@ -58,23 +63,35 @@ impl Summary {
         newest.map(|rank| Recency { time: rank.event_time.0, tie_breaker, rank })
     }
 
+    /// The counts of the values below a node. `None` if it has too many, or has never had one.
+    pub(super) fn values(&self) -> Option<&ValueCounts> {
+        self.costly.as_deref()?.values.as_deref().filter(|values| values.is_complete())
+    }
+
     /// The memory outside of `Self`. It assumes that sums have overflowed if they may have.
     pub(super) fn bytes(&self) -> usize {
         let (lowest, highest) = self.exponents;
         let digits = if highest - lowest > NARROW_EXPONENTS { DIGITS_BYTES } else { 0 };
+        let decayed = |sum: &DecayedSum| block_bytes(size_of::<DecayedSum>()) + sum.overflows() * DIGITS_BYTES;
+        let values = |values: &ValueCounts| block_bytes(size_of::<ValueCounts>()) + values.bytes();
         let costly = |costly: &Costly| {
             block_bytes(size_of::<Costly>())
                 + costly.histogram.bytes()
                 + vector_bytes(&costly.tie_breaker)
+                + costly.decayed.as_deref().map_or(0, decayed)
+                + costly.values.as_deref().map_or(0, values)
                 + digits
         };
         digits + self.costly.as_deref().map_or(0, costly)
     }
 
-    /// Adds a row that has a value.
+    /// Adds a row that has a value, given its event time.
     #[inline]
-    pub(super) fn add(&mut self, input: &InputShape, row: Row<'_>) {
+    pub(super) fn add(&mut self, input: &InputShape, row: Row<'_>, time: i64) {
         self.count += 1;
+        if let Some(decay) = input.treatment.decay {
+            return self.decayed().add_term(input.term(decay, row, time));
+        }
         let Some((word, word_type)) = input.word(row) else { return };
         (self.least, self.greatest) = (self.least.min(word), self.greatest.max(word));
         if input.needs.sum {
@@ -88,12 +105,27 @@ impl Summary {
         }
     }
 
+    /// Like [`Self::add`], for a summary that is kept, whose memory must be known.
+    #[inline]
+    pub(super) fn keep(&mut self, input: &InputShape, row: Row<'_>, time: i64) {
+        self.add(input, row, time);
+        if input.needs.sum
+            && input.treatment.decay.is_none()
+            && let Some((word, word_type)) = input.word(row)
+            && let Number::Finite { whole, exponent } = word_type.number(word)
+            && whole != 0
+        {
+            self.cover_exponents((exponent, exponent));
+        }
+    }
+
     /// Accounts for a new version below a node.
     #[inline]
     pub(super) fn add_version<'r>(
         &mut self,
         input: &InputShape,
         row: Row<'_>,
+        time: i64,
         span: Span,
         recency: impl Fn() -> Recency<'r>,
     ) {
@@ -106,19 +138,21 @@ impl Summary {
         if !span.is_final() {
             return;
         }
-        self.add(input, row);
-        if input.needs.sum
-            && let Some((word, word_type)) = input.word(row)
-            && let Number::Finite { whole, exponent } = word_type.number(word)
-            && whole != 0
-        {
-            self.cover_exponents((exponent, exponent));
+        self.keep(input, row, time);
+        if input.needs.counted_values > 0 {
+            self.value_counts().add(input.bytes(row), 1, input.needs.counted_values);
         }
     }
 
-    /// Removes a row that was added. [`Self::find_extremes`] must follow.
+    /// Removes a final version below a node. [`Self::find_extremes`] must follow.
     pub(super) fn retract(&mut self, input: &InputShape, row: Row<'_>) {
         self.count -= 1;
+        if let Some(decay) = input.treatment.decay {
+            return self.decayed().subtract_term(input.term(decay, row, row.time()));
+        }
+        if input.needs.counted_values > 0 {
+            self.value_counts().subtract(input.bytes(row));
+        }
         let Some((word, word_type)) = input.word(row) else { return };
         if input.needs.sum {
             self.sum.subtract(word_type.number(word));
@@ -148,6 +182,12 @@ impl Summary {
     #[inline]
     pub(super) fn merge(&mut self, input: &InputShape, other: &Self) {
         self.count += other.count;
+        if input.treatment.decay.is_some() {
+            if let Some(more) = other.costly.as_deref().and_then(|costly| costly.decayed.as_deref()) {
+                self.decayed().merge(more);
+            }
+            return;
+        }
         (self.least, self.greatest) = (self.least.min(other.least), self.greatest.max(other.greatest));
         if input.needs.sum {
             self.sum.merge(&other.sum);
@@ -165,11 +205,14 @@ impl Summary {
         if input.needs.newest {
             self.cover_newest(child.newest());
         }
+        if let Some(more) = child.costly.as_deref().and_then(|costly| costly.values.as_deref()) {
+            self.value_counts().merge(more, input.needs.counted_values);
+        }
     }
 
-    /// The result of an aggregate. `None` for functions that summaries do not answer.
+    /// The result of an aggregate at a time. `None` for functions that summaries do not answer.
     #[inline]
-    pub(super) fn result(&self, input: &InputShape, feature: &Feature) -> Option<Scalar> {
+    pub(super) fn result(&self, input: &InputShape, feature: &Feature, at: i64) -> Option<Scalar> {
         let word_type = input.cells.word.filter(|_| self.count > 0).map(|(_, word_type)| word_type);
         let costly = self.costly.as_deref();
         let result = match feature.function {
@@ -184,13 +227,31 @@ impl Summary {
             AggregateFunction::Percentile { millionths } => costly
                 .and_then(|costly| costly.histogram.bin_at(rank_of(millionths, self.count)))
                 .map(value_of),
-            AggregateFunction::Distinct | AggregateFunction::LastK { .. } => return None,
+            AggregateFunction::DecayedSum { .. } | AggregateFunction::DecayedCount { .. } => {
+                let (decay, end) = (input.treatment.decay?, feature.window.end(at));
+                let sum = costly.and_then(|costly| costly.decayed.as_deref());
+                Some(sum.map_or(Scalar::Float64(0.0), |sum| sum.result(decay, at, end)))
+            }
+            AggregateFunction::Distinct
+            | AggregateFunction::LastK { .. }
+            | AggregateFunction::LastUnique { .. }
+            | AggregateFunction::TopK { .. }
+            | AggregateFunction::Mode
+            | AggregateFunction::Histogram { .. } => return None,
         };
         Some(result.unwrap_or(Scalar::Null))
     }
 
     fn costly(&mut self) -> &mut Costly {
         self.costly.get_or_insert_default()
+    }
+
+    fn decayed(&mut self) -> &mut DecayedSum {
+        self.costly().decayed.get_or_insert_default()
+    }
+
+    fn value_counts(&mut self) -> &mut ValueCounts {
+        self.costly().values.get_or_insert_default()
     }
 
     fn cover_newest(&mut self, row: Option<Recency<'_>>) {

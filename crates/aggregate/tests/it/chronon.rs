@@ -65,6 +65,8 @@ fn the_sweep_has_the_values_of_chronon() {
             filter: None,
             bucket: Vec::new(),
             window: DurationUs(*length),
+            offset: None,
+            over_all: None,
         }
     });
     let windows = Windows::new(&aggregates.collect::<Vec<_>>()).expect("valid");

@@ -3,24 +3,32 @@
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, BooleanArray, Float64Array, Int32Array};
-use lineate_aggregate::{EventColumns, Slices, Sweep, Version, Windows};
-use lineate_types::AggregateFunction::{Avg, Count, Distinct, Max, Min, Sum, Variance};
+use lineate_aggregate::{EventColumns, Input, Slices, Sweep, Version, Windows};
+use lineate_types::{
+    AggregateFunction::{Avg, Count, DecayedSum, Distinct, LastK, LastUnique, Max, Min, Sum, Variance},
+    DurationUs,
+};
 
-use crate::tree::{Random, aggregate};
+use crate::tree::{Random, aggregate, lifetime, with_offsets};
 
 const ROWS: u32 = 400;
 const DURATION: i64 = 300;
 
 #[test]
 fn results_do_not_depend_on_the_cuts() {
-    for seed in 0..60 {
+    for seed in 0..24 {
         let (mut random, is_on_time) = (Random(seed), seed % 2 == 0);
         let functions = [Count, Sum, Avg, Min, Max, Variance].into_iter().take(5 + seed as usize / 2 % 2);
         let aggregates = functions.flat_map(|function| {
-            [("amount", 7), ("amount", 120), ("items", 40)]
-                .map(|(value, over)| aggregate(function, value, over))
+            let windows = [("amount", 7), ("amount", 120), ("items", 40)];
+            windows.map(|(value, over)| aggregate(function, value, over)).into_iter().chain([lifetime(function, "amount")])
         });
-        let windows = Windows::new(&aggregates.collect::<Vec<_>>()).unwrap();
+        let further = [
+            aggregate(DecayedSum { half_life: DurationUs(1) }, "amount", 256),
+            lifetime(LastK { k: 4 }, "amount"),
+            lifetime(LastUnique { k: 6 }, "items"),
+        ];
+        let windows = Windows::new(&with_offsets(aggregates.chain(further), 30)).unwrap();
         let amounts: Float64Array = (0..ROWS)
             .map(|_| match random.below(150) {
                 0 => Some([f64::NAN, f64::NEG_INFINITY, 1e200, -0.0][random.below(4) as usize]),
@@ -30,8 +38,10 @@ fn results_do_not_depend_on_the_cuts() {
             .collect();
         let items: Int32Array = (0..ROWS).map(|_| random.below(9) as i32 - 4).collect();
         let ids: BooleanArray = (0..ROWS).map(|_| Some(random.below(2) == 0)).collect();
-        let (inputs, ids): ([ArrayRef; 2], [ArrayRef; 1]) =
-            ([Arc::new(amounts), Arc::new(items)], [Arc::new(ids)]);
+        let [amounts, items, ids]: [ArrayRef; 3] = [Arc::new(amounts), Arc::new(items), Arc::new(ids)];
+        let is_amount = |input: &Input| input.value.as_ref().is_some_and(|value| value.text == "amount");
+        let column = |input: &Input| Arc::clone(if is_amount(input) { &amounts } else { &items });
+        let (inputs, ids): (Vec<ArrayRef>, _) = (windows.inputs().iter().map(column).collect(), [ids]);
         let columns = EventColumns::new(&windows, &inputs, (!is_on_time).then_some(&ids[..])).unwrap();
         let mut versions: Vec<Version> = (0..ROWS)
             .map(|row| {

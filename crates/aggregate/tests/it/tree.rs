@@ -1,4 +1,4 @@
-//! The tree against the definition of the aggregates, which is written down here without any of its code.
+//! The tree and the sweep against the definition of the aggregates, which is written down here without any of their code.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,17 +6,20 @@ use std::{
 };
 
 use arrow::{
-    array::{ArrayRef, AsArray, BooleanArray, Float64Array, Int32Array, Int64Array, StringArray},
-    datatypes::{DataType as ArrowType, Field, Float64Type, Int32Type, Schema},
+    array::{Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int32Array, Int64Array, StringArray},
+    datatypes::{DataType as ArrowType, Field, Float64Type, Int32Type, Int64Type, Schema},
 };
 use lineate_aggregate::{
-    Windows,
+    EventColumns, Sweep, Version, Windows,
     tree::{EventBatch, EventRow, EventTree, Shape, Value},
 };
 use lineate_segment::Rank;
 use lineate_types::{
     Aggregate,
-    AggregateFunction::{self, Avg, Count, Distinct, LastK, Max, Min, Percentile, Sum, Variance},
+    AggregateFunction::{
+        self, Avg, Count, DecayedCount, DecayedSum, Distinct, Histogram, LastK, LastUnique, Max, Min, Mode,
+        Percentile, Sum, TopK, Variance,
+    },
     DataType, DurationUs, EventExpression, TimestampUs,
 };
 
@@ -50,8 +53,10 @@ enum Answer {
     Int32(i32),
     Int64(i64),
     FloatBits(u64),
+    Bool(bool),
     Text(String),
     List(Vec<Answer>),
+    Map(Vec<(String, i64)>),
 }
 
 pub(crate) struct Random(pub(crate) u64);
@@ -61,6 +66,8 @@ struct Case {
     aggregates: Vec<Aggregate>,
     identity: Identity,
     events: Vec<Event>,
+    windows: Windows,
+    columns: EventColumns,
     shape: Shape,
     batch: EventBatch,
 }
@@ -72,7 +79,9 @@ fn lookups_equal_the_definition_for_any_order_of_offers() {
     for (seed, (rows, duration)) in sizes.into_iter().cycle().take(20).enumerate() {
         let mut random = Random(seed as u64);
         let events = history(&mut random, rows, duration, seed % 3 == 0);
-        let case = Case::new(all_functions(&[duration / 4, duration]), identities[seed % 4], events);
+        let mut aggregates = all_functions(&[duration / 4, duration]);
+        aggregates.extend(further_functions(duration / 2, duration / 4));
+        let case = Case::new(aggregates, identities[seed % 4], events);
         let mut order: Vec<usize> = (0..rows).collect();
         (1..rows).for_each(|last| order.swap(last, random.below(last as i64 + 1) as usize));
         let mut tree = EventTree::default();
@@ -84,6 +93,89 @@ fn lookups_equal_the_definition_for_any_order_of_offers() {
         for at in [duration / 3, random.below(duration), duration, duration + random.below(duration)] {
             case.check(&tree, rows, at, seed);
         }
+    }
+}
+
+#[test]
+fn sweeps_equal_the_definition() {
+    for (seed, (rows, duration)) in [(30, 20), (150, 4), (400, 300)].into_iter().cycle().take(6).enumerate() {
+        let mut random = Random(seed as u64);
+        let mut events = history(&mut random, rows, duration, seed % 4 == 0);
+        // If no event is late or replaced, the sweep takes other ways.
+        let is_on_time = seed % 2 == 1;
+        if is_on_time {
+            events.iter_mut().for_each(|event| event.visible_at = event.rank.event_time.0);
+        }
+        let aggregates = [all_functions(&[duration / 2]), further_functions(duration / 2, duration / 4), lifetimes(3)];
+        let identity = if is_on_time { Identity::Row } else { Identity::Integer };
+        let mut labels: Vec<i64> = (0..25).map(|_| random.below(2 * duration)).collect();
+        labels.sort_unstable();
+        Case::new(aggregates.concat(), identity, events).check_sweep(&labels, seed);
+    }
+}
+
+#[test]
+fn a_tree_that_folds_stays_exact_and_small() {
+    const DURATION: i64 = 2000;
+    for (seed, identity) in [Identity::Integer, Identity::Time].into_iter().enumerate() {
+        let mut random = Random(seed as u64);
+        let mut events = history(&mut random, 3000, DURATION, seed == 1);
+        events.sort_by_key(|event| event.rank.event_time);
+        let mut aggregates = lifetimes(20);
+        aggregates.push(aggregate(Distinct, "shop", 20));
+        let case = Case::new(aggregates, identity, events);
+        let (mut tree, mut unfolded) = (EventTree::default(), EventTree::default());
+        for (row, event) in case.events.iter().enumerate() {
+            let now = event.rank.event_time.0;
+            assert!(!tree.is_behind_fold(event.rank.event_time));
+            case.offer(&mut tree, row);
+            case.offer(&mut unfolded, row);
+            if row % 50 == 49 {
+                tree.fold(&case.shape, TimestampUs(now - 20), TimestampUs(now));
+                assert!(tree.answers_from().0 <= now);
+            }
+            if row % 500 == 499 {
+                case.check(&tree, row + 1, now + random.below(2) * random.below(DURATION), seed);
+            }
+        }
+        let end = TimestampUs(3 * DURATION);
+        tree.fold(&case.shape, TimestampUs(2 * DURATION), end);
+        case.check(&tree, case.events.len(), end.0, seed);
+        assert!(tree.is_behind_fold(TimestampUs(DURATION / 2)) && !tree.is_behind_fold(TimestampUs(DURATION)));
+        assert!(tree.bytes() * 10 < unfolded.bytes(), "{} of {} bytes", tree.bytes(), unfolded.bytes());
+    }
+}
+
+#[test]
+fn values_are_counted_exactly_if_nodes_have_too_many() {
+    const ROWS: i64 = 3000;
+    let event = |row: i64| Event { shop: Some(format!("{:0200}", row * row % 2999)), ..plain_event(row) };
+    let offset = Some(DurationUs(1));
+    let aggregates = [Distinct, Histogram { k: 256 }, LastUnique { k: 256 }]
+        .map(|function| Aggregate { offset, ..aggregate(function, "shop", ROWS) });
+    let case = Case::new(aggregates.into(), Identity::Row, (0..ROWS).map(event).collect());
+    let mut tree = EventTree::default();
+    assert!((0..ROWS).all(|row| case.offer(&mut tree, (row * 7919 % ROWS) as usize)));
+    case.check(&tree, ROWS as usize, ROWS + 5, 0);
+    case.check_sweep(&[ROWS / 2, ROWS, ROWS + ROWS / 2], 0);
+}
+
+/// The expected bits are from Python's fractions, by the definition in `docs/design/windows.md`.
+#[test]
+fn decayed_sums_are_exact_over_256_half_lives_at_any_time() {
+    const HALF_LIFE: i64 = 3;
+    let function = DecayedSum { half_life: DurationUs(HALF_LIFE) };
+    for (start, bits) in [(-700, 0x36d0_ec36_11b1_bc34), (1_800_000_000_000_001, 0x36d0_ec36_11b1_bc34)] {
+        // The two latest events cancel, so the oldest decide.
+        let amounts = [(0, 1e30), (1, -0.1), (400, 1e-7), (760, 1e300), (763, -5e299)];
+        let event = |(time, amount): (i64, f64)| Event { amount: Some(amount), ..plain_event(start + time) };
+        let aggregates = vec![aggregate(function, "amount", 256 * HALF_LIFE)];
+        let (case, mut tree) = (Case::new(aggregates, Identity::Row, amounts.map(event).into()), EventTree::default());
+        assert!((0..amounts.len()).all(|row| case.offer(&mut tree, row)));
+        let (at, mut found) = (start + 256 * HALF_LIFE, Vec::new());
+        tree.read(&case.shape, TimestampUs(at), |_, value| found.push(answer_of(value))).unwrap();
+        found.extend(case.sweep(&[at]).iter().map(|column| answer_in(column, 0)));
+        assert_eq!(found, [Answer::FloatBits(bits), Answer::FloatBits(bits)], "{start}");
     }
 }
 
@@ -233,12 +325,39 @@ impl Case {
             match input.value.as_ref().map(|value| value.text.as_str()) {
                 Some("amount") => Arc::new(kept.map(|event| event?.amount).collect::<Float64Array>()),
                 Some("items") => Arc::new(kept.map(|event| event?.items).collect::<Int32Array>()),
+                Some("online") => Arc::new(kept.map(|event| Some(event?.online)).collect::<BooleanArray>()),
                 Some(_) => Arc::new(kept.map(|event| event?.shop.as_deref()).collect::<StringArray>()),
                 None => Arc::new(kept.map(|event| event.map(|_| true)).collect::<BooleanArray>()),
             }
         });
-        let batch = EventBatch::new(&shape, events.len(), &inputs.collect::<Vec<_>>(), &ids).unwrap();
-        Self { aggregates, identity, events, shape, batch }
+        let inputs: Vec<ArrayRef> = inputs.collect();
+        let batch = EventBatch::new(&shape, events.len(), &inputs, &ids).unwrap();
+        let columns = EventColumns::new(&windows, &inputs, (identity != Identity::Row).then_some(&ids[..])).unwrap();
+        Self { aggregates, identity, events, windows, columns, shape, batch }
+    }
+
+    /// Returns the column of each aggregate for some ascending labels.
+    fn sweep(&self, labels: &[i64]) -> Vec<ArrayRef> {
+        let mut rows: Vec<(&Event, u32)> = self.events.iter().zip(0..).collect();
+        rows.sort_by_key(|(event, _)| order(event));
+        let version = |&(event, row): &(&Event, u32)| Version {
+            time: event.rank.event_time.0,
+            visible: event.visible_at,
+            row,
+            id_row: row,
+            deleted: event.deleted,
+        };
+        let mut sweep = Sweep::new(&self.windows, labels.len());
+        sweep.answer(&self.columns, &rows.iter().map(version).collect::<Vec<_>>(), labels, Sweep::exact_start);
+        sweep.finish().unwrap()
+    }
+
+    fn check_sweep(&self, labels: &[i64], seed: usize) {
+        let columns = self.sweep(labels);
+        for (row, at) in labels.iter().enumerate() {
+            let answers = columns.iter().map(|column| Some(answer_in(column, row)));
+            self.compare(answers.collect(), self.events.len(), *at, seed);
+        }
     }
 
     fn offer(&self, tree: &mut EventTree, row: usize) -> bool {
@@ -255,12 +374,22 @@ impl Case {
         let mut answers = vec![None; self.aggregates.len()];
         let collect = |feature: usize, value| assert!(answers[feature].replace(answer_of(value)).is_none());
         tree.read(&self.shape, TimestampUs(at), collect).unwrap();
+        self.compare(answers, offered, at, seed);
+    }
+
+    fn compare(&self, answers: Vec<Option<Answer>>, offered: usize, at: i64, seed: usize) {
         let winners = self.winners(offered, at);
         for (aggregate, answer) in self.aggregates.iter().zip(answers) {
-            let events =
-                winners.iter().take_while(|event| event.rank.event_time.0 >= at - aggregate.window.0);
-            let values: Vec<Answer> = events.filter_map(|event| value_of(aggregate, event)).collect();
-            let expected = by_definition(aggregate.function, values);
+            let end = at - aggregate.offset.map_or(0, |offset| offset.0);
+            let start = if aggregate.over_all.is_some() { i64::MIN } else { end - aggregate.window.0 };
+            let events = winners.iter().map(|event| (event.rank.event_time.0, *event));
+            let events = events.filter(|(time, _)| (start..end).contains(time));
+            let values = events.filter_map(|(time, event)| Some((time, value_of(aggregate, event)?)));
+            let expected = match aggregate.function {
+                DecayedSum { half_life } => decayed(values.map(|(time, value)| (time, number(&value))), half_life.0, at),
+                DecayedCount { half_life } => decayed(values.map(|(time, _)| (time, 1.0)), half_life.0, at),
+                function => by_definition(function, values.map(|(_, value)| value).collect()),
+            };
             assert_eq!(answer, Some(expected), "seed {seed}, {:?}: {aggregate} at {at}", self.identity);
         }
     }
@@ -307,11 +436,56 @@ pub(crate) fn aggregate(function: AggregateFunction, column: &str, window: i64) 
         "amount" => Some(DataType::Float64),
         "items" => Some(DataType::Int32),
         "shop" => Some(DataType::String),
+        "online" => Some(DataType::Bool),
         _ => None,
     };
     let value =
         data_type.map(|data_type| EventExpression { text: column.into(), data_type, inputs: Vec::new() });
-    Aggregate { function, value, filter: None, bucket: Vec::new(), window: DurationUs(window) }
+    let window = DurationUs(window);
+    Aggregate { function, value, filter: None, bucket: Vec::new(), window, offset: None, over_all: None }
+}
+
+pub(crate) fn lifetime(function: AggregateFunction, column: &str) -> Aggregate {
+    Aggregate { over_all: Some(true), ..aggregate(function, column, i64::MAX) }
+}
+
+/// Each aggregate without and with an offset.
+pub(crate) fn with_offsets(aggregates: impl IntoIterator<Item = Aggregate>, offset: i64) -> Vec<Aggregate> {
+    let both = |plain: Aggregate| [plain.clone(), Aggregate { offset: Some(DurationUs(offset)), ..plain }];
+    aggregates.into_iter().flat_map(both).collect()
+}
+
+/// The functions of level 11, and one of each earlier kind for its offset.
+fn further_functions(window: i64, offset: i64) -> Vec<Aggregate> {
+    let half_life = DurationUs(window / 6 + 1);
+    let functions = [
+        (Sum, "amount"),
+        (Max, "amount"),
+        (Percentile { millionths: 500_000 }, "amount"),
+        (Distinct, "amount"),
+        (Distinct, "shop"),
+        (LastK { k: 2 }, "shop"),
+        (LastUnique { k: 4 }, "shop"),
+        (LastUnique { k: 9 }, "items"),
+        (TopK { k: 3 }, "shop"),
+        (TopK { k: 4 }, "items"),
+        (Mode, "shop"),
+        (Mode, "items"),
+        (Mode, "online"),
+        (Histogram { k: 40 }, "shop"),
+        (Histogram { k: 5 }, "items"),
+        (Histogram { k: 2 }, "online"),
+        (DecayedSum { half_life }, "amount"),
+        (DecayedCount { half_life }, "amount"),
+        (DecayedCount { half_life }, "*"),
+    ];
+    with_offsets(functions.map(|(function, column)| aggregate(function, column, window)), offset)
+}
+
+fn lifetimes(offset: i64) -> Vec<Aggregate> {
+    let of_amounts = [Count, Sum, Avg, Variance, Min, Max, LastK { k: 3 }].map(|function| (function, "amount"));
+    let lists = [(LastK { k: 5 }, "shop"), (LastUnique { k: 10 }, "shop"), (LastUnique { k: 9 }, "items")];
+    with_offsets(of_amounts.into_iter().chain(lists).map(|(function, column)| lifetime(function, column)), offset)
 }
 
 fn all_functions(windows: &[i64]) -> Vec<Aggregate> {
@@ -401,17 +575,31 @@ fn answer_of(value: Value) -> Answer {
         Value::Int32(value) => Answer::Int32(value),
         Value::Int64(value) => Answer::Int64(value),
         Value::Float64(value) => float(value),
-        Value::List(items) => Answer::List(match items.data_type() {
-            ArrowType::Utf8 => {
-                items.as_string::<i32>().iter().map(|text| Answer::Text(text.unwrap().into())).collect()
-            }
-            ArrowType::Int32 => {
-                items.as_primitive::<Int32Type>().iter().map(|item| Answer::Int32(item.unwrap())).collect()
-            }
-            _ => items.as_primitive::<Float64Type>().iter().map(|item| float(item.unwrap())).collect(),
-        }),
+        Value::List(items) => list_of(&items),
+        Value::Column(column) => answer_in(&column, 0),
         Value::Float32(_) | Value::Decimal(_) => panic!("no aggregate has the type of {value:?}"),
     }
+}
+
+fn answer_in(column: &dyn Array, row: usize) -> Answer {
+    match column.data_type() {
+        _ if column.is_null(row) => Answer::Null,
+        ArrowType::Boolean => Answer::Bool(column.as_boolean().value(row)),
+        ArrowType::Int32 => Answer::Int32(column.as_primitive::<Int32Type>().value(row)),
+        ArrowType::Int64 => Answer::Int64(column.as_primitive::<Int64Type>().value(row)),
+        ArrowType::Float64 => float(column.as_primitive::<Float64Type>().value(row)),
+        ArrowType::Utf8 => Answer::Text(column.as_string::<i32>().value(row).into()),
+        ArrowType::Map(..) => {
+            let entries = column.as_map().value(row);
+            let keys = entries.column(0).as_string::<i32>().iter().map(|key| key.unwrap().to_owned());
+            Answer::Map(keys.zip(entries.column(1).as_primitive::<Int64Type>().iter().flatten()).collect())
+        }
+        _ => list_of(&column.as_list::<i32>().value(row)),
+    }
+}
+
+fn list_of(items: &dyn Array) -> Answer {
+    Answer::List((0..items.len()).map(|item| answer_in(items, item)).collect())
 }
 
 fn value_of(aggregate: &Aggregate, event: &Event) -> Option<Answer> {
@@ -419,6 +607,7 @@ fn value_of(aggregate: &Aggregate, event: &Event) -> Option<Answer> {
         _ if aggregate.filter.is_some() && !event.online => None,
         Some("amount") => event.amount.map(float),
         Some("items") => event.items.map(Answer::Int32),
+        Some("online") => Some(Answer::Bool(event.online)),
         Some(_) => event.shop.clone().map(Answer::Text),
         None => Some(Answer::Null),
     }
@@ -426,11 +615,6 @@ fn value_of(aggregate: &Aggregate, event: &Event) -> Option<Answer> {
 
 /// `values` begin with the highest rank.
 fn by_definition(function: AggregateFunction, values: Vec<Answer>) -> Answer {
-    let number = |value: &Answer| match value {
-        Answer::FloatBits(bits) => f64::from_bits(*bits),
-        Answer::Int32(value) => f64::from(*value),
-        other => panic!("{other:?} is no number"),
-    };
     let by_number = |a: &&Answer, b: &&Answer| number(a).total_cmp(&number(b));
     let count = values.len();
     let units = || values.iter().map(|value| (number(value) / UNIT) as i128);
@@ -458,7 +642,59 @@ fn by_definition(function: AggregateFunction, values: Vec<Answer>) -> Answer {
             float(if value.is_normal() { (value / step).round_ties_even() * step } else { value })
         }
         LastK { k } => Answer::List(values.iter().take(k as usize).cloned().collect()),
+        LastUnique { k } => {
+            let mut seen = BTreeSet::new();
+            Answer::List(values.iter().filter(|value| seen.insert(*value)).take(k as usize).cloned().collect())
+        }
+        TopK { k } => Answer::List(most_frequent(&values, k).into_iter().map(|(value, _)| value).collect()),
+        Mode => most_frequent(&values, 1).remove(0).0,
+        Histogram { k } => {
+            let entry = |(value, count): (Answer, i64)| match value {
+                Answer::Text(text) => (text, count),
+                Answer::Int32(integer) => (integer.to_string(), count),
+                Answer::Bool(truth) => (truth.to_string(), count),
+                other => panic!("{other:?} is not counted"),
+            };
+            Answer::Map(most_frequent(&values, k).into_iter().map(entry).collect())
+        }
+        DecayedSum { .. } | DecayedCount { .. } => panic!("it needs the times"),
     }
+}
+
+fn number(value: &Answer) -> f64 {
+    match value {
+        Answer::FloatBits(bits) => f64::from_bits(*bits),
+        Answer::Int32(value) => f64::from(*value),
+        other => panic!("{other:?} is no number"),
+    }
+}
+
+fn most_frequent(values: &[Answer], k: u32) -> Vec<(Answer, i64)> {
+    let mut counts: BTreeMap<Answer, i64> = BTreeMap::new();
+    values.iter().for_each(|value| *counts.entry(value.clone()).or_default() += 1);
+    let mut counts: Vec<(Answer, i64)> = counts.into_iter().collect();
+    counts.sort_by_key(|(_, count)| -count);
+    counts.truncate(k as usize);
+    counts
+}
+
+/// The decayed sum of some amounts by their times. Within 12 half-lives, each term is a whole multiple of 2^-74.
+fn decayed(amounts: impl Iterator<Item = (i64, f64)>, half_life: i64, at: i64) -> Answer {
+    let mut series = vec![1.0_f64];
+    (1..18_usize).for_each(|power| series.push(series[power - 1] * std::f64::consts::LN_2 / power as f64));
+    let exp2 = |exponent: f64| series.iter().rev().fold(0.0, |sum: f64, factor| sum * exponent + factor);
+    let fraction = |time: i64| time.rem_euclid(half_life) as f64 / half_life as f64;
+    let (mut units, mut not_finite) = (0_i128, 0.0_f64);
+    for (time, amount) in amounts {
+        let (term, age) = (amount * exp2(fraction(time)), at.div_euclid(half_life) - time.div_euclid(half_life));
+        assert!(age <= 12);
+        match term.is_finite() {
+            true => units += (term * (1_i128 << (74 - age)) as f64) as i128,
+            false => not_finite += term,
+        }
+    }
+    let sum = if not_finite == 0.0 { units as f64 / (1_i128 << 74) as f64 * exp2(-fraction(at)) } else { not_finite };
+    float(if sum.is_nan() { f64::NAN } else { sum })
 }
 
 /// A missing created time counts as the commit time.

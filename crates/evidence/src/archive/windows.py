@@ -7,6 +7,7 @@ rows enter and leave a sorted list on the way.
 import bisect
 import collections
 import decimal
+import heapq
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -17,9 +18,18 @@ import duckdb
 import numpy as np
 import pyarrow as pa
 
-FUNCTIONS = "count sum avg min max variance distinct percentile last_k".split()
+# By their numbers in definitions. The last three have `unique` or a half-life.
+FUNCTIONS = "count sum avg min max variance distinct percentile last_k top_k mode histogram last_k sum count".split()
+UNIQUE, DECAYED_SUM, DECAYED_COUNT = 12, 13, 14
 # Every finite float is a multiple of one over this.
 FLOAT_UNITS = 2**1074
+# After so many half-lives, any sum rounds to zero.
+VANISHING = 10_000
+# Later than any label.
+NEVER = 2**64
+EXP2_SERIES = [1.0]
+for power in range(1, 18):
+    EXP2_SERIES.append(EXP2_SERIES[-1] * 0.6931471805599453 / power)
 
 
 @dataclass
@@ -99,6 +109,14 @@ def rounded(number: float) -> float:
     return math.copysign(nearest(round(Fraction(number) / step) * step), number)
 
 
+def exp2(exponent: float) -> float:
+    """The store's power of two, for an exponent from -1 to 1."""
+    result = 0.0
+    for coefficient in reversed(EXP2_SERIES):
+        result = result * exponent + coefficient
+    return result
+
+
 class Sums:
     """The exact sums of some numbers and of their squares."""
 
@@ -134,6 +152,58 @@ class Sums:
         return math.nan if +self.not_finite else nearest(spread) / self.count**2
 
 
+class Decayed:
+    """The exact sum of the terms of some rows, for each half-life since 1970."""
+
+    def __init__(self, numbers: list[Any], times: dict[int, int], half_life: int) -> None:
+        self.times, self.half_life = times, half_life
+        self.terms = [
+            None if number is None or row not in times else float(number) * exp2(self.fraction(times[row]))
+            for row, number in enumerate(numbers)
+        ]
+        self.periods: dict[int, Sums] = {}
+
+    def fraction(self, time: int) -> float:
+        return float(time % self.half_life) / float(self.half_life)
+
+    def change(self, row: int, rank: int, by: int) -> None:
+        period = self.times[row] // self.half_life
+        sums = self.periods.setdefault(period, Sums(self.terms, FLOAT_UNITS))
+        sums.change(row, rank, by)
+        if not sums.count:
+            del self.periods[period]
+
+    def at(self, time: int) -> float:
+        others = {text for sums in self.periods.values() for text in +sums.not_finite}
+        if others:
+            return float(others.pop()) if len(others) == 1 else math.nan
+        first = min(self.periods, default=time // self.half_life)
+        total = sum(sums.total << (period - first) for period, sums in self.periods.items())
+        age = min(time // self.half_life - first, VANISHING)
+        return nearest(Fraction(total, FLOAT_UNITS << age)) * exp2(-self.fraction(time))
+
+
+class Latest:
+    """Some rows by their values, each in the order of their ranks."""
+
+    def __init__(self, values: list[Any]) -> None:
+        self.values = values
+        self.rows: dict[Any, list[tuple[int, int]]] = {}
+
+    def change(self, row: int, rank: int, by: int) -> None:
+        rows = self.rows.setdefault(self.values[row], [])
+        if by > 0:
+            bisect.insort(rows, (rank, row))
+        else:
+            del rows[bisect.bisect_left(rows, (rank, row))]
+        if not rows:
+            del self.rows[self.values[row]]
+
+    def first(self, k: int) -> list[int]:
+        """The latest row of each of the latest values."""
+        return [row for _, row in heapq.nlargest(k, (rows[-1] for rows in self.rows.values()))]
+
+
 class Sorted:
     """Some rows, in the order of their values, or of their ranks if there are no values."""
 
@@ -156,6 +226,10 @@ class Sorted:
         rank = max(1, math.ceil(Fraction(millionths * len(self.rows), 1_000_000)))
         return self.rows[rank - 1][1] if self.rows else None
 
+    def most_frequent(self, k: int) -> list[tuple[Any, int]]:
+        """Values with their counts. Texts have the same order by their characters as by their bytes."""
+        return heapq.nsmallest(k, self.counts.items(), key=lambda counted: (-counted[1], counted[0]))
+
 
 @dataclass
 class Windows:
@@ -166,14 +240,19 @@ class Windows:
     length: int
     is_counted: list[bool]
     """For each row, whether it has a value and passes the filters."""
+    offset: int | None = None
+    over_all: bool | None = None
+    time: int = 0
+    """That of the label whose result is computed."""
 
-    def results(self, state: Sums | Sorted, result: Any) -> list[Any]:
+    def results(self, state: Sums | Decayed | Latest | Sorted, result: Any) -> list[Any]:
         """For each label, what a function returns while the state has the rows of its window."""
         found: list[Any] = [None] * self.labels
         for timeline in self.timelines:
             steps = [*self.changes(timeline), *((time, 2, label, 0) for time, label in timeline.labels)]
-            for _, by, number, rank in sorted(steps):
+            for time, by, number, rank in sorted(steps):
                 if by == 2:
+                    self.time = time
                     found[number] = result()
                 else:
                     state.change(number, rank, by)
@@ -182,7 +261,8 @@ class Windows:
     def changes(self, timeline: Timeline) -> Iterator[tuple[int, int, int, int]]:
         """When each row enters and leaves. All of them leave, so the state is empty for the next key."""
         for rank, (row, event, since, until) in enumerate(timeline.rows):
-            start, end = max(event + 1, since), event + self.length + 1
+            enters = event + (self.offset or 0) + 1
+            start, end = max(enters, since), NEVER if self.over_all else enters + self.length
             end = end if until is None else min(end, until)
             if self.is_counted[row] and start < end:
                 yield start, 1, row, rank
@@ -192,6 +272,13 @@ class Windows:
 def aggregate(function: list[Any], values: pa.Array, windows: Windows) -> pa.Array:
     """Computes a feature for all labels. `function` is its form in the definition."""
     name, details = FUNCTIONS[function[0]], function[1]
+    if function[0] in (DECAYED_SUM, DECAYED_COUNT):
+        return decayed(values.to_pylist() if name == "sum" else [1] * len(values), details[0], windows)
+    if function[0] == UNIQUE:
+        unique = Latest(comparable(values).to_pylist())
+        return lists(values, windows.results(unique, lambda: unique.first(details[0]) or None))
+    if name in ("top_k", "mode", "histogram"):
+        return frequent(name, details[0] if details else 1, values, windows)
     if name in ("sum", "avg", "variance"):
         return arithmetic(name, values, windows)
     if name == "percentile":
@@ -202,10 +289,37 @@ def aggregate(function: list[Any], values: pa.Array, windows: Windows) -> pa.Arr
         return pa.array(windows.results(state, lambda: len(state.counts)), pa.int64())
     if name == "last_k":
         latest = windows.results(state, lambda: [row for _, row in state.rows[: -details[0] - 1 : -1]] or None)
-        rows = pa.array(latest, pa.list_(pa.int64()))
-        return pa.ListArray.from_arrays(rows.offsets, values.take(rows.values), mask=rows.is_null())
+        return lists(values, latest)
     millionths = details[0] if name == "percentile" else {"min": 0, "max": 1_000_000}[name]
     return values.take(pa.array(windows.results(state, lambda: state.at(millionths)), pa.int64()))
+
+
+def lists(values: pa.Array, listed: list[list[int] | None]) -> pa.Array:
+    """The values of some rows for each label."""
+    rows = pa.array(listed, pa.list_(pa.int64()))
+    return pa.ListArray.from_arrays(rows.offsets, values.take(rows.values), mask=rows.is_null())
+
+
+def frequent(name: str, k: int, values: pa.Array, windows: Windows) -> pa.Array:
+    state = Sorted(values.to_pylist())
+    found = windows.results(state, lambda: state.most_frequent(k))
+    if name == "mode":
+        return pa.array([counted[0][0] if counted else None for counted in found], values.type)
+    if name == "top_k":
+        listed = [[value for value, _ in counted] if counted else None for counted in found]
+        return pa.array(listed, pa.list_(values.type))
+    maps = [[(key_text(value), count) for value, count in counted] if counted else None for counted in found]
+    return pa.array(maps, pa.map_(pa.string(), pa.int64()))
+
+
+def key_text(value: str | int | bool) -> str:
+    return str(value).lower() if isinstance(value, bool) else str(value)
+
+
+def decayed(numbers: list[Any], half_life: int, windows: Windows) -> pa.Array:
+    times = {row: event for timeline in windows.timelines for row, event, _, _ in timeline.rows}
+    state = Decayed(numbers, times, half_life)
+    return pa.array(windows.results(state, lambda: state.at(windows.time)), pa.float64())
 
 
 def arithmetic(name: str, values: pa.Array, windows: Windows) -> pa.Array:

@@ -452,6 +452,9 @@ impl Online {
                     (Table::Rows(history), None) => {
                         self.merge_keys(history, filling, source, &keys, asked)?
                     }
+                    (Table::Events(table), None) if table.folds() => {
+                        self.merge_folded(table, source, &keys, asked, filling.clock)?;
+                    }
                     (Table::Events(table), None) => {
                         self.merge_events(table, source, &keys, asked, Origin::Change(filling.clock))?;
                     }

@@ -78,7 +78,7 @@ impl Online {
 fn estimated_bytes(table: &Table, segments: &[SegmentInfo], ranges: BucketRanges, now: TimestampUs) -> u64 {
     let oldest = match table {
         Table::Rows(history) => history.read().expired_before(now),
-        Table::Events(events) => now.saturating_sub(events.plan.windows().longest()),
+        Table::Events(events) => now.saturating_sub(events.plan.windows().horizon()),
     };
     let of_range = |range: BucketRange| {
         let shares = segments.iter().map(|info| (info, live_rows(info, range, oldest)));
@@ -88,7 +88,12 @@ fn estimated_bytes(table: &Table, segments: &[SegmentInfo], ranges: BucketRanges
                 let keys = shares.map(|(info, rows)| info.keys * rows / info.rows.max(1)).max();
                 keys.unwrap_or(0) * history.key_bytes() as u64
             }
-            Table::Events(events) => shares.map(|(_, rows)| rows).sum::<u64>() * events.bytes_of(1) as u64,
+            Table::Events(events) => {
+                let keys_of = |info: &SegmentInfo| info.keys * live_rows(info, range, TimestampUs::MIN) / info.rows.max(1);
+                let keys = segments.iter().map(keys_of).max().unwrap_or(0);
+                shares.map(|(_, rows)| rows).sum::<u64>() * events.bytes_of(1) as u64
+                    + keys * events.bytes_of_folds(1) as u64
+            }
         }
     };
     BucketRange::all().filter(|range| ranges.contains(*range)).map(of_range).sum()

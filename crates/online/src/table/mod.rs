@@ -58,7 +58,7 @@ use crate::{
 };
 
 pub(crate) use change::{Change, ChangeKind, Replacement, Source, ranges_of};
-pub use events::bytes_per_event;
+pub use events::{bytes_per_event, bytes_per_key};
 pub(crate) use events::{EventTable, KeyedEvent, Origin, without_columns};
 pub(crate) use hot_rows::{CachedRow, Floors, HotRows, Stamp};
 pub(crate) use id::TableId;

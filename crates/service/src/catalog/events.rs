@@ -16,11 +16,10 @@ pub(super) fn aggregates(view: &ViewDefinition) -> Vec<view::Aggregate> {
 }
 
 fn aggregate(aggregate: &Aggregate) -> view::Aggregate {
-    let Aggregate { function, value, filter, bucket, window } = aggregate;
-    let (at, k) = match *function {
-        AggregateFunction::Percentile { millionths } => (Some(f64::from(millionths) / 1e6), None),
-        AggregateFunction::LastK { k } => (None, Some(k)),
-        _ => (None, None),
+    let Aggregate { function, value, filter, bucket, window, offset, .. } = aggregate;
+    let at = match *function {
+        AggregateFunction::Percentile { millionths } => Some(f64::from(millionths) / 1e6),
+        _ => None,
     };
     view::Aggregate {
         function: function.as_str().to_owned(),
@@ -29,7 +28,11 @@ fn aggregate(aggregate: &Aggregate) -> view::Aggregate {
         filter: filter.as_ref().map(|filter| filter.text.clone()).unwrap_or_default(),
         bucket: bucket.iter().map(|bucket| (bucket.column.to_string(), bucket.value.clone())).collect(),
         at,
-        k,
+        k: function.k(),
         summary: aggregate.to_string(),
+        offset_us: offset.map_or(0, |offset| offset.0),
+        over_all: aggregate.is_lifetime(),
+        unique: matches!(function, AggregateFunction::LastUnique { .. }),
+        half_life_us: function.half_life().map(|half_life| half_life.0),
     }
 }

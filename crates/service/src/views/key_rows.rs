@@ -93,7 +93,8 @@ pub async fn read(
     let order = if window.is_some() { RowOrder::Events } else { RowOrder::of(view) };
     let event_times = match window {
         Some(window) => {
-            TimeRange { min: at.saturating_sub(window), max: TimestampUs(at.0.saturating_sub(1)) }
+            let end = window_end(view, feature, at);
+            TimeRange { min: end.saturating_sub(window), max: TimestampUs(end.0.saturating_sub(1)) }
         }
         None => TimeRange { min: TimestampUs::MIN, max: at },
     };
@@ -200,9 +201,17 @@ fn commit_positions(batch: &RecordBatch) -> impl Iterator<Item = (TimestampUs, i
     times.iter().copied().map(TimestampUs).zip(ordinals.iter().copied())
 }
 
-/// The window of a feature, or the longest one. None unless the view has aggregates.
+/// The length of the window of a feature, or of one that covers all windows. It is the greatest duration if the window has no start.
+/// None unless the view has aggregates.
 pub fn window(view: &ViewDefinition, feature: &str) -> Option<DurationUs> {
-    view.aggregate(feature).map(|aggregate| aggregate.window).or(view.aggregates().and(view.reach()))
+    let of_all = view.aggregates().map(|aggregates| aggregates.reach().unwrap_or(DurationUs(i64::MAX)));
+    view.aggregate(feature).map(|aggregate| aggregate.window).or(of_all)
+}
+
+/// Where that [`window`] ends for a lookup at a time. Internal.
+#[doc(hidden)]
+pub fn window_end(view: &ViewDefinition, feature: &str, at: TimestampUs) -> TimestampUs {
+    view.aggregate(feature).and_then(|aggregate| aggregate.offset).map_or(at, |offset| at.saturating_sub(offset))
 }
 
 /// The view whose rows are found by the keys of this one.

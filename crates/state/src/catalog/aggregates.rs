@@ -13,6 +13,18 @@ use crate::Error;
 
 /// The value of `count` that counts all events.
 const ALL_EVENTS: &str = "*";
+/// The window without a start.
+const LIFETIME: &str = "all";
+
+/// A window with an offset.
+struct Window {
+    /// The end of the name of its features: `7d_before_28d`.
+    suffix: String,
+    /// `None` if it has no start.
+    length: Option<DurationUs>,
+    /// Not zero.
+    offset: Option<DurationUs>,
+}
 
 /// Resolves the identity of a view whose features have their stored columns.
 ///
@@ -56,10 +68,10 @@ pub(super) fn identity(
 /// How many features an aggregate has. Too many buckets count as one, because [`features`] has a better error for them.
 pub(super) fn feature_count(authored: &authored::Aggregate) -> usize {
     let buckets = Some(bucket_count(authored)).filter(|count| *count <= limits::AGGREGATE_BUCKETS);
-    authored.over.len().saturating_mul(buckets.unwrap_or(1))
+    authored.over.len().saturating_mul(authored.offset.len().max(1)).saturating_mul(buckets.unwrap_or(1))
 }
 
-/// Returns the features of an aggregate: one for each bucket and window.
+/// Returns the features of an aggregate: one for each bucket, window and offset.
 ///
 /// # Errors
 /// The aggregate is invalid for these events.
@@ -70,17 +82,25 @@ pub(super) fn features(
 ) -> Result<Vec<(Feature, Aggregate)>, Error> {
     let resolve = || -> Result<_, String> {
         let (function, text) = function(authored)?;
-        let is_all = function == AggregateFunction::Count && text.trim() == ALL_EVENTS;
+        let is_all = authored.count.is_some() && text.trim() == ALL_EVENTS;
         let value = (!is_all).then(|| expression(text, events, check)).transpose()?;
-        let data_type = value.as_ref().map_or(Ok(DataType::Int64), |value| result_type(function, value))?;
+        let of_events = if function.half_life().is_some() { DataType::Float64 } else { DataType::Int64 };
+        let data_type = value.as_ref().map_or(Ok(of_events), |value| result_type(function, value))?;
         let filter = authored.filter.as_ref().map(|text| filter(text, events, check)).transpose()?;
-        let windows = windows(&authored.over)?;
+        let windows = windows(authored, function)?;
         let mut features = Vec::new();
         for bucket in buckets(authored, events)? {
-            for (written, window) in &windows {
-                let name = feature_name(&authored.name, &bucket, written)?;
-                let (value, filter, bucket) = (value.clone(), filter.clone(), bucket.clone());
-                let aggregate = Aggregate { function, value, filter, bucket, window: *window };
+            for Window { suffix, length, offset } in &windows {
+                let name = feature_name(&authored.name, &bucket, suffix)?;
+                let aggregate = Aggregate {
+                    function,
+                    value: value.clone(),
+                    filter: filter.clone(),
+                    bucket: bucket.clone(),
+                    window: length.unwrap_or(DurationUs(i64::MAX)),
+                    offset: *offset,
+                    over_all: length.is_none().then_some(true),
+                };
                 features.push((Feature::new(name, data_type.clone()), aggregate));
             }
         }
@@ -91,7 +111,9 @@ pub(super) fn features(
 
 /// Returns the only function of an aggregate, and its argument.
 fn function(authored: &authored::Aggregate) -> Result<(AggregateFunction, &str), String> {
-    use AggregateFunction::{Avg, Count, Distinct, LastK, Max, Min, Percentile, Sum, Variance};
+    use AggregateFunction::{
+        Avg, Count, Distinct, Histogram, LastK, Max, Min, Mode, Percentile, Sum, TopK, Variance,
+    };
     let authored::Aggregate { at, k, .. } = authored;
     let all = [
         (Count, &authored.count),
@@ -103,6 +125,9 @@ fn function(authored: &authored::Aggregate) -> Result<(AggregateFunction, &str),
         (Distinct, &authored.distinct),
         (Percentile { millionths: at.map_or(0, |Fraction(millionths)| millionths) }, &authored.percentile),
         (LastK { k: k.unwrap_or(0) }, &authored.last_k),
+        (TopK { k: k.unwrap_or(0) }, &authored.top_k),
+        (Mode, &authored.mode),
+        (Histogram { k: k.unwrap_or(0) }, &authored.histogram),
     ];
     let mut given = all.iter().filter_map(|(function, text)| Some((*function, text.as_deref()?)));
     let (function, text) = match (given.next(), given.next()) {
@@ -121,14 +146,41 @@ fn function(authored: &authored::Aggregate) -> Result<(AggregateFunction, &str),
             ));
         }
     };
-    match (function, at, k) {
-        (Percentile { .. }, None, _) => Err("say which percentile it is, such as `at: 0.95`".into()),
-        (LastK { .. }, _, None) => Err("say how many values it has, such as `k: 3`".into()),
-        (LastK { k }, None, _) if !(1..=limits::LAST_VALUES).contains(&k) => {
+    match (function, at, function.k(), k) {
+        (Percentile { .. }, None, ..) => Err("say which percentile it is, such as `at: 0.95`".into()),
+        (_, _, Some(_), None) => Err("say how many values it has, such as `k: 3`".into()),
+        (_, None, Some(k), _) if !(1..=limits::LAST_VALUES).contains(&k) => {
             Err(format!("`k` is {k}, but must be from 1 to {}", limits::LAST_VALUES))
         }
-        (Percentile { .. }, _, None) | (LastK { .. }, None, _) | (_, None, None) => Ok((function, text)),
-        _ => Err("`at` is only for `percentile`, and `k` only for `last_k`; remove it".into()),
+        (Percentile { .. }, _, _, None) | (_, None, Some(_), _) | (_, None, _, None) => {
+            Ok((with_options(function, authored)?, text))
+        }
+        _ => Err("`at` is only for `percentile`, and `k` only for `last_k`, `top_k` and `histogram`; remove it"
+            .into()),
+    }
+}
+
+/// Applies `unique` and `half_life` to a function.
+fn with_options(
+    function: AggregateFunction,
+    authored: &authored::Aggregate,
+) -> Result<AggregateFunction, String> {
+    use AggregateFunction::{Count, DecayedCount, DecayedSum, LastK, LastUnique, Sum};
+    let function = match (function, authored.unique) {
+        (_, false) => function,
+        (LastK { k }, true) => LastUnique { k },
+        (_, true) => {
+            return Err("`unique` is only for `last_k`; remove it, or count different values with `distinct`".into());
+        }
+    };
+    let Some(text) = &authored.half_life else { return Ok(function) };
+    let half_life: DurationUs = text.parse().map_err(|cause| format!("half_life: {cause}"))?;
+    match function {
+        Sum | Count if half_life.0 == 0 => Err("half_life: it is zero; write `half_life: 14d`, for example".into()),
+        Sum => Ok(DecayedSum { half_life }),
+        Count => Ok(DecayedCount { half_life }),
+        _ => Err("`half_life` is only for `sum` and `count`; remove it. For a decayed mean, divide the two in an on-demand feature"
+            .into()),
     }
 }
 
@@ -136,7 +188,15 @@ fn result_type(function: AggregateFunction, value: &EventExpression) -> Result<D
     let EventExpression { text, data_type, .. } = value;
     function.result_type(data_type).ok_or_else(|| {
         let name = function.as_str();
+        let counts_values = matches!(
+            function,
+            AggregateFunction::TopK { .. } | AggregateFunction::Mode | AggregateFunction::Histogram { .. }
+        );
+        let is_single = AggregateFunction::Distinct.result_type(data_type).is_some();
         let instead = match data_type {
+            _ if counts_values && is_single => {
+                format!("it takes text, integers and booleans, so write `{name}: CAST({text} AS VARCHAR)`")
+            }
             DataType::Decimal { .. } => format!("write `{name}: CAST({text} AS DOUBLE)`"),
             DataType::UInt64 => {
                 format!("write `{name}: CAST({text} AS DOUBLE)`, or `AS BIGINT` if the values are below 2^63")
@@ -148,7 +208,8 @@ fn result_type(function: AggregateFunction, value: &EventExpression) -> Result<D
             }
             _ => "`count`, `distinct` and `last_k` take it".to_owned(),
         };
-        format!("`{name}` does not take `{text}`, which has type {data_type}; {instead}")
+        let how = if function.half_life().is_some() { " with `half_life`" } else { "" };
+        format!("`{name}`{how} does not take `{text}`, which has type {data_type}; {instead}")
     })
 }
 
@@ -190,17 +251,55 @@ fn expression(
     Ok(EventExpression { text, data_type, inputs })
 }
 
-/// Returns each window as it is written, and its length.
-fn windows(over: &[String]) -> Result<Vec<(&str, DurationUs)>, String> {
-    if over.is_empty() {
-        return Err("it has no window; write `over: [1h, 30d]`, for example. Windows without an end are not supported".into());
+/// Returns each window with each offset.
+fn windows(authored: &authored::Aggregate, function: AggregateFunction) -> Result<Vec<Window>, String> {
+    if authored.over.is_empty() {
+        return Err("it has no window; write `over: [1h, 30d]` or `over: [all]`, for example".into());
     }
-    let window = |text: &String| match text.parse::<DurationUs>() {
-        Ok(window) if window.0 > 0 => Ok(window),
-        Ok(_) => Err(format!("over: a window of {text} never has an event")),
-        Err(cause) => Err(format!("over: {cause}")),
+    let mut windows = Vec::new();
+    for written in &authored.over {
+        let length = window_length(written, function).map_err(|why| format!("over: {why}"))?;
+        let plain = || Window { suffix: written.clone(), length, offset: None };
+        if authored.offset.is_empty() {
+            windows.push(plain());
+        }
+        for text in &authored.offset {
+            let offset: DurationUs = text.parse().map_err(|cause| format!("offset: {cause}"))?;
+            if length.is_some_and(|length| length.0.checked_add(offset.0).is_none()) {
+                return Err(format!(
+                    "offset: {text} and a window of {written} are longer than 64 bits of microseconds; shorten them"
+                ));
+            }
+            windows.push(match offset.0 {
+                0 => plain(),
+                _ => Window { suffix: format!("{written}_before_{text}"), length, offset: Some(offset) },
+            });
+        }
+    }
+    Ok(windows)
+}
+
+/// Returns the length of a window that a function can have. `None` if it has no start.
+fn window_length(text: &str, function: AggregateFunction) -> Result<Option<DurationUs>, String> {
+    let length = match text.eq_ignore_ascii_case(LIFETIME) {
+        true => None,
+        false => Some(text.parse::<DurationUs>().map_err(|cause| cause.to_string())?),
     };
-    over.iter().map(|text| Ok((text.as_str(), window(text)?))).collect()
+    let longest = function.half_life().map(|half_life| half_life.0.saturating_mul(AggregateFunction::HALF_LIVES));
+    match (length, longest) {
+        (Some(DurationUs(0)), _) => Err(format!("a window of {text} never has an event")),
+        (_, Some(longest)) if length.is_none_or(|length| length.0 > longest) => Err(format!(
+            "{text} is more than {} half-lives; write at most `over: [{}]`. Older events weigh next to nothing",
+            AggregateFunction::HALF_LIVES,
+            DurationUs(longest)
+        )),
+        (None, _) if !function.takes_lifetime() => Err(format!(
+            "`{}` cannot be over `all`, since its memory would grow without end; give it a length, such as `365d`. `all` is \
+             for `count`, `sum`, `avg`, `variance`, `min`, `max` and `last_k`",
+            function.as_str()
+        )),
+        _ => Ok(length),
+    }
 }
 
 /// Returns all combinations of the values in `for_each`. Without any, there is one bucket of all events.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_types::{
-    Aggregate, AggregateFunction, DataType, EventExpression, EventIdentity, Name, Revision,
+    Aggregate, DataType, EventExpression, EventIdentity, Name, Revision,
     ServiceDefinition, ViewDefinition,
 };
 
@@ -124,7 +124,7 @@ impl Reviewer<'_> {
                         Some(self.differs_only(view.revision, text, expressions.get(text)?))
                     });
                     let first = cases.next()?;
-                    let is_ordered = matches!(aggregate.function, AggregateFunction::LastK { .. });
+                    let is_ordered = aggregate.function.is_last_k();
                     first.filter(|_| !is_ordered && cases.all(|other| other == first))
                 })
             }
@@ -171,7 +171,7 @@ impl Reviewer<'_> {
         };
         let mut corrected = self.event_expressions(view);
         corrected.retain(|text, columns| self.is_corrected(view.revision, text, columns));
-        let is_list = |aggregate: &Aggregate| matches!(aggregate.function, AggregateFunction::LastK { .. });
+        let is_list = |aggregate: &Aggregate| aggregate.function.is_last_k();
         // The values of each list order the events of all lists.
         let mut listed =
             aggregates.features.iter().filter(|it| is_list(it)).filter_map(|it| it.value.as_ref());

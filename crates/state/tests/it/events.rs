@@ -130,6 +130,18 @@ fn what_cannot_be_computed_is_refused_with_the_way_out() {
         (of(json!({"percentile": "amount", "at": 95})), "must be from 0 to 1"),
         (of(json!({"last_k": "amount", "k": 257})), "from 1 to 256"),
         (of(json!({"sum": "amount", "k": 2})), "only for `last_k`"),
+        (of(json!({"mode": "channel", "k": 2})), "remove it"),
+        (of(json!({"top_k": "channel"})), "`k: 3`"),
+        (of(json!({"histogram": "channel", "k": 257})), "from 1 to 256"),
+        (of(json!({"top_k": "amount", "k": 3})), "`top_k: CAST(amount AS VARCHAR)`"),
+        (of(json!({"distinct": "channel", "unique": true})), "`unique` is only for `last_k`"),
+        (of(json!({"avg": "amount", "half_life": "1h"})), "only for `sum` and `count`"),
+        (of(json!({"sum": "amount", "half_life": "0s"})), "it is zero"),
+        (of(json!({"sum": "amount", "half_life": "10s"})), "at most `over: [42m40s]`"),
+        (of(json!({"count": "*", "half_life": "1h", "over": "all"})), "more than 256 half-lives"),
+        (of(json!({"distinct": "channel", "over": "all"})), "give it a length"),
+        (of(json!({"sum": "amount", "over": "all"})), "or remove its `retention`"),
+        (of(json!({"sum": "amount", "offset": ["90d"]})), "1h with an offset of 90d needs events"),
         (of(json!({"sum": "amount", "over": []})), "it has no window"),
         (of(json!({"sum": "amount", "over": ["0s"]})), "never has an event"),
         (of(json!({"sum": "amount", "over": ["91d"]})), "raise its `retention`"),
@@ -150,6 +162,40 @@ fn what_cannot_be_computed_is_refused_with_the_way_out() {
         let error = error_of(file);
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[test]
+fn offsets_and_lifetimes_are_named_and_need_level_11() {
+    let mut events = payments();
+    events["retention"] = Value::Null;
+    let lags = json!({"name": "spent", "sum": "amount", "over": ["7d", "all"], "offset": ["0d", "1w"]});
+    let both = file(json!([events, stats("card", lags)]), json!([]));
+    let plan = Catalog::default().plan(&read(both.clone())).expect("valid");
+    let view = &plan.resolved.views[1];
+    let described = view.features.iter().map(|feature| {
+        format!("{} = {}", feature.name, view.aggregate(feature.name.as_str()).expect("an aggregate"))
+    });
+    let expected = [
+        "spent_7d = sum(amount) over 7d",
+        "spent_7d_before_1w = sum(amount) over 7d before 7d",
+        "spent_all = sum(amount) over all",
+        "spent_all_before_1w = sum(amount) over all before 7d",
+    ];
+    assert_eq!(described.collect::<Vec<_>>(), expected);
+    assert_eq!((plan.resolved.level(), view.reach()), (Level::RANKING_FEATURES, None));
+    assert!(!view.aggregate("spent_7d").expect("an aggregate").needs_level_11());
+
+    let mut host = upgraded();
+    assert!(refusal(define(&mut host, both.clone())).to_string().contains("need level 11"));
+    let level = Level::RANKING_FEATURES;
+    host.apply(Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() }));
+    assert_eq!(define(&mut host, both), Reply::Done);
+
+    // A retention can only come when `all` goes.
+    let plan_of = |views: Value| host.store.meta.catalog().plan(&read(file(views, json!([]))));
+    let error = plan_of(json!([payments()])).expect_err("refused").to_string();
+    assert!(error.contains("stats@v1 aggregates these events with `over: all`"), "{error}");
+    assert!(plan_of(json!([payments(), stats("card", spent())])).is_ok());
 }
 
 #[test]

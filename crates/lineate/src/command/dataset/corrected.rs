@@ -86,7 +86,7 @@ fn check_known(title: &str, revision: u32) -> Result<(), Error> {
     }
 }
 
-fn of_aggregates<'v>(view: &'v View, events: &View, counts: Counts<'_>) -> Vec<&'v str> {
+pub(super) fn of_aggregates<'v>(view: &'v View, events: &View, counts: Counts<'_>) -> Vec<&'v str> {
     let times = [&events.event_time].into_iter().chain(&events.created_time).map(|time| (time, "timestamp"));
     let columns =
         events.keys.iter().chain(&events.features).map(|column| (&column.name, column.r#type.as_str()));
@@ -99,11 +99,11 @@ fn of_aggregates<'v>(view: &'v View, events: &View, counts: Counts<'_>) -> Vec<&
     });
     // The values of each list order the events of all lists.
     let has_other_order =
-        view.aggregates.iter().any(|one| one.k.is_some() && texts.contains(one.value.as_str()));
+        view.aggregates.iter().any(|one| one.function == "last_k" && texts.contains(one.value.as_str()));
     let affected = view.features.iter().zip(&view.aggregates).filter(|(_, one)| {
         texts.contains(one.value.as_str())
             || texts.contains(one.filter.as_str())
-            || (one.k.is_some() && has_other_order)
+            || (one.function == "last_k" && has_other_order)
     });
     affected.map(|(feature, _)| feature.name.as_str()).collect()
 }

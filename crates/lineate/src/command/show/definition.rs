@@ -343,11 +343,14 @@ fn aggregate_document(aggregate: &Aggregate) -> Value {
     json!({
         "function": aggregate.function,
         "value": aggregate.value,
-        "over": duration(aggregate.window_us),
+        "over": if aggregate.over_all { "all".to_owned() } else { duration(aggregate.window_us) },
         "where": number::text_or_null(&aggregate.filter),
         "for": aggregate.bucket,
         "at": aggregate.at,
         "k": aggregate.k,
+        "offset": (aggregate.offset_us != 0).then(|| duration(aggregate.offset_us)),
+        "unique": aggregate.unique,
+        "half_life": aggregate.half_life_us.map(duration),
     })
 }
 

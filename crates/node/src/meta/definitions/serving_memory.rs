@@ -2,14 +2,15 @@
 
 use lineate_replica::Replica;
 use lineate_segment::segment::{SegmentInfo, TimeRange};
-use lineate_types::{HistoryId, TimestampUs, ViewDefinition};
+use lineate_types::{Aggregate, HistoryId, TimestampUs, ViewDefinition};
 
 const MIB: f64 = 1024.0 * 1024.0;
 
 /// Returns the lines about a view. There are none unless it has aggregates.
 pub(super) fn describe(replica: &Replica, view: &ViewDefinition, cache_bytes: u64) -> Vec<String> {
     let Some(aggregates) = view.aggregates() else { return Vec::new() };
-    let (per_event, window) = (lineate_online::bytes_per_event(aggregates), aggregates.longest_window());
+    let Some(window) = aggregates.features.iter().map(Aggregate::horizon).max() else { return Vec::new() };
+    let per_event = lineate_online::bytes_per_event(aggregates);
     let events =
         events_since(replica, aggregates.events_history, replica.commands.now().saturating_sub(window));
     let bytes = events.saturating_mul(per_event as u64);
@@ -19,6 +20,10 @@ pub(super) fn describe(replica: &Replica, view: &ViewDefinition, cache_bytes: u6
         bytes as f64 / MIB,
         cache_bytes as f64 / MIB
     )];
+    if aggregates.reach().is_none() {
+        let per_key = lineate_online::bytes_per_key(aggregates);
+        lines.push(format!("for `over: all`, they also need about {per_key} bytes for all older events of each key"));
+    }
     if bytes > cache_bytes {
         lines.push(
             "warning: these events do not fit, so lookups of the keys that are left out read their windows from disk; raise \

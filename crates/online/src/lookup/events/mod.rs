@@ -1,12 +1,17 @@
 //! Moves events from runs and segments into the tables of aggregates, and computes the aggregates that the tables do not know.
 
+mod lifetimes;
 mod stored;
 
 use std::{ops::Range, time::Duration};
 
 use lineate_aggregate::tree::EventRow;
 use lineate_replica::Result;
-use lineate_segment::run::{RowSource, RunKeys};
+use lineate_segment::{
+    Rank,
+    matcher::Visibility,
+    run::{RowSource, RunKeys},
+};
 use lineate_types::TimestampUs;
 use tokio::{task::yield_now, time::sleep};
 
@@ -59,13 +64,7 @@ impl Online {
                 continue;
             }
             for index in needed.filter(|index| !withdrawn.has(keys.commit_time(*index))) {
-                let (rank, deleted) = (keys.rank(index), keys.is_deleted(index));
-                let row = EventRow {
-                    row: rows.len(),
-                    rank: table.plan.rank_of(rank, &visibility),
-                    visible_at: visibility.visible_at(&rank),
-                    deleted,
-                };
+                let row = event_row(table, &visibility, rows.len(), keys.rank(index), keys.is_deleted(index));
                 events.push(KeyedEvent { key, hash, row });
                 rows.push(keys.row_number(position, index));
                 if rows.len() == at_once {
@@ -97,6 +96,11 @@ impl Online {
         self.hot().add_events(table, &table.batch(&values)?, events, origin, self.present().at);
         Ok(())
     }
+}
+
+/// Describes the stored row at a position in a batch.
+fn event_row(table: &EventTable, visibility: &Visibility, row: usize, rank: Rank, deleted: bool) -> EventRow {
+    EventRow { row, rank: table.plan.rank_of(rank, visibility), visible_at: visibility.visible_at(&rank), deleted }
 }
 
 /// The entries of the key at a position whose event time is at least `oldest`.

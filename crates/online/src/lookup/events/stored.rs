@@ -58,7 +58,7 @@ impl Online {
             }
         }
         let mut others: Vec<_> = distinct.iter().zip(&mut found).filter(|(_, row)| row.is_none()).collect();
-        let oldest = moment.at.saturating_sub(table.plan.windows().longest());
+        let oldest = table.plan.windows().earliest(moment.at);
         // One range of buckets at a time, so that only some of the segments are open.
         let of_ranges = others.chunk_by_mut(|one, next| one.0.bucket.range() == next.0.bucket.range());
         for some in of_ranges.flat_map(|keys| keys.chunks_mut(limits::LOAD_KEYS)) {
@@ -119,7 +119,7 @@ impl Online {
     }
 
     /// Keeps the events of some ascending keys, and ends their reservations.
-    fn read_reserved(
+    pub(super) fn read_reserved(
         &self,
         table: &EventTable,
         reserved: &[(KeyRef<'_>, u64)],
@@ -127,7 +127,10 @@ impl Online {
     ) -> Result<()> {
         let Some((_, last)) = reserved.last() else { return Ok(()) };
         let keys: Vec<KeyRef<'_>> = reserved.iter().map(|(key, _)| *key).collect();
-        let kept = self.keep_events(table, &keys, Origin::Read(*last), moment.at);
+        let kept = match table.folds() {
+            true => self.fold_events(table, &keys, *last, moment.at),
+            false => self.keep_events(table, &keys, Origin::Read(*last), moment.at),
+        };
         for (key, reservation) in reserved {
             let has_all = kept.as_ref().is_ok_and(|kept| kept.binary_search(key).is_ok());
             table.write().release(key.bytes, self.hot().hash(key.bytes), *reservation, has_all);
@@ -137,7 +140,7 @@ impl Online {
 
     /// Returns the runs and segments with all events of some ascending keys from an event time on, and the files that stand for some of
     /// the segments. A pin must protect them until they are open.
-    fn event_sources(
+    pub(super) fn event_sources(
         &self,
         table: &EventTable,
         keys: &[KeyRef<'_>],

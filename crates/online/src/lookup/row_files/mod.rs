@@ -266,7 +266,10 @@ impl Online {
         let lacks_keys = table.lacks_keys();
         let (withdrawn, oldest) = match table {
             Table::Rows(history) => (history.withdrawn(), TimestampUs::MIN),
-            Table::Events(table) if lacks_keys => (Withdrawals::default(), table.read().oldest_needed()),
+            // With `over: all`, a file would be a second copy of all events.
+            Table::Events(table) if lacks_keys && !table.folds() => {
+                (Withdrawals::default(), table.read().oldest_needed())
+            }
             Table::Events(_) => return None,
         };
         let rows = self.replica.rows();

@@ -1,4 +1,5 @@
-//! The table of a view of aggregates: for each key, a tree of its events within the longest window.
+//! The table of a view of aggregates: for each key, a tree of its events within the longest window. If a window has no start, the tree
+//! also has a summary of all older events.
 //!
 //! It is named by the history of the view, which has no rows, and is fed from the history of the events or of their copy. It shares the
 //! budget and the rules of [coverage](super::coverage) with the tables of rows. Values and filters are computed outside its lock.
@@ -58,9 +59,18 @@ pub(crate) struct KeyedEvent<'k> {
 /// The memory that lookups need for each event within the longest window of some aggregates. This is an estimate. It is zero if the
 /// aggregates are invalid.
 pub fn bytes_per_event(aggregates: &Aggregates) -> usize {
-    let windows = Windows::new(&aggregates.features)
-        .map(|windows| windows.with_tie_breakers(&[], &aggregates.features));
-    windows.map_or(0, |windows| Shape::new(&windows, None).bytes_per_event())
+    likely_shape(aggregates).map_or(0, |shape| shape.bytes_per_event())
+}
+
+/// Like [`bytes_per_event`], for all older events of a key. It is zero unless a window has no start. Internal.
+#[doc(hidden)]
+pub fn bytes_per_key(aggregates: &Aggregates) -> usize {
+    likely_shape(aggregates).map_or(0, |shape| shape.bytes_per_fold())
+}
+
+fn likely_shape(aggregates: &Aggregates) -> Option<Shape> {
+    let windows = Windows::new(&aggregates.features).ok()?;
+    Some(Shape::new(&windows.with_tie_breakers(&[], &aggregates.features), None))
 }
 
 impl EventTable {
@@ -81,7 +91,7 @@ impl EventTable {
         let ids = plan.id_columns().into_iter().flat_map(|ids| ids.fields());
         let other_ids = ids.filter(|id| plan.columns().column_with_name(id.name()).is_none());
         let columns: Vec<FieldRef> = plan.columns().fields().iter().chain(other_ids).cloned().collect();
-        let trees = EventTrees::new(shards, shape.clone(), plan.windows().longest(), budget);
+        let trees = EventTrees::new(shards, shape.clone(), plan.windows(), budget);
         Ok(Self {
             id: view.history,
             read_history: view.read_history(),
@@ -136,6 +146,16 @@ impl EventTable {
     /// The events that the table leaves out. Locks it for reading.
     pub(crate) fn withdrawn(&self) -> Withdrawals {
         self.read().coverage().withdrawn().rows.clone()
+    }
+
+    /// Whether a window has no start, so that trees fold their old events.
+    pub(crate) fn folds(&self) -> bool {
+        self.plan.windows().has_lifetime()
+    }
+
+    /// The approximate memory of the folded events of some keys.
+    pub(crate) fn bytes_of_folds(&self, keys: usize) -> usize {
+        keys.saturating_mul(self.shape.bytes_per_fold())
     }
 
     /// The approximate memory of some events.

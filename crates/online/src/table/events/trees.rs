@@ -1,6 +1,9 @@
 //! The trees of a view of aggregates by key, with their memory and their expiry.
 //!
 //! Invariant: a loaded entry that is covered has all events from [`EventTrees::oldest_needed`] on.
+//!
+//! If a window has no start, trees fold their old events instead of dropping them. A row behind the fold may repeat or correct one of
+//! these, so it makes its entry stale. Therefore folding is right at any moment, even if rows are still to come.
 
 use std::sync::{
     Arc,
@@ -8,7 +11,10 @@ use std::sync::{
 };
 
 use hashbrown::HashTable;
-use lineate_aggregate::tree::{EventBatch, EventTree, Shape};
+use lineate_aggregate::{
+    Windows,
+    tree::{EventBatch, EventTree, Shape},
+};
 use lineate_state::rows::History;
 use lineate_types::{BucketRanges, DurationUs, TimestampUs};
 
@@ -27,7 +33,10 @@ pub(crate) struct EventTrees {
     /// The slot of each at which eviction continues.
     hands: Box<[usize]>,
     shape: Arc<Shape>,
-    longest: DurationUs,
+    /// How long lookups need single events.
+    horizon: DurationUs,
+    /// Whether older events are folded.
+    folds: bool,
     /// Lookups of earlier times may need events that were dropped.
     answers_from: TimestampUs,
     coverage: Coverage,
@@ -41,11 +50,20 @@ struct Entry {
     is_used: AtomicBool,
     /// How many sweeps in a row have spared it, although it was not found.
     spared: u8,
-    /// Whether it has all events of its key. If not, a lookup is reading them.
-    is_loaded: bool,
+    state: State,
     /// The reservation with which its events were read; 0 if they were only offered.
     since: u64,
     tree: EventTree,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// The events of the key are being read.
+    Reading,
+    /// The tree has all events of the key.
+    Loaded,
+    /// The tree is empty, and the next lookup reads the key. Without the entry, a table that has all keys would say that it has no events.
+    Stale,
 }
 
 /// Where offered events come from.
@@ -67,12 +85,13 @@ const LARGE_BYTES: usize = 64 * 1024;
 const MARGIN: DurationUs = DurationUs(10_000_000);
 
 impl EventTrees {
-    pub(super) fn new(shards: usize, shape: Arc<Shape>, longest: DurationUs, budget: Arc<Budget>) -> Self {
+    pub(super) fn new(shards: usize, shape: Arc<Shape>, windows: &Windows, budget: Arc<Budget>) -> Self {
         Self {
             shards: (0..shards.max(1)).map(|_| HashTable::new()).collect(),
             hands: vec![0; shards.max(1)].into(),
             shape,
-            longest,
+            horizon: windows.horizon(),
+            folds: windows.has_lifetime(),
             answers_from: TimestampUs::MAX,
             coverage: Coverage::default(),
             budget: Share::of(budget),
@@ -100,7 +119,17 @@ impl EventTrees {
 
     /// Events with an earlier event time are in no window that the table answers for. This only grows until the table ends.
     pub(crate) fn oldest_needed(&self) -> TimestampUs {
-        self.answers_from.saturating_sub(self.longest)
+        if self.folds { TimestampUs::MIN } else { self.oldest_single() }
+    }
+
+    /// Events with an earlier event time are dropped or folded.
+    pub(crate) fn oldest_single(&self) -> TimestampUs {
+        self.answers_from.saturating_sub(self.horizon)
+    }
+
+    /// Whether a key has a tree that can take rows from an event time on.
+    pub(crate) fn can_extend(&self, key: &[u8], hash: u64, from: TimestampUs) -> bool {
+        self.entry(key, hash).is_some_and(|entry| entry.state == State::Loaded && !entry.tree.is_behind_fold(from))
     }
 
     /// Returns the events of a key for a lookup at a time: `empty` if it has none, and `None` if they are unknown.
@@ -121,8 +150,8 @@ impl EventTrees {
         if !entry.is_used.load(Ordering::Relaxed) {
             entry.is_used.store(true, Ordering::Relaxed);
         }
-        (entry.is_loaded && self.coverage.is_covered(entry.since, at, untouched, || key))
-            .then_some(&entry.tree)
+        let can_answer = entry.state == State::Loaded && at >= entry.tree.answers_from();
+        (can_answer && self.coverage.is_covered(entry.since, at, untouched, || key)).then_some(&entry.tree)
     }
 
     /// Whether events of a key are kept.
@@ -130,7 +159,7 @@ impl EventTrees {
         match (self.entry(key, hash), origin) {
             (Some(_), Origin::Write) => true,
             (Some(entry), Origin::Change(clock)) => entry.since < clock,
-            (Some(entry), Origin::Read(reservation)) => !entry.is_loaded && entry.since <= reservation,
+            (Some(entry), Origin::Read(reservation)) => entry.is_read_by(reservation),
             (None, Origin::Read(_)) => false,
             (None, _) => self.coverage.is_complete() && self.coverage.ranges().has_key(key),
         }
@@ -151,7 +180,7 @@ impl EventTrees {
             if !is_taken {
                 continue;
             }
-            if !has_entry && !self.insert(Entry::new(event.key, event.hash, true, 0)) {
+            if !has_entry && !self.insert(Entry::new(event.key, event.hash, State::Loaded, 0)) {
                 self.coverage.lacks_keys();
                 continue;
             }
@@ -164,54 +193,89 @@ impl EventTrees {
     /// if there is no room, if the key belongs to other nodes, or if its events are being read or merged already.
     pub(crate) fn reserve(&mut self, key: &[u8], hash: u64) -> Option<u64> {
         let is_wanted = self.coverage.has_begun() && self.coverage.ranges().has_key(key);
-        if !is_wanted || self.entry(key, hash).is_some() {
+        match self.entry(key, hash).map(|entry| entry.state) {
+            None if is_wanted => {
+                let reservation = self.coverage.reserve();
+                self.insert(Entry::new(key, hash, State::Reading, reservation)).then_some(reservation)
+            }
+            Some(State::Stale) if is_wanted => self.reserve_again(key, hash, u64::MAX),
+            _ => None,
+        }
+    }
+
+    /// Like [`Self::reserve`], for a key whose rows the change with a clock adds, if the table would take them. Drops its events.
+    pub(crate) fn reserve_for_change(&mut self, key: &[u8], hash: u64, change: u64) -> Option<u64> {
+        if self.entry(key, hash).is_some() {
+            return self.reserve_again(key, hash, change);
+        }
+        if !self.takes(key, hash, Origin::Change(change)) {
             return None;
         }
-        let reservation = self.coverage.reserve();
-        self.insert(Entry::new(key, hash, false, reservation)).then_some(reservation)
+        let reservation = self.reserve(key, hash);
+        if reservation.is_none() {
+            self.coverage.lacks_keys();
+        }
+        reservation
     }
 
     /// Like [`Self::reserve`], for a key with an entry from before the change with a clock. Drops its events.
     pub(crate) fn reserve_again(&mut self, key: &[u8], hash: u64, change: u64) -> Option<u64> {
         let found = shard_of(&mut self.shards, hash).find_mut(hash, |entry| entry.is_of(key, hash));
         let entry = found.filter(|entry| entry.since < change)?;
-        let old = std::mem::replace(entry, Entry::new(key, hash, false, self.coverage.reserve()));
+        let old = std::mem::replace(entry, Entry::new(key, hash, State::Reading, self.coverage.reserve()));
         let bytes = old.bytes();
         self.budget.resize(bytes, entry.bytes());
         self.budget.free(old, bytes);
         Some(entry.since)
     }
 
+    /// Folds the old events of a key that is being read, whose rows before an event time were all offered. The tree then only answers
+    /// from `settled_by` on, at the latest.
+    pub(crate) fn fold(&mut self, key: &[u8], hash: u64, reservation: u64, before: TimestampUs, settled_by: TimestampUs) {
+        let before = before.min(self.oldest_single());
+        let found = shard_of(&mut self.shards, hash).find_mut(hash, |entry| entry.is_of(key, hash));
+        if let Some(entry) = found.filter(|entry| entry.is_read_by(reservation)) {
+            let bytes = entry.bytes();
+            entry.tree.fold(&self.shape, before, settled_by);
+            self.budget.resize(bytes, entry.bytes());
+        }
+    }
+
     /// Ends a reservation. If not all events were offered, its entry is removed. The entry may have been evicted meanwhile.
     pub(crate) fn release(&mut self, key: &[u8], hash: u64, reservation: u64, has_all: bool) {
         let found = shard_of(&mut self.shards, hash).find_entry(hash, |entry| entry.is_of(key, hash));
         let Ok(mut occupied) = found else { return };
-        if occupied.get().since != reservation {
+        if occupied.get().since != reservation || occupied.get().state != State::Reading {
             return;
         }
         if has_all {
-            occupied.get_mut().is_loaded = true;
+            occupied.get_mut().state = State::Loaded;
         } else {
             self.budget.remove_entries(1, occupied.remove().0.bytes());
             self.coverage.lacks_keys();
         }
     }
 
-    /// Drops the events of a hash table that no lookup needs at `now`, and the keys that have no others.
+    /// Drops or folds the events of a hash table that no lookup needs at `now`, and drops the keys that have no others.
     pub(crate) fn expire(&mut self, shard: usize, now: TimestampUs) {
         self.answers_from = self.answers_from.max(now.saturating_sub(MARGIN));
-        let oldest = self.oldest_needed();
+        let (oldest, settled_by, folds) = (self.oldest_single(), self.answers_from, self.folds);
         // Until then, only an entry tells that its key had events before they were withdrawn.
         let keeps_empty = self.answers_from < self.coverage.withdrawn().since;
         let Self { shards, shape, coverage, budget, .. } = self;
         let Some(shard) = shards.get_mut(shard) else { return };
         shard.retain(|entry| {
             let before = entry.bytes();
-            entry.tree.expire(shape, oldest);
+            match (folds, entry.state) {
+                (false, _) => entry.tree.expire(shape, oldest),
+                (true, State::Loaded) => entry.tree.fold(shape, oldest, settled_by),
+                // Its reader knows which rows are still to come.
+                (true, _) => {}
+            }
             budget.resize(before, entry.bytes());
             // In a table that lacks keys, only an entry tells that its key has no events.
             let is_needed = keeps_empty || (!coverage.is_complete() && *entry.is_used.get_mut());
-            let is_kept = !entry.tree.is_empty() || !entry.is_loaded || is_needed;
+            let is_kept = !entry.tree.is_empty() || entry.state != State::Loaded || is_needed;
             if !is_kept {
                 budget.remove_entries(1, entry.bytes());
             }
@@ -227,7 +291,7 @@ impl EventTrees {
         let evicts = |entry: &mut Entry| {
             let is_used = std::mem::take(entry.is_used.get_mut());
             entry.spared = if is_used { 0 } else { entry.spared + 1 };
-            let rounds = if entry.bytes() >= LARGE_BYTES || !entry.is_loaded { SPARED_ROUNDS } else { 0 };
+            let rounds = if entry.bytes() >= LARGE_BYTES || entry.state == State::Reading { SPARED_ROUNDS } else { 0 };
             (entry.spared > rounds).then(|| entry.bytes())
         };
         let swept = sweep(shard, hand, wanted, evicts, |entry| entry.hash);
@@ -271,8 +335,11 @@ impl EventTrees {
     pub(in crate::table) fn follow(&mut self, history: &History, keep: Option<&KeepFiles>) -> bool {
         let has_work = self.coverage.follow(history, keep);
         if let Some(removal) = history.removal.filter(|_| self.coverage.has_removal()) {
-            // The trees may still have the removed events.
-            self.answers_from = self.answers_from.max(removal.before.saturating_add(self.longest));
+            // The trees may still have the removed events, and a fold never loses them.
+            match self.folds {
+                true => self.end(false),
+                false => self.answers_from = self.answers_from.max(removal.before.saturating_add(self.horizon)),
+            }
         }
         has_work
     }
@@ -295,6 +362,13 @@ impl EventTrees {
         let Ok(mut occupied) = found else { return false };
         let entry = occupied.get_mut();
         let before = entry.bytes();
+        if entry.state == State::Stale || entry.tree.is_behind_fold(row.rank.event_time) {
+            entry.state = State::Stale;
+            let tree = std::mem::take(&mut entry.tree);
+            self.budget.resize(before, entry.bytes());
+            self.budget.free(tree, before);
+            return false;
+        }
         entry.tree.offer(&self.shape, batch, row);
         let bytes = entry.bytes();
         self.budget.resize(before, bytes);
@@ -315,9 +389,14 @@ impl EventTrees {
 }
 
 impl Entry {
-    fn new(key: &[u8], hash: u64, is_loaded: bool, since: u64) -> Self {
-        let is_used = AtomicBool::new(!is_loaded);
-        Self { key: key.into(), hash, is_used, spared: 0, is_loaded, since, tree: EventTree::default() }
+    fn new(key: &[u8], hash: u64, state: State, since: u64) -> Self {
+        let is_used = AtomicBool::new(state == State::Reading);
+        Self { key: key.into(), hash, is_used, spared: 0, state, since, tree: EventTree::default() }
+    }
+
+    /// Whether it waits for the events that were read after a reservation.
+    fn is_read_by(&self, reservation: u64) -> bool {
+        self.state == State::Reading && self.since <= reservation
     }
 
     fn is_of(&self, key: &[u8], hash: u64) -> bool {
@@ -344,27 +423,68 @@ mod tests {
     use std::slice;
 
     use arrow::array::{ArrayRef, BooleanArray};
-    use lineate_aggregate::{Windows, tree::EventRow};
+    use lineate_aggregate::tree::{EventRow, Value};
     use lineate_segment::Rank;
     use lineate_types::{Aggregate, AggregateFunction};
 
     use super::*;
 
-    #[test]
-    fn a_lookup_does_not_bring_events_into_a_table_that_began_after_it_read_them() {
-        let (function, window, now) = (AggregateFunction::Count, DurationUs(100), TimestampUs(50));
-        let count = Aggregate { function, value: None, filter: None, bucket: Vec::new(), window };
-        let shape = Arc::new(Shape::new(&Windows::new(&[count]).expect("valid"), None));
+    const DAY: i64 = 86_400_000_000;
+
+    /// An empty table that counts events, and a batch with one.
+    fn counting(window: DurationUs, over_all: Option<bool>) -> (EventTrees, EventBatch) {
+        let (function, bucket) = (AggregateFunction::Count, Vec::new());
+        let count = Aggregate { function, value: None, filter: None, bucket, window, offset: None, over_all };
+        let windows = Windows::new(&[count]).expect("valid");
+        let shape = Arc::new(Shape::new(&windows, None));
         let counted: ArrayRef = Arc::new(BooleanArray::from(vec![true]));
         let batch = EventBatch::new(&shape, 1, slice::from_ref(&counted), &[]).expect("fits");
-        let rank = Rank { event_time: now, created_time: None, commit_time: now, ordinal: 0 };
-        let event = KeyedEvent {
-            key: b"card",
-            hash: 1,
-            row: EventRow { row: 0, rank, visible_at: now, deleted: false },
+        (EventTrees::new(1, shape, &windows, Arc::new(Budget::new(1 << 20))), batch)
+    }
+
+    fn event_at(time: TimestampUs) -> KeyedEvent<'static> {
+        let rank = Rank { event_time: time, created_time: None, commit_time: time, ordinal: 0 };
+        KeyedEvent { key: b"card", hash: 1, row: EventRow { row: 0, rank, visible_at: time, deleted: false } }
+    }
+
+    #[test]
+    fn a_row_behind_the_fold_has_its_key_read_again() {
+        let ((mut trees, batch), now) = (counting(DurationUs(i64::MAX), Some(true)), TimestampUs(9 * DAY));
+        let count = |trees: &EventTrees| {
+            let (empty, mut count) = (EventTree::default(), None);
+            let tree = trees.find(b"card", 1, now, None, &empty)?;
+            let take = |_: usize, value: Value| count = Some(value);
+            tree.read(&trees.shape, now, take).expect("reads");
+            count
         };
+        trees.begin(None, BucketRanges::ALL, now);
+        trees.coverage.finish(|_| true, now);
+        for day in [1, 2] {
+            trees.offer(&batch, &[event_at(TimestampUs(day * DAY))], Origin::Write);
+            trees.expire(0, now);
+        }
+        assert!(matches!(count(&trees), Some(Value::Int64(2))));
+        assert_eq!(trees.reserve(b"card", 1), None);
+
+        trees.offer(&batch, &[event_at(TimestampUs(2 * DAY))], Origin::Write);
+        trees.expire(0, now);
+        assert!(count(&trees).is_none() && trees.coverage.is_complete());
+
+        // A write that overtakes the reader must not be lost either.
+        let reservation = trees.reserve(b"card", 1).expect("it is stale");
+        trees.offer(&batch, &[event_at(TimestampUs(2 * DAY))], Origin::Read(reservation));
+        trees.fold(b"card", 1, reservation, TimestampUs::MAX, now);
+        trees.offer(&batch, &[event_at(TimestampUs(DAY))], Origin::Write);
+        trees.release(b"card", 1, reservation, true);
+        assert!(count(&trees).is_none());
+    }
+
+    #[test]
+    fn a_lookup_does_not_bring_events_into_a_table_that_began_after_it_read_them() {
+        let now = TimestampUs(50);
+        let event = event_at(now);
         for begins_again in [false, true] {
-            let mut trees = EventTrees::new(1, shape.clone(), window, Arc::new(Budget::new(1 << 20)));
+            let (mut trees, batch) = counting(DurationUs(100), None);
             trees.begin(None, BucketRanges::ALL, now);
             let reservation = trees.reserve(event.key, event.hash).expect("there is room");
             if begins_again {

@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
-use lineate_aggregate::Sweep;
 use lineate_segment::{
     matcher::Visibility,
     run::{RowSource, WantedTimes},
 };
-use lineate_types::{DurationUs, limits};
+use lineate_types::{TimestampUs, limits};
 
+use super::EventPlan;
 use crate::Result;
 
 /// A search ends within this many rows, since a page is read as a whole.
@@ -16,10 +16,23 @@ const PRECISION_ROWS: usize = limits::SEGMENT_PAGE_ROWS;
 /// Fewer rows of a key than this are read faster than they are searched.
 const SEARCHED_ROWS: usize = 8 * PRECISION_ROWS;
 
-/// Returns the event times in the windows of some ascending labels, and between them.
-pub(super) fn reach(labels: &[i64], longest: DurationUs) -> Range<i64> {
-    let bounds = labels.first().zip(labels.last());
-    bounds.map_or(0..0, |(first, last)| Sweep::exact_start(*first, longest)..*last)
+impl EventPlan {
+    /// How many of the rows of a key in a run have at least an event time. Up to a page of them is left out.
+    ///
+    /// # Errors
+    /// Returns an error if the run cannot be read.
+    #[doc(hidden)]
+    pub fn rows_since(
+        run: &dyn RowSource,
+        rows: Range<u32>,
+        time: TimestampUs,
+        visibility: &Visibility,
+    ) -> Result<usize> {
+        if !overlaps(run, &(time.0..i64::MAX)) {
+            return Ok(0);
+        }
+        Ok((search(run, rows.clone(), time.0, visibility)?.end..rows.end).len())
+    }
 }
 
 /// Whether a run can have rows with some event times.

@@ -1,13 +1,14 @@
 //! Computes the aggregates of labels from the runs of a history, in bounded memory.
 //!
 //! Keys are read in groups of a bounded number of rows. If one key has more, its labels are split by time, and then its events, into
-//! [`Slices`]. Only `distinct`, `percentile` and `last_k` need a window as a whole: with them, a group has up to [`WINDOWS_AT_ONCE`] times
-//! the rows in the longest window of one label. A search leaves a few more pages of each run around the wanted rows.
+//! [`Slices`]. Only functions that keep single values, such as `distinct`, need a window as a whole: with them, a group has up to
+//! [`WINDOWS_AT_ONCE`] times the rows in the longest window of one label. Windows without a start are read apart from the others, and always
+//! in slices. A search leaves a few more pages of each run around the wanted rows.
 
 use std::{ops::Range, sync::Arc};
 
 use arrow::array::{RecordBatch, RecordBatchOptions};
-use lineate_aggregate::{Slices, Sweep};
+use lineate_aggregate::{Part, Slices, Sweep};
 use lineate_segment::{
     matcher::{SpinePart, Visibility},
     run::{KeyRef, RowSource},
@@ -16,7 +17,7 @@ use lineate_segment::{
 use super::{
     EventPlan,
     group::Group,
-    reach::{narrow, overlaps, reach, surely_within},
+    reach::{narrow, overlaps, surely_within},
 };
 use crate::Result;
 
@@ -69,14 +70,14 @@ impl EventPlan {
     ) -> Result<RecordBatch> {
         let times = labels.times().iter().copied();
         let extremes: Vec<i64> = times.clone().min().into_iter().chain(times.max()).collect();
-        let reached = reach(&extremes, self.windows().longest());
+        let rows = labels.times().len();
+        let sweep = Sweep::new(self.windows(), rows);
+        let reached = sweep.reach(&extremes);
         let mut runs: Vec<&dyn RowSource> =
             runs.iter().map(AsRef::as_ref).filter(|run| overlaps(*run, &reached)).collect();
         // Runs often follow each other in time. Then their rows need no merging.
         runs.sort_by_key(|run| run.event_times().map_or(i64::MAX, |times| times.min.0));
-        let rows = labels.times().len();
         let group = Group::new(self, &runs, visibility);
-        let sweep = Sweep::new(self.windows(), rows);
         let mut sweeper = Sweeper { plan: self, runs: &runs, visibility, group_rows, group, sweep };
         let mut keys = labels.times_of_keys().peekable();
         while keys.peek().is_some() {
@@ -104,7 +105,7 @@ impl<'a> Sweeper<'a> {
 
     /// Adds labels of a key to the group, given its rows in each run.
     fn add_key(&mut self, labels: &'a [i64], rows: &mut [Range<u32>]) -> Result<()> {
-        let times = reach(labels, self.plan.windows().longest());
+        let times = self.sweep.reach(labels);
         let count = self.narrow(&times, rows)?;
         if self.group.rows() + count > self.group_rows {
             self.group.answer(&mut self.sweep)?;
@@ -113,7 +114,10 @@ impl<'a> Sweeper<'a> {
             self.group.add(labels, times, rows);
             return Ok(());
         }
-        let sliced_bytes = Slices::bytes_per_label(self.plan.windows()).map(|bytes| bytes * labels.len());
+        if self.sweep.part() == Part::Whole && self.plan.windows().has_lifetime() {
+            return self.add_in_parts(labels, rows);
+        }
+        let sliced_bytes = self.sweep.sliced_bytes().map(|bytes| bytes * labels.len());
         if (labels.len() == 1 || sliced_bytes <= Some(SLICED_LABELS_BYTES))
             && count <= WINDOWS_AT_ONCE * self.window_rows(labels, rows)?
         {
@@ -124,6 +128,17 @@ impl<'a> Sweeper<'a> {
         // The halves share rows, which a group cannot read twice.
         self.group.answer(&mut self.sweep)?;
         self.add_key(later, rows)
+    }
+
+    /// Answers labels for the windows with a start, and then for the others. The group is empty before and after.
+    fn add_in_parts(&mut self, labels: &'a [i64], rows: &[Range<u32>]) -> Result<()> {
+        for part in [Part::Bounded, Part::Lifetime] {
+            self.sweep.select(part);
+            self.add_key(labels, &mut rows.to_vec())?;
+            self.group.answer(&mut self.sweep)?;
+        }
+        self.sweep.select(Part::Whole);
+        Ok(())
     }
 
     /// Answers labels in slices of their events if that is possible, and adds them to the group otherwise. The group is empty.
@@ -154,7 +169,7 @@ impl<'a> Sweeper<'a> {
     /// The rows in the longest window of the first or the last label, whichever has more.
     fn window_rows(&self, labels: &[i64], rows: &[Range<u32>]) -> Result<usize> {
         let [first, .., last] = labels else { return Ok(rows.iter().map(Range::len).sum()) };
-        let of = |label| self.narrow(&reach(&[label], self.plan.windows().longest()), &mut rows.to_vec());
+        let of = |label| self.narrow(&self.sweep.reach(&[label]), &mut rows.to_vec());
         Ok(of(*first)?.max(of(*last)?))
     }
 

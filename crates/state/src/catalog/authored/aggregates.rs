@@ -52,13 +52,30 @@ pub struct Aggregate {
     pub percentile: Option<String>,
     /// A list of the latest `k` values.
     pub last_k: Option<String>,
+    /// A list of the `k` most frequent values.
+    pub top_k: Option<String>,
+    /// The most frequent value.
+    pub mode: Option<String>,
+    /// A map from the `k` most frequent values to their counts.
+    pub histogram: Option<String>,
     /// For `percentile`: a number from 0 to 1, such as `0.95`.
     pub at: Option<Fraction>,
-    /// For `last_k`: how many values, up to 256.
+    /// For `last_k`, `top_k` and `histogram`: how many values, up to 256.
     pub k: Option<u32>,
-    /// The aggregation windows, such as `[1h, 30d]`.
+    /// For `last_k`: whether only the latest event of each value counts.
     #[serde(default)]
+    pub unique: bool,
+    /// For `sum` and `count`: the age at which an event counts half, such as `14d`. A window has at most 256 half-lives.
+    pub half_life: Option<String>,
+    /// The aggregation windows, such as `[1h, 30d]`. The window `all` has no start.
+    #[serde(default, deserialize_with = "durations")]
+    #[cfg_attr(test, schemars(with = "Durations"))]
     pub over: Vec<String>,
+    /// How long before the time of a label or lookup the windows end, such as `[0d, 7d]`. Each offset gets features of its own:
+    /// `spent_7d` and `spent_7d_before_7d`.
+    #[serde(default, deserialize_with = "durations")]
+    #[cfg_attr(test, schemars(with = "Durations"))]
+    pub offset: Vec<String>,
     /// A condition in SQL that events must meet.
     #[serde(rename = "where")]
     pub filter: Option<String>,
@@ -102,6 +119,48 @@ impl TryFrom<f64> for Fraction {
 impl<'de> Deserialize<'de> for Identity {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_any(IdentityVisitor)
+    }
+}
+
+fn durations<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    deserializer.deserialize_any(Durations)
+}
+
+/// A list of durations, or a single one.
+struct Durations;
+
+impl<'de> Visitor<'de> for Durations {
+    type Value = Vec<String>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list of durations, such as `[1h, 30d]`")
+    }
+
+    fn visit_unit<E: serde::de::Error>(self) -> Result<Vec<String>, E> {
+        Ok(Vec::new())
+    }
+
+    fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<Vec<String>, E> {
+        Ok(vec![text.to_owned()])
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, texts: A) -> Result<Vec<String>, A::Error> {
+        Vec::deserialize(SeqAccessDeserializer::new(texts))
+    }
+}
+
+#[cfg(test)]
+impl schemars::JsonSchema for Durations {
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn schema_name() -> std::borrow::Cow<'static, str> {
+        "WrittenDurations".into()
+    }
+
+    fn json_schema(generator: &mut schemars::SchemaGenerator) -> schemars::Schema {
+        schemars::json_schema!({"anyOf": [generator.subschema_for::<Vec<String>>(), {"type": "string"}]})
     }
 }
 

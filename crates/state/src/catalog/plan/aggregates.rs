@@ -110,10 +110,14 @@ impl Planner<'_> {
             }
         };
         let windows = view.aggregates().into_iter().flat_map(|aggregates| &aggregates.features);
-        if let Some(window) =
-            windows.map(|aggregate| aggregate.window).find(|window| is_like_months(window.0))
+        let mut durations = windows.flat_map(|aggregate| {
+            let half_life = aggregate.function.half_life();
+            [("over", Some(aggregate.window)), ("offset", aggregate.offset), ("half_life", half_life)]
+        });
+        if let Some((setting, Some(duration))) =
+            durations.find(|(_, duration)| duration.is_some_and(|duration| is_like_months(duration.0)))
         {
-            details.push(format!("over {window}: `m` is minutes; write `31d` for a month"));
+            details.push(format!("{setting} {duration}: `m` is minutes; write `31d` for a month"));
         }
         if has_new_copy {
             details.push(format!(
@@ -159,13 +163,37 @@ impl Planner<'_> {
 
     /// Checks that events are kept as long as they are in a window.
     fn check_retention(&self, events: &ViewDefinition, aggregates: &[Aggregate]) -> Result<(), Error> {
-        let longest = aggregates.iter().map(|aggregate| aggregate.window).max();
-        match longest.zip(self.newest_of(events).retention) {
-            Some((window, retention)) if window > retention => Err(Error::Invalid(format!(
-                "a window of {window} needs events that `{}` removes after {retention}; shorten the window, or raise its `retention`",
-                events.name
+        let Some(retention) = self.newest_of(events).retention else { return Ok(()) };
+        let name = &events.name;
+        if aggregates.iter().any(Aggregate::is_lifetime) {
+            return Err(Error::Invalid(format!(
+                "`over: all` needs events that `{name}` removes after {retention}; write `over: [{retention}]`, or remove its `retention`"
+            )));
+        }
+        let longest = aggregates.iter().max_by_key(|aggregate| aggregate.reach());
+        let Some(aggregate) = longest.filter(|aggregate| aggregate.reach() > Some(retention)) else { return Ok(()) };
+        let offset = aggregate.offset.map(|offset| format!(" with an offset of {offset}")).unwrap_or_default();
+        Err(Error::Invalid(format!(
+            "a window of {}{offset} needs events that `{name}` removes after {retention}; shorten the window, or raise its `retention`",
+            aggregate.window
+        )))
+    }
+
+    /// Checks that a new version of a view has no retention if its events are aggregated over `all`. The views in the file check
+    /// that themselves, since they may give `all` up.
+    pub(super) fn check_lifetimes(&self, events: &ViewDefinition) -> Result<(), Error> {
+        let Some(retention) = events.retention else { return Ok(()) };
+        let needs_all = |view: &&ViewDefinition| {
+            view.aggregates().is_some_and(|aggregates| aggregates.reach().is_none())
+                && !self.in_file.contains_key(&view.name)
+                && self.catalog.is_newest(view)
+        };
+        match self.catalog.recorded_in(events.history).find(needs_all) {
+            Some(view) => Err(Error::Invalid(format!(
+                "retention: {view} aggregates these events with `over: all`, so they cannot be removed after {retention}; give \
+                 its windows a length, or leave `retention` out"
             ))),
-            _ => Ok(()),
+            None => Ok(()),
         }
     }
 

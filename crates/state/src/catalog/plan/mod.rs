@@ -75,6 +75,9 @@ pub struct Resolved {
 impl Resolved {
     /// The level of the store that these definitions need.
     pub fn level(&self) -> Level {
+        if self.has_ranking_features() {
+            return Level::RANKING_FEATURES;
+        }
         if self.views.iter().filter_map(|view| view.files.as_ref()).any(|files| files.needs_level_10()) {
             return Level::SOURCES;
         }
@@ -101,6 +104,14 @@ impl Resolved {
             true => Level::COMPUTED_FEATURES,
             false => Level::FIRST,
         }
+    }
+
+    /// Whether they have anything that came with level 11.
+    fn has_ranking_features(&self) -> bool {
+        let mut aggregates =
+            self.views.iter().filter_map(ViewDefinition::aggregates).flat_map(|of_view| &of_view.features);
+        let mut watches = self.watches.iter().flatten().filter_map(|change| change.watch.as_ref());
+        aggregates.any(|aggregate| aggregate.needs_level_11()) || watches.any(Watch::needs_level_11)
     }
 
     /// Whether they have `uint64`, `duration` or an entity without keys.

@@ -33,7 +33,7 @@ use parquet::arrow::ArrowWriter;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::brute::{self, Cell, Feature, HOME_TTL, Identity, Moment, Row, WINDOWS};
+use super::brute::{self, Cell, Feature, HOME_TTL, Identity, Moment, Row};
 use crate::store::{create_named, quiet, tester, upload};
 
 /// When the store begins.
@@ -417,10 +417,17 @@ impl Bank {
 }
 
 fn aggregate(feature: &Feature) -> Value {
+    let over: Vec<&str> = feature.over.iter().map(|(name, _)| *name).collect();
     let mut aggregate =
-        json!({"name": feature.name, feature.function: feature.value, "over": WINDOWS.map(|(name, _)| name)});
+        json!({"name": feature.name, feature.function: feature.value, "over": over, "unique": feature.is_unique});
+    if let Some(minutes) = feature.offset {
+        aggregate["offset"] = json!(["0s", format!("{minutes}m")]);
+    }
+    if let Some(minutes) = feature.half_life {
+        aggregate["half_life"] = json!(format!("{minutes}m"));
+    }
     match feature.function {
-        "last_k" => aggregate["k"] = json!(feature.argument),
+        "last_k" | "top_k" | "histogram" => aggregate["k"] = json!(feature.argument),
         "percentile" => aggregate["at"] = json!(feature.argument as f64 / 100.0),
         _ => {}
     }
@@ -452,6 +459,11 @@ fn cell(column: &dyn Array, row: usize) -> Cell {
         ArrowType::Float64 => Cell::Float64(column.as_primitive::<Float64Type>().value(row).to_bits()),
         ArrowType::Float32 => Cell::Float32(column.as_primitive::<Float32Type>().value(row).to_bits()),
         ArrowType::Utf8 => Cell::Text(column.as_string::<i32>().value(row).into()),
+        ArrowType::Map(..) => {
+            let entries = column.as_map().value(row);
+            let entry = |entry: usize| (cell(entries.column(0), entry), cell(entries.column(1), entry));
+            Cell::Map((0..entries.len()).map(entry).collect())
+        }
         _ => {
             let items = column.as_list::<i32>().value(row);
             Cell::List((0..items.len()).map(|item| cell(&items, item)).collect())

@@ -3,6 +3,7 @@
 use std::{
     cmp::Ordering,
     collections::{BTreeMap, BTreeSet},
+    ops::Range,
 };
 
 use lineate_types::MatchMode;
@@ -11,6 +12,8 @@ use super::exact;
 
 pub(super) const MINUTE: i64 = 60_000_000;
 pub(super) const WINDOWS: [(&str, i64); 2] = [("5m", 5 * MINUTE), ("1h", 60 * MINUTE)];
+/// The window without a start.
+pub(super) const ALL: (&str, i64) = ("all", i64::MAX);
 /// The TTL of the home merchant of a card.
 pub(super) const HOME_TTL: i64 = 20 * MINUTE;
 
@@ -23,6 +26,7 @@ pub(super) enum Cell {
     Float32(u32),
     Text(String),
     List(Vec<Cell>),
+    Map(Vec<(Cell, Cell)>),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,7 +56,7 @@ pub(super) struct Row {
     pub(super) channel: Option<&'static str>,
 }
 
-/// An aggregate over each of the [`WINDOWS`].
+/// An aggregate.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Feature {
     pub(super) name: &'static str,
@@ -64,6 +68,13 @@ pub(super) struct Feature {
     pub(super) is_filtered: bool,
     /// Its buckets.
     pub(super) channels: &'static [&'static str],
+    /// Its windows, with their names.
+    pub(super) over: &'static [(&'static str, i64)],
+    /// Its offset beside 0, in minutes.
+    pub(super) offset: Option<i64>,
+    /// In minutes.
+    pub(super) half_life: Option<i64>,
+    pub(super) is_unique: bool,
 }
 
 /// When and how the rows are read.
@@ -130,7 +141,11 @@ pub(super) fn aggregates<'r>(
     rows: impl Iterator<Item = &'r Row>,
     moment: Moment,
 ) -> BTreeMap<String, Cell> {
-    let [.., (_, longest)] = WINDOWS;
+    let reach = |feature: &Feature| {
+        let longest = feature.over.iter().map(|(_, length)| *length).max().expect("a window");
+        longest.saturating_add(feature.offset.unwrap_or(0) * MINUTE)
+    };
+    let longest = features.iter().map(reach).max().expect("a feature");
     let mut rows: Vec<&Row> = rows
         .filter(|row| (moment.at - longest..moment.at).contains(&row.time) && row.is_visible(moment))
         .collect();
@@ -151,28 +166,62 @@ pub(super) fn aggregates<'r>(
             (Some(one), Some(other)) => one.order(&other),
             (one, other) => one.cmp(&other),
         });
-        by_values.fold(earlier.time.cmp(&later.time).then(by_id), Ordering::then)
+        earlier.time.cmp(&later.time).then(by_id).then_with(|| by_values.fold(Ordering::Equal, Ordering::then))
     });
     let mut results = BTreeMap::new();
-    for (feature, (window, length)) in
-        features.iter().flat_map(|feature| WINDOWS.map(|window| (feature, window)))
+    for (feature, (window, times)) in
+        features.iter().flat_map(|feature| feature.windows(moment.at).into_iter().map(move |window| (feature, window)))
     {
         let buckets = feature.channels.iter().copied().map(Some);
         for bucket in buckets.chain(feature.channels.is_empty().then_some(None)) {
             let counted = rows.iter().filter(|row| {
-                row.time >= moment.at - length
+                times.contains(&row.time)
                     && (!feature.is_filtered || row.amount.is_some_and(|amount| amount > 0.0))
                     && (bucket.is_none() || row.channel == bucket)
             });
-            let values: Vec<Cell> = counted.filter_map(|row| row.value(feature.value)).collect();
-            let name = [Some(feature.name), bucket, Some(window)].into_iter().flatten();
-            results.insert(name.collect::<Vec<_>>().join("_"), feature.of(values));
+            let values = counted.filter_map(|row| Some((row.time, row.value(feature.value)?)));
+            let result = match feature.half_life {
+                Some(minutes) => feature.decayed(values, minutes * MINUTE, moment.at),
+                None => feature.of(values.map(|(_, value)| value).collect()),
+            };
+            let name = [Some(feature.name), bucket, Some(window.as_str())].into_iter().flatten();
+            results.insert(name.collect::<Vec<_>>().join("_"), result);
         }
     }
     results
 }
 
 impl Feature {
+    /// The end of the name of each feature, and the event times that count for it.
+    fn windows(&self, at: i64) -> Vec<(String, Range<i64>)> {
+        let mut windows = Vec::new();
+        for (name, length) in self.over {
+            windows.push(((*name).to_owned(), at - length..at));
+            if let Some(minutes) = self.offset {
+                let end = at - minutes * MINUTE;
+                windows.push((format!("{name}_before_{minutes}m"), end - length..end));
+            }
+        }
+        windows
+    }
+
+    /// The result for some values with their times, if they decay.
+    fn decayed(&self, values: impl Iterator<Item = (i64, Cell)>, half_life: i64, at: i64) -> Cell {
+        let fraction = |time: i64| (time % half_life) as f64 / half_life as f64;
+        let (mut finite, mut others) = (Vec::new(), Vec::new());
+        for (time, value) in values {
+            let term = exact::exp2(fraction(time)) * if self.function == "sum" { value.float() } else { 1.0 };
+            if term.is_finite() {
+                let (whole, power) = exact::finite(term);
+                finite.push((whole, power - (at / half_life - time / half_life) as i32));
+            } else {
+                others.push(Cell::Float64(term.to_bits()));
+            }
+        }
+        let result = if others.is_empty() { exact::sum(&finite) * exact::exp2(-fraction(at)) } else { sum(&others) };
+        Cell::Float64(result.to_bits())
+    }
+
     /// The result for some values, the latest first.
     fn of(&self, mut values: Vec<Cell>) -> Cell {
         let (count, float) = (values.len(), |value: f64| Cell::Float64(value.to_bits()));
@@ -202,10 +251,31 @@ impl Feature {
                 values.sort_by(Cell::order);
                 float(exact::eight_bits(values[(self.argument * count).div_ceil(100).max(1) - 1].float()))
             }
-            "last_k" => Cell::List(values.into_iter().take(self.argument).collect()),
+            "last_k" => {
+                let mut seen = BTreeSet::new();
+                let listed = values.into_iter().filter(|value| !self.is_unique || seen.insert(value.clone()));
+                Cell::List(listed.take(self.argument).collect())
+            }
+            "mode" => most_frequent(values).next().expect("not empty").0,
+            "top_k" => Cell::List(most_frequent(values).take(self.argument).map(|(value, _)| value).collect()),
+            "histogram" => {
+                let entry = |(value, count): (Cell, i128)| match value {
+                    Cell::Integer(integer) => (Cell::Text(integer.to_string()), Cell::Integer(count)),
+                    text => (text, Cell::Integer(count)),
+                };
+                Cell::Map(most_frequent(values).take(self.argument).map(entry).collect())
+            }
             other => unreachable!("no function is `{other}`"),
         }
     }
+}
+
+fn most_frequent(values: Vec<Cell>) -> impl Iterator<Item = (Cell, i128)> {
+    let mut counts: BTreeMap<Cell, i128> = BTreeMap::new();
+    values.into_iter().for_each(|value| *counts.entry(value).or_default() += 1);
+    let mut counts: Vec<(Cell, i128)> = counts.into_iter().collect();
+    counts.sort_by_key(|(_, count)| -count);
+    counts.into_iter()
 }
 
 fn sum(values: &[Cell]) -> f64 {

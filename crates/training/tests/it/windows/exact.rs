@@ -23,9 +23,21 @@ pub(super) fn finite(value: f64) -> Finite {
 
 /// The float that is nearest to the sum.
 pub(super) fn sum(numbers: &[Finite]) -> f64 {
+    // A decayed number can be less than any float.
+    let unit = numbers.iter().map(|(_, power)| *power).fold(UNIT, i32::min);
     let mut sum = Whole::default();
-    numbers.iter().for_each(|(whole, power)| sum.add(*whole, power.abs_diff(UNIT) as usize));
-    sum.nearest(UNIT)
+    numbers.iter().for_each(|(whole, power)| sum.add(*whole, power.abs_diff(unit) as usize));
+    sum.nearest(unit)
+}
+
+/// The power of two of `docs/design/windows.md`.
+pub(super) fn exp2(exponent: f64) -> f64 {
+    let mut series = vec![1.0_f64];
+    for power in 1..18_u32 {
+        let last = series[series.len() - 1];
+        series.push(last * std::f64::consts::LN_2 / f64::from(power));
+    }
+    series.into_iter().rev().fold(0.0, |sum, factor| sum * exponent + factor)
 }
 
 /// The float that is nearest to `n·Σx² − (Σx)²`.

@@ -13,7 +13,7 @@ use lineate_types::{MatchMode, limits};
 
 use self::{
     bank::{Bank, Keys, START, Setup},
-    brute::{Feature, Identity, MINUTE, Row, WINDOWS},
+    brute::{ALL, Feature, Identity, MINUTE, Row, WINDOWS},
 };
 
 const MODES: [MatchMode; 3] = [MatchMode::Event, MatchMode::Known, MatchMode::Served];
@@ -21,7 +21,27 @@ const CARDS: u64 = 3;
 const MERCHANTS: u64 = 3;
 
 const fn feature(name: &'static str, function: &'static str, value: &'static str) -> Feature {
-    Feature { name, function, value, argument: 0, is_filtered: false, channels: &[] }
+    Feature {
+        name,
+        function,
+        value,
+        argument: 0,
+        is_filtered: false,
+        channels: &[],
+        over: &WINDOWS,
+        offset: None,
+        half_life: None,
+        is_unique: false,
+    }
+}
+
+/// With and without an offset.
+const fn lagged(name: &'static str, function: &'static str, value: &'static str) -> Feature {
+    Feature { offset: Some(4), ..feature(name, function, value) }
+}
+
+const fn lifetime(name: &'static str, function: &'static str, value: &'static str) -> Feature {
+    Feature { over: &[("5m", 5 * MINUTE), ALL], ..lagged(name, function, value) }
 }
 
 const ALL_FUNCTIONS: &[Feature] = &[
@@ -52,6 +72,32 @@ const ALL_FUNCTIONS: &[Feature] = &[
     Feature { argument: 5, is_filtered: true, ..feature("channels", "last_k", "channel") },
 ];
 
+/// Offsets, counts of values, lifetimes, unique lists and decay.
+const RANKING_FUNCTIONS: &[Feature] = &[
+    lifetime("paid", "count", "*"),
+    lifetime("spent", "sum", "amount"),
+    lifetime("mean_items", "avg", "items"),
+    lifetime("spread", "variance", "share"),
+    lifetime("least_price", "min", "price"),
+    Feature { is_filtered: true, ..lifetime("last_time", "max", "paid_at") },
+    Feature { argument: 3, ..lifetime("recent", "last_k", "amount") },
+    Feature { argument: 3, is_unique: true, ..lifetime("channels", "last_k", "channel") },
+    lagged("cards", "distinct", "card_id"),
+    Feature { argument: 50, ..lagged("median_items", "percentile", "items") },
+    Feature { argument: 3, ..lagged("likes", "top_k", "items") },
+    lagged("usual", "mode", "channel"),
+    Feature { argument: 2, channels: &["web"], ..lagged("mix", "histogram", "merchant_id") },
+    Feature { half_life: Some(2), ..lagged("heat", "sum", "amount") },
+    Feature { half_life: Some(7), ..lagged("pace", "count", "*") },
+];
+
+/// `distinct` cannot be computed in slices.
+const LIFETIMES: &[Feature] = &[
+    lifetime("spent", "sum", "amount"),
+    Feature { argument: 3, offset: None, ..lifetime("recent", "last_k", "amount") },
+    feature("amounts", "distinct", "amount"),
+];
+
 const COMMON_FUNCTIONS: &[Feature] = &[
     feature("paid", "count", "*"),
     feature("spent", "sum", "amount"),
@@ -63,11 +109,13 @@ const COMMON_FUNCTIONS: &[Feature] = &[
 struct Random {
     state: u64,
     setup: Setup,
+    /// How many minutes before now the oldest events are.
+    oldest: i64,
 }
 
 impl Random {
     fn new(setup: Setup) -> Self {
-        Self { state: setup.seed, setup }
+        Self { state: setup.seed, setup, oldest: 70 }
     }
 
     fn bits(&mut self) -> u64 {
@@ -112,7 +160,7 @@ impl Random {
     }
 
     fn event(&mut self, now: i64) -> Row {
-        let earliest = self.pick(&[-6, -6, -70]);
+        let earliest = self.pick(&[-6, -6, -self.oldest]);
         Row {
             card: self.below(CARDS).min(self.below(CARDS)),
             time: self.time(now, earliest, 2),
@@ -190,9 +238,17 @@ fn all_keys() -> Vec<Keys> {
 }
 
 /// Writes random events, and checks the store in between. The second key comes at the start, or halfway.
-async fn live(setup: Setup, mut check: impl AsyncFnMut(&Bank, &mut Random)) -> Bank {
+async fn live(
+    setup: Setup,
+    features: &'static [Feature],
+    mut check: impl AsyncFnMut(&Bank, &mut Random),
+) -> Bank {
     const STEPS: u64 = 24;
-    let (mut bank, mut random) = (Bank::open(setup, ALL_FUNCTIONS).await, Random::new(setup));
+    let (mut bank, mut random) = (Bank::open(setup, features).await, Random::new(setup));
+    // Events are folded after a day.
+    if features.iter().any(|feature| feature.over.contains(&ALL)) {
+        random.oldest = 3 * 24 * 60;
+    }
     let second_key = if setup.seed % 4 == 3 { 0 } else { STEPS / 2 };
     for step in 0..STEPS {
         if step == second_key {
@@ -243,8 +299,8 @@ fn setups(cache_bytes: usize, first_seed: u64, stores: u64) -> impl Iterator<Ite
 }
 
 /// Returns the number of lookups of a key that were answered from memory, and from disk, after the last restart.
-async fn check_lookups(setup: Setup) -> (u64, u64) {
-    let mut bank = live(setup, async |bank, random| {
+async fn check_lookups(setup: Setup, features: &'static [Feature]) -> (u64, u64) {
+    let mut bank = live(setup, features, async |bank, random| {
         bank.check_lookup(&all_keys(), None).await;
         let past = (random.moment(&bank.payments).min(bank.now()), random.pick(&MODES));
         bank.check_lookup(&[random.keys(), random.keys()], Some(past)).await;
@@ -273,7 +329,7 @@ async fn check_lookups(setup: Setup) -> (u64, u64) {
 #[tokio::test(flavor = "multi_thread")]
 async fn lookups_equal_the_brute_force() {
     for setup in setups(limits::CACHE_BYTES, 0, 4) {
-        let (hits, misses) = check_lookups(setup).await;
+        let (hits, misses) = check_lookups(setup, ALL_FUNCTIONS).await;
         assert!(hits > 0 && misses == 0, "{hits} hits and {misses} misses: {setup:?}");
     }
 }
@@ -281,9 +337,47 @@ async fn lookups_equal_the_brute_force() {
 #[tokio::test(flavor = "multi_thread")]
 async fn lookups_equal_the_brute_force_if_keys_do_not_fit() {
     for setup in setups(8_000, 6, 1).chain(setups(60_000, 10, 1)) {
-        let (_, misses) = check_lookups(setup).await;
+        let (_, misses) = check_lookups(setup, ALL_FUNCTIONS).await;
         assert!(misses > 0 || setup.cache_bytes > 8_000, "all keys fit: {setup:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lookups_of_ranking_features_equal_the_brute_force() {
+    for setup in setups(limits::CACHE_BYTES, 30, 1).chain(setups(30_000, 31, 1)) {
+        let (hits, _) = check_lookups(setup, RANKING_FUNCTIONS).await;
+        assert!(hits > 0 || setup.cache_bytes < limits::CACHE_BYTES, "no key is in memory: {setup:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_memory_for_lifetimes_does_not_grow_with_the_events() {
+    let setup = Setup { seed: 0, identity: Identity::Id, has_created_time: true, cache_bytes: 200_000 };
+    let mut bank = Bank::open(setup, LIFETIMES).await;
+    let old = |id: u64| {
+        // A few are only known in an hour.
+        let created = (id % 2_000 < 5).then_some(START + 60 * MINUTE);
+        Row { time: START - (2_000 + id.cast_signed() / 10) * MINUTE, created, ..payment(id % 5, id) }
+    };
+    // The times of the two loads interleave. Together, their events would take several times the cache.
+    for load in 0..2_u64 {
+        bank.pay((0..10_000_u64).filter(|id| id / 5 % 2 == load).map(old).collect(), true).await;
+    }
+    bank.fill().await;
+    let keys = keys_of(0..6);
+    bank.check_lookup(&keys, None).await;
+    let stats = bank.node().lookups().cache_stats();
+    assert!(stats.bytes < 30_000 && (stats.misses, stats.evictions) == (0, 0), "{stats:?}");
+
+    // Each of the three keys is read again once.
+    let (corrected, deleted) = (Row { amount: Some(7.5), ..old(101) }, Row { deleted: true, ..old(102) });
+    bank.pay(vec![old(100), corrected, deleted], false).await;
+    bank.check_lookup(&keys, None).await;
+    bank.pass(61 * MINUTE);
+    bank.check_lookup(&keys, None).await;
+    let stats = bank.node().lookups().cache_stats();
+    assert!(stats.bytes < 30_000 && stats.misses == 3, "{stats:?}");
+    bank.stop().await;
 }
 
 /// A payment a minute before the start, with a card at the merchant of the same number.
@@ -379,8 +473,10 @@ async fn training_sets_equal_the_brute_force() {
         let snapshot = random.one_in(3).then(|| random.pick(&bank.payments).commit);
         bank.check_training_set(&labels, mode, snapshot).await;
     };
-    for setup in setups(limits::CACHE_BYTES, 20, 4) {
-        let mut bank = live(setup, async |bank, random| {
+    let of_ranking = setups(limits::CACHE_BYTES, 36, 1).map(|setup| (setup, RANKING_FUNCTIONS));
+    let all = setups(limits::CACHE_BYTES, 20, 4).map(|setup| (setup, ALL_FUNCTIONS)).chain(of_ranking);
+    for (setup, features) in all {
+        let mut bank = live(setup, features, async |bank, random| {
             if random.one_in(10) {
                 let mode = random.pick(&MODES);
                 check(bank, random, mode).await;
@@ -399,20 +495,26 @@ async fn training_sets_equal_the_brute_force() {
 /// A sweep reads at most 131,072 rows at a time, so it splits the labels of this card, and searches the segments for their windows.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_labels_of_a_large_key_are_split() {
-    check_large_key(6_000, 40).await;
+    check_large_key(COMMON_FUNCTIONS, 6_000, 40).await;
 }
 
 /// Here all events are within two windows, so the sweep cuts them into slices.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_events_of_a_large_key_are_sliced() {
-    check_large_key(100, 4).await;
+    check_large_key(COMMON_FUNCTIONS, 100, 4).await;
 }
 
-async fn check_large_key(minutes: i64, labels: usize) {
+/// Its lifetimes are swept in slices, apart from its other windows. Lookups fold most of its events.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_lifetimes_of_a_large_key_are_sliced() {
+    check_large_key(LIFETIMES, 6_000, 2).await;
+}
+
+async fn check_large_key(features: &'static [Feature], minutes: i64, labels: usize) {
     const EVENTS: i64 = 75_000;
     let setup =
         Setup { seed: 0, identity: Identity::Id, has_created_time: true, cache_bytes: limits::CACHE_BYTES };
-    let (mut bank, mut random) = (Bank::open(setup, COMMON_FUNCTIONS).await, Random::new(setup));
+    let (mut bank, mut random) = (Bank::open(setup, features).await, Random::new(setup));
     for _ in 0..2 {
         let event = |_| {
             let time = random.time(START, -minutes, 0);
