@@ -183,6 +183,10 @@ _CLASSES: dict[str, type[LineateError]] = {
 
 _IN_PYTHON = [
     (
+        re.compile(r"`lineate model evaluate (\S+) --test (\S+) --split (\S+) --label ([^`]+) --outputs FILE`"),
+        r'`store.evaluate("\1", store.dataset("\2").split("\3"), outputs, label="\4")`',
+    ),
+    (
         re.compile(r"`lineate model evaluate (\S+) --test (\S+) --label ([^`]+) --outputs FILE`"),
         r'`store.evaluate("\1", "\2", outputs, label="\3")`',
     ),

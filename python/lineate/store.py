@@ -147,11 +147,10 @@ class Store:
     ) -> Plan:
         """Applies definitions as one change, after printing what they change.
 
-        Each is an `Entity`, `View`, `Aggregates` or `Service`, the path of a YAML file, or YAML. If callers of a
-        service would get other answers, rows would be removed, or a source would start anew, this asks on the terminal
-        or in the notebook; `yes` confirms it before. `quiet` prints only a plan that has to be confirmed. New
-        aggregates by another entity than that of their events take until the store has copied the events. Checks and
-        monitors are written in YAML.
+        Each is an `Entity`, `View`, `Aggregates`, `Service`, `Check` or `Monitor`, the path of a YAML file, or YAML. If
+        callers of a service would get other answers, rows would be removed, or a source would start anew, this asks on
+        the terminal or in the notebook; `yes` confirms it before. `quiet` prints only a plan that has to be confirmed.
+        New aggregates by another entity than that of their events take until the store has copied the events.
 
         The views that a `Service` holds as objects are applied with it, unless YAML is among the definitions.
 
@@ -814,14 +813,19 @@ class Store:
         outputs: Any,
         *,
         label: str,
+        group: str | None = None,
+        k: int | Sequence[int] = (),
         on_progress: Progress | None = None,
     ) -> evaluations.Evaluation:
         """Stores the outputs of a version on a test set. The server computes their metrics, which gates judge.
 
         `outputs` has one for each row of the test set, in their order: a list, an array, a column of a data frame, or
         a table or file with only one column or with the column `output`. `label` is the column that they predict.
+
+        `test` can be one part of a split, such as `training.split("test")`. `group` is the column that says which rows
+        are ranked together. It adds `ndcg@k` and `recall@k` for each `k`, by default 10.
         """
-        return evaluations.evaluate(self._client, _node(model), test, outputs, label, on_progress)
+        return evaluations.evaluate(self._client, _node(model), test, outputs, label, on_progress, group=group, k=k)
 
     def promote(self, model: str | Model, alias: str, *, despite: str | None = None) -> None:
         """Points an alias of a model, such as `production`, to a version.

@@ -115,6 +115,22 @@ impl Arguments {
     }
 }
 
+/// Reads YAML files and runs Python files as this command does, for another one.
+pub(super) async fn definitions_in(
+    files: Vec<PathBuf>,
+    python: Option<PathBuf>,
+    client: &Client,
+) -> Result<Vec<DefinitionFile>, Error> {
+    let mut arguments =
+        Arguments { files, plan: true, yes: false, upgrade: false, python, definitions: Vec::new(), of_python: None };
+    arguments.read().await?;
+    let Arguments { mut definitions, of_python, .. } = arguments;
+    if let Some(of_python) = of_python {
+        definitions.push(of_python.into_file(client).await?);
+    }
+    Ok(definitions)
+}
+
 pub(crate) async fn run(
     arguments: Arguments,
     client: &Client,

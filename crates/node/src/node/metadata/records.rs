@@ -43,6 +43,12 @@ impl RecordsHandle<'_> {
         self.node.inner.replica.require_level(Level::WITHDRAWALS).await
     }
 
+    /// Checks that all nodes can record the part and the groups of an evaluation. Internal.
+    #[doc(hidden)]
+    pub async fn require_evaluation_options(self) -> Result<()> {
+        self.node.inner.replica.require_level(Level::RANKING_FEATURES).await
+    }
+
     /// Checks that all nodes can record targets. Internal.
     #[doc(hidden)]
     pub async fn require_targets(self) -> Result<()> {
