@@ -112,6 +112,14 @@ def test_what_has_no_rows_yet_is_refused(shop, view, why):
         shop.preview(labels, f"project: shop\nviews: [{view}]")
 
 
+def test_a_new_key_does_not_show_an_entity_that_was_erased_before(shop, tmp_path):
+    # No view is by this entity yet, so the events stay.
+    Lineate(tmp_path, ("--addr", shop.address)).json("erase", "--entity", "branch=b", "--order", "case 7", "--yes")
+    labels = [{"customer_id": 7, "branch_id": one, "event_timestamp": "2024-03-08T00:00:00Z"} for one in ("007", "b")]
+    rows = shop.preview(labels, IDEA).to_arrow()
+    assert (rows["sales__total_7d"].to_pylist(), rows["recent__spent_7d"].to_pylist()) == ([36.0, 0.0], [25.0, 25.0])
+
+
 def test_labels_beyond_the_limit_are_refused(shop, tmp_path):
     with (tmp_path / "large.csv").open("wb") as file:
         file.truncate(65 << 20)

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use lineate_node::{Cancellation, Node, TemporaryCopy, ViewPlan, api::OnProgress};
+use lineate_node::{Cancellation, ForeignKey, Node, TemporaryCopy, ViewPlan, api::OnProgress};
 use lineate_state::catalog::Catalog;
 use lineate_types::{HistoryId, TimestampUs, ViewDefinition};
 
@@ -15,8 +15,15 @@ use crate::Result;
 #[derive(Default)]
 pub(crate) struct Copies(BTreeMap<HistoryId, Arc<TemporaryCopy>>);
 
-/// The copies that some views read and that the store lacks or is still filling, each after its original.
-pub(crate) struct MissingCopies(Vec<(ViewDefinition, ViewDefinition)>);
+/// The copies that some views read and that the store lacks or is still filling.
+pub(crate) struct MissingCopies(Vec<MissingCopy>);
+
+struct MissingCopy {
+    original: Arc<ViewDefinition>,
+    /// Those that the original has once the copy exists.
+    foreign_keys: Arc<[ForeignKey]>,
+    copy: ViewDefinition,
+}
 
 impl Copies {
     pub(super) fn get(&self, history: HistoryId) -> Option<Arc<TemporaryCopy>> {
@@ -50,7 +57,8 @@ impl MissingCopies {
             };
             let mut copy = copy.clone();
             copy.features.retain(|feature| columns.contains(feature.column.as_str()));
-            missing.push((original.clone(), copy));
+            let foreign_keys = ForeignKey::all_in(planned, original);
+            missing.push(MissingCopy { original: Arc::new(original.clone()), foreign_keys, copy });
         }
         Ok(Self(missing))
     }
@@ -73,9 +81,10 @@ impl MissingCopies {
         cancellation: &Cancellation,
     ) -> Result<Copies> {
         let mut copies = BTreeMap::new();
-        for (original, copy) in self.0 {
+        for MissingCopy { original, foreign_keys, copy } in self.0 {
             let history = copy.history;
-            let copying = node.reads().copy_events(original, copy, up_to, progress.clone(), cancellation.clone());
+            let copying =
+                node.reads().copy_events(original, foreign_keys, copy, up_to, progress.clone(), cancellation.clone());
             copies.insert(history, Arc::new(copying.await?));
         }
         Ok(Copies(copies))

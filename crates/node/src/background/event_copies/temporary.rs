@@ -4,15 +4,16 @@
 
 use std::{ops::Range, sync::Arc};
 
-use arrow::datatypes::Schema;
+use arrow::datatypes::{FieldRef, Schema};
 use lineate_bulk::Target;
 use lineate_replica::{
-    Cancellation, Replica,
+    Cancellation, ForeignKey, Replica,
     read::{HistoryRuns, ViewRows, WantedRows},
 };
 use lineate_segment::{
+    Rank,
     merge::{Scan, ScannedKeys},
-    run::RowSource,
+    run::{KeyRef, RowSource},
     schema::ViewSchema,
     segment::Segment,
 };
@@ -38,23 +39,35 @@ pub struct TemporaryCopy {
 }
 
 impl TemporaryCopy {
-    /// Copies the events that were committed up to a time, sealed or not. Reads only the columns that `copy` has. Blocks.
+    /// Copies the events that were committed up to a time, sealed or not. Reads only the columns that `copy` has, and the foreign keys.
+    ///
+    /// Like a real copy, it leaves out the events of erased entities. The original still has them if an erasure is running, or if their
+    /// column was no foreign key at its time. Blocks.
     pub(crate) fn write(
         replica: Replica,
-        original: ViewDefinition,
+        original: &Arc<ViewDefinition>,
+        foreign_keys: &[ForeignKey],
         copy: &ViewDefinition,
         up_to: TimestampUs,
         progress: &OnProgress,
         cancellation: &Cancellation,
     ) -> Result<Self> {
-        let (erasures, lease) = (replica.rows().erasures().begun(), replica.blobs.lease());
+        let (erased, lease) = (replica.read_erased_keys()?, replica.blobs.lease());
+        let (erasures, erased) = (erased.erasures().begun(), erased.of_view_with(original, foreign_keys));
         // The copy is at most about as large as the original.
         replica.blobs.check_space_for(sealed_bytes(&replica, original.history))?;
-        let (stored, wanted) = (ViewSchema::of(&original).stored(true), ViewSchema::of(copy).stored(true));
-        let fields = stored.fields().iter().filter(|field| wanted.column_with_name(field.name()).is_some());
+        let (stored, wanted) = (ViewSchema::of(original).stored(true), ViewSchema::of(copy).stored(true));
+        let fields = stored.fields().iter().filter(|field| {
+            let is_same = |other: &FieldRef| other.name() == field.name();
+            wanted.fields().iter().any(is_same) || foreign_keys.iter().flat_map(ForeignKey::fields).any(is_same)
+        });
         let columns = Arc::new(Schema::new(fields.cloned().collect::<Vec<_>>()));
-        let rows = ViewRows::open(&replica, Arc::new(original), up_to, WantedRows::EVERYTHING, &Arc::default())?;
+        let rows = ViewRows::open(&replica, original.clone(), up_to, WantedRows::EVERYTHING, &Arc::default())?;
         let (total, mut done) = (rows.statistics(&[])?.rows, 0);
+        let is_wanted = |key: KeyRef<'_>, rank: &Rank| {
+            let is_erased = erased.get(key.bytes).is_some_and(|erased| erased.covers(rank.event_time, rank.commit_time));
+            rank.commit_time <= up_to && !is_erased
+        };
 
         let blobs = replica.blobs.new_blobs(&lease);
         let target = Target { blobs: &blobs, history: copy.history, schema: ViewSchema::of(copy) };
@@ -65,11 +78,11 @@ impl TemporaryCopy {
                 let keys = ScannedKeys::Buckets(range.buckets());
                 let scan = Scan { runs: &[run.as_ref()], keys, schema: &columns, first_rows: usize::MAX };
                 scan.versions(
-                    |_, rank| rank.commit_time <= up_to,
+                    is_wanted,
                     |events| {
                         cancellation.check()?;
                         check_erasures(&replica, erasures)?;
-                        writer.push(events)?;
+                        writer.push(&erased.without_referring(events, original)?)?;
                         done += events.num_rows() as u64;
                         let total = Some(total.max(done));
                         progress(Progress { phase: "copying events", done, total, unit: "rows", rows: done });

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use lineate_bulk::HeldRows;
 use lineate_replica::{
-    Cancellation,
+    Cancellation, ForeignKey,
     read::{RowRange, ServicePlan, Snapshot, ViewRows, WantedRows, count_rows, count_rows_without},
 };
 use lineate_segment::segment::ReadCounts;
@@ -45,18 +45,21 @@ impl ReadsHandle<'_> {
         Unapplied::of(&self.node.inner.replica, file, revising)
     }
 
-    /// Sorts the events of `original` by the keys of `copy`, up to a time as in [`Self::open_rows`].
+    /// Sorts the events of `original` by the keys of `copy`, up to a time as in [`Self::open_rows`]. `foreign_keys` are those that
+    /// `original` has once the copy exists.
     #[doc(hidden)]
     pub async fn copy_events(
         self,
-        original: ViewDefinition,
+        original: Arc<ViewDefinition>,
+        foreign_keys: Arc<[ForeignKey]>,
         copy: ViewDefinition,
         up_to: TimestampUs,
         progress: OnProgress,
         cancellation: Cancellation,
     ) -> Result<TemporaryCopy> {
         let replica = self.node.inner.replica.clone();
-        let write = move || TemporaryCopy::write(replica, original, &copy, up_to, &progress, &cancellation);
+        let write =
+            move || TemporaryCopy::write(replica, &original, &foreign_keys, &copy, up_to, &progress, &cancellation);
         tokio::task::spawn_blocking(write).await?
     }
 

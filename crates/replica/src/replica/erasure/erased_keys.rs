@@ -16,12 +16,15 @@ use lineate_segment::{
     run::EncodedKeys,
     schema::{COMMIT_TIME_COLUMN, ViewSchema},
 };
-use lineate_state::rows::{ErasedKey, KeyTags, RowErasure, RowErasures};
+use lineate_state::{
+    catalog::Catalog,
+    rows::{ErasedKey, KeyTags, RowErasure, RowErasures},
+};
 use lineate_types::{Name, TimestampUs, ViewDefinition};
 
 use crate::{
     Result,
-    foreign_keys::{ForeignKey, SecondKey},
+    foreign_keys::{ForeignKey, ForeignKeyCache, SecondKey},
     replica::Replica,
 };
 
@@ -41,6 +44,14 @@ pub struct ErasedEntities {
     tags: Option<KeyTags>,
     /// If it is for the rows of a view: the foreign keys of the view, with the tags of their entities.
     foreign_keys: Vec<(ForeignKey, KeyTags)>,
+}
+
+impl ForeignKey {
+    /// Like [`Replica::foreign_keys`], in a catalog that need not be applied. Internal.
+    #[doc(hidden)]
+    pub fn all_in(catalog: &Catalog, view: &ViewDefinition) -> Arc<[Self]> {
+        ForeignKeyCache::default().get(catalog, view)
+    }
 }
 
 impl Replica {
@@ -97,11 +108,20 @@ impl ErasedKeys {
 
     /// The erased keys that rows of a view can have: those of its entity, and those to which its foreign keys refer.
     pub fn of_view(&self, replica: &Replica, view: &ViewDefinition) -> ErasedEntities {
+        match self.secret {
+            None => self.of_entity(&view.project, &view.entity),
+            Some(_) => self.of_view_with(view, &replica.foreign_keys(view)),
+        }
+    }
+
+    /// Like [`Self::of_view`], if the view has these foreign keys. Internal.
+    #[doc(hidden)]
+    pub fn of_view_with(&self, view: &ViewDefinition, foreign_keys: &[ForeignKey]) -> ErasedEntities {
         let own = self.of_entity(&view.project, &view.entity);
         let Some(secret) = &self.secret else { return own };
         let with_tags =
             |key: &ForeignKey| (key.clone(), KeyTags::of_entity(secret, &key.project, &key.entity));
-        ErasedEntities { foreign_keys: replica.foreign_keys(view).iter().map(with_tags).collect(), ..own }
+        ErasedEntities { foreign_keys: foreign_keys.iter().map(with_tags).collect(), ..own }
     }
 }
 
