@@ -15,6 +15,8 @@ from jsonschema import Draft7Validator
 from program import ROOT, binary
 
 LONG_PAGES = {"cluster", "erasing", "mlflow"}
+# `test_recipes` runs that page.
+PAGES = [page for page in manual.pages() if page.stem != "recipes"]
 
 
 @pytest.fixture(scope="module")
@@ -24,7 +26,7 @@ def reader(tmp_path_factory):
 
 @pytest.mark.parametrize(
     "page",
-    [pytest.param(page, marks=pytest.mark.long) if page.stem in LONG_PAGES else page for page in manual.pages()],
+    [pytest.param(page, marks=pytest.mark.long) if page.stem in LONG_PAGES else page for page in PAGES],
     ids=lambda page: page.stem,
 )
 def test_examples_print_what_their_page_shows(reader, page, tmp_path):

@@ -367,6 +367,22 @@ fn sources_of_level_10_go_on_at_their_positions() {
 }
 
 #[test]
+fn store_and_backup_of_level_11_answer_as_they_did_and_keep_their_gate() {
+    let fixture = Fixture::named("level-11");
+    fixture.json("--data-dir restored", "restore backup --no-later-erasures");
+    fs::write(fixture.path("again.csv"), "user_id,at,pages\n5,2024-01-01T05:00:00Z,50\n").expect("writes");
+    for target in [EMBEDDED, "--data-dir restored"] {
+        fixture.check_answers("store", target);
+        for line in ["dataset verify early", "verify"] {
+            assert_eq!(fixture.json(target, line)["verified"], true, "{line}");
+        }
+        assert_eq!(fixture.json(target, "ingest visits again.csv --once nightly")["already_loaded"], true);
+        let (_, message) = fixture.run(target, "model promote ranker@v2 production", "").error();
+        assert!(message.contains("ndcg@2 >= 0.9 does not hold"), "{message}");
+    }
+}
+
+#[test]
 fn store_and_backup_of_level_8_keep_the_hashes_of_what_erasures_left() {
     let fixture = Fixture::named("level-8");
     fixture.json("--data-dir restored", "restore backup --no-later-erasures");
