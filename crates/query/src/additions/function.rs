@@ -59,6 +59,8 @@ pub(super) enum Parameter {
     Interval,
     /// A `List`.
     List,
+    /// Any value, as it is.
+    Any,
 }
 
 impl Function {
@@ -87,6 +89,7 @@ impl Parameter {
                 (matches!(given, DataType::Interval(_)), DataType::Interval(IntervalUnit::MonthDayNano))
             }
             (Self::List, _) => return matches!(given, DataType::List(_)).then(|| given.clone()),
+            (Self::Any, _) => (true, given.clone()),
         };
         (fits || given.is_null()).then_some(wanted)
     }

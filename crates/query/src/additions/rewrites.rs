@@ -4,8 +4,9 @@ use std::{mem, ops::ControlFlow};
 
 use datafusion::sql::sqlparser::{
     ast::{
-        BinaryOperator, CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments,
-        TypedString, Value, ValueWithSpan, visit_expressions_mut,
+        AccessExpr, BinaryOperator, CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
+        FunctionArguments, LambdaFunction, TypedString, Value, ValueWithSpan, Visit, VisitMut,
+        visit_expressions_mut,
     },
     dialect::GenericDialect,
     parser::Parser,
@@ -98,15 +99,18 @@ const TEMPLATES: &[Template] = &[
         sql: "longest_run(array_sort(array_agg($1) FILTER (WHERE $1 IS NOT NULL)))",
         kind: Kind::OfGroups,
     },
+    // As doubles, 0.07 times 100 would be more than 7.
     Template {
         names: &["percentile_disc", "quantile_disc"],
         operands: &["value", FRACTION],
-        sql: "array_element(array_sort(array_agg($1) FILTER (WHERE $1 IS NOT NULL)), greatest(CAST(ceil(CAST($2 AS DOUBLE) * count($1)) AS BIGINT), 1))",
+        sql: "array_element(array_sort(array_agg($1) FILTER (WHERE $1 IS NOT NULL)), greatest(CAST(ceil(CAST($2 AS DECIMAL(16, 15)) * count($1)) AS BIGINT), 1))",
         kind: Kind::OfGroups,
     },
 ];
 /// The operand that must be a constant from 0 to 1.
 const FRACTION: &str = "0.5";
+/// What [`guard_epochs`] puts around a value.
+const WITHOUT_YEARS: Template = scalar(&[], &["value"], "without_years($1)");
 
 /// The name of the function that a part calls, or of its operator if that is an added one.
 pub(super) fn name_of(part: &Expr) -> Option<String> {
@@ -137,10 +141,44 @@ pub(super) fn has_template(name: &str) -> bool {
     templates_of(name).next().is_some()
 }
 
-/// Whether a part is a text with a date that nanoseconds cannot hold.
+/// Whether a part makes a time of a far constant, or compares something with one. Only types show whether that is a time.
 pub(super) fn is_far_time(part: &Expr) -> bool {
-    let (Expr::Value(value) | Expr::TypedString(TypedString { value, .. })) = part else { return false };
-    value.clone().into_string().is_some_and(|text| is_far(&text))
+    match part {
+        Expr::BinaryOp { left, right, .. }
+        | Expr::IsDistinctFrom(left, right)
+        | Expr::IsNotDistinctFrom(left, right) => is_far_constant(left) || is_far_constant(right),
+        Expr::Between { expr, low, high, .. } => is_far_constant(expr) || is_far_constant(low) || is_far_constant(high),
+        Expr::InList { expr, list, .. } => is_far_constant(expr) || list.iter().any(is_far_constant),
+        Expr::Case { operand: Some(operand), conditions, .. } => {
+            is_far_constant(operand) || conditions.iter().any(|branch| is_far_constant(&branch.condition))
+        }
+        other => lacks_digits(other),
+    }
+}
+
+/// Makes `epoch` fail for an interval with years, if a tree has an added form that makes intervals. They can come through columns and lists.
+/// Its other forms have been replaced before.
+///
+/// # Errors
+/// As [`replace`].
+pub(super) fn guard_epochs(tree: &mut (impl Visit + VisitMut)) -> Result<()> {
+    let makes_intervals = |part: &Expr| name_of(part).filter(|name| name == "age" || name == MULTIPLY_INTERVAL);
+    if find(&*tree, makes_intervals).is_none() {
+        return Ok(());
+    }
+    let guard = |part: &mut Expr| {
+        // Constants are no added forms, and keep their values.
+        if let Some(value) = epoch_operand(part)
+            && !matches!(*value, Expr::Interval(_) | Expr::Value(_))
+        {
+            match WITHOUT_YEARS.filled(&mut [mem::replace(value, Expr::value(Value::Null))], None) {
+                Ok(guarded) => *value = guarded,
+                Err(error) => return ControlFlow::Break(error),
+            }
+        }
+        ControlFlow::Continue(())
+    };
+    visit_expressions_mut(tree, guard).break_value().map_or(Ok(()), Err)
 }
 
 /// Replaces a part if it is an added form. Its operands have been replaced before.
@@ -149,6 +187,9 @@ pub(super) fn is_far_time(part: &Expr) -> bool {
 /// It is misused.
 pub(super) fn replace(part: &mut Expr) -> Result<()> {
     count_far_time_in_microseconds(part);
+    if let Expr::Lambda(lambda) = &*part {
+        return check_fields(lambda);
+    }
     let Some(name) = name_of(part) else { return Ok(()) };
     if takes_lambda(&name) {
         return match part {
@@ -298,17 +339,70 @@ fn add_clauses(aggregate: &mut Function, call: &Function) {
 
 /// Makes a constant such as `TIMESTAMP '9999-12-31'` a `TIMESTAMP(6)`. Without its digits, it would have nanoseconds.
 fn count_far_time_in_microseconds(part: &mut Expr) {
-    let is_constant = match &*part {
-        Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr, .. } => is_far_time(expr),
-        typed @ Expr::TypedString(_) => is_far_time(typed),
-        _ => false,
-    };
-    if is_constant
+    if lacks_digits(part)
         && let Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) = part
         && let DataType::Timestamp(digits, _) = data_type
     {
-        digits.get_or_insert(6);
+        *digits = Some(6);
     }
+}
+
+/// Whether a part makes a time with nanoseconds of a far constant.
+fn lacks_digits(part: &Expr) -> bool {
+    let (Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. })) = part else {
+        return false;
+    };
+    matches!(data_type, DataType::Timestamp(None, _)) && is_far_constant(part)
+}
+
+/// Whether a value is a text with a date that nanoseconds cannot hold, or a cast of one.
+fn is_far_constant(part: &Expr) -> bool {
+    match part {
+        Expr::Value(value) | Expr::TypedString(TypedString { value, .. }) => {
+            value.clone().into_string().is_some_and(|text| is_far(&text))
+        }
+        Expr::Nested(inner) | Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr: inner, .. } => {
+            is_far_constant(inner)
+        }
+        _ => false,
+    }
+}
+
+/// The value of which a part extracts the `epoch`.
+fn epoch_operand(part: &mut Expr) -> Option<&mut Expr> {
+    let is_date_part = name_of(part).is_some_and(|name| name == "date_part" || name == "datepart");
+    let (unit, value) = match part {
+        Expr::Extract { field, expr, .. } => (field.to_string(), &mut **expr),
+        Expr::Function(Function { args: FunctionArguments::List(list), .. }) if is_date_part => {
+            let [unit, FunctionArg::Unnamed(FunctionArgExpr::Expr(value))] = list.args.as_mut_slice() else {
+                return None;
+            };
+            (unit.to_string(), value)
+        }
+        _ => return None,
+    };
+    unit.to_lowercase().contains("epoch").then_some(value)
+}
+
+/// Refuses `x.field` for the parameter of a lambda. The engine would read a column of a table `x` instead.
+fn check_fields(lambda: &LambdaFunction) -> Result<()> {
+    let parameter_before_dot = |part: &Expr| {
+        let first = match part {
+            Expr::CompoundIdentifier(names) => names.first()?,
+            Expr::CompoundFieldAccess { root, access_chain } => match (&**root, access_chain.first()) {
+                (Expr::Identifier(name), Some(AccessExpr::Dot(_))) => name,
+                _ => return None,
+            },
+            _ => return None,
+        };
+        let is_parameter = lambda.params.iter().any(|it| it.name.value.eq_ignore_ascii_case(&first.value));
+        is_parameter.then(|| first.to_string())
+    };
+    find(&*lambda.body, parameter_before_dot).map_or(Ok(()), |name| {
+        Err(Error::Invalid(format!(
+            "for a field of the parameter of a lambda, write `{name}['field']`; if `{name}` is a table, rename the parameter"
+        )))
+    })
 }
 
 /// Whether a value is written as an interval, or as a multiple of one.

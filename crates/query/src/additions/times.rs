@@ -68,6 +68,13 @@ pub(super) const FUNCTIONS: &[Function] = &[
         result: |_| DataType::Interval(IntervalUnit::MonthDayNano),
         compute: multiples,
     },
+    Function {
+        name: "without_years",
+        usage: "`without_years` takes one value",
+        parameters: &[Parameter::Any],
+        result: |types| types.first().cloned().unwrap_or(DataType::Null),
+        compute: without_years,
+    },
 ];
 
 /// A time without a zone, and its date.
@@ -197,6 +204,18 @@ fn age(end: Clock, start: Clock) -> IntervalMonthDayNano {
     }
 }
 
+/// Returns its argument, unless that is an interval with years. `epoch` would count 360 days for each.
+fn without_years(arguments: &[ArrayRef]) -> EngineResult<ArrayRef> {
+    let [values] = take_function_args("without_years", arguments)?;
+    let intervals = values.as_primitive_opt::<IntervalMonthDayNanoType>();
+    if intervals.is_some_and(|all| all.iter().flatten().any(|interval| interval.months / 12 != 0)) {
+        return exec_err!(
+            "the years of an interval have no fixed length; for seconds, write `extract(epoch FROM b - a)`"
+        );
+    }
+    Ok(values.clone())
+}
+
 /// Turns instants into what the clocks of a zone show, and such readings into instants.
 fn in_zones(arguments: &[ArrayRef]) -> EngineResult<ArrayRef> {
     let [zones, times] = take_function_args("timezone", arguments)?;
@@ -240,8 +259,13 @@ fn multiple(interval: IntervalMonthDayNano, factor: f64) -> Option<IntervalMonth
     if factor.is_nan() || factor.abs() >= MOST_FACTOR {
         return None;
     }
+    // As doubles, 0.29 times 100 days are a little less than 29.
+    let settled = |days: f64| {
+        let is_whole = ((days - days.round()) * MICROSECONDS_IN_DAY as f64).abs() < 0.5;
+        if is_whole { days.round() } else { days }
+    };
     let months = f64::from(interval.months) * factor;
-    let days = f64::from(interval.days) * factor + months.fract() * 30.0;
+    let days = settled(f64::from(interval.days) * factor + months.fract() * 30.0);
     let nanoseconds = if factor.fract() == 0.0 {
         interval.nanoseconds.checked_mul(factor as i64)?
     } else {

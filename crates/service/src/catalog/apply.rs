@@ -91,7 +91,8 @@ impl Prepared {
             true => plan_queries_revising(app.node(), app.sql_engine().await?, read, revising).await?,
             false => (read, BTreeMap::new()),
         };
-        if !plan_only {
+        // A program without SQL has refused all but the names of columns.
+        if !plan_only && app.has_sql() {
             let statements = app.node().definitions().sql_below_level_11(&definitions, revising).await?;
             if !statements.is_empty() {
                 let engine = app.sql_engine().await?.clone();

@@ -11,7 +11,8 @@ use datafusion::{
     error::Result as EngineResult,
     physical_expr::expressions::Column,
     physical_optimizer::{
-        PhysicalOptimizerRule, optimizer::PhysicalOptimizer, projection_pushdown::ProjectionPushdown,
+        PhysicalOptimizerRule, filter_pushdown::FilterPushdown, optimizer::PhysicalOptimizer,
+        projection_pushdown::ProjectionPushdown,
     },
     physical_plan::{
         ExecutionPlan,
@@ -20,12 +21,16 @@ use datafusion::{
     },
 };
 
-/// The physical rules of the engine, with a replacement for the one that moves lists.
+use super::fixed_lambdas::FixedLambdas;
+
+/// The physical rules of the engine, with replacements for those that move lists and conditions.
 pub(crate) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     let mut rules = PhysicalOptimizer::new().rules;
     for rule in &mut rules {
         if rule.name() == ProjectionPushdown::new().name() {
-            *rule = Arc::new(FiltersFirst);
+            *rule = Arc::new(FixedLambdas(Arc::new(FiltersFirst)));
+        } else if rule.name().starts_with(FilterPushdown::new().name()) {
+            *rule = Arc::new(FixedLambdas(rule.clone()));
         }
     }
     rules

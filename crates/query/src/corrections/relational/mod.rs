@@ -8,6 +8,7 @@ mod aggregates;
 mod computed_keys;
 mod correlated;
 mod filters_first;
+mod fixed_lambdas;
 mod frames;
 mod null_subqueries;
 mod same_names;
