@@ -13,7 +13,7 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
-from store_model import claims, runs
+from store_model import answers, claims, runs
 from store_model.model import Model
 from store_model.operations import OPERATIONS
 from store_model.watched_files import OF_SOURCES, CopyFile, Pause, Resume, RetryFiles, WriteFile
@@ -71,7 +71,7 @@ def test_a_set_that_a_withdrawal_leaves_out_is_found(monkeypatch):
         OPERATIONS["Push"]("pay", [{"card": 1, "time": -2, "amount": 5}]),
         OPERATIONS["Push"]("limits", [{"card": 1, "time": -2, "amount": 3}]),
         OPERATIONS["Refresh"]("grade", -1, False, 0),
-        OPERATIONS["JoinGrades"](0, "event"),
+        OPERATIONS["Join"](0, "event"),
         OPERATIONS["Withdraw"](0, "pay"),
     ]
 
@@ -127,6 +127,47 @@ def test_the_claim_about_diff_meets_each_outcome():
     assert run.error is None
     outcomes = [effect for name, effect in run.effects if name == "Diff"]
     assert outcomes == ["joined again", "same values", "other values", "another name", "not compared"]
+
+
+def test_the_claims_know_targets_lists_and_hidden_features():
+    shape = {"has_created": False, "has_extra": False}
+    setup = runs.Setup(shape, shape | {"identity": "id"}, "pay", "256MiB")
+    push, join, recall, certify = (OPERATIONS[name] for name in ("Push", "Join", "Recall", "Certify"))
+
+    def paid(time, pid, amount):
+        return {"card": 1, "shop": 71, "time": time, "pid": pid, "amount": amount}
+
+    late, repeated, corrected = paid(-1, "c", 33), paid(-2, "a", 7), paid(-6, "a", 14)
+    operations = [
+        push("limits", [{"card": card, "time": -5, "amount": 7 * card} for card in (2, 3, 4)]),
+        push("pay", [paid(-6, "a", 12), paid(-4, "b", 13), repeated, paid(-2, "b", 4), paid(-1, "a", 3)]),
+        join(0, "event", "both", True),
+        join(0, "event", "cards"),
+        # No refresh has read `pay`, so only the target does.
+        join(0, "served", "grades", True),
+        OPERATIONS["Train"]("registered", 0),
+        push("pay", [late, repeated, corrected, paid(-2, "b", None) | {"deleted": True}]),
+        recall(6, "pay", "since"),
+        OPERATIONS["Diff"](0, True),
+        push("limits", [{"card": 2, "time": -5, "amount": 25}]),
+        recall(9, "limits", "since"),
+        OPERATIONS["Diff"](1, True),
+        certify(1),
+        certify(0),
+        OPERATIONS["Withdraw"](1, "pay"),
+        OPERATIONS["Promote"](5, True),
+        # Card 1 has it in its lists.
+        OPERATIONS["Erase"]("card", 2),
+    ]
+
+    run = runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
+
+    assert run.error is None
+    columns = ["later", "stamp", "peers__amount", "pooled__amount", *(f"habits__{one.name}" for one in answers.HABITS)]
+    assert [column for column in columns if not run.effects["Recall", f"counted {column}"]] == []
+    twice = [("Recall", "counted pooled__amount"), ("Diff", "other values"), ("Certify", "accepted")]
+    assert [run.effects[effect] for effect in twice] == [2, 2, 2]
+    assert run.effects["Withdraw", "named a set with its model"] == run.effects["Promote", "refused"] == 1
 
 
 def test_watched_files_equal_the_model():

@@ -1,7 +1,7 @@
 """A model-based test: a model in memory and a real server get the same operations, and must give the same answers.
 
 - `definitions`: the views and services, and what can change about them.
-- `model`: what writes do. `answers`: what reads return. Both follow the manual, and import nothing of Lineate.
+- `model`: what writes do. `answers`: what reads return. Both follow the manual and `oracle`, not Lineate's code.
 - `session`: the server and its model. `operations`: what is done to both. `comparisons`: what is asked of both.
 - `experiments`: what other rows would have changed. `claims`: what the server must name, refuse and certify.
 - `serving`: lookups by model, and the log of predictions. `watched_files`: the operations on a source.

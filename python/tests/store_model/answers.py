@@ -1,14 +1,26 @@
 """What reads return, by brute force over the rows of the model. Times are microseconds."""
 
 from dataclasses import dataclass, replace
-from math import inf
+from functools import lru_cache
+from math import fmod, inf
 
-from .definitions import CARDS, DAY_US, GRADE_TTL_DAYS, INPUTS, SERVICES, WINDOW_DAYS
+import pyarrow as pa
+from oracle.aggregates import value_at
+from oracle.definitions import _expanded
+from oracle.lists import pooled
+
+from . import definitions
+from .definitions import CARDS, DAY_US, GRADE_TTL_DAYS, INPUTS, PEER_MODULUS, SERVICES, TARGET_DAYS, WINDOW_DAYS
 
 ABSENT, EXPIRED = "absent", "expired"
 NEWEST = 2**63
 """A snapshot that sees every commit."""
 DERIVED_FEATURE = {"profile": "total", "grade": "excess"}
+HABITS = [feature for aggregate in definitions.habits("amount") for feature in _expanded(aggregate)]
+Events = tuple[tuple[int, str, str | None, int | None], ...]
+"""The time, the id that orders ties, the `pid` and the amount of each event."""
+_remembered = lru_cache(maxsize=2**15)
+"""Experiments ask for the same events and times again and again."""
 
 
 @dataclass(frozen=True)
@@ -30,6 +42,21 @@ class Point:
     def result(self, view, refresh) -> dict:
         """What a refresh has stored. An experiment computes it again."""
         return refresh.result
+
+
+@dataclass(frozen=True)
+class Target:
+    """The label `later`: the sum of a key in the window that begins at the label's time."""
+
+    pay: object
+    key: str
+    complete_until: int | None = None
+
+    def value(self, label: dict, point: Point) -> int | str | None:
+        later = replace(point, time=point.time + TARGET_DAYS * DAY_US, mode="event")
+        if later.time > (self.complete_until or point.snapshot):
+            return None
+        return windows(counted(self.pay, self.key, label[self.key], later), later.time)[f"sum_{TARGET_DAYS}d"]
 
 
 def rank(shape, row) -> tuple:
@@ -71,24 +98,57 @@ def events(view, point: Point, key: str | None = None, value: int | None = None)
     return [row for row in last.values() if not row.deleted]
 
 
-def windows(view, key: str, value: int | None, point: Point) -> dict:
-    """The aggregates of a key."""
+def counted(view, key: str, value: int | None, point: Point) -> Events | None:
+    """The events of a key, or `None` for a null key."""
+    if value is None:
+        return None
+    has_id = view.shape.identity == "id"
+    found = ((row.time, row.values["pid"], row.values["amount"]) for row in events(view, point, key, value))
+    return tuple((time, (has_id and pid) or "", pid, amount) for time, pid, amount in found)
 
-    def recency(row) -> tuple:
-        pid = row.values["pid"] if view.shape.identity == "id" else None
-        return row.time, pid or "", row.values["amount"] or 0
 
-    counted = sorted(events(view, point, key, value), key=recency, reverse=True)
+@_remembered
+def windows(of_key: Events | None, time: int) -> dict:
+    """The aggregates of `by_card` or `by_shop`."""
+    if of_key is None:
+        return dict.fromkeys(windows((), time), ABSENT)
+    newest_first = sorted(of_key, key=lambda event: (*event[:2], event[3] or 0), reverse=True)
     found = {}
     for days in WINDOW_DAYS:
-        rows = [row.values for row in counted if point.time - days * DAY_US <= row.time < point.time]
-        amounts = [row["amount"] for row in rows if row["amount"] is not None]
+        rows = [(pid, amount) for at, _, pid, amount in newest_first if time - days * DAY_US <= at < time]
+        amounts = [amount for _, amount in rows if amount is not None]
         found[f"count_{days}d"] = len(rows)
         found[f"sum_{days}d"] = sum(amount for amount in amounts if amount > 0)
         found[f"max_{days}d"] = max(amounts, default=None)
-        found[f"ids_{days}d"] = len({row["pid"] for row in rows} - {None})
+        found[f"ids_{days}d"] = len({pid for pid, _ in rows} - {None})
         found[f"last_{days}d"] = amounts[:3] or None
-    return dict.fromkeys(found, ABSENT) if value is None else found
+    return found
+
+
+@_remembered
+def habits(of_key: Events | None, time: int) -> dict:
+    """The aggregates of `habits`. Only those of peers depend on the order of events."""
+    if of_key is None:
+        return dict.fromkeys((aggregate.name for aggregate in HABITS), ABSENT)
+    paid = [(at, tie, amount) for at, tie, _, amount in of_key if amount is not None]
+    ordered = sorted(((at, tie, int(fmod(amount, PEER_MODULUS))) for at, tie, amount in paid), reverse=True)
+    of_peers = [(at, peer) for at, _, peer in ordered]
+    columns = {
+        "amount": [(at, amount) for at, _, amount in paid],
+        "pid": [(at, pid) for at, _, pid, _ in of_key if pid is not None],
+    }
+    return {one.name: value_at(one, columns.get(one.value, of_peers), time, pa.int64()) for one in HABITS}
+
+
+def lists(limits, cards: list[int] | str | None, point: Point) -> dict:
+    """The limits of a list of cards, and their average."""
+    columns = [prefix + limits.shape.amount_name for prefix in definitions.LISTED]
+    if cards in (None, ABSENT):
+        return dict.fromkeys(columns, ABSENT)
+    rows = [latest(limits, card, point) for card in cards]
+    amounts = [None if row in (ABSENT, EXPIRED) else row.values["amount"] for row in rows]
+    (average,) = pooled([None if amount is None else [amount] for amount in amounts]) or [None]
+    return dict(zip(columns, (amounts, average), strict=True))
 
 
 def derived(view, point: Point) -> dict:
@@ -121,13 +181,14 @@ def query(view, point: Point, profile_table: str) -> dict:
 
 def features(service, entity: dict, point: Point) -> dict:
     """The answer of a service, with `ABSENT` and `EXPIRED` in the place of values."""
-    answer = {}
+    answer, of_keys = {}, {}
     for name in SERVICES[service.name]:
         if name in INPUTS:
             found = {DERIVED_FEATURE[name]: derived(service.views[name], point).get(entity["card"], ABSENT)}
         elif name.startswith("by_"):
             key = name.removeprefix("by_")
-            found = windows(service.views["pay"], key, entity[key], point)
+            of_keys[key] = counted(service.views["pay"], key, entity[key], point)
+            found = windows(of_keys[key], point.time)
         else:
             view = service.views[name]
             row = latest(view, entity["card"], point)
@@ -140,12 +201,23 @@ def features(service, entity: dict, point: Point) -> dict:
         limit = answer[f"limits__{service.views['limits'].shape.amount_name}"]
         risk = entity["paid"] * limit + answer["by_card__sum_30d"] if isinstance(limit, int) else None
         answer["risk"] = risk if risk is not None and -(2**63) <= risk < 2**63 else None
+        found = habits(of_keys["card"], point.time)
+        answer["stamp"] = None if entity["card"] is None else point.time + found["spent_all"] - entity["card"]
+        if service.name == "cards":
+            answer |= lists(service.views["limits"], found["peers_all"], point)
+        else:
+            answer |= {f"habits__{column}": value for column, value in found.items()}
     return answer
 
 
-def joined(service, labels: list[dict], mode: str, snapshot: int) -> list[dict]:
+def added(service, label: dict, point: Point, target: Target | None) -> dict:
+    """The columns that a training set adds to a label."""
+    return nulled(features(service, label, point) | ({"later": target.value(label, point)} if target else {}))
+
+
+def joined(service, labels: list[dict], mode: str, snapshot: int, target: Target | None = None) -> list[dict]:
     """The rows of a training set."""
-    return [label | nulled(features(service, label, Point(label["time"], mode, snapshot))) for label in labels]
+    return [label | added(service, label, Point(label["time"], mode, snapshot), target) for label in labels]
 
 
 def nulled(answer: dict) -> dict:

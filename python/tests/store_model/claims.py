@@ -17,8 +17,8 @@ from lineate import _wire
 from program import module_of
 
 from . import experiments
-from .answers import NEWEST, joined
-from .comparisons import Difference, expect, rows_of
+from .answers import NEWEST
+from .comparisons import Difference, expect, rows_of, target_arguments
 from .definitions import WRITTEN, keys_of
 from .experiments import Source
 from .model import Reading, TrainingSet, Write
@@ -70,7 +70,7 @@ def recall(session: Session, view: str, write: Write | None, since: int | None =
             found, least, most = (counted.get(column, 0), change.changed[column], change.differing[column])
             if not least <= found <= most:
                 raise Difference("recalled values", f"{stored.name}, {column}", found, f"{least} to {most} labels")
-            yield "counted values"
+            yield from ("counted values", f"counted {column}")
 
 
 def erasure_plan(session: Session, entity: str, key: int, plan) -> Iterator[str]:
@@ -93,12 +93,13 @@ def erasure_plan(session: Session, entity: str, key: int, plan) -> Iterator[str]
 
 
 def diff(session: Session, stored: TrainingSet, *, has_same_name: bool) -> Iterator[str]:
-    """Compares a set with a new one of the same labels, service and mode. Only an erasure may keep it from that."""
+    """Compares a set with a new one of the same labels, service, mode and target. Only an erasure may prevent that."""
     store, service = session.store, stored.service
     schema = pa.schema([*((key, pa.int64()) for key in keys_of(service.name)), ("time", TIMESTAMP)])
     name = stored.name.partition("@")[0] if has_same_name else "again"
     labels = pa.Table.from_pylist(stored.rows, schema)
-    again = store.training_set(labels, service.reference, time="time", mode=stored.mode, name=name)
+    target = target_arguments(stored.target)
+    again = store.training_set(labels, service.reference, time="time", mode=stored.mode, name=name, **target)
     rows = rows_of(again.to_arrow())
     differing = {key for key in rows[0] if [row[key] for row in rows] != [row[key] for row in stored.rows]}
 
@@ -150,7 +151,7 @@ def certificate(session: Session, stored: TrainingSet) -> Iterator[str]:
     """`certify` succeeds exactly if the checker does. It refuses if an erasure has changed the set or its join."""
     directory = session.directory / f"certificate{session.operation}"
     run = session.server.client.run("dataset", "certify", stored.name, "--output", directory, "--format", "json")
-    if stored.is_rewritten or joined(stored.service, stored.rows, stored.mode, stored.snapshot) != stored.rows:
+    if not stored.is_repeatable():
         if run.stdout or "eras" not in run.error()["message"]:
             raise Difference("certify", stored.name, run.stdout + run.stderr, "names the erasure")
         yield "refused"
@@ -173,7 +174,7 @@ def certificate(session: Session, stored: TrainingSet) -> Iterator[str]:
     expect("certify", "its exit code, and what is not recomputed", reported, (0, []))
     expect("leaks.py", said.getvalue(), code, 0)
     if "unchanged since" in said.getvalue():
-        has_lost_rows = any(view.history.is_erased for view in stored.service.read_views())
+        has_lost_rows = any(view.history.is_erased for view in stored.read_views())
         expect("leaks.py", f"whether rows were erased: {said.getvalue()}", True, has_lost_rows)
         yield "accepted after an erasure"
     else:

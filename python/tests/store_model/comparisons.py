@@ -1,5 +1,6 @@
 """Every way of reading, compared with the model. `random` chooses times and versions, never what has to agree."""
 
+import json
 from collections import Counter
 from itertools import cycle, product
 from math import inf
@@ -11,8 +12,8 @@ from lineate._times import from_us, to_us
 from lineate.flight import Stream
 
 from . import answers
-from .answers import ABSENT, EXPIRED, Point
-from .definitions import CARDS, INPUTS, SHOPS, WRITTEN, keys_of
+from .answers import ABSENT, EXPIRED, Point, Target
+from .definitions import CARDS, INPUTS, SHOPS, TARGET_DAYS, WRITTEN, idea, keys_of
 from .model import Row, Service, TrainingSet, View
 from .session import TIMESTAMP, Session
 
@@ -141,41 +142,73 @@ def stored_training_set(session: Session, stored: TrainingSet) -> None:
     """It has its rows, and verifies unless an erasure has changed them or the result of its join."""
     found = session.store.dataset(stored.name)
     expect_rows("stored training set", stored.name, rows_of(found.to_arrow()), stored.rows)
-    is_repeatable = answers.joined(stored.service, stored.rows, stored.mode, stored.snapshot) == stored.rows
     try:
         report = found.verify()
         outcome = "verified" if report.verified else repr(report)
     except lineate.NotFoundError as error:
         outcome = str(error)
-    wanted = "verified" if is_repeatable and not stored.is_rewritten else "names the erasure"
+    wanted = "verified" if stored.is_repeatable() else "names the erasure"
     expect("verify", f"{stored.name}: {outcome}", "names the erasure" if "eras" in outcome else outcome, wanted)
 
 
 def training_sets(session: Session, random: Random) -> None:
-    """One in each mode. One of them is of any service, and sometimes of an earlier snapshot."""
+    """One in each mode. One of them is of any service, has a target, and is sometimes of an earlier snapshot."""
     model, varied = session.model, random.choice(MODES)
     for mode in MODES:
         service = random.choice(list(model.services.values())) if mode == varied else _widest(session)
         snapshot = random.choice(model.moments) if mode == varied and random.random() < 0.3 else None
-        training_set(session, random, service, mode, snapshot)
+        training_set(session, random, service, mode, snapshot, has_target=mode == varied)
 
 
-def training_set(session: Session, random: Random, service: Service, mode: str, snapshot: int | None = None) -> None:
+def training_set(
+    session: Session, random: Random, service: Service, mode: str, snapshot: int | None = None, *, has_target: bool
+) -> None:
     """Stores one, in the server and in the model."""
-    model = session.model
+    model, target = session.model, _target(session, service, mode) if has_target else None
     entities = [*_entities(service), dict.fromkeys(keys_of(service.name))]
     labels = [entity | {"time": time} for entity, time in product(entities, _times(session, random))]
     random.shuffle(labels)
-    schema = pa.schema([(name, TIMESTAMP if name == "time" else pa.int64()) for name in labels[0]])
-    spine, now = pa.Table.from_pylist(labels, schema), session.now()
+    spine, now, more = _spine(labels), session.now(), target_arguments(target)
     found = session.store.training_set(
-        spine, service.reference, time="time", mode=mode, snapshot=snapshot and from_us(snapshot)
+        spine, service.reference, time="time", mode=mode, snapshot=snapshot and from_us(snapshot), **more
     )
     kept = [label for label in labels if not model.is_erased(label, label["time"])]
-    rows = answers.joined(service, kept, mode, snapshot or now)
+    rows = answers.joined(service, kept, mode, snapshot or now, target)
     where = f"{service.reference}, mode {mode}, snapshot {snapshot}"
     expect_rows("training set", where, rows_of(found.to_arrow()), rows)
-    model.training_sets.append(TrainingSet(found.name, service, mode, snapshot or now, rows))
+    model.training_sets.append(TrainingSet(found.name, service, mode, snapshot or now, rows, target))
+
+
+def target_arguments(target: Target | None) -> dict:
+    """Those of `training_set` and `preview`."""
+    if target is None:
+        return {}
+    later = lineate.Target(f"by_{target.key}.sum_{TARGET_DAYS}d", after=f"{TARGET_DAYS}d")
+    return {"targets": {"later": later}, "complete_until": target.complete_until and from_us(target.complete_until)}
+
+
+def previews(session: Session, random: Random) -> None:
+    """Definitions that are never applied. The comparisons that follow would notice any change of rows."""
+    model, store, mode = session.model, session.store, random.choice(["default", *MODES])
+    path = session.directory / "idea.yaml"
+    path.write_text(json.dumps(idea(model.shapes())))
+    entities = zip(CARDS, [*SHOPS, None], strict=True)
+    labels = [
+        {"card": card, "shop": shop, "time": at} for (card, shop), at in product(entities, _times(session, random))
+    ]
+    target, now = _target(session, model.newest_services()["grades"], mode), session.now()
+
+    def wanted(label: dict) -> dict:
+        point = Point(label["time"], mode, now)
+        habits = answers.habits(answers.counted(model.view("pay"), "shop", label["shop"], point), point.time)
+        answer = {f"idea__{column}": value for column, value in habits.items()} | {"later": target.value(label, point)}
+        return label | answers.nulled(answer | answers.lists(model.view("limits"), habits["peers_all"], point))
+
+    before = store.views() + store.services() + store.datasets()
+    more = target_arguments(target) | ({} if mode == "default" else {"mode": mode})
+    found = store.preview(_spine(labels), path, time="time", **more)
+    expect_rows("preview", f"mode {mode}", rows_of(found.to_arrow()), list(map(wanted, labels)))
+    expect("preview", "what the store has", store.views() + store.services() + store.datasets(), before)
 
 
 def joins_in_sql(session: Session, random: Random) -> None:
@@ -191,6 +224,7 @@ def joins_in_sql(session: Session, random: Random) -> None:
 
 
 COMPARISONS = (
+    previews,
     lookups,
     tables,
     exports,
@@ -213,6 +247,18 @@ def _query(session: Session, statement: str) -> pa.Table:
 def _widest(session: Session) -> Service:
     newest = session.model.newest_services()
     return newest.get("both", newest["cards"])
+
+
+def _spine(labels: list[dict]) -> pa.Table:
+    schema = pa.schema([(name, TIMESTAMP if name == "time" else pa.int64()) for name in labels[0]])
+    return pa.Table.from_pylist(labels, schema)
+
+
+def _target(session: Session, service: Service, mode: str) -> Target:
+    """It uses the windows of the service. `grades` reads none, so its target has their newest version."""
+    pay = session.model.view("pay") if service.name == "grades" else service.views["pay"]
+    key = "shop" if "shop" in keys_of(service.name) else "card"
+    return Target(pay, key, session.micros(-1) if mode == "known" else None)
 
 
 def _entities(service: Service) -> list[dict]:

@@ -1,7 +1,8 @@
 """The definitions of the tested store.
 
 `limits` is a plain view with a TTL, and `pay` has events. `by_card` and `by_shop` are windows over `pay`. `profile` is
-derived from `pay`, and `grade` from `profile` and `limits`.
+derived from `pay`, and `grade` from `profile` and `limits`. `habits` has further aggregates of `pay`. The service
+`both` returns them, and `cards` hides them and looks up `limits` by a list from them.
 """
 
 from dataclasses import dataclass
@@ -20,6 +21,11 @@ SERVICES = {
     "shops": ("by_shop",),
 }
 """The views that each service reads. Those with `by_shop` exist once `pay` has its second key."""
+PEER_MODULUS = 5
+"""The remainder of an amount is the key of a card, its peer. No card has the remainders 0 and below."""
+LISTED = ("peers__", "pooled__")
+"""How the columns begin that a list of keys returns."""
+TARGET_DAYS = WINDOW_DAYS[0]
 
 
 @dataclass(frozen=True)
@@ -84,6 +90,7 @@ def document(
         watched = {"connection": "lake", "files": "x/*.parquet", "every": "1s"} | known
         views[WRITTEN.index(source["view"])]["source"] = watched
     views += [_windows(key, shapes["pay"].amount_name) for key in keys]
+    views.append({"name": "habits", "entity": "card", "events": "pay", "aggregates": habits(shapes["pay"].amount_name)})
     views.append({"name": "profile", "entity": "card", "sql": sql["profile"]})
     views.append({"name": "grade", "entity": "card", "sql": sql["grade"], "ttl": f"{GRADE_TTL_DAYS}d"})
     services = [name for name, read in SERVICES.items() if "shop" in keys or "by_shop" not in read]
@@ -93,6 +100,35 @@ def document(
         "views": views,
         "services": [_service(name, shapes["limits"].amount_name) for name in services],
     }
+
+
+def idea(shapes: dict[str, Shape]) -> dict:
+    """A file that is only previewed: `habits` by shop. Until that is a second key, the store has no events by it."""
+    key, amount = shapes["pay"].shop_name, shapes["pay"].amount_name
+    features = [{"view": "idea", "keys": {key: "shop"}}, *_lists("idea", shapes["limits"].amount_name)]
+    return {
+        "project": "bank",
+        "entities": [{"name": key, "keys": [{"name": key, "type": "int64"}]}],
+        "views": [{"name": "idea", "entity": key, "events": "pay", "aggregates": habits(amount)}],
+        "services": [{"name": "idea", "features": features}],
+    }
+
+
+def habits(amount: str) -> list[dict]:
+    """No finite window reaches beyond three days, so serving folds the older events into the summary for `all`."""
+    peer = f"CAST({amount} AS BIGINT) % {PEER_MODULUS}"
+    return [
+        {"name": "lag", "sum": amount, "over": ["1d"], "offset": ["0d", "2d"]},
+        {"name": "ids", "distinct": "pid", "over": ["2d"], "offset": ["1d"]},
+        {"name": "top", "top_k": "pid", "k": 2, "over": ["3d"]},
+        {"name": "usual", "mode": peer, "over": ["3d"]},
+        {"name": "mix", "histogram": "pid", "k": 2, "over": ["3d"]},
+        {"name": "spent", "sum": amount, "over": ["all"], "offset": ["0d", "2d"]},
+        {"name": "most", "max": amount, "over": ["all"]},
+        {"name": "peers", "last_k": peer, "k": 3, "over": ["all"]},
+        {"name": "others", "last_k": peer, "k": 3, "unique": True, "over": ["3d", "all"]},
+        {"name": "heat", "sum": amount, "half_life": "7h", "over": ["3d"]},
+    ]
 
 
 def _written(name: str, shape: Shape, before: Shape, rules: Rules) -> dict:
@@ -126,9 +162,20 @@ def _windows(key: str, amount: str) -> dict:
     return {"name": f"by_{key}", "entity": key, "events": "pay", "aggregates": [one | over for one in aggregates]}
 
 
+def _lists(source: str, limit: str) -> list[dict]:
+    listed = {"view": "limits", "features": [limit], "keys": {"card": f"{source}.peers_all"}}
+    return [listed | {"as": "peers"}, listed | {"as": "pooled", "pool": "avg"}]
+
+
 def _service(name: str, limit: str) -> dict:
     service = {"name": name, "features": [f"{view}.*" for view in SERVICES[name]]}
     if "paid" in keys_of(name):
         service["request"] = [{"name": "paid", "type": "int64"}]
-        service["on_demand"] = [{"name": "risk", "expression": f"paid * limits__{limit} + by_card__sum_30d"}]
+        service["on_demand"] = [
+            {"name": "risk", "expression": f"paid * limits__{limit} + by_card__sum_30d"},
+            {"name": "balance", "expression": "habits__spent_all - card", "hidden": True},
+            {"name": "stamp", "expression": "CAST(as_of() AS BIGINT) + balance"},
+        ]
+        hidden = {"view": "habits", "features": ["spent_all", "peers_all"], "hidden": True}
+        service["features"] += [hidden, *_lists("habits", limit)] if name == "cards" else ["habits.*"]
     return service

@@ -8,18 +8,21 @@ from math import inf
 
 from . import answers
 from .answers import Point
-from .definitions import INPUTS, WRITTEN
+from .definitions import INPUTS, LISTED, WRITTEN
 from .model import Model, Reading, TrainingSet, Write
 
 Source = TrainingSet | Reading
 """What a model can learn from."""
+OF_BOTH_VIEWS = ("risk", *LISTED)
+"""How the columns begin that depend on `limits` and on `pay`."""
 
 
 @dataclass(eq=False)
 class Experiment:
     """A store in which the rows `without` never came, and all readers see the rows `late` up to the commit `up_to`.
 
-    That holds for readers before `end`. Late rows that were withdrawn after `end` are wrong, and so left out.
+    That holds for readers before `end`. Late rows that were withdrawn after `end` are wrong, and so left out. The
+    rows `others` are late in the same way, but are seen up to `end`.
     """
 
     model: Model
@@ -28,13 +31,14 @@ class Experiment:
     up_to: int = 0
     end: int = 0
     recomputes: bool = True
+    others: frozenset = frozenset()
     _results: dict = field(default_factory=dict, init=False)
 
     def values(self, source: Source) -> list[dict]:
         """The rows of a training set, or one row with all that a run has read."""
         if isinstance(source, TrainingSet):
             points = [(label, _Altered(label["time"], source.mode, source.snapshot, self)) for label in source.rows]
-            return [answers.nulled(answers.features(source.service, label, point)) for label, point in points]
+            return [answers.added(source.service, label, point, source.target) for label, point in points]
         view = source.view
         if view.inputs:
             found = answers.derived(view, _Altered(source.snapshot, "default", source.snapshot, self))
@@ -58,10 +62,11 @@ class _Altered(Point):
 
     def sees(self, row) -> bool:
         experiment = self.experiment
-        if row in experiment.late and self.snapshot < experiment.end:
+        if self.snapshot < experiment.end and (row in experiment.late or row in experiment.others):
             if experiment.end < row.withdrawn <= (self.time if self.mode == "served" else answers.NEWEST):
                 return False
-            return Point(self.time, self.mode, max(self.snapshot, experiment.up_to)).sees(row)
+            up_to = experiment.up_to if row in experiment.late else experiment.end
+            return Point(self.time, self.mode, max(self.snapshot, up_to)).sees(row)
         return row not in experiment.without and super().sees(row)
 
     def result(self, view, refresh) -> dict:
@@ -97,24 +102,28 @@ def late_changes(model: Model, view: str, after: int, up_to: int) -> dict[Source
     usual = Experiment(model, recomputes=False)
     direct = [Experiment(model, late=late, up_to=commit, end=up_to, recomputes=False) for commit in (after, up_to)]
     recomputed = [replace(experiment, recomputes=True) for experiment in direct]
-    made_again = replace(direct[1], late=frozenset(rows_of(model, *WRITTEN)))
+    made_before, made_again = (replace(one, others=frozenset(rows_of(model, *WRITTEN))) for one in direct)
 
     def change(source: Source) -> LateChange:
         stored = source.rows if isinstance(source, TrainingSet) else usual.values(source)
         first, last = (experiment.values(source) for experiment in direct)
         differing = _differences(last, stored)
         changed = differing & _differences(last, first)
-        if differing and "risk" in last[0]:
-            # The on-demand feature takes its other input from the end of the period, too.
-            risks = {cell for cell in _differences(made_again.values(source), stored) if cell[1] == "risk"}
-            differing = {cell for cell in differing if cell[1] != "risk"} | risks
+        has_lists = source.snapshot < up_to and any(column.startswith(LISTED) for column in last[0])
+        if has_lists or (differing and "risk" in last[0]):
+            # A column from both views takes its other input from the end of the period, too.
+            again = made_again.values(source)
+            mixed = {cell for cell in _differences(again, stored) if cell[1].startswith(OF_BOTH_VIEWS)}
+            differing = {cell for cell in differing if not cell[1].startswith(OF_BOTH_VIEWS)} | mixed
             changed &= differing
+            if listed := {cell for cell in changed if cell[1].startswith(LISTED)}:
+                changed -= listed - _differences(again, made_before.values(source))
         is_changed = bool(changed)
         # A later refresh does not change what was served.
         if not is_changed and source.mode != "served" and source.views() & INPUTS.keys():
             first, last = (experiment.values(source) for experiment in recomputed)
             of_derived = _differences(last, stored) & _differences(last, first)
-            is_changed = any(column != "risk" for _, column in of_derived)
+            is_changed = any(not column.startswith(OF_BOTH_VIEWS) for _, column in of_derived)
         return LateChange(is_changed, *(Counter(column for _, column in cells) for cells in (changed, differing)))
 
     return {source: change(source) for source in model.sources()}

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from math import inf
 
 from . import answers
-from .definitions import INPUTS, SERVICES, WRITTEN, Rules, Shape, queries
+from .definitions import INPUTS, LISTED, SERVICES, WRITTEN, Rules, Shape, queries
 
 
 @dataclass(eq=False)
@@ -139,6 +139,7 @@ class TrainingSet:
     mode: str
     snapshot: int
     rows: list[dict]
+    target: answers.Target | None = None
     is_rewritten: bool = False
     models: list[str] = field(default_factory=list)
 
@@ -146,8 +147,16 @@ class TrainingSet:
     def node(self) -> str:
         return f"dataset:{self.name}"
 
+    def read_views(self) -> list[View]:
+        return self.service.read_views() + ([self.target.pay] if self.target else [])
+
     def views(self) -> set[str]:
-        return {view.name for view in self.service.read_views()}
+        return {view.name for view in self.read_views()}
+
+    def is_repeatable(self) -> bool:
+        """Whether it has its rows and the result of its join, which only an erasure can change."""
+        again = answers.joined(self.service, self.rows, self.mode, self.snapshot, self.target)
+        return not self.is_rewritten and again == self.rows
 
     def erase(self, entity: str, key: int) -> None:
         kept = self.rows_after_erasing(entity, key)
@@ -155,13 +164,17 @@ class TrainingSet:
         self.rows = kept
 
     def rows_after_erasing(self, entity: str, key: int) -> list[dict]:
-        """The entity's labels go. Those of others stay, without the values of an event that is about to be erased."""
+        """The entity's labels go. Those of others lose what they got from its event, or from a list with its key."""
         kept = [dict(row) for row in self.rows if row.get(entity) != key]
         for row in kept if "pay" in SERVICES[self.service.name] else []:
-            point = answers.Point(row["time"], self.mode, self.snapshot)
-            event = answers.latest(self.service.views["pay"], row["card"], point)
+            pay, point = self.service.views["pay"], answers.Point(row["time"], self.mode, self.snapshot)
+            event = answers.latest(pay, row["card"], point)
             if isinstance(event, Row) and event.key(entity) == key:
                 row.update({column: None for column in row if column.startswith("pay__")})
+            if (self.service.name, entity) == ("cards", "card") and row["card"] is not None:
+                peers = answers.habits(answers.counted(pay, "card", row["card"], point), point.time)["peers_all"]
+                if key in (peers or []):
+                    row.update({column: None for column in row if column.startswith(LISTED)})
         return kept
 
 

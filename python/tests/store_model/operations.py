@@ -9,6 +9,7 @@
 import copy
 import json
 from dataclasses import dataclass, replace
+from itertools import product
 from random import Random
 
 import lineate
@@ -452,10 +453,14 @@ class Restore:
             backups, session.data_dir = f"{session.data_dir}-backups", f"store{session.operation}"
             program = Lineate(session.directory, ("--data-dir", session.data_dir))
             program.json("restore", backups, "--erasures-from", session.server.address)
-            for erasure in session.model.erasures[len(restored.erasures) :]:
+            repeated = sorted(session.model.erasures[len(restored.erasures) :])
+            for erasure in repeated:
                 restored.erase(*erasure)
                 # They are repeated as one erasure, whose records do not say which key a row had.
                 restored.taken = dict.fromkeys(restored.taken, set().union(*restored.taken.values()))
+            # That erasure searches the lists of keys for the cards both before and after the shops lose their events.
+            for stored, (entity, key, _) in product(restored.training_sets, repeated):
+                stored.erase(entity, key)
             if restored.watch:
                 restored.watch.is_paused = True
             session.model, session.backup = restored, None
@@ -488,11 +493,13 @@ class ExportDelta:
 
 
 @operation(0, "joined")
-class JoinGrades:
-    """Stores a training set that written rows can reach only through derived views."""
+class Join:
+    """Stores a training set. Written rows can reach those that are drawn only through derived views."""
 
     seed: int
     mode: str
+    service: str = "grades"
+    has_target: bool = False
 
     @classmethod
     def draw(cls, session, random):
@@ -500,7 +507,8 @@ class JoinGrades:
             return cls(random.randrange(1000), random.choice(["event", *comparisons.MODES]))
 
     def run(self, session):
-        comparisons.training_set(session, Random(self.seed), session.model.newest_services()["grades"], self.mode)
+        service = session.model.newest_services()[self.service]
+        comparisons.training_set(session, Random(self.seed), service, self.mode, has_target=self.has_target)
         yield "joined"
 
 

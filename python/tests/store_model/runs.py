@@ -16,7 +16,7 @@ from .operations import (
     Certify,
     Compare,
     Diff,
-    JoinGrades,
+    Join,
     Load,
     Promote,
     Recall,
@@ -32,7 +32,7 @@ from .watched_files import OF_SOURCES
 Numbered = tuple[int, object]
 """An operation, and the number by which later ones refer to it."""
 BEFORE_COMPARING = (Recall,)
-AFTER_COMPARING = (JoinGrades, Train, TrainOnView, Promote, Certify, Upgrade)
+AFTER_COMPARING = (Join, Train, TrainOnView, Promote, Certify, Upgrade)
 """The operations of every step that change no rows. Those before the comparison meet unsealed rows."""
 AT_THE_END = (Diff,) * 8 + (Rehash,) * 2
 """Those that look back over a whole run."""

@@ -52,7 +52,7 @@ def served_model(session: Session, random: Random) -> Iterator[str]:
         return [answers.nulled(answers.features(service, entity, Point(time))) for entity in entities]
 
     times = {"json": to_us(reply["as_of"]), "python": to_us(features.as_of)}
-    columns = {column["name"]: column["values"] for column in reply["columns"]}
+    columns = {column["name"]: list(map(_as_in_arrow, column["values"])) for column in reply["columns"]}
     found = [dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True)]
     expect_rows("lookup by model", alias, found, wanted(times["json"]))
 
@@ -72,6 +72,11 @@ def served_model(session: Session, random: Random) -> Iterator[str]:
         written = [{name: row[name] for name in expected[0]} for row in sorted(written, key=lambda row: row["output"])]
         expect_rows("predictions", f"{log.view} from {route}", written, expected)
     yield "served a model"
+
+
+def _as_in_arrow(value: object) -> object:
+    """A map is a list of its entries, whose order counts."""
+    return list(value.items()) if isinstance(value, dict) else value
 
 
 def _check_erasures(session: Session) -> None:
