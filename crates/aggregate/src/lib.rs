@@ -9,6 +9,7 @@ mod category;
 mod error;
 mod exact;
 mod percentile;
+mod pool;
 mod rank;
 mod results;
 mod sweep;
@@ -19,6 +20,7 @@ mod windows;
 mod words;
 
 pub use error::{Error, Result};
+pub use pool::pooled_averages;
 pub use rank::event_rank;
 pub use results::Scalar;
 pub use sweep::{EventColumns, Part, Slices, Sweep, Version};

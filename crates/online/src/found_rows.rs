@@ -1,15 +1,15 @@
 //! What a lookup found: the row of each entity in each view of a service, and its values.
 
-use std::sync::Arc;
+use std::{borrow::Cow, iter, sync::Arc};
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, DurationMicrosecondArray, RecordBatch},
+    array::{Array, ArrayRef, AsArray, DurationMicrosecondArray, RecordBatch, new_empty_array},
     datatypes::{
         DataType as ArrowType, Date32Type, Decimal128Type, FieldRef, Float32Type, Float64Type, Int32Type,
         Int64Type, Schema, SchemaRef, TimestampMicrosecondType, UInt64Type,
     },
 };
-use lineate_replica::{Error, Result};
+use lineate_replica::{Error, Result, read::OnDemandPlan};
 use lineate_segment::{
     ipc::{BatchWriter, EncodedBatch, IpcDecoder, IpcLimits, decode_ipc_stream},
     matcher::{Outcome, Visibility},
@@ -107,32 +107,21 @@ impl<'a> FoundRows<'a> {
     /// Returns an error if this program cannot compute them.
     pub(crate) fn compute(&self, request: &[ArrayRef]) -> Result<Vec<ArrayRef>> {
         let Some(on_demand) = &self.plan.service.on_demand else { return Ok(Vec::new()) };
+        let mut request = Cow::Borrowed(request);
+        if on_demand.uses_time() {
+            request.to_mut().push(OnDemandPlan::times(iter::repeat_n(self.at, self.entities)));
+        }
         if on_demand.features.is_empty() {
-            return on_demand.compute(request, &[], self.entities);
+            return on_demand.compute(&request, &[], self.entities);
         }
         let stored = self.columns(&on_demand.features, &on_demand.stored)?;
-        on_demand.compute(request, stored.columns(), self.entities)
+        on_demand.compute(&request, stored.columns(), self.entities)
     }
 
     /// Adds the row of the next entity in a view with this visibility.
     #[inline]
     pub(crate) fn push(&mut self, row: Option<&'a PackedRow>, visibility: &Visibility) {
-        let found = row.map_or(FoundRow::NONE, |row| {
-            match visibility.outcome(row.event_time(), row.is_deleted(), self.at) {
-                Outcome::Deleted => FoundRow::NONE,
-                Outcome::Expired => FoundRow {
-                    cells: Cells::EMPTY,
-                    event_time: Some(row.event_time()),
-                    otherwise: Status::Expired,
-                },
-                Outcome::Live => FoundRow {
-                    cells: row.cells(),
-                    event_time: Some(row.event_time()),
-                    otherwise: Status::Null,
-                },
-            }
-        });
-        self.rows.push(found);
+        self.rows.push(FoundRow::of(row, visibility, self.at));
     }
 
     /// The time for which the rows are valid. Nothing will ever be committed at or below it.
@@ -208,7 +197,7 @@ impl<'a> FoundRows<'a> {
         let mut writer =
             BatchWriter::new(self.entities, features.len(), self.entities * self.plan.reply_bytes);
         let mut statuses = vec![0; self.entities];
-        for column in features.iter().filter_map(|feature| self.plan.columns.get(*feature)) {
+        for column in features.iter().filter_map(|feature| self.plan.column(*feature)) {
             write(&mut writer, &column.cell, self.of_view(column.view), &mut statuses)?;
         }
         let EncodedBatch { header, body } = writer.finish();
@@ -241,6 +230,19 @@ impl EncodedFeatures {
 
 impl<'a> FoundRow<'a> {
     const NONE: Self = Self { cells: Cells::EMPTY, event_time: None, otherwise: Status::Absent };
+
+    #[inline(always)]
+    fn of(row: Option<&'a PackedRow>, visibility: &Visibility, at: TimestampUs) -> Self {
+        row.map_or(Self::NONE, |row| match visibility.outcome(row.event_time(), row.is_deleted(), at) {
+            Outcome::Deleted => Self::NONE,
+            Outcome::Expired => {
+                Self { cells: Cells::EMPTY, event_time: Some(row.event_time()), otherwise: Status::Expired }
+            }
+            Outcome::Live => {
+                Self { cells: row.cells(), event_time: Some(row.event_time()), otherwise: Status::Null }
+            }
+        })
+    }
 
     #[inline(always)]
     fn value(&self, cell: &Cell, field: &FieldRef) -> Option<FeatureValue<'a>> {
@@ -293,9 +295,24 @@ fn nested(packer: &RowPacker, packed: &[u8]) -> Option<FeatureValue<'static>> {
 /// # Errors
 /// Returns an error if the cell has another type. That would be a bug.
 pub(crate) fn value_column(row: &PackedRow, cell: &Cell, field: &FieldRef) -> Result<ArrayRef> {
-    let found = FoundRow { cells: row.cells(), ..FoundRow::NONE };
-    let mut writer = BatchWriter::new(1, 1, cell.kind.reply_bytes());
-    write(&mut writer, cell, &[found], &mut [0])?;
+    column_of(&[FoundRow { cells: row.cells(), ..FoundRow::NONE }], cell, field)
+}
+
+/// Like [`value_column`], for some rows of a view. The value is null unless the row is live at a time.
+pub(crate) fn live_column(
+    rows: &[Option<PackedRow>],
+    cell: &Cell,
+    field: &FieldRef,
+    visibility: &Visibility,
+    at: TimestampUs,
+) -> Result<ArrayRef> {
+    let found: Vec<FoundRow<'_>> = rows.iter().map(|row| FoundRow::of(row.as_ref(), visibility, at)).collect();
+    if found.is_empty() { Ok(new_empty_array(field.data_type())) } else { column_of(&found, cell, field) }
+}
+
+fn column_of(rows: &[FoundRow<'_>], cell: &Cell, field: &FieldRef) -> Result<ArrayRef> {
+    let mut writer = BatchWriter::new(rows.len(), 1, rows.len() * cell.kind.reply_bytes());
+    write(&mut writer, cell, rows, &mut vec![0; rows.len()])?;
     let EncodedBatch { header, body } = writer.finish();
     let schema = Arc::new(Schema::new(vec![field.clone()]));
     let batch = IpcDecoder::with_schema(IpcLimits::FILE, schema).message(&header, body)?;

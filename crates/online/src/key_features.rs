@@ -1,7 +1,10 @@
 //! Builds the keys of a view from the features of other views, and from the parts that the caller sent.
 
-use lineate_replica::{Error, Result};
-use lineate_segment::matcher::{Outcome, Visibility};
+use lineate_replica::{Error, Result, read::KeyLists};
+use lineate_segment::{
+    matcher::{Outcome, Visibility},
+    schema::EntityKeys,
+};
 use lineate_types::{EntityKey, KeyType, KeyValue, TimestampUs, limits};
 
 use crate::{
@@ -32,29 +35,66 @@ impl LookupPlan {
         rows: &[Vec<Option<PackedRow>>],
         moment: &Moment,
     ) -> Result<HashedKeys> {
+        let sources = self.key_sources(view, rows, moment)?;
+        let mut keys = HashedKeys::with_capacity(sent.entities());
+        for (entity, (sent, _)) in sent.built(view.keys).iter().enumerate() {
+            keys.bytes.extend(build(sent, &sources, entity, &[], moment.at).into_iter().flatten());
+            keys.end_key(|key| self.hash(key));
+        }
+        Ok(keys)
+    }
+
+    /// Like [`Self::keys_from_features`], for each element of the lists of all entities. `sent` has the parts that callers send.
+    pub(crate) fn listed_keys(
+        &self,
+        view: &PlannedView,
+        sent: &HashedKeys,
+        rows: &[Vec<Option<PackedRow>>],
+        lists: &KeyLists,
+        moment: &Moment,
+    ) -> Result<HashedKeys> {
+        let sources = self.key_sources(view, rows, moment)?;
+        let listed = view.key_features.iter().filter(|planned| planned.is_list);
+        let elements: Vec<_> = listed.map(|planned| (lists.elements(), planned.key_type)).collect();
+        let elements = EntityKeys::new(&elements)?;
+        let sent: Vec<&[u8]> = sent.iter().map(|(key, _)| key).collect();
+        let (mut keys, mut element) = (HashedKeys::with_capacity(lists.elements().len()), Vec::new());
+        for (position, entity) in lists.owners().enumerate() {
+            element.clear();
+            // An element that is null or too long is the key of no row.
+            let is_key = matches!(elements.encode_into(position, &mut element), Ok(true));
+            if let Some(sent) = sent.get(entity).filter(|_| is_key) {
+                keys.bytes.extend(build(sent, &sources, entity, &element, moment.at).into_iter().flatten());
+            }
+            keys.end_key(|key| self.hash(key));
+        }
+        Ok(keys)
+    }
+
+    fn key_sources<'a>(
+        &self,
+        view: &'a PlannedView,
+        rows: &'a [Vec<Option<PackedRow>>],
+        moment: &Moment,
+    ) -> Result<Vec<KeySource<'a>>> {
         let sources = view.key_features.iter().map(|planned| {
             let visibility = moment.visibility(self.service.views.get(planned.view)?);
             Some(KeySource { planned, rows: rows.get(planned.view)?, visibility })
         });
         let lacks = || Error::Internal(format!("`{}` takes a key from a view that it lacks", self.name()));
-        let sources = sources.collect::<Option<Vec<_>>>().ok_or_else(lacks)?;
-        let mut keys = HashedKeys::with_capacity(sent.entities());
-        for (entity, (sent, _)) in sent.built(view.keys).iter().enumerate() {
-            let key = build(sent, &sources, entity, moment.at).filter(|key| key.len() <= limits::KEY_BYTES);
-            keys.bytes.extend(key.into_iter().flatten());
-            keys.end_key(|key| self.hash(key));
-        }
-        Ok(keys)
+        sources.collect::<Option<Vec<_>>>().ok_or_else(lacks)
     }
 }
 
-/// Returns the canonical bytes of a key. `sent` is the key that the sent parts alone would be, and is empty if one is null.
-fn build(sent: &[u8], sources: &[KeySource<'_>], entity: usize, at: TimestampUs) -> Option<Vec<u8>> {
+/// Returns the canonical bytes of a key. `sent` is the key that the sent parts alone would be, and is empty if one is null. `element` is the
+/// same for the part from a list, if there is one.
+fn build(sent: &[u8], sources: &[KeySource<'_>], entity: usize, element: &[u8], at: TimestampUs) -> Option<Vec<u8>> {
     let mut parts = Vec::new();
     EntityKey::from_bytes(sent.to_vec()).ok()?.visit(|value| parts.push(encode(value))).ok()?;
     // The sources ascend by their position in the key.
     for source in sources {
-        parts.insert(source.planned.key.min(parts.len()), encode(source.value(entity, at)?));
+        let part = if source.planned.is_list { Some(element.to_vec()) } else { encode(source.value(entity, at)?) };
+        parts.insert(source.planned.key.min(parts.len()), part);
     }
     // Canonical bytes are those of the key without parts, followed by those of each part.
     let mut key = Vec::new();
@@ -63,7 +103,7 @@ fn build(sent: &[u8], sources: &[KeySource<'_>], entity: usize, at: TimestampUs)
     for part in parts {
         key.extend_from_slice(part?.get(prefix..)?);
     }
-    Some(key)
+    (key.len() <= limits::KEY_BYTES).then_some(key)
 }
 
 /// The key that has only this part; `None` if it is too long.

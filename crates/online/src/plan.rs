@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     hash::BuildHasher,
+    mem,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -23,7 +24,7 @@ use lineate_types::{
 };
 
 use crate::{
-    row::Cell,
+    row::{Cell, RowLayout},
     table::{HotHistory, HotTable, Table, TableId},
 };
 
@@ -43,8 +44,10 @@ pub struct LookupPlan {
     catalog_version: u64,
     /// One element per view of the service.
     pub(crate) views: Vec<PlannedView>,
-    /// One element per stored feature, in the order of the service.
+    /// One element per stored feature, in the order of the output.
     pub(crate) columns: Vec<PlannedColumn>,
+    /// The same for the hidden ones.
+    hidden: Vec<PlannedColumn>,
     /// The positions of the features, ordered by their names.
     by_name: Vec<usize>,
     /// Whether the service has neither aggregates nor keys from features.
@@ -77,6 +80,16 @@ pub(crate) struct PlannedView {
     pub(crate) keys: usize,
     /// The parts of its keys that come from features, in their order.
     pub(crate) key_features: Vec<PlannedKey>,
+    /// Set if one of those is a list.
+    pub(crate) list: Option<PlannedList>,
+}
+
+/// How the rows for a list of keys become the row of an entity.
+pub(crate) struct PlannedList {
+    /// Where each feature is in the rows of the view.
+    pub(crate) cells: Vec<Cell>,
+    /// The layout of the results.
+    pub(crate) layout: RowLayout,
 }
 
 /// A part of a key that is the value of a feature.
@@ -84,6 +97,8 @@ pub(crate) struct PlannedKey {
     /// Its position in the key.
     pub(crate) key: usize,
     pub(crate) key_type: KeyType,
+    /// Whether the feature is a list of such parts.
+    pub(crate) is_list: bool,
     /// The position of the view with the feature.
     pub(crate) view: usize,
     /// Where the feature is in the rows of that view.
@@ -94,7 +109,7 @@ pub(crate) struct PlannedKey {
 pub(crate) struct PlannedColumn {
     /// The position of its view.
     pub(crate) view: usize,
-    /// Where its values are in the rows of the view.
+    /// Where its values are in the rows of the view, or in its results for lists of keys.
     pub(crate) cell: Cell,
 }
 
@@ -118,23 +133,27 @@ impl LookupPlan {
         // The first way builds whole keys, because it tells which node has the rows of an entity.
         let first_sent = service.views.iter().find(|view| view.key_features.is_empty());
         let mut key_makers: Vec<Vec<usize>> = first_sent.map(sent_parts).into_iter().collect();
-        let mut columns: Vec<Option<PlannedColumn>> = Vec::new();
-        columns.resize_with(service.stored_features(), || None);
+        let mut columns: BTreeMap<usize, PlannedColumn> = BTreeMap::new();
         for (number, view) in service.views.iter().enumerate() {
             let missing = || Error::Internal(format!("there is no table for the rows of {}", view.view));
             let rows = hot.table(TableId::of(&view.view)).ok_or_else(missing)?;
             let layout = rows.layout();
-            for (position, field) in view.columns.iter().zip(view.features.fields()) {
-                let cell = layout.cell(field.name()).ok_or_else(missing)?.clone();
-                if let Some(column) = columns.get_mut(*position) {
-                    *column = Some(PlannedColumn { view: number, cell });
-                }
+            let cells = view.features.fields().iter().map(|field| layout.cell(field.name()).cloned());
+            let mut cells = cells.collect::<Option<Vec<Cell>>>().ok_or_else(missing)?;
+            let mut list = None;
+            if view.pooling.is_some() {
+                let results = view.positions().filter_map(|position| service.field(position));
+                let layout = RowLayout::of_columns(results.map(|field| field.as_ref().clone()))?;
+                let results = layout.schema().fields().iter().filter_map(|field| layout.cell(field.name()));
+                let of_elements = mem::replace(&mut cells, results.cloned().collect());
+                list = Some(PlannedList { cells: of_elements, layout });
             }
+            columns.extend(view.positions().zip(cells.into_iter().map(|cell| PlannedColumn { view: number, cell })));
             let planned_key = |from: &KeyFromFeature| {
                 let source = hot.table(TableId::of(&service.views.get(from.view)?.view))?;
                 let cell = source.layout().cell(from.feature.name())?.clone();
                 let key_type = view.view.keys.get(from.key)?.key_type;
-                Some(PlannedKey { key: from.key, key_type, view: from.view, cell })
+                Some(PlannedKey { key: from.key, key_type, is_list: from.is_list(), view: from.view, cell })
             };
             let key_features = view.key_features.iter().map(planned_key).collect::<Option<_>>();
             views.push(PlannedView {
@@ -143,10 +162,12 @@ impl LookupPlan {
                 table: tables.iter().position(|table| table.table_id() == TableId::of(&view.view)),
                 keys: position_of(&mut key_makers, sent_parts(view), |one, other| one == other),
                 key_features: key_features.ok_or_else(missing)?,
+                list,
             });
         }
-        let columns: Vec<PlannedColumn> = columns.into_iter().flatten().collect();
-        if columns.len() != service.stored_features() {
+        let hidden: Vec<PlannedColumn> = columns.split_off(&service.stored_features()).into_values().collect();
+        let columns: Vec<PlannedColumn> = columns.into_values().collect();
+        if (columns.len(), hidden.len()) != (service.stored_features(), service.hidden.len()) {
             return Err(Error::Internal(format!("a feature of `{}` has no view", service.service)));
         }
         let names: Vec<&String> = service.output.fields().iter().map(|field| field.name()).collect();
@@ -158,11 +179,12 @@ impl LookupPlan {
             name: service.service.to_string(),
             catalog_version,
             reply_bytes: views.len() * ROW_BYTES
-                + columns.iter().map(|column| column.cell.kind.reply_bytes()).sum::<usize>()
+                + columns.iter().chain(&hidden).map(|column| column.cell.kind.reply_bytes()).sum::<usize>()
                 + service.service.on_demand_features().len() * COMPUTED_BYTES,
             is_plain: views.iter().all(|view| view.table.is_some() && view.key_features.is_empty()),
             views,
             columns,
+            hidden,
             by_name,
             tables,
             key_columns,
@@ -239,6 +261,12 @@ impl LookupPlan {
         self.columns.get(feature).map(|column| column.view)
     }
 
+    /// A stored feature, given by its position in the service. It can be hidden.
+    pub(crate) fn column(&self, feature: usize) -> Option<&PlannedColumn> {
+        let hidden = || self.hidden.get(feature.checked_sub(self.service.output.fields().len())?);
+        self.columns.get(feature).or_else(hidden)
+    }
+
     /// How many entities can be looked up at a time while the hot tables are locked.
     pub fn entities_locked(&self) -> usize {
         BYTES_LOCKED / self.reply_bytes.max(1)
@@ -308,7 +336,8 @@ fn service_of(
         }
         let keys = view.keys.iter().map(|key| &key.name);
         let keys = keys.map(|key| KeyMapping { key: key.clone(), column: key.clone(), from: None }).collect();
-        Ok(ServiceFeature { view: view.id, alias: view.name.clone(), feature: feature.clone(), keys })
+        let (alias, feature) = (view.name.clone(), feature.clone());
+        Ok(ServiceFeature { view: view.id, alias, feature, keys, hidden: None, pooling: None })
     };
     Ok(ServiceDefinition {
         project: project.clone(),

@@ -22,6 +22,7 @@ mod error;
 pub mod expressions;
 pub mod fair_queue;
 mod foreign_keys;
+mod key_lists;
 pub mod peers;
 pub mod read;
 mod replica;

@@ -4,11 +4,11 @@
 //! - its label has the key as one of the service or of a target, or as a copy of a foreign key beside the view's own key;
 //! - its label is that of a logged prediction for the entity.
 //!
-//! Any other label stays. It loses the values of an event that has the key in a foreign key, those that it got by the key in a feature,
-//! and those that were computed from either.
+//! Any other label stays. It loses the values of an event that has the key in a foreign key, those that it got by the key in a feature
+//! or in a list, and those that were computed from either.
 
 use std::{
-    collections::{BTreeMap, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     sync::Arc,
 };
 
@@ -319,9 +319,9 @@ impl Criteria {
             let others = self.labels.others(labels, |wanted, key, _| wanted.contains(key.as_bytes()))?;
             (!&others).set_indices().try_for_each(|row| marks.add(first + row, &Loss::Row))?;
             for (plan, wanted, loss) in &self.keyed_by_features {
-                for (row, key) in (first..).zip(self.keys(plan, labels)?) {
+                for (row, key) in self.keys(plan, labels)? {
                     if key.is_some_and(|key| wanted.contains(key.as_bytes())) {
-                        marks.add(row, loss)?;
+                        marks.add(first + row, loss)?;
                     }
                 }
             }
@@ -329,14 +329,14 @@ impl Criteria {
                 let times = labels.column_by_name(time);
                 let times = times.and_then(|times| times.as_primitive_opt::<TimestampMicrosecondType>());
                 let times = times.ok_or_else(|| Error::Output(format!("column `{time}` has no times")))?;
-                for ((row, key), at) in (first..).zip(self.keys(plan, labels)?).zip(times.values()) {
-                    let at = TimestampUs(*at).saturating_add(*after);
+                for (row, key) in self.keys(plan, labels)? {
+                    let at = TimestampUs(times.value(row)).saturating_add(*after);
                     let is_found = |key: EntityKey| match loss {
                         Loss::Row => rows.has_label(key.as_bytes(), at, visibility),
                         Loss::Values(_) => rows.has_winner(key.as_bytes(), at, visibility, RowOrder::of(&plan.view)),
                     };
                     if key.is_some_and(is_found) {
-                        marks.add(row, loss)?;
+                        marks.add(first + row, loss)?;
                     }
                 }
             }
@@ -345,11 +345,11 @@ impl Criteria {
         .map(drop)
     }
 
-    /// The key of each label in a view.
-    fn keys(&self, view: &ViewPlan, labels: &RecordBatch) -> Result<Vec<Option<EntityKey>>> {
+    /// The keys of some labels in a view, each with the number of its label.
+    fn keys(&self, view: &ViewPlan, labels: &RecordBatch) -> Result<Vec<(usize, Option<EntityKey>)>> {
         match self.join.as_ref().filter(|_| !view.key_features.is_empty()) {
             Some((join, _)) => join.keys(view, labels),
-            None => Ok(view.keys(labels)?),
+            None => Ok(view.keys(labels)?.into_iter().enumerate().collect()),
         }
     }
 
@@ -377,7 +377,7 @@ impl Loss {
         let depends = |other: &&ViewPlan| other.with_key_sources().any(|source| source.alias == view.alias);
         Self::of_columns(
             service,
-            service.views.iter().filter(depends).flat_map(|it| it.columns.iter().copied()),
+            service.views.iter().filter(depends).flat_map(ViewPlan::positions),
         )
     }
 
@@ -385,21 +385,16 @@ impl Loss {
     fn of_key(service: &ServicePlan, view: &ViewPlan) -> Self {
         let keys = view.key_features.iter().filter_map(|key| {
             let source = service.views.get(key.view)?;
-            source.columns.get(source.features.column_with_name(key.feature.name())?.0)
+            source.positions().nth(source.features.column_with_name(key.feature.name())?.0)
         });
-        Self::of_columns(service, view.columns.iter().chain(keys).copied())
+        Self::of_columns(service, view.positions().chain(keys))
     }
 
-    /// Some columns of the output, and the on-demand features that use them.
-    fn of_columns(service: &ServicePlan, columns: impl Iterator<Item = usize>) -> Self {
-        let mut names: Vec<String> =
-            columns.map(|column| service.output.field(column).name().clone()).collect();
-        for feature in service.service.on_demand.iter().flat_map(|on_demand| &on_demand.features) {
-            if feature.inputs.iter().any(|input| names.contains(input)) {
-                names.push(feature.name.to_string());
-            }
-        }
-        Self::Values(names)
+    /// The columns of some stored features, unless they are hidden, and the on-demand features that are computed from them.
+    fn of_columns(service: &ServicePlan, features: impl Iterator<Item = usize>) -> Self {
+        let lost: BTreeSet<usize> = features.flat_map(|feature| service.computed_from(feature).chain([feature])).collect();
+        let fields = lost.into_iter().filter_map(|position| service.output.fields().get(position));
+        Self::Values(fields.map(|field| field.name().clone()).collect())
     }
 }
 

@@ -302,7 +302,7 @@ pub struct KeyFeature {
     /// The alias of the view in the service. Callers send all of its keys.
     #[n(0)]
     pub alias: Name,
-    /// The feature. It has the type of the key.
+    /// The feature. It has the type of the key, or is a list of that.
     #[n(1)]
     pub feature: Name,
 }
@@ -339,6 +339,70 @@ pub struct ServiceFeature {
     /// The column for each key of the view, in order.
     #[n(3)]
     pub keys: Vec<KeyMapping>,
+    /// `Some(true)` if the service reads it, but does not return it. Never `Some(false)`. Since level 11.
+    #[n(4)]
+    pub hidden: Option<bool>,
+    /// Set if one of the keys comes from a list, and only then. Since level 11.
+    #[n(5)]
+    pub pooling: Option<Pooling>,
+}
+
+/// What a list of keys returns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
+#[cbor(index_only)]
+#[non_exhaustive]
+pub enum Pooling {
+    /// A list with the value of each key.
+    #[n(0)]
+    List,
+    /// The average of the values, or of each of their components.
+    #[n(1)]
+    Avg,
+}
+
+impl Pooling {
+    /// `list` or `avg`.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::List => "list",
+            Self::Avg => "avg",
+        }
+    }
+
+    /// The type of the result for values of a type. `None` if they have no average.
+    pub fn result_type(self, values: &DataType) -> Option<DataType> {
+        let is_number = |data_type: &DataType| {
+            matches!(data_type, DataType::Int32 | DataType::Int64 | DataType::Float32 | DataType::Float64)
+        };
+        let components = || DataType::List(Box::new(DataType::Float64));
+        match (self, values) {
+            (Self::List, _) => Some(DataType::List(Box::new(values.clone()))),
+            (Self::Avg, DataType::Vector { .. }) => Some(components()),
+            (Self::Avg, DataType::List(element)) => is_number(element).then(components),
+            (Self::Avg, _) => is_number(values).then_some(DataType::Float64),
+        }
+    }
+}
+
+impl ServiceFeature {
+    /// Whether the service only reads it.
+    pub fn is_hidden(&self) -> bool {
+        self.hidden == Some(true)
+    }
+
+    /// The name of its column.
+    pub fn column(&self) -> String {
+        format!("{}__{}", self.alias, self.feature)
+    }
+
+    /// The type of its column. `None` if its view lacks the feature, or if that cannot be pooled.
+    pub fn data_type(&self, view: &ViewDefinition) -> Option<DataType> {
+        let (_, stored) = view.feature(self.feature.as_str())?;
+        match self.pooling {
+            None => Some(stored.data_type.clone()),
+            Some(pooling) => pooling.result_type(&stored.data_type),
+        }
+    }
 }
 
 /// A column of requests and labels that is not a key, such as the amount of a payment.
@@ -364,9 +428,28 @@ pub struct OnDemandFeature {
     /// The type of its values.
     #[n(2)]
     pub data_type: DataType,
-    /// The columns that the expression uses: those of the request, and `alias__feature`.
+    /// The columns that the expression uses: those of the request, and `alias__feature`. Since level 11 also earlier on-demand features,
+    /// and [`Self::AS_OF`].
     #[n(3)]
     pub inputs: Vec<String>,
+    /// `Some(true)` if only later on-demand features read it. Never `Some(false)`. Since level 11.
+    #[n(4)]
+    pub hidden: Option<bool>,
+}
+
+impl OnDemandFeature {
+    /// The input with the time of the label or the lookup. No column can have this name.
+    pub const AS_OF: &str = "as_of()";
+
+    /// Whether the service does not return it.
+    pub fn is_hidden(&self) -> bool {
+        self.hidden == Some(true)
+    }
+
+    /// Whether the expression itself uses a column.
+    pub fn uses(&self, column: &str) -> bool {
+        self.inputs.iter().any(|input| input == column)
+    }
 }
 
 /// The on-demand features of a service.
@@ -392,7 +475,8 @@ pub struct ServiceDefinition {
     /// The version, from 1.
     #[n(2)]
     pub version: u32,
-    /// The features, in the order of the output columns. Features with the same alias share the view and its keys.
+    /// The features, in the order of the output columns, which lack the hidden ones. Features with the same alias share the view, its keys
+    /// and their pooling.
     #[n(3)]
     pub features: Vec<ServiceFeature>,
     /// The features that are computed. Their columns follow those of the stored features.
@@ -414,9 +498,39 @@ impl ServiceDefinition {
         self.on_demand.as_ref().map_or(&[], |on_demand| &on_demand.request)
     }
 
-    /// The features that are computed.
+    /// The features that are computed, with the hidden ones.
     pub fn on_demand_features(&self) -> &[OnDemandFeature] {
         self.on_demand.as_ref().map_or(&[], |on_demand| &on_demand.features)
+    }
+
+    /// The stored features that are not hidden.
+    pub fn returned_features(&self) -> impl Iterator<Item = &ServiceFeature> {
+        self.features.iter().filter(|feature| !feature.is_hidden())
+    }
+
+    /// The on-demand features that are not hidden.
+    pub fn returned_on_demand(&self) -> impl Iterator<Item = &OnDemandFeature> {
+        self.on_demand_features().iter().filter(|feature| !feature.is_hidden())
+    }
+
+    /// The on-demand feature with a name, followed by the earlier ones that it is computed from. Empty if there is none.
+    pub fn computed_with(&self, name: &str) -> Vec<&OnDemandFeature> {
+        let mut found: Vec<&OnDemandFeature> = Vec::new();
+        for feature in self.on_demand_features().iter().rev() {
+            if feature.name.as_str() == name || found.iter().any(|later| later.uses(feature.name.as_str())) {
+                found.push(feature);
+            }
+        }
+        found
+    }
+
+    /// Whether it has a list of keys or a hidden feature, or an expression that uses the time or another expression.
+    pub fn needs_level_11(&self) -> bool {
+        let computed = self.on_demand_features();
+        let is_used = |column: &str| computed.iter().any(|feature| feature.uses(column));
+        self.features.iter().any(|feature| feature.hidden.is_some() || feature.pooling.is_some())
+            || computed.iter().any(|feature| feature.hidden.is_some() || is_used(feature.name.as_str()))
+            || is_used(OnDemandFeature::AS_OF)
     }
 }
 

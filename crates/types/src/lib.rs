@@ -49,7 +49,7 @@ pub use computed::{
 pub use data_type::{DataType, Field, ParseTypeError};
 pub use definition::{
     EntityDefinition, Feature, KeyColumn, KeyFeature, KeyMapping, MatchMode, OnDemand, OnDemandFeature,
-    RequestColumn, ServiceDefinition, ServiceFeature, ViewDefinition,
+    Pooling, RequestColumn, ServiceDefinition, ServiceFeature, ViewDefinition,
 };
 pub use derived::{Derived, DerivedInput, Schedule};
 pub use error::{ErrorCode, ErrorKind, ErrorReason, HasKind};

@@ -23,6 +23,8 @@ pub const LAST_VALUES: u32 = 256;
 pub const FEATURES_PER_SERVICE: usize = 16_384;
 /// On-demand features of one service, and columns of requests for them.
 pub const ON_DEMAND_FEATURES: usize = 256;
+/// Elements of one list whose elements a service looks up as keys.
+pub const LISTED_KEYS: usize = 10_000;
 /// Words and operators of the expression of one on-demand feature, not counting numbers and texts. They limit how deeply it can be
 /// nested, because it is computed on threads with small stacks.
 pub const EXPRESSION_TERMS: usize = 256;

@@ -145,11 +145,11 @@ impl OnlineRequest {
         let service = version.unwrap_or_else(|| VersionedName { name: name(service), version: None });
         let plan = lookup::plan(app, project, &service)?;
         let definition = &plan.service().service;
-        let stored = definition.features.iter().map(|stored| match self.full_feature_names {
+        let stored = definition.returned_features().map(|stored| match self.full_feature_names {
             true => format!("{}__{}", stored.alias, stored.feature),
             false => stored.feature.to_string(),
         });
-        let computed = definition.on_demand_features().iter().map(|computed| computed.name.to_string());
+        let computed = definition.returned_on_demand().map(|computed| computed.name.to_string());
         let shown: Vec<String> = stored.chain(computed).collect();
         check_distinct(&shown)?;
         Ok((plan, shown))

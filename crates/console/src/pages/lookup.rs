@@ -186,7 +186,7 @@ impl Lookup {
     /// Warns if the answer may have come from rows that were withdrawn since, or was computed from withdrawn rows.
     fn withdrawals(&self, app: &App) -> Vec<Notice> {
         let names: BTreeSet<&str> =
-            self.service.features.iter().map(|feature| feature.view.as_str()).collect();
+            self.service.features.iter().chain(&self.service.hidden).map(|feature| feature.view.as_str()).collect();
         let defined = |name: &str| catalog::view_named(app, &format!("{}/{name}", self.subject.project)).ok();
         let views: Vec<_> = names.into_iter().filter_map(defined).collect();
         let lost = views
@@ -240,7 +240,8 @@ impl Lookup {
                 Cell::default(),
             ];
         }
-        let history = self.key_of(feature, found).map(|key| {
+        // A list of keys has no single history.
+        let history = self.key_of(feature, found).filter(|_| feature.pool.is_empty()).map(|key| {
             let form =
                 Form::post("rows", "Rows").small().hidden("name", &view).hidden("feature", &feature.feature);
             // As JSON, because browsers change the ends of lines in a field.

@@ -8,15 +8,18 @@ got when they arrived. If an erasure has removed some of them, it checks the has
 Then it finds for each label what was known at its time: the newest row of the entity among those known by then. Any
 other value in the training set is named. Rows without a created time are assumed to be known at their event time. Aggregates of the events that
 were known are computed again, and so is what is computed on demand. The query of a derived view is not run again, and the output says so.
+A hidden feature is not in the training set. It is computed from the rows for the keys and the expressions that use it.
 A target is a label, and is meant to come from after its time. It is compared with what the rows say for that later time.
 The store corrects some results of DataFusion. A column that corrected.txt lists, and that DataFusion computes otherwise, is named as not recomputed.
 It does not pass: if nothing else is wrong, the exit code is 2.
 VKEY is the public key that you trust, as for verify.py.
 """
 
+import contextlib
 import copy
 import datetime
 import pathlib
+import re
 import sys
 
 import blake3
@@ -48,6 +51,11 @@ NEVER, ALWAYS = 2**63 - 1, -(2**63)
 # Types of expressions that Arrow does not know by their names.
 ARROW_TYPES = {"bytes": pa.binary(), "timestamp": pa.timestamp("us", "UTC"), "date": pa.date32(), "uuid": pa.binary(16), "json": pa.string()}
 ARROW_TYPES["duration(us)"] = pa.duration("us")
+# What a list of keys returns, and how many fields a feature of a service has, and an on-demand one.
+POOLED_LIST, POOLED_AVG, FEATURE_FIELDS, ON_DEMAND_FIELDS = 0, 1, 7, 5
+# The input of an expression with the time of the label. The pattern finds its calls, and the texts and comments in which they are none.
+AS_OF = "as_of()"
+CALLS = re.compile(r"""('[^']*'|"[^"]*"|--[^\n]*|/\*.*?\*/)|\bas_of\s*\(\s*\)""", re.IGNORECASE | re.DOTALL)
 
 
 class NotComputable(ValueError):
@@ -218,6 +226,10 @@ def right(dataset: dict, view: list) -> str:
     return f"no value is from after the time of its label ({why}: assumed known at the event time)"
 
 
+def whole(values: pa.Array | pa.ChunkedArray) -> pa.Array:
+    return values.combine_chunks() if isinstance(values, pa.ChunkedArray) else values
+
+
 def with_one_key(table: pa.Table, name: str) -> pa.Table:
     """In a view without keys, all rows are about the same thing."""
     return table.append_column(name, pa.repeat(0, len(table)))
@@ -271,6 +283,32 @@ def arrow_type(form: list) -> pa.DataType:
     if text.startswith("decimal"):
         return pa.decimal128(*form[1])
     return ARROW_TYPES[text] if text in ARROW_TYPES else pa.type_for_alias(text)
+
+
+def pooled(values: pa.Array, lengths: list[int | None], pooling: int) -> pa.Array:
+    """The result of each list of keys, from the value of each element. A null list has no length."""
+    starts = np.cumsum([0, *(length or 0 for length in lengths)])
+    if pooling == POOLED_LIST:
+        is_null = pa.array([length is None for length in lengths], pa.bool_())
+        return pa.ListArray.from_arrays(pa.array(starts, pa.int32()), values, mask=is_null)
+    expect(pooling == POOLED_AVG, "the pool of a list of keys is newer than this script")
+    is_vector = pa.types.is_nested(values.type)
+    units = windows.FLOAT_UNITS if pa.types.is_floating(values.type.value_type if is_vector else values.type) else 1
+
+    def average(numbers: tuple) -> float:
+        sums = windows.Sums(list(numbers), units)
+        for row in range(len(numbers)):
+            sums.change(row, 0, 1)
+        return sums.avg()
+
+    def result(start: int, end: int) -> list[float] | float | None:
+        vectors = [value if is_vector else [value] for value in values[start:end].to_pylist() if value is not None]
+        if len(set(map(len, vectors))) != 1 or any(None in vector for vector in vectors):
+            return None
+        averages = [average(component) for component in zip(*vectors)]
+        return averages if is_vector else averages[0]
+
+    return pa.array(list(map(result, starts[:-1], starts[1:])), pa.list_(pa.float64()) if is_vector else pa.float64())
 
 
 class Events:
@@ -340,7 +378,8 @@ class Expected:
         forms = (form for record, form in evidence.forms.items() if evidence.records[record][0] == "view")
         # A query can have read a view with the same name in another project.
         self.views = {(form[1], form[2]): form for form in forms if form[0] == evidence.dataset[0]}
-        self.uses = {alias: (self.views[name, version], keys) for name, version, alias, _, keys in service[3]}
+        self.uses = {alias: (self.views[name, version], keys) for name, version, alias, _, keys, *_ in service[3]}
+        self.poolings = {feature[2]: optional(feature, 6) for feature in service[3]}
         self.checked, self.matched = {}, {}
 
     def rows(self, view: list) -> pa.Table:
@@ -394,6 +433,11 @@ class Expected:
     def values(self, alias: str, feature: str) -> pa.Array | pa.ChunkedArray:
         dataset, (view, _) = self.evidence.dataset, self.uses[alias]
         expect(len(view) <= VIEW_FIELDS, f"the definition of {view[1]} is newer than this script")
+        if self.poolings[alias] is not None:
+            if (alias, None) not in self.matched:
+                self.matched[alias, None] = Elements(self, alias)
+            elements = self.matched[alias, None]
+            return pooled(whole(elements.values(alias, feature)), elements.lengths, self.poolings[alias])
         place = [name for name, _, _ in view[9]].index(feature)
         aggregates = optional(view, 14)
         rows = self.rows(self.views[aggregates[0], aggregates[1]] if aggregates else view)
@@ -421,6 +465,23 @@ class Expected:
             labels, keys = self.with_keys(keys)
             self.matched[alias, period] = known_rows(dataset, labels, view, keys, rows)
         return rows[view[9][place][2]].take(self.matched[alias, period])
+
+
+class Elements(Expected):
+    """The values for the elements of lists of keys. Each is a label of its own, with the time and the other keys of its list."""
+
+    def __init__(self, lists: Expected, alias: str):
+        (view, keys), self.lists = lists.uses[alias], lists
+        labels, columns = lists.with_keys(keys)
+        (listed,) = (column for _, column in columns if pa.types.is_list(labels[column].type))
+        self.lengths = pc.list_value_length(labels[listed]).to_pylist()
+        owners = np.repeat(np.arange(len(labels)), [length or 0 for length in self.lengths]).astype(np.int64)
+        others = dict.fromkeys([lists.evidence.dataset[5][2], *(column for _, column in columns if column != listed)])
+        elements = labels.select(list(others)).take(owners).append_column(listed, whole(labels[listed]).flatten())
+        super().__init__(lists.evidence, elements, [None, None, None, [(view[1], view[2], alias, None, columns)]])
+
+    def rows(self, view: list) -> pa.Table:
+        return self.lists.rows(view)
 
 
 class Target(Expected):
@@ -458,13 +519,51 @@ def differing(column: pa.ChunkedArray, expected: pa.ChunkedArray, what: str) -> 
     return f"{len(places)} values are not {what}, the first in row {places[0]}" if places else "some bits differ"
 
 
-def computed(labels: pa.Table, name: str, expression: str, inputs: list[str]) -> pa.ChunkedArray:
-    """The values that an on-demand feature must have."""
-    kind, rows = getattr(labels[name].type, "storage_type", labels[name].type), numbered(labels.select(inputs), "__label")
+def computed(labels: pa.Table, column, feature: list) -> pa.ChunkedArray:
+    """The values that an on-demand feature must have. `column` returns the values of an input."""
+    name, expression, form, inputs = feature[:4]
+    rows = pa.table({"__label": np.arange(len(labels))} | {one: column(one) for one in inputs})
+    if AS_OF in inputs:
+        expression = CALLS.sub(lambda found: found[1] or quoted(AS_OF), expression)
+    if optional(feature, 4):
+        on_demand(rows[:0], expression, arrow_type(form))
+        return on_demand(rows, expression, arrow_type(form))
+    kind = getattr(labels[name].type, "storage_type", labels[name].type)
     on_demand(rows[:0], expression, kind)
     # Rows that fail should be beside each other, because they are found by halving.
     order = np.argsort(labels[name].is_null().to_numpy(), kind="stable")
     return on_demand(rows.take(order), expression, kind).take(pa.array(np.argsort(order)))
+
+
+class Hidden:
+    """The hidden features of a service. Expressions get all other inputs from the training set, where they are checked."""
+
+    def __init__(self, expected: Expected, service: list):
+        self.expected, self.values = expected, {}
+        self.stored = {f"{feature[2]}__{feature[3]}": feature[2:4] for feature in service[3] if optional(feature, 5)}
+        self.computed = {feature[0]: feature for feature in on_demand_features(service) if optional(feature, 4)}
+
+    def column(self, name: str) -> pa.Array | pa.ChunkedArray:
+        """The values of any input."""
+        labels = self.expected.labels
+        if name not in self.stored and name not in self.computed:
+            return labels[self.expected.evidence.dataset[5][2] if name == AS_OF else name]
+        if name not in self.values:
+            is_stored = name in self.stored
+            self.values[name] = self.expected.values(*self.stored[name]) if is_stored else computed(labels, self.column, self.computed[name])
+        return self.values[name]
+
+    def used_by(self, feature: list) -> dict[str, str]:
+        """The hidden stored features that an expression is computed from, each with its alias."""
+        names = set(feature[3])
+        for name, earlier in reversed(self.computed.items()):
+            if name in names:
+                names.update(earlier[3])
+        return {name: alias for name, (alias, _) in self.stored.items() if name in names}
+
+
+def on_demand_features(service: list) -> list[list]:
+    return service[4][1] if optional(service, 4) else []
 
 
 def check(evidence: Evidence) -> int:
@@ -503,20 +602,30 @@ def check(evidence: Evidence) -> int:
             undecided.append(name)
         return True
 
+    is_known = all(len(one) <= FEATURE_FIELDS for one in service[3]) and all(len(one) <= ON_DEMAND_FIELDS for one in on_demand_features(service))
+    expect(is_known, f"the definition of {service[1]} is newer than this script")
     expected = Expected(evidence, labels, service)
+    hidden = Hidden(expected, service)
     # The rows of all views may not fit into memory together.
     last_use = {name: place for place, feature in enumerate(service[3]) for name in expected.needed_by(feature[2])}
     for target in (Target(expected, recorded) for recorded in dataset[5].get(5, ())):
         what = target.described()
         wrong += is_wrong(target.name, target.column, f"is a label; every value is {what}", what, target.has_corrections(target.name))
     expected.forget(set(expected.checked) - set(last_use))
-    for place, (_, _, alias, feature, _) in enumerate(service[3]):
-        certain, has_corrections = expected.certain(alias), expected.has_corrections(alias)
-        wrong += is_wrong(f"{alias}__{feature}", lambda: expected.values(alias, feature), certain, "what was known then", has_corrections)
+    for place, (_, _, alias, feature, *_) in enumerate(service[3]):
+        name, certain, has_corrections = f"{alias}__{feature}", expected.certain(alias), expected.has_corrections(alias)
+        if name not in hidden.stored:
+            wrong += is_wrong(name, lambda: expected.values(alias, feature), certain, "what was known then", has_corrections)
+        elif any(name in one[3] for one in on_demand_features(service)):
+            # While its rows are in memory. A failure recurs when an expression needs it.
+            with contextlib.suppress(NotComputable):
+                hidden.column(name)
         expected.forget({name for name in expected.needed_by(alias) if last_use[name] == place})
-    for name, expression, _, inputs in service[4][1] if optional(service, 4) else ():
-        what = f"the result of {expression}"
-        wrong += is_wrong(name, lambda: computed(labels, name, expression, inputs), f"every value is {what}", what, revision(service, 5) > 1)
+    for feature in (one for one in on_demand_features(service) if one[0] not in hidden.computed):
+        what, inputs = f"the result of {feature[1]}", hidden.used_by(feature)
+        certain = "; ".join([f"every value is {what}", *(f"of its hidden input {name}, {expected.certain(alias)}" for name, alias in inputs.items())])
+        has_corrections = revision(service, 5) > 1 or any(map(expected.has_corrections, inputs.values()))
+        wrong += is_wrong(feature[0], lambda: computed(labels, hidden.column, feature), certain, what, has_corrections)
     expect(not unchecked, f"the service has no features {', '.join(sorted(unchecked))}")
     expect(not undecided or wrong > len(undecided), f"{', '.join(undecided)}; all other columns are right")
     return wrong

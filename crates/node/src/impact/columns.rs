@@ -59,7 +59,7 @@ pub(super) fn linked_to(links: BTreeSet<Link>, columns: &Columns, to: &ViewDefin
     matching(to, |one| linked.contains(one.name.as_str()))
 }
 
-/// Whether a service returns one of the features, or takes a key from it. On-demand features only use features that it returns.
+/// Whether a service names one of the features, also as a hidden one, or takes a key from it. On-demand features use no others.
 pub(super) fn are_served(from: &ViewDefinition, columns: &Columns, service: &ServiceDefinition) -> bool {
     let read = || service.features.iter().filter(|one| one.view == from.id);
     let mut keys = service.features.iter().flat_map(|one| &one.keys).filter_map(|key| key.from.as_ref());

@@ -7,6 +7,7 @@ mod fill;
 mod fit;
 mod forget;
 mod hot_row;
+mod key_lists;
 mod low_priority;
 mod nodes;
 mod row_files;

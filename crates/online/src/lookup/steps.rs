@@ -43,7 +43,7 @@ impl Online {
     /// Adds the rows of the views with keys from features to those of the other views, so that all are in the order of the plan.
     async fn add_dependent_views(
         &self,
-        plan: &LookupPlan,
+        plan: &Arc<LookupPlan>,
         keys: &LookupKeys,
         moment: &Moment,
         size: &Arc<Size>,
@@ -53,6 +53,13 @@ impl Online {
         let dependent: Vec<_> = dependent.collect();
         for (position, _) in &dependent {
             copies.insert(*position, Vec::new());
+        }
+        let (listed, dependent): (Vec<_>, Vec<_>) = dependent.into_iter().partition(|(_, view)| view.list.is_some());
+        for (position, _) in listed {
+            let rows = self.rows_of_lists(plan, position, keys, copies, moment, size).await?;
+            if let Some(place) = copies.get_mut(position) {
+                *place = rows;
+            }
         }
         let built = dependent.iter().map(|(_, view)| plan.keys_from_features(view, keys, copies, moment));
         let built = built.collect::<Result<Vec<HashedKeys>>>()?;
@@ -67,7 +74,7 @@ impl Online {
     }
 
     /// Returns the row of each key in some tables. The row of a repeated key is only found once.
-    async fn rows_in_views(
+    pub(super) async fn rows_in_views(
         &self,
         views: &[(&Table, &HashedKeys)],
         moment: &Moment,

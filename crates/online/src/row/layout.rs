@@ -68,13 +68,20 @@ impl RowLayout {
     /// # Errors
     /// Returns an error if a feature has a type that cannot be packed. That would be a bug.
     pub(crate) fn of<'v>(versions: impl IntoIterator<Item = &'v ViewDefinition>) -> Result<Self> {
+        let features = versions.into_iter().flat_map(|view| &view.features);
+        Self::of_columns(features.map(|feature| arrow_field(feature.column.as_str(), &feature.data_type, true)))
+    }
+
+    /// The layout of rows with some columns. A repeated name is ignored.
+    ///
+    /// # Errors
+    /// As [`Self::of`].
+    pub(crate) fn of_columns(columns: impl IntoIterator<Item = Field>) -> Result<Self> {
         let mut layout =
             Self { schema: Arc::new(Schema::empty()), cells: vec![], positions: BTreeMap::new(), bytes: 0 };
         let mut fields = Vec::new();
-        for feature in versions.into_iter().flat_map(|view| &view.features) {
-            let name = feature.column.as_str();
-            if !layout.positions.contains_key(name) {
-                let field = arrow_field(name, &feature.data_type, true);
+        for field in columns {
+            if !layout.positions.contains_key(field.name()) {
                 layout.add(&field)?;
                 fields.push(field);
             }

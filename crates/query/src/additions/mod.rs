@@ -7,6 +7,7 @@
 //! - release 0.10 refuses each form, so no stored definition changes its values, and a definition with one needs level 11;
 //! - only the fourth revision and later ones have them.
 
+pub(crate) mod as_of;
 mod function;
 mod json;
 mod numbers;
@@ -41,7 +42,9 @@ pub(crate) fn functions() -> impl Iterator<Item = Arc<ScalarUDF>> {
 /// # Errors
 /// As [`rewrite`].
 pub(crate) fn rewrite_statement(statement: &mut Statement, revision: Revision) -> Result<()> {
-    standard(statement).map_or(Ok(()), |statement| rewrite(statement, revision))
+    let Some(statement) = standard(statement) else { return Ok(()) };
+    as_of::rewrite(statement, false)?;
+    rewrite(statement, revision)
 }
 
 /// Replaces the added forms in a syntax tree by what the engine can plan.

@@ -27,7 +27,7 @@ use datafusion::{
 };
 use lineate_node::expressions::{CompiledExpression, Expression, Review, revision_of};
 use lineate_segment::schema::{arrow_type, lineate_type, lineate_type_of};
-use lineate_types::{DataType, Revision};
+use lineate_types::{DataType, OnDemandFeature, Revision};
 pub(crate) use long_texts::makes_long_texts;
 
 use crate::{
@@ -71,6 +71,8 @@ struct Simplified {
 
 fn planned(rules: Rules, text: &str, schema: &DFSchema) -> Result<Expr> {
     let mut parsed = ExprWithAlias { expr: statement::parse_expression(text, rules.revision)?, alias: None };
+    let has_time = schema.has_column_with_unqualified_name(OnDemandFeature::AS_OF);
+    additions::as_of::rewrite(&mut parsed.expr, has_time)?;
     additions::rewrite(&mut parsed.expr, rules.revision)?;
     let planned = engine(rules).create_logical_expr_from_sql_expr(parsed, schema)?;
     check(&planned)?;
@@ -150,8 +152,9 @@ fn refusal(part: &Expr) -> Option<String> {
             let name = call.func.name();
             let is_constant = call.func.signature().volatility == Volatility::Immutable;
             (!is_constant || OF_RELEASE.contains(&name)).then(|| {
+                let of_time = if name == "now" || name.starts_with("current_") { ", or use `as_of()`" } else { "" };
                 format!(
-                    "`{name}` does not always return the same, so training sets could not repeat it; send its value as a column of `request`"
+                    "`{name}` does not always return the same, so training sets could not repeat it; send its value as a column of `request`{of_time}"
                 )
             })
         }

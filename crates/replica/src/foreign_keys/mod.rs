@@ -16,13 +16,13 @@ use std::{
 };
 
 use arrow::{
-    array::{ArrayRef, AsArray, RecordBatch},
-    compute::cast,
+    array::{ArrayRef, AsArray, RecordBatch, UInt32Array},
+    compute::{cast, take},
     datatypes::{DataType as ArrowType, FieldRef},
 };
 use lineate_segment::schema::{EntityKeys, arrow_type};
 use lineate_state::catalog::Catalog;
-use lineate_types::{HistoryId, KeyType, Name, ViewDefinition};
+use lineate_types::{HistoryId, KeyType, Name, Pooling, ViewDefinition};
 use parking_lot::Mutex;
 
 use self::rejected_messages::MessageSearch;
@@ -31,6 +31,7 @@ pub use self::{
     rejected_messages::ERASED_MESSAGE,
     second_keys::SecondKey,
 };
+use crate::key_lists::KeyLists;
 
 /// Columns that hold the key of an entity.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -113,7 +114,8 @@ impl ForeignKey {
 
     /// Calls `visit` with the number and the encoded key of each row that has one. No row has one if a column is missing.
     ///
-    /// For a rejected message, it is called with each key that the message may have. That is one empty key if it may have any.
+    /// If one of the columns is a list, it is called for each element. For a rejected message, it is called with each key that the message
+    /// may have. That is one empty key if it may have any.
     ///
     /// # Errors
     /// A column cannot be converted to the type of its key.
@@ -125,6 +127,33 @@ impl ForeignKey {
         if let Some(search) = &self.search {
             return search.visit(rows, visit);
         }
+        match self.with_elements(rows)? {
+            Some((elements, owners)) => self.visit_rows(&elements, |element, key| {
+                visit(*owners.get(element).expect("invariant: each element has an owner"), key);
+            }),
+            None => self.visit_rows(rows, visit),
+        }
+    }
+
+    /// If exactly one of the key columns is a list, returns a row for each of its elements, and the number of the row that it is from.
+    fn with_elements(&self, rows: &RecordBatch) -> lineate_segment::Result<Option<(RecordBatch, Vec<usize>)>> {
+        let column_of = |field: &FieldRef| Some((field.name().clone(), rows.column_by_name(field.name())?));
+        let keys = self.columns.iter().filter_map(|(field, _)| column_of(field));
+        let lists: Vec<_> = keys.filter(|(_, column)| matches!(column.data_type(), ArrowType::List(_))).collect();
+        let [(list, values)] = &lists[..] else { return Ok(None) };
+        let lists = KeyLists::new(values, Pooling::List);
+        let lists = lists.map_err(|cause| lineate_segment::Error::Invalid(cause.to_string()))?;
+        let owners: Vec<usize> = lists.owners().collect();
+        let places = UInt32Array::from_iter_values(owners.iter().map(|row| *row as u32));
+        let mut columns = Vec::new();
+        for (name, column) in self.fields().filter_map(column_of) {
+            let values = if name == *list { lists.elements().clone() } else { take(column, &places, None)? };
+            columns.push((name, values));
+        }
+        Ok(Some((RecordBatch::try_from_iter(columns)?, owners)))
+    }
+
+    fn visit_rows(&self, rows: &RecordBatch, mut visit: impl FnMut(usize, &[u8])) -> lineate_segment::Result<()> {
         let mut columns = Vec::with_capacity(self.columns.len());
         for (field, key_type) in &self.columns {
             let Some(column) = read_as(rows, field, *key_type)? else { return Ok(()) };

@@ -176,7 +176,7 @@ impl<'a> LoggedService<'a> {
         for feature in &service.features {
             let view = catalog.view_by_id(feature.view)?;
             let parts = feature.keys.iter().zip(&view.keys).map(|(mapping, key)| {
-                // A key that comes from a feature is in the log if the service returns that feature.
+                // A key that comes from a feature is in the log if the service returns that feature, which can be a list of keys.
                 let from = mapping.from.as_ref().map(|from| format!("{}__{}", from.alias, from.feature));
                 let column = from.as_deref().unwrap_or(mapping.column.as_str());
                 Some((stored_field(logged.get(column)?), key.key_type))
@@ -203,11 +203,12 @@ fn columns_of(catalog: &Catalog, service: &ServiceDefinition) -> Option<Vec<(Str
                 columns.push((mapping.column.to_string(), key.key_type.data_type()));
             }
         }
-        let (_, stored) = view.feature(feature.feature.as_str())?;
-        features.push((format!("{}__{}", feature.alias, feature.feature), stored.data_type.clone()));
+        if !feature.is_hidden() {
+            features.push((feature.column(), feature.data_type(view)?));
+        }
     }
     columns.extend(features);
-    let computed = service.on_demand_features().iter().map(|feature| (&feature.name, &feature.data_type));
+    let computed = service.returned_on_demand().map(|feature| (&feature.name, &feature.data_type));
     let request = service.request_columns().iter().map(|column| (&column.name, &column.data_type));
     for (name, data_type) in computed.chain(request) {
         match columns.iter_mut().find(|(known, _)| known == name.as_str()) {

@@ -6,16 +6,17 @@ use std::{
 };
 
 use arrow::{
-    array::{ArrayRef, RecordBatch},
-    datatypes::{Field, FieldRef, Schema, SchemaRef},
+    array::{ArrayRef, RecordBatch, UInt32Array},
+    compute::take,
+    datatypes::{DataType as ArrowType, Field, FieldRef, Fields, Schema, SchemaRef},
 };
 use lineate_segment::schema::{EntityKeys, arrow_field};
 use lineate_state::catalog::Catalog;
 use lineate_types::{
-    DataType, EntityKey, KeyColumn, KeyFeature, KeyType, Name, ServiceDefinition, ViewDefinition,
+    DataType, EntityKey, KeyColumn, KeyFeature, KeyType, Name, Pooling, ServiceDefinition, ViewDefinition,
 };
 
-use super::{EventPlan, OnDemandInput, OnDemandPlan};
+use super::{EventPlan, KeyLists, OnDemandInput, OnDemandPlan};
 use crate::{Error, Result, expressions::CompileExpression};
 
 /// A resolved service version.
@@ -23,10 +24,12 @@ use crate::{Error, Result, expressions::CompileExpression};
 pub struct ServicePlan {
     /// The service version.
     pub service: ServiceDefinition,
-    /// Its views, in the order of their first columns.
+    /// Its views, in the order of their first columns. Those with only hidden features are last.
     pub views: Vec<ViewPlan>,
     /// The output columns: the stored features, named `alias__feature`, then the on-demand features. All are nullable.
     pub output: SchemaRef,
+    /// The columns of the hidden stored features. Their positions follow those of the output.
+    pub hidden: Fields,
     /// The on-demand features, if there are any.
     pub on_demand: Option<Arc<OnDemandPlan>>,
 }
@@ -42,10 +45,14 @@ pub struct ViewPlan {
     pub key_columns: Vec<Name>,
     /// The keys that callers do not send.
     pub key_features: Vec<KeyFromFeature>,
-    /// The features, with their names and types in storage.
+    /// What it returns for a list of keys, if one of those is a list.
+    pub pooling: Option<Pooling>,
+    /// The features, with their names and types in storage. The hidden ones are last.
     pub features: SchemaRef,
-    /// For each feature, its position in the output.
+    /// For each feature that is not hidden, its position in the output.
     pub columns: Vec<usize>,
+    /// For each hidden feature, its position in the service ([`ServicePlan::field`]).
+    pub hidden: Vec<usize>,
     /// How the features follow from events, in their order, if the view has aggregates.
     pub events: Option<Arc<EventPlan>>,
 }
@@ -63,6 +70,13 @@ pub struct KeyFromFeature {
     pub source: Arc<ViewPlan>,
 }
 
+impl KeyFromFeature {
+    /// Whether the feature is a list, and each of its elements a key.
+    pub fn is_list(&self) -> bool {
+        matches!(self.feature.data_type(), ArrowType::List(_))
+    }
+}
+
 impl ServicePlan {
     /// Resolves a service with the catalog that contains it. Without `compile`, its on-demand features cannot be computed.
     ///
@@ -74,8 +88,9 @@ impl ServicePlan {
         compile: Option<CompileExpression>,
     ) -> Result<Self> {
         let mut views: Vec<(ViewPlan, Vec<Field>)> = Vec::new();
-        let mut output = Vec::with_capacity(service.features.len());
-        for (column, wanted) in service.features.iter().enumerate() {
+        let (mut output, mut hidden) = (Vec::with_capacity(service.features.len()), Vec::new());
+        let first_hidden = service.returned_features().count() + service.returned_on_demand().count();
+        for wanted in service.returned_features().chain(service.features.iter().filter(|one| one.is_hidden())) {
             let lacks = || {
                 Error::Internal(format!("service `{service}` uses a view or feature that the catalog lacks"))
             };
@@ -91,17 +106,24 @@ impl ServicePlan {
                     view: Arc::new(view.clone()),
                     key_columns: wanted.keys.iter().map(|key| key.column.clone()).collect(),
                     key_features: Vec::new(),
+                    pooling: wanted.pooling,
                     features: Arc::new(Schema::empty()),
                     columns: Vec::new(),
+                    hidden: Vec::new(),
                     events: None,
                 };
                 views.push((plan, Vec::new()));
                 views.len() - 1
             });
-            let name = format!("{}__{}", wanted.alias, wanted.feature);
-            output.push(arrow_field(&name, &feature.data_type, true));
+            let column = arrow_field(&wanted.column(), &wanted.data_type(view).ok_or_else(lacks)?, true);
             let (plan, fields) = views.get_mut(position).expect("invariant: it was found or pushed");
-            plan.columns.push(column);
+            if wanted.is_hidden() {
+                plan.hidden.push(first_hidden + hidden.len());
+                hidden.push(column);
+            } else {
+                plan.columns.push(output.len());
+                output.push(column);
+            }
             fields.push(arrow_field(feature.column.as_str(), &feature.data_type, true));
         }
         let key_features =
@@ -113,22 +135,37 @@ impl ServicePlan {
         });
         let views = views.collect::<Result<Vec<ViewPlan>>>()?;
         let on_demand = service.on_demand.as_ref();
+        let stored: Vec<(usize, &Field)> = output.iter().enumerate().chain((first_hidden..).zip(&hidden)).collect();
         let on_demand = on_demand
-            .map(|on_demand| OnDemandPlan::of(on_demand, service.revision, &output, compile))
+            .map(|on_demand| OnDemandPlan::of(on_demand, service.revision, &stored, compile))
             .transpose()?;
         output.extend(on_demand.iter().flat_map(OnDemandPlan::fields).map(|field| field.as_ref().clone()));
         Ok(Self {
             service: service.clone(),
             views,
             output: Arc::new(Schema::new(output)),
+            hidden: hidden.into(),
             on_demand: on_demand.map(Arc::new),
         })
     }
 
-    /// The number of stored features, whose columns come first.
+    /// The number of stored features in the output, whose columns come first.
     #[inline]
     pub fn stored_features(&self) -> usize {
-        self.service.features.len()
+        self.service.features.len() - self.hidden.len()
+    }
+
+    /// The column at a position in the service: one of the output, or after these a hidden stored feature.
+    pub fn field(&self, position: usize) -> Option<&FieldRef> {
+        let output = self.output.fields();
+        output.get(position).or_else(|| self.hidden.get(position - output.len()))
+    }
+
+    /// The positions in the output of the on-demand features that are computed from a stored feature, also through other expressions.
+    pub fn computed_from(&self, feature: usize) -> impl Iterator<Item = usize> {
+        let columns = self.on_demand.iter().flat_map(|on_demand| &on_demand.columns);
+        let columns = (self.stored_features()..).zip(columns);
+        columns.filter(move |(_, column)| column.inputs.contains(&OnDemandInput::Feature(feature))).map(|(at, _)| at)
     }
 
     /// What requests and labels must have beside the keys.
@@ -144,7 +181,7 @@ impl ServicePlan {
         self.views.iter().filter(move |view| match computed {
             None => view.columns.contains(&column),
             Some(computed) => {
-                view.columns.iter().any(|column| computed.inputs.contains(&OnDemandInput::Feature(*column)))
+                view.positions().any(|feature| computed.inputs.contains(&OnDemandInput::Feature(feature)))
             }
         })
     }
@@ -203,7 +240,7 @@ impl ServicePlan {
     }
 }
 
-/// Resolves the features of a view that the service returns, if they are aggregates.
+/// Resolves the features of a view that the service reads, if they are aggregates.
 fn event_plan(
     catalog: &Catalog,
     service: &ServiceDefinition,
@@ -213,7 +250,8 @@ fn event_plan(
     if plan.view.aggregates().is_none() {
         return Ok(None);
     }
-    let wanted = service.features.iter().filter(|wanted| wanted.alias == plan.alias);
+    let wanted = service.returned_features().chain(service.features.iter().filter(|one| one.is_hidden()));
+    let wanted = wanted.filter(|wanted| wanted.alias == plan.alias);
     let features = wanted.filter_map(|wanted| Some(plan.view.feature(wanted.feature.as_str())?.0));
     Ok(Some(Arc::new(EventPlan::of(catalog, &plan.view, &features.collect::<Vec<_>>(), compile)?)))
 }
@@ -239,6 +277,7 @@ fn key_features(
         let source = ViewPlan {
             features: Arc::new(Schema::new(vec![feature.clone()])),
             columns: Vec::new(),
+            hidden: Vec::new(),
             events: events.transpose()?.map(Arc::new),
             ..source.clone()
         };
@@ -248,6 +287,11 @@ fn key_features(
 }
 
 impl ViewPlan {
+    /// For each of [`Self::features`], its position in the service.
+    pub fn positions(&self) -> impl Iterator<Item = usize> {
+        self.columns.iter().chain(&self.hidden).copied()
+    }
+
     /// This view, and those that its keys come from.
     pub fn with_key_sources(&self) -> impl Iterator<Item = &Self> {
         [self].into_iter().chain(self.key_features.iter().map(|from| &*from.source))
@@ -272,6 +316,33 @@ impl ViewPlan {
     /// # Errors
     /// Those of [`Self::keys`].
     pub fn keys_with(&self, rows: &RecordBatch, features: &[ArrayRef]) -> Result<Vec<Option<EntityKey>>> {
+        self.encode(&self.key_parts(rows, features)?, rows.num_rows())
+    }
+
+    /// Like [`Self::keys_with`], if one of the features is a list. Returns a key for each element of all lists. Internal.
+    ///
+    /// # Errors
+    /// Those of [`Self::keys`].
+    #[doc(hidden)]
+    pub fn listed_keys(
+        &self,
+        rows: &RecordBatch,
+        features: &[ArrayRef],
+        lists: &KeyLists,
+    ) -> Result<Vec<Option<EntityKey>>> {
+        let owners = UInt32Array::from_iter_values(lists.owners().map(|row| row as u32));
+        let list = self.key_features.iter().find(|from| from.is_list()).map(|from| from.key);
+        let mut parts: Vec<(ArrayRef, KeyType)> = Vec::new();
+        for (key, (column, key_type)) in self.key_parts(rows, features)?.into_iter().enumerate() {
+            let values = if list == Some(key) { lists.elements().clone() } else { take(column, &owners, None)? };
+            parts.push((values, key_type));
+        }
+        let parts: Vec<_> = parts.iter().map(|(values, key_type)| (values, *key_type)).collect();
+        self.encode(&parts, owners.len())
+    }
+
+    /// The column of each key.
+    fn key_parts<'r>(&self, rows: &'r RecordBatch, features: &'r [ArrayRef]) -> Result<Vec<(&'r ArrayRef, KeyType)>> {
         let mut columns = Vec::with_capacity(self.key_columns.len());
         for (position, (name, key)) in self.key_columns.iter().zip(&self.view.keys).enumerate() {
             let column = match self.key_features.iter().position(|from| from.key == position) {
@@ -286,11 +357,15 @@ impl ViewPlan {
             })?;
             columns.push((column, key.key_type));
         }
-        let keys = EntityKeys::of_rows(&columns, rows.num_rows())?;
+        Ok(columns)
+    }
+
+    fn encode(&self, parts: &[(&ArrayRef, KeyType)], rows: usize) -> Result<Vec<Option<EntityKey>>> {
+        let keys = EntityKeys::of_rows(parts, rows)?;
         let key = |row| match keys.key(row) {
-            Err(_) if !features.is_empty() => Ok(None),
+            Err(_) if !self.key_features.is_empty() => Ok(None),
             key => Ok(key?),
         };
-        (0..rows.num_rows()).map(key).collect()
+        (0..rows).map(key).collect()
     }
 }

@@ -212,13 +212,12 @@ impl<'a> Describer<'a> {
 
     fn service(&self, service: &ServiceDefinition) -> Result<ServiceMessage> {
         let mut keys: Vec<Column> = Vec::new();
-        let mut features = Vec::with_capacity(service.features.len());
+        let (mut features, mut hidden) = (Vec::with_capacity(service.features.len()), Vec::new());
         for feature in &service.features {
             let view = self.catalog.view_by_id(feature.view).ok_or_else(|| {
                 Error::Stopped(format!("service {service} names a view that is not defined"))
             })?;
-            let data_type =
-                view.feature(feature.feature.as_str()).map(|(_, feature)| feature.data_type.clone());
+            let data_type = feature.data_type(view);
             for mapping in feature.keys.iter().filter(|mapping| mapping.from.is_none()) {
                 let key = view.keys.iter().find(|key| key.name == mapping.key);
                 if let Some(key) =
@@ -227,22 +226,27 @@ impl<'a> Describer<'a> {
                     keys.push(column(mapping.column.as_str(), &key.key_type));
                 }
             }
-            features.push(Feature {
-                column: format!("{}__{}", feature.alias, feature.feature),
+            let list = if feature.is_hidden() { &mut hidden } else { &mut features };
+            list.push(Feature {
+                column: feature.column(),
                 view: view.to_string(),
                 alias: feature.alias.to_string(),
                 feature: feature.feature.to_string(),
                 r#type: data_type.map(|data_type| data_type.to_string()).unwrap_or_default(),
                 key_columns: feature.keys.iter().map(ToString::to_string).collect(),
                 expression: String::new(),
+                pool: feature.pooling.map_or("", lineate_types::Pooling::as_str).to_owned(),
             });
         }
-        features.extend(service.on_demand_features().iter().map(|feature| Feature {
-            column: feature.name.to_string(),
-            r#type: feature.data_type.to_string(),
-            expression: feature.expression.clone(),
-            ..Feature::default()
-        }));
+        for feature in service.on_demand_features() {
+            let list = if feature.is_hidden() { &mut hidden } else { &mut features };
+            list.push(Feature {
+                column: feature.name.to_string(),
+                r#type: feature.data_type.to_string(),
+                expression: feature.expression.clone(),
+                ..Feature::default()
+            });
+        }
         let request = service.request_columns().iter();
         let engine = &self.app.node().definitions().expression_engine();
         Ok(ServiceMessage {
@@ -252,6 +256,7 @@ impl<'a> Describer<'a> {
             name: service.name.to_string(),
             version: service.version,
             features,
+            hidden,
             keys,
             annotations: Some(self.annotations(NodeKind::Service, &service.project, &service.name)),
             record: self.service_record(service)?,

@@ -91,12 +91,12 @@ fn reply(table: FeatureTable, plan: &ServicePlan) -> LookupColumnsReply {
 
 /// The type of each feature, as definitions write it.
 fn types(plan: &ServicePlan) -> Vec<String> {
-    let stored = plan.service.features.iter().map(|wanted| {
+    let stored = plan.service.returned_features().map(|wanted| {
         let view = plan.views.iter().find(|view| view.alias == wanted.alias);
-        let feature = view.and_then(|view| view.view.feature(wanted.feature.as_str()));
-        feature.map(|(_, feature)| feature.data_type.to_string()).unwrap_or_default()
+        let data_type = view.and_then(|view| wanted.data_type(&view.view));
+        data_type.map(|data_type| data_type.to_string()).unwrap_or_default()
     });
     stored
-        .chain(plan.service.on_demand_features().iter().map(|feature| feature.data_type.to_string()))
+        .chain(plan.service.returned_on_demand().map(|feature| feature.data_type.to_string()))
         .collect()
 }

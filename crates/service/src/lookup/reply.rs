@@ -32,7 +32,8 @@ impl PastLookup {
 pub fn without_features(plan: &LookupPlan, rows: &FoundRows<'_>, statuses: Vec<u8>) -> GetFeaturesReply {
     // A lookup has at most `LOOKUP_ENTITIES`, and a service at most some thousands of features.
     let number = |count: usize| u32::try_from(count).expect("invariant: an answer is far smaller than that");
-    let views = plan.views().enumerate().map(|(position, (name, view))| ViewAnswer {
+    let returned = plan.views().enumerate().filter(|(_, (_, view))| !view.columns.is_empty());
+    let views = returned.map(|(position, (name, view))| ViewAnswer {
         alias: view.alias.as_str().to_owned(),
         view: name.to_owned(),
         columns: view.columns.iter().map(|column| number(*column)).collect(),

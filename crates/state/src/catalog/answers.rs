@@ -32,7 +32,10 @@ pub(super) fn changed(
     let catalog = reviewer.catalog;
     let mut differences = Vec::new();
     for feature in &old.features {
-        match new.features.iter().find(|other| column(other) == column(feature)) {
+        let same = new.features.iter().find(|other| column(other) == column(feature));
+        match same.filter(|other| feature.is_hidden() || !other.is_hidden()) {
+            // The expressions that used it have changed, too.
+            None if feature.is_hidden() => differences.extend(of_key_source(catalog, feature, new)),
             None => differences.push(format!("{} is gone", column(feature))),
             Some(other) => differences.extend(difference(catalog, feature, other)),
         }
@@ -81,11 +84,22 @@ fn corrections(reviewer: Reviewer<'_>, old: &ServiceDefinition, new: &ServiceDef
     columns.iter().map(|column| format!("{column} is computed by another revision")).collect()
 }
 
+/// Why a hidden feature that is no longer named would have other values, since keys can still come from it.
+fn of_key_source(catalog: &Catalog, was: &ServiceFeature, new: &ServiceDefinition) -> Vec<String> {
+    let mut sources = new.features.iter().flat_map(|other| &other.keys).filter_map(|key| key.from.as_ref());
+    let is_source = sources.any(|from| from.alias == was.alias && from.feature == was.feature);
+    let of_alias = new.features.iter().find(|other| is_source && other.alias == was.alias);
+    let same = of_alias.map(|other| ServiceFeature { feature: was.feature.clone(), ..other.clone() });
+    same.map_or_else(Vec::new, |is| difference(catalog, was, &is))
+}
+
 /// Why a column would have other values.
 fn difference(catalog: &Catalog, was: &ServiceFeature, is: &ServiceFeature) -> Vec<String> {
     let mut lines = Vec::new();
     if was.keys != is.keys {
         lines.push(format!("{} is looked up by other keys", was.alias));
+    } else if was.pooling != is.pooling {
+        lines.push(format!("{} has another pool", was.alias));
     }
     let (Some(old), Some(new)) = (catalog.view_by_id(was.view), catalog.view_by_id(is.view)) else {
         return lines;
@@ -147,10 +161,10 @@ fn valid(ttl: Option<DurationUs>) -> String {
 
 /// All columns of a service in their order.
 fn columns(service: &ServiceDefinition) -> impl Iterator<Item = String> {
-    let computed = service.on_demand_features().iter().map(|feature| feature.name.to_string());
-    service.features.iter().map(column).chain(computed)
+    let computed = service.returned_on_demand().map(|feature| feature.name.to_string());
+    service.returned_features().map(column).chain(computed)
 }
 
 fn column(feature: &ServiceFeature) -> String {
-    format!("{}__{}", feature.alias, feature.feature)
+    feature.column()
 }

@@ -1,9 +1,11 @@
-//! Resolves on-demand features: expressions over the data of a request and the stored features of a service.
+//! Resolves on-demand features: expressions over the data and the time of a request, stored features and earlier expressions.
 //!
 //! Only a query engine knows the type of an expression. This crate links none, so the caller passes a check.
 
+use std::collections::BTreeSet;
+
 use lineate_types::{
-    DataType, KeyType, Name, OnDemand, OnDemandFeature, RequestColumn, ServiceDefinition, ServiceFeature,
+    DataType, KeyMapping, KeyType, Name, OnDemand, OnDemandFeature, RequestColumn, ServiceDefinition, ServiceFeature,
     limits,
 };
 
@@ -34,7 +36,7 @@ pub(super) fn refuse(_: &str, _: &[(String, DataType)]) -> std::result::Result<C
 /// Resolves the on-demand features of a service with these stored features.
 ///
 /// # Errors
-/// A name or type is wrong, an expression is invalid, or a column of the request is not used.
+/// A name or type is wrong, an expression is invalid, or a column of the request or a hidden expression is not used.
 pub(super) fn resolve(
     catalog: &Catalog,
     authored: &authored::Service,
@@ -47,7 +49,7 @@ pub(super) fn resolve(
     }
     check_limit("request columns", request.len(), limits::ON_DEMAND_FEATURES)?;
     check_limit("on-demand features", on_demand.len(), limits::ON_DEMAND_FEATURES)?;
-    let request = request
+    let mut request = request
         .iter()
         .map(|column| request_column(catalog, column, stored))
         .collect::<Result<Vec<_>, _>>()?;
@@ -63,19 +65,41 @@ pub(super) fn resolve(
         )));
     }
     check_unique("on-demand feature", on_demand.iter().map(|feature| &feature.name))?;
-    let columns = columns(catalog, &request, stored);
-    let features = on_demand.iter().map(|feature| resolve_feature(feature, &columns, check));
-    let features = features.collect::<Result<Vec<OnDemandFeature>, _>>()?;
-    let is_used = |column: &&RequestColumn| {
-        features.iter().any(|feature| feature.inputs.iter().any(|input| input == column.name.as_str()))
-    };
-    match request.iter().find(|column| !is_used(column)) {
-        Some(unused) => Err(Error::Invalid(format!(
+    let mut keys = sent_keys(catalog, stored);
+    keys.retain(|key| request.iter().all(|column| column.name != key.name));
+    let mut columns = inputs(catalog, request.iter().chain(&keys), stored);
+    let mut features: Vec<OnDemandFeature> = Vec::new();
+    for (position, feature) in on_demand.iter().enumerate() {
+        let resolved = resolve_feature(feature, on_demand.get(position + 1..).unwrap_or_default(), &columns, check)?;
+        columns.push((resolved.name.to_string(), resolved.data_type.clone()));
+        features.push(resolved);
+    }
+    let is_used = |name: &Name| features.iter().any(|feature| feature.uses(name.as_str()));
+    if let Some(unused) = request.iter().find(|column| !is_used(&column.name)) {
+        return Err(Error::Invalid(format!(
             "request column `{}` is not used by any on-demand feature; remove it, so that callers need not send it",
             unused.name
-        ))),
-        None => Ok(Some(OnDemand { request, features })),
+        )));
     }
+    if let Some(unused) = features.iter().find(|feature| feature.is_hidden() && !is_used(&feature.name)) {
+        return Err(Error::Invalid(format!(
+            "on-demand feature `{}` is hidden, and no later one uses it; remove it, or remove `hidden`",
+            unused.name
+        )));
+    }
+    // A key reaches an expression as a column of the request.
+    request.extend(keys.into_iter().filter(|key| is_used(&key.name)));
+    Ok(Some(OnDemand { request, features }))
+}
+
+/// The key columns that callers send, each once.
+fn sent_keys(catalog: &Catalog, stored: &[ServiceFeature]) -> Vec<RequestColumn> {
+    let names: BTreeSet<&Name> =
+        stored.iter().flat_map(|feature| &feature.keys).filter_map(KeyMapping::sent_column).collect();
+    let column = |name: &Name| {
+        Some(RequestColumn { name: name.clone(), data_type: key_type(catalog, stored, name)?.data_type() })
+    };
+    names.into_iter().filter_map(column).collect()
 }
 
 fn request_column(
@@ -103,38 +127,49 @@ fn key_type(catalog: &Catalog, stored: &[ServiceFeature], column: &Name) -> Opti
     })
 }
 
-/// The columns that expressions can use.
-pub(super) fn columns(
-    catalog: &Catalog,
-    request: &[RequestColumn],
-    stored: &[ServiceFeature],
-) -> Vec<(String, DataType)> {
-    let of_request = request.iter().map(|column| (column.name.to_string(), column.data_type.clone()));
-    of_request.chain(stored_columns(catalog, stored)).collect()
+/// The columns that the expressions of a service use, and others.
+pub(super) fn columns(catalog: &Catalog, service: &ServiceDefinition) -> Vec<(String, DataType)> {
+    let mut columns = inputs(catalog, service.request_columns().iter(), &service.features);
+    let computed = service.on_demand_features().iter();
+    columns.extend(computed.map(|feature| (feature.name.to_string(), feature.data_type.clone())));
+    columns
 }
 
-/// The columns of the stored features.
-fn stored_columns(catalog: &Catalog, stored: &[ServiceFeature]) -> impl Iterator<Item = (String, DataType)> {
-    stored.iter().filter_map(move |feature| {
-        let (_, stored) = catalog.view_by_id(feature.view)?.feature(feature.feature.as_str())?;
-        Some((format!("{}__{}", feature.alias, feature.feature), stored.data_type.clone()))
-    })
+/// The columns that the first expression can use. No two have the same name, and no expression has one of their names.
+fn inputs<'r>(
+    catalog: &Catalog,
+    request: impl Iterator<Item = &'r RequestColumn>,
+    stored: &[ServiceFeature],
+) -> Vec<(String, DataType)> {
+    let of_request = request.map(|column| (column.name.to_string(), column.data_type.clone()));
+    let typed = |feature: &ServiceFeature| {
+        Some((feature.column(), feature.data_type(catalog.view_by_id(feature.view)?)?))
+    };
+    let time = (OnDemandFeature::AS_OF.to_owned(), DataType::Timestamp);
+    of_request.chain(stored.iter().filter_map(typed)).chain([time]).collect()
 }
 
 fn resolve_feature(
     authored: &authored::OnDemandFeature,
+    later: &[authored::OnDemandFeature],
     columns: &[(String, DataType)],
     check: &CheckExpression<'_>,
 ) -> Result<OnDemandFeature, Error> {
-    let authored::OnDemandFeature { name, expression, .. } = authored;
+    let authored::OnDemandFeature { name, expression, hidden, .. } = authored;
     let invalid = |why: String| Error::Invalid(format!("on-demand feature `{name}`: {why}"));
     if expression.len() > limits::EXPRESSION_BYTES {
         let (bytes, most) = (expression.len(), limits::EXPRESSION_BYTES);
         return Err(invalid(format!("its expression has {bytes} bytes; at most {most} are allowed")));
     }
     let expression = expression.trim().to_owned();
-    let CheckedExpression { data_type, inputs } = check(&expression, columns).map_err(invalid)?;
-    Ok(OnDemandFeature { name: name.clone(), expression, data_type, inputs })
+    let CheckedExpression { data_type, inputs } = check(&expression, columns).map_err(|why| {
+        let words = || expression.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+        match later.iter().find(|other| words().any(|word| word == other.name.as_str())) {
+            Some(other) => invalid(format!("{why}; to use `{}`, define it before `{name}`", other.name)),
+            None => invalid(why),
+        }
+    })?;
+    Ok(OnDemandFeature { name: name.clone(), expression, data_type, inputs, hidden: hidden.then_some(true) })
 }
 
 /// Describes them for a plan, a line each.
@@ -161,6 +196,9 @@ pub(super) fn differences(old: &ServiceDefinition, new: &ServiceDefinition) -> V
             Some(was) if was.data_type != feature.data_type => {
                 lines.push(format!("{}: {} -> {}", feature.name, was.data_type, feature.data_type));
             }
+            Some(was) if was.hidden != feature.hidden => {
+                lines.push(format!("{}: hidden {} -> {}", feature.name, was.is_hidden(), feature.is_hidden()));
+            }
             Some(_) => {}
         }
     }
@@ -174,17 +212,24 @@ pub(super) fn changed_answers(old: &ServiceDefinition, new: &ServiceDefinition) 
     let mut lines = Vec::new();
     for was in old.on_demand_features() {
         match find(new, &was.name) {
+            // The expressions that used it have changed, too.
+            None if was.is_hidden() => {}
             None => lines.push(format!("{} is gone", was.name)),
+            Some(is) if is.is_hidden() && !was.is_hidden() => lines.push(format!("{} is gone", was.name)),
             Some(is) if (&is.expression, &is.data_type) != (&was.expression, &was.data_type) => {
                 lines.push(format!("{} is computed in another way", was.name));
             }
             Some(_) => {}
         }
     }
-    let (old, new) = (old.request_columns(), new.request_columns());
-    let added = new.iter().filter(|column| !old.contains(column));
+    let is_key = |service: &ServiceDefinition, name: &Name| {
+        service.features.iter().flat_map(|feature| &feature.keys).any(|key| key.sent_column() == Some(name))
+    };
+    let (was, is) = (old.request_columns(), new.request_columns());
+    let added = is.iter().filter(|column| !was.contains(column) && !is_key(old, &column.name));
     lines.extend(added.map(|column| format!("requests must have {} {}", column.name, column.data_type)));
-    let removed = old.iter().filter(|column| new.iter().all(|other| other.name != column.name));
+    let removed = was.iter().filter(|column| is.iter().all(|other| other.name != column.name));
+    let removed = removed.filter(|column| !is_key(new, &column.name));
     lines.extend(removed.map(|column| format!("requests have no {} any more", column.name)));
     lines
 }

@@ -142,7 +142,7 @@ impl Reviewer<'_> {
         match self.corrected_in_service(service) {
             corrected if corrected.is_empty() => self.outdated_inputs(self.catalog.views_of(service)),
             corrected => {
-                let columns = on_demand::columns(self.catalog, service.request_columns(), &service.features);
+                let columns = on_demand::columns(self.catalog, service);
                 let why = computes_wrongly(&corrected, |name| {
                     let feature =
                         service.on_demand_features().iter().find(|feature| feature.name == *name)?;
@@ -194,7 +194,7 @@ impl Reviewer<'_> {
         if service.revision == Revision::LATEST || service.on_demand.is_none() {
             return BTreeSet::new();
         }
-        let columns = on_demand::columns(self.catalog, service.request_columns(), &service.features);
+        let columns = on_demand::columns(self.catalog, service);
         let features = service.on_demand_features().iter();
         features
             .filter(|feature| self.is_corrected(service.revision, &feature.expression, &columns))
@@ -234,7 +234,7 @@ impl Reviewer<'_> {
     /// What a service probably does not mean as it is written.
     pub(super) fn doubts_about_service(self, service: &ServiceDefinition) -> Vec<String> {
         let Some(on_demand) = &service.on_demand else { return Vec::new() };
-        let columns = on_demand::columns(self.catalog, &on_demand.request, &service.features);
+        let columns = on_demand::columns(self.catalog, service);
         let mut doubts = Vec::new();
         for feature in &on_demand.features {
             let warnings = self.engine.warnings(&feature.expression, &columns);

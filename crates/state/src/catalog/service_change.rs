@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use lineate_types::{Name, ServiceDefinition, ServiceFeature};
+use lineate_types::{Name, Pooling, ServiceDefinition, ServiceFeature};
 
 use super::{Catalog, on_demand, revisions};
 
@@ -25,13 +25,19 @@ pub(super) fn differences(
         if before.keys != feature.keys {
             lines.push(format!("{alias}: keys {} -> {}", keys(before), keys(feature)));
         }
+        if before.pooling != feature.pooling {
+            let pool = |feature: &ServiceFeature| feature.pooling.map_or("none", Pooling::as_str);
+            lines.push(format!("{alias}: pool {} -> {}", pool(before), pool(feature)));
+        }
     }
-    let column = |feature: &ServiceFeature| format!("{}__{}", feature.alias, feature.feature);
+    let column = |feature: &ServiceFeature| match feature.is_hidden() {
+        true => format!("{} (hidden)", feature.column()),
+        false => feature.column(),
+    };
     let missing = |feature: &&ServiceFeature, from: &ServiceDefinition| {
-        !from
-            .features
-            .iter()
-            .any(|other| (&other.alias, &other.feature) == (&feature.alias, &feature.feature))
+        !from.features.iter().any(|other| {
+            (&other.alias, &other.feature, other.hidden) == (&feature.alias, &feature.feature, feature.hidden)
+        })
     };
     let added = new.features.iter().filter(|feature| missing(feature, old));
     lines.extend(added.map(|feature| format!("+ {}", column(feature))));

@@ -2,15 +2,16 @@
 
 use std::{
     iter,
-    sync::{Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
 };
 
 use arrow::{
-    array::{Array, ArrayData, ArrayRef, BooleanBufferBuilder, RecordBatch, make_array, new_null_array},
+    array::{Array, ArrayData, ArrayRef, BooleanBufferBuilder, RecordBatch, make_array, new_empty_array, new_null_array},
     buffer::{Buffer, NullBuffer},
     compute::{concat, interleave},
     datatypes::{ArrowNativeType, SchemaRef},
 };
+use lineate_node::KeyLists;
 use lineate_segment::{
     row_bytes::RowSizes,
     run::{batch_bytes, column_bytes},
@@ -32,6 +33,8 @@ pub(super) struct Answers {
     /// For each tile, which labels have an answer. `None` if all have one.
     answered: Vec<Option<NullBuffer>>,
     labels: usize,
+    /// If the keys come from lists, the other fields are about their elements instead of the labels.
+    lists: Option<Arc<KeyLists>>,
 }
 
 /// Receives the values of a column, a few thousand labels at a time.
@@ -62,7 +65,25 @@ impl Answers {
         let tiles = tiles_of(labels).enumerate();
         let answered = tiles.map(|(tile, rows)| nulls_except(rows, placement.rows(tile))).collect();
         let runs = matches.into_iter().map(|matches| (matches.run, matches.rows)).collect();
-        Self { runs, placement, answered, labels }
+        Self { runs, placement, answered, labels, lists: None }
+    }
+
+    /// Like [`Self::new`], for a view whose keys can come from lists. Then the matches are those of their elements.
+    pub(super) fn with_lists(matches: Vec<RunMatches>, labels: usize, lists: Option<Arc<KeyLists>>) -> Self {
+        let matched = lists.as_ref().map_or(labels, |lists| lists.elements().len());
+        Self { lists, ..Self::new(matches, matched) }
+    }
+
+    /// If the keys come from lists, the number of labels with an answer for any element.
+    pub(super) fn answered_lists(&self) -> Option<u64> {
+        let is_answered = |element: usize| {
+            let of_tile = self.answered.get(element / TILE_ROWS).expect(IN_TILE);
+            of_tile.as_ref().is_none_or(|answered| answered.is_valid(element % TILE_ROWS))
+        };
+        let owners = self.lists.as_ref()?.owners().enumerate();
+        let mut labels: Vec<usize> = owners.filter(|(element, _)| is_answered(*element)).map(|(_, label)| label).collect();
+        labels.dedup();
+        Some(labels.len() as u64)
     }
 
     /// Gathers the values of a feature for all labels. `feature` is its name and type in storage.
@@ -76,6 +97,23 @@ impl Answers {
         room: &Room,
         take: Take<'_>,
     ) -> Result<()> {
+        let Some(lists) = &self.lists else { return self.gather_matched(feature, buffers, room, take) };
+        let field = feature.field(0);
+        // The values of the elements of the next label, if a batch has ended among them.
+        let (mut next, mut waiting) = (0, new_empty_array(field.data_type()));
+        if self.labels == 0 {
+            return take(&lists.results(0..lists.lists(), field, &waiting)?);
+        }
+        self.gather_matched(feature, buffers, room, &mut |more| {
+            let values = if waiting.is_empty() { more.clone() } else { concat(&[waiting.as_ref(), more.as_ref()])? };
+            let (complete, used) = lists.complete(next, values.len());
+            (next, waiting) = (complete.end, values.slice(used, values.len() - used));
+            if complete.is_empty() { Ok(()) } else { take(&lists.results(complete, field, &values.slice(0, used))?) }
+        })
+    }
+
+    /// Gathers a value for everything that was matched: labels, or the elements of their lists.
+    fn gather_matched(&self, feature: &SchemaRef, buffers: &Buffers, room: &Room, take: Take<'_>) -> Result<()> {
         let mut column = self.placement.distribute(buffers.take());
         match feature.field(0).data_type().primitive_width() {
             Some(4) => self.gather_words::<u32>(feature, &mut column, |word| word as u32, take)?,

@@ -1,12 +1,15 @@
 //! Finds the keys that labels get from features, before their views are joined.
 //!
 //! The source of a key is matched for that feature alone, on this node. So the order and the tasks of the join need not know about it.
+//! If it is a list, the view is joined with its elements in place of the labels, and `answers` makes a value for each label of theirs.
+
+use std::sync::Arc;
 
 use arrow::{
-    array::{ArrayRef, RecordBatch},
+    array::{ArrayRef, RecordBatch, new_empty_array},
     compute::concat_batches,
 };
-use lineate_node::{ServicePlan, ViewPlan};
+use lineate_node::{KeyLists, ServicePlan, ViewPlan};
 use lineate_segment::matcher::Spine;
 use lineate_types::{BucketRange, EntityKey};
 
@@ -14,7 +17,7 @@ use super::{
     answers::{Answers, Buffers},
     labels::{SortedLabels, times_of},
     matches::RunMatches,
-    memory::Room,
+    memory::{ELEMENT_BYTES, Room},
 };
 use crate::{Result, threads};
 
@@ -29,7 +32,7 @@ impl<F: Fn(usize, &ViewPlan, &Spine, BucketRange) -> Result<Vec<RunMatches>> + S
 /// Also sorts the labels for the views that have keys from features.
 ///
 /// # Errors
-/// A segment is missing or damaged, or the values exceed the memory budget.
+/// A segment is missing or damaged, a list of keys is too long, or the values exceed the memory budget.
 pub(super) fn sort_by_features(
     plan: &ServicePlan,
     labels: &[RecordBatch],
@@ -39,13 +42,19 @@ pub(super) fn sort_by_features(
     room: &Room,
 ) -> Result<()> {
     for (number, view) in plan.views.iter().enumerate().filter(|(_, view)| !view.key_features.is_empty()) {
-        let keys = keys_of(view, labels, sorted, matcher, room)?;
-        sorted.insert(number, Spine::new(&keys, &times_of(labels, time)?)?);
+        let (keys, lists) = keys_of(view, labels, sorted, matcher, room)?;
+        let mut times = times_of(labels, time)?;
+        if let Some(lists) = &lists {
+            lists.check_lengths(&view.alias)?;
+            times = lists.owners().filter_map(|label| times.get(label).copied()).collect();
+        }
+        sorted.insert(number, Spine::new(&keys, &times)?, lists.map(Arc::new));
     }
     Ok(())
 }
 
-/// Returns the key of each label in a view. There is none if a source is null, absent or expired.
+/// Returns the key of each label in a view. There is none if a source is null, absent or expired. If a source is a list, it returns the
+/// key of each element instead, and the lists.
 ///
 /// # Errors
 /// Those of [`sort_by_features`].
@@ -55,8 +64,12 @@ pub(super) fn keys_of(
     sorted: &SortedLabels,
     matcher: &impl Matcher,
     room: &Room,
-) -> Result<Vec<Option<EntityKey>>> {
-    let Some(first) = labels.first() else { return Ok(Vec::new()) };
+) -> Result<(Vec<Option<EntityKey>>, Option<KeyLists>)> {
+    let Some(first) = labels.first() else {
+        let list = view.key_features.iter().find(|from| from.is_list()).zip(view.pooling);
+        let lists = list.map(|(from, pooling)| KeyLists::new(&new_empty_array(from.feature.data_type()), pooling));
+        return Ok((Vec::new(), lists.transpose()?));
+    };
     let labels = concat_batches(first.schema_ref(), labels)?;
     let ranges: Vec<BucketRange> = BucketRange::all().collect();
     let mut features: Vec<ArrayRef> = Vec::new();
@@ -67,5 +80,11 @@ pub(super) fn keys_of(
         let answers = Answers::new(matches.into_iter().flatten().collect(), labels.num_rows());
         features.push(answers.column(&from.source.features, &Buffers::default(), room)?);
     }
-    Ok(view.keys_with(&labels, &features)?)
+    let list = view.key_features.iter().zip(&features).find(|(from, _)| from.is_list());
+    let Some(((_, list), pooling)) = list.zip(view.pooling) else {
+        return Ok((view.keys_with(&labels, &features)?, None));
+    };
+    let lists = KeyLists::new(list, pooling)?;
+    room.take(lists.elements().len().saturating_mul(ELEMENT_BYTES))?;
+    Ok((view.listed_keys(&labels, &features, &lists)?, Some(lists)))
 }

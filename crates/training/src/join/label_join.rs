@@ -31,7 +31,7 @@ use super::{
     copies::Copies,
     features,
     key_features::{Matcher, keys_of, sort_by_features},
-    labels::{KeySets, SortedLabels},
+    labels::{KeySets, SortedLabels, times_of},
     matches::{RunMatches, held_bytes, match_runs, withdrawn},
     memory::{Room, aggregate_bytes},
     schedule::{Schedule, Task},
@@ -54,8 +54,8 @@ pub struct LabelJoin {
     plan: Arc<ServicePlan>,
     intake: SpineIntake,
     time_column: String,
-    /// Each feature with its name and type in storage.
-    features: Vec<SchemaRef>,
+    /// Each stored feature with its name and type in storage, by its position in the service.
+    features: BTreeMap<usize, SchemaRef>,
     /// The rows of each view.
     rows: Vec<OpenRows>,
     /// For each view, which rows are visible.
@@ -180,11 +180,16 @@ impl LabelJoin {
         })
     }
 
-    /// Returns the key of each stored label in a view, also if it comes from features.
-    pub(crate) fn keys(&self, view: &ViewPlan, labels: &RecordBatch) -> Result<Vec<Option<EntityKey>>> {
+    /// Returns the keys of stored labels in a view, also if they come from features. Each has the number of its label, which can have a
+    /// list of them.
+    pub(crate) fn keys(&self, view: &ViewPlan, labels: &RecordBatch) -> Result<Vec<(usize, Option<EntityKey>)>> {
         let labels = slice::from_ref(labels);
         let sorted = KeySets::of(&self.plan).sort(labels, &self.time_column)?;
-        keys_of(view, labels, &sorted, &self.matcher(), &Room::of_fixed_size())
+        let (keys, lists) = keys_of(view, labels, &sorted, &self.matcher(), &Room::of_fixed_size())?;
+        Ok(match &lists {
+            Some(lists) => lists.owners().zip(keys).collect(),
+            None => keys.into_iter().enumerate().collect(),
+        })
     }
 
     /// Joins some labels. `wanted` are positions in [`joined_schema`]. `first_row` is the number of labels before them, for
@@ -202,7 +207,7 @@ impl LabelJoin {
         self.join_converted(&self.intake.convert(labels, first_row)?, wanted, take)
     }
 
-    /// Like [`Self::join`], for labels that were converted.
+    /// Like [`Self::join`], for labels that were converted. `wanted` can also have hidden features, whose positions follow the others.
     pub(crate) fn join_converted(
         &self,
         labels: &RecordBatch,
@@ -245,8 +250,8 @@ impl LabelJoin {
         let own = labels.num_columns();
         let mut columns: BTreeMap<usize, ArrayRef> = labels.columns().iter().cloned().enumerate().collect();
         let first_computed = own + self.plan.stored_features();
-        let computed =
-            self.plan.on_demand.as_ref().filter(|_| wanted.iter().any(|column| *column >= first_computed));
+        let is_computed = |column: &usize| (first_computed..own + self.plan.output.fields().len()).contains(column);
+        let computed = self.plan.on_demand.as_ref().filter(|_| wanted.iter().any(is_computed));
         let is_wanted = |feature: usize| {
             wanted.contains(&(own + feature)) || computed.is_some_and(|on_demand| on_demand.uses(feature))
         };
@@ -257,14 +262,18 @@ impl LabelJoin {
         if let Some(on_demand) = computed {
             let request =
                 on_demand.request.iter().filter_map(|(name, _)| labels.column_by_name(name.as_str()));
-            let request: Vec<ArrayRef> = request.cloned().collect();
+            let mut request: Vec<ArrayRef> = request.cloned().collect();
+            if on_demand.uses_time() {
+                request.push(OnDemandPlan::times(times_of(slice::from_ref(labels), &self.time_column)?));
+            }
             let stored =
                 on_demand.features.iter().filter_map(|feature| columns.get(&(own + feature)).cloned());
             let stored: Vec<ArrayRef> = stored.collect();
             let values = compute(on_demand, &request, &stored, labels.num_rows(), room)?;
             columns.extend((first_computed..).zip(values));
         }
-        let schema = with_features(labels.schema_ref(), &self.plan).project(wanted)?;
+        let fields = labels.schema_ref().fields().iter().chain(self.plan.output.fields()).chain(&self.plan.hidden);
+        let schema = Schema::new(fields.cloned().collect::<Vec<_>>()).project(wanted)?;
         let columns = wanted.iter().filter_map(|column| columns.get(column).cloned()).collect();
         let options = RecordBatchOptions::new().with_row_count(Some(labels.num_rows()));
         Ok(RecordBatch::try_new_with_options(Arc::new(schema), columns, &options)?)
@@ -281,7 +290,7 @@ impl LabelJoin {
         let sorted = self.sort(labels, room)?;
         let views = self.plan.views.iter().enumerate().map(|(view, plan)| ViewState {
             shares: shares(sorted.of_view(view)),
-            features: plan.columns.iter().copied().filter(|feature| is_wanted(*feature)).collect(),
+            features: plan.positions().filter(|feature| is_wanted(*feature)).collect(),
             matches: Mutex::default(),
             answers: Mutex::default(),
         });
@@ -297,9 +306,9 @@ impl LabelJoin {
                     room.take(held_bytes(&matches))?;
                     lock(&state.matches).extend(matches);
                 }
-                Task::Place { .. } => {
+                Task::Place { view } => {
                     let matches = mem::take(&mut *lock(&state.matches));
-                    let answers = Arc::new(Answers::new(matches, labels.num_rows()));
+                    let answers = Arc::new(Answers::with_lists(matches, labels.num_rows(), sorted.lists(view)));
                     *lock(&state.answers) = vec![answers; state.features.len()];
                 }
                 Task::Column { column, .. } => {
@@ -359,7 +368,7 @@ impl LabelJoin {
 
     /// Gathers a feature for all labels.
     fn gather(&self, answers: &Answers, feature: usize, buffers: &Buffers, room: &Room) -> Result<ArrayRef> {
-        let feature = self.features.get(feature).expect("invariant: a view has features of its service");
+        let feature = self.features.get(&feature).expect("invariant: a view has features of its service");
         answers.column(feature, buffers, room)
     }
 }

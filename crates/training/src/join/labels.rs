@@ -2,14 +2,16 @@
 
 use std::{
     collections::{BTreeMap, HashMap, hash_map::Entry},
-    slice, thread,
+    slice,
+    sync::Arc,
+    thread,
 };
 
 use arrow::{
     array::{AsArray, RecordBatch},
     datatypes::{Schema, TimestampMicrosecondType},
 };
-use lineate_node::ServicePlan;
+use lineate_node::{KeyLists, ServicePlan};
 use lineate_segment::matcher::{NumberedColumn, Spine, SpineKeys, SpineTimes};
 use lineate_types::{KeyType, Name, TimestampUs};
 
@@ -39,8 +41,8 @@ pub(crate) struct SortedLabels {
     sorted: Vec<Spine>,
     /// For each view, the index of its set of keys.
     of_view: Vec<Option<usize>>,
-    /// The labels sorted for each view that has keys from features.
-    by_features: BTreeMap<usize, Spine>,
+    /// The labels sorted for each view that has keys from features, or the elements of their lists and these lists.
+    by_features: BTreeMap<usize, (Spine, Option<Arc<KeyLists>>)>,
 }
 
 impl<'a> KeySets<'a> {
@@ -92,15 +94,20 @@ impl<'a> KeySets<'a> {
 }
 
 impl SortedLabels {
-    /// The labels, sorted by the keys of a view.
+    /// The labels, sorted by the keys of a view. If it has [lists](Self::lists), these are their elements.
     pub(crate) fn of_view(&self, view: usize) -> &Spine {
         let sorted = self.of_view.get(view).and_then(|set| self.sorted.get((*set)?));
-        sorted.or_else(|| self.by_features.get(&view)).expect(HAS_KEYS)
+        sorted.or_else(|| self.by_features.get(&view).map(|(labels, _)| labels)).expect(HAS_KEYS)
+    }
+
+    /// The list of each label, if a key of a view comes from one.
+    pub(super) fn lists(&self, view: usize) -> Option<Arc<KeyLists>> {
+        self.by_features.get(&view)?.1.clone()
     }
 
     /// Adds the order of a view that has keys from features.
-    pub(super) fn insert(&mut self, view: usize, labels: Spine) {
-        self.by_features.insert(view, labels);
+    pub(super) fn insert(&mut self, view: usize, labels: Spine, lists: Option<Arc<KeyLists>>) {
+        self.by_features.insert(view, (labels, lists));
     }
 }
 

@@ -15,18 +15,24 @@ use lineate_segment::{
     row_bytes::{is_varying, least_row_bytes},
     run::RowSource,
 };
-use lineate_types::{BucketRange, TimestampUs, limits};
+use lineate_types::{Pooling, BucketRange, TimestampUs, limits};
 
 use crate::{Error, Result, worker::Worker};
 
 /// The memory budget in bytes for the views that are joined first. Windows are sized to use about half of it.
 const EARLY_BYTES: usize = 2 * limits::TRAINING_WINDOW_BYTES;
+/// The approximate memory for an element of a list of keys: its key, its time, its match and its place.
+pub(super) const ELEMENT_BYTES: usize = 128;
+/// The length that is assumed for a stored list of keys. If lists are longer, windows are halved.
+const USUAL_KEYS: u32 = 16;
 
 /// Whether a view is joined before anything of its window is written. On-demand features can be of any size, so the views with their
-/// inputs are joined first, too.
+/// inputs are joined first, too. So are those with hidden features, which are never written.
 pub(super) fn is_early(service: &ServicePlan, view: &ViewPlan) -> bool {
     let is_input = |on_demand: &OnDemandPlan| view.columns.iter().any(|column| on_demand.uses(*column));
     view.features.fields().iter().any(|field| is_varying(field.data_type()))
+        || view.pooling.is_some()
+        || !view.hidden.is_empty()
         || service.on_demand.as_deref().is_some_and(is_input)
 }
 
@@ -64,7 +70,12 @@ fn row_bytes(worker: &Worker, plan: &ViewPlan) -> Result<u64> {
             }
         }
     }
-    Ok(bytes)
+    let Some(list) = plan.key_features.iter().find(|from| from.is_list()) else { return Ok(bytes) };
+    let aggregate = list.source.view.aggregate(list.feature.name());
+    let keys = u64::from(aggregate.and_then(|aggregate| aggregate.function.k()).unwrap_or(USUAL_KEYS));
+    // An average has 64 bits, also for components with 32.
+    let values = if plan.pooling == Some(Pooling::List) { keys } else { 2 };
+    Ok(bytes.saturating_mul(values).saturating_add(keys * ELEMENT_BYTES as u64))
 }
 
 /// Bytes of the aggregates of one label, if all lists are full of values like those in a run. 0 for other views.

@@ -32,7 +32,7 @@ mod unanswered;
 mod window;
 mod workers;
 
-use std::{cell::Cell, sync::Arc};
+use std::{cell::Cell, collections::BTreeMap, sync::Arc};
 
 use arrow::{
     array::RecordBatch,
@@ -75,8 +75,8 @@ pub(crate) struct Join<'a> {
     time_column: String,
     /// The columns of the spine, then the features.
     schema: SchemaRef,
-    /// Each stored feature with its name and type in storage.
-    features: Vec<SchemaRef>,
+    /// Each stored feature with its name and type in storage, by its position in the service.
+    features: BTreeMap<usize, SchemaRef>,
     keys: KeySets<'a>,
     /// For each view, which rows are visible.
     visibility: Vec<Visibility>,
@@ -218,10 +218,8 @@ impl<'a> Join<'a> {
     }
 }
 
-/// Returns the stored features of a service in the order of the output, each with its name and type in storage.
-fn features(plan: &ServicePlan) -> Vec<SchemaRef> {
-    let features = plan.views.iter().flat_map(|view| view.columns.iter().zip(view.features.fields()));
-    let mut features: Vec<_> = features.collect();
-    features.sort_unstable_by_key(|(column, _)| **column);
-    features.into_iter().map(|(_, field)| Arc::new(Schema::new(vec![field.clone()]))).collect()
+/// Returns the stored features of a service by their positions, each with its name and type in storage.
+fn features(plan: &ServicePlan) -> BTreeMap<usize, SchemaRef> {
+    let features = plan.views.iter().flat_map(|view| view.positions().zip(view.features.fields()));
+    features.map(|(position, field)| (position, Arc::new(Schema::new(vec![field.clone()])))).collect()
 }

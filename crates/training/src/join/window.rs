@@ -18,7 +18,7 @@ use super::{
     Join,
     answers::{Answers, Buffers},
     elsewhere::{Received, match_elsewhere, ranges_elsewhere},
-    labels::SortedLabels,
+    labels::{SortedLabels, times_of},
     matches::{Found, RunMatches, held_bytes, match_range},
     memory::{Room, is_early},
     parts::{Parts, next_rows},
@@ -109,7 +109,7 @@ pub(super) fn join_window(
         matches: Mutex::default(),
         found: Mutex::default(),
         answers: Mutex::default(),
-        features_left: AtomicUsize::new(view.columns.len()),
+        features_left: AtomicUsize::new(view.positions().count()),
         received: AtomicUsize::new(0),
     });
     let views = views.collect();
@@ -163,7 +163,7 @@ impl WindowJoin<'_> {
         let views =
             plan.views.iter().zip(&self.views).map(|(view, state)| match is_early(plan, view) == early {
                 true => {
-                    let columns = view.columns.iter().map(|column| first_feature + column).collect();
+                    let columns = view.positions().map(|position| first_feature + position).collect();
                     (state.shares.len(), columns)
                 }
                 false => (0, Vec::new()),
@@ -208,7 +208,9 @@ impl WindowJoin<'_> {
             },
             Task::Place { view } => self.place(view),
             Task::Column { column, .. } if column < self.join.spine_columns() => self.hash_labels(column),
-            Task::Column { column, .. } if column >= self.first_on_demand() => self.compute(column),
+            Task::Column { column, .. } if (self.first_on_demand()..self.columns.len()).contains(&column) => {
+                self.compute(column)
+            }
             Task::Column { view, column } => self.gather(view, column),
             Task::Write { column } => self.write(column, group),
         }
@@ -249,26 +251,37 @@ impl WindowJoin<'_> {
     fn place(&self, view: usize) -> Result<()> {
         let state = self.view(view);
         let matches = std::mem::take(&mut *lock(&state.matches));
-        *lock(&state.answers) = Some(Arc::new(Answers::new(matches, self.window.len())));
+        let answers = Answers::with_lists(matches, self.window.len(), self.labels.lists(view));
+        // The matches have counted elements. A label has no single row then that could be expired or empty.
+        if let Some(filled) = answers.answered_lists() {
+            let mut found = lock(&state.found);
+            *found = Found { filled, expired: 0, empty: 0, ..*found };
+        }
+        *lock(&state.answers) = Some(Arc::new(answers));
         Ok(())
     }
 
-    /// Gathers, hashes and encodes a feature.
+    /// Gathers, hashes and encodes a feature. A hidden one has no column, and is only gathered if an expression uses it.
     fn gather(&self, view: usize, column: usize) -> Result<()> {
         let state = self.view(view);
         let answers = lock(&state.answers).clone().expect("invariant: features follow when a view is placed");
         let position = column - self.join.spine_columns();
-        let feature = self.join.features.get(position).expect(COLUMN);
+        let feature = self.join.features.get(&position).expect(COLUMN);
         let room = self.room(self.join.worker.plan.views.get(view).expect(VIEW));
-        let (kept, mut output) = (self.inputs.get(&position), self.begin(column, room));
-        answers.gather(feature, &self.buffers, room, &mut |values| {
-            if let Some(kept) = kept {
-                room.take(column_bytes(values))?;
-                lock(kept).push(values.clone());
-            }
-            output.add(values)
-        })?;
-        *self.column(column) = output.finish()?;
+        let kept = self.inputs.get(&position);
+        let mut output = (column < self.columns.len()).then(|| self.begin(column, room));
+        if kept.is_some() || output.is_some() {
+            answers.gather(feature, &self.buffers, room, &mut |values| {
+                if let Some(kept) = kept {
+                    room.take(column_bytes(values))?;
+                    lock(kept).push(values.clone());
+                }
+                output.as_mut().map_or(Ok(()), |output| output.add(values))
+            })?;
+        }
+        if let Some(output) = output {
+            *self.column(column) = output.finish()?;
+        }
         if state.features_left.fetch_sub(1, Ordering::AcqRel) == 1 {
             *lock(&state.answers) = None;
             room.release(state.received.load(Ordering::Relaxed));
@@ -306,6 +319,12 @@ impl WindowJoin<'_> {
                 let values = self.join.spine.read(self.window, &[column])?;
                 let values = values.map(|batch| Ok(batch?.column(0).clone()));
                 Ok(Parts::new(values.collect::<Result<Vec<ArrayRef>>>()?))
+            }
+            OnDemandInput::Time => {
+                let time = self.join.time_column.as_str();
+                let column = self.join.spine.schema().index_of(time)?;
+                let labels = self.join.spine.read(self.window, &[column])?.collect::<Result<Vec<_>>>()?;
+                Ok(Parts::new([OnDemandPlan::times(times_of(&labels, time)?)]))
             }
         }
     }

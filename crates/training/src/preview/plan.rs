@@ -124,6 +124,8 @@ fn all_features(view: &authored::View) -> authored::Selection {
         alias: None,
         keys: BTreeMap::new(),
         key_features: BTreeMap::new(),
+        pool: None,
+        hidden: false,
     }
 }
 

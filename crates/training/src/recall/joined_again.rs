@@ -113,22 +113,9 @@ impl JoinedAgain {
         stored: &mut [StoredValues<'_>],
         mut changed: impl FnMut(usize, usize),
     ) -> Result<()> {
-        for (view, stored) in self.views.iter().zip(stored) {
+        for (view, stored) in self.views.iter().zip(stored).filter(|(view, _)| !view.columns.is_empty()) {
             self.join(&self.after, labels, &view.columns, |first, after| {
-                let part = labels.slice(first, after.num_rows());
-                let mut cells = self.differences(&self.before, &part, &view.columns, after)?;
-                if let Some((pinned, only_late)) = &self.alone {
-                    self.join(only_late, &part, &view.columns, |start, values| {
-                        let found = self.differences(
-                            pinned,
-                            &part.slice(start, values.num_rows()),
-                            &view.columns,
-                            values,
-                        )?;
-                        cells.extend(found.into_iter().map(|(row, feature)| (start + row, feature)));
-                        Ok(())
-                    })?;
-                }
+                let cells = self.late_cells(&labels.slice(first, after.num_rows()), &view.columns, after)?;
                 for (row, feature) in cells {
                     if stored.differs(first + row, feature, &after.column(feature).slice(row, 1))? {
                         changed(first + row, *view.columns.get(feature).expect("invariant: it was wanted"));
@@ -140,7 +127,29 @@ impl JoinedAgain {
         Ok(())
     }
 
-    /// Computes some on-demand values of a window, given by label and position in the output. Calls `changed` with the position of each that
+    /// Returns the on-demand values of a window, by label and position in the output, whose hidden inputs the late rows change. The
+    /// training set does not have these inputs.
+    ///
+    /// # Errors
+    /// A segment is damaged.
+    pub(super) fn with_late_inputs(&self, labels: &RecordBatch) -> Result<BTreeSet<Cell>> {
+        let hidden = self.views.iter().flat_map(|view| &view.hidden).copied();
+        let used: Vec<usize> = hidden.filter(|feature| self.service.computed_from(*feature).next().is_some()).collect();
+        let mut cells = BTreeSet::new();
+        if used.is_empty() {
+            return Ok(cells);
+        }
+        self.join(&self.after, labels, &used, |first, after| {
+            for (row, input) in self.late_cells(&labels.slice(first, after.num_rows()), &used, after)? {
+                let feature = *used.get(input).expect("invariant: it was wanted");
+                cells.extend(self.service.computed_from(feature).map(|column| (first + row, column)));
+            }
+            Ok(())
+        })?;
+        Ok(cells)
+    }
+
+    /// Computes some on-demand values of a window, given by label and position in the output. Calls `changed` with both for each that
     /// differs from the training set. `stored` has all on-demand features.
     ///
     /// # Errors
@@ -150,7 +159,7 @@ impl JoinedAgain {
         labels: &RecordBatch,
         cells: &BTreeSet<Cell>,
         stored: &mut StoredValues<'_>,
-        mut changed: impl FnMut(usize),
+        mut changed: impl FnMut(usize, usize),
     ) -> Result<()> {
         let mut rows: Vec<usize> = cells.iter().map(|(label, _)| *label).collect();
         rows.dedup();
@@ -164,12 +173,25 @@ impl JoinedAgain {
                     if cells.contains(&(*label, *column))
                         && stored.differs(*label, feature, &values.column(feature).slice(row, 1))?
                     {
-                        changed(*column);
+                        changed(*label, *column);
                     }
                 }
             }
             Ok(())
         })
+    }
+
+    /// The cells of some columns that the late rows change. `after` has their values with all rows.
+    fn late_cells(&self, labels: &RecordBatch, columns: &[usize], after: &RecordBatch) -> Result<BTreeSet<Cell>> {
+        let mut cells = self.differences(&self.before, labels, columns, after)?;
+        if let Some((pinned, only_late)) = &self.alone {
+            self.join(only_late, labels, columns, |start, values| {
+                let found = self.differences(pinned, &labels.slice(start, values.num_rows()), columns, values)?;
+                cells.extend(found.into_iter().map(|(row, feature)| (start + row, feature)));
+                Ok(())
+            })?;
+        }
+        Ok(cells)
     }
 
     /// The cells in which a join differs from `values`.

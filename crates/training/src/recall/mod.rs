@@ -6,7 +6,8 @@
 //!
 //! Invariant: a stored feature is named if and only if one of the late rows wins for a label, with another value than the training set has.
 //! So it does not matter whether a load before them had the same value. Rows that were withdrawn in the same period count like late ones,
-//! because another row wins in their place. An on-demand feature is named if one of its inputs is, and its result differs.
+//! because another row wins in their place. An on-demand feature is named if its result differs, and one of its inputs is named, or is
+//! hidden and changed by the late rows.
 //!
 //! The values of a training set follow from its snapshot. They are only read from its files if rows were withdrawn, erased or removed since.
 //! Aggregates, targets and keys from features are compared in another way (`joined_again`). `uncompared` finds what the rows may reach otherwise.
@@ -25,7 +26,7 @@ use std::{
 };
 
 use arrow::array::RecordBatch;
-use lineate_node::{Cancellation, Node, OnDemandInput, ServicePlan, ViewPlan, WantedRows, api::OnProgress};
+use lineate_node::{Cancellation, Node, ServicePlan, ViewPlan, WantedRows, api::OnProgress};
 use lineate_segment::{
     matcher::{SpinePart, Winner, match_runs_in},
     versions::RowOrder,
@@ -231,7 +232,7 @@ async fn pin(
     let concerned =
         plan.views.iter().filter(|plan| plan.with_key_sources().any(|read| corrected(read).is_some()));
     let (views, others): (Vec<ViewPlan>, Vec<ViewPlan>) =
-        concerned.cloned().partition(|plan| plan.events.is_none() && plan.key_features.is_empty());
+        concerned.cloned().partition(|plan| plan.events.is_none() && plan.key_features.is_empty() && plan.hidden.is_empty());
     let mut of_targets = TargetPlan::of_spine(node, &draft.spine)?;
     of_targets.retain(|target| target.plan.views.iter().any(|read| corrected(read).is_some()));
     if views.is_empty() && others.is_empty() && of_targets.is_empty() {
@@ -264,6 +265,7 @@ async fn pin(
         service: plan.service.clone(),
         views,
         output: plan.output.clone(),
+        hidden: plan.hidden.clone(),
         on_demand: plan.on_demand.clone(),
     };
     let clock_corrections = node.time().clock_corrections().recorded_by(dataset.created);
@@ -328,7 +330,10 @@ impl Comparison {
         let mut computed: BTreeSet<Cell> = BTreeSet::new();
         let mut changed = |label: usize, column: usize| {
             *columns.entry(column).or_default() += 1;
-            computed.extend(computed_from(&pinned.plan, column).map(|column| (label, column)));
+            // Later positions are those of targets here, and not of hidden features.
+            if column < pinned.plan.stored_features() {
+                computed.extend(pinned.plan.computed_from(column).map(|column| (label, column)));
+            }
             *is_changed.get_mut(label).expect("invariant: labels are in the window") = true;
         };
         let again = pinned
@@ -368,7 +373,11 @@ impl Comparison {
             }
         }
         if let Some((again, labels)) = &again {
-            let count = |column: usize| *columns.entry(column).or_default() += 1;
+            computed.extend(again.with_late_inputs(labels)?);
+            let count = |label: usize, column: usize| {
+                *columns.entry(column).or_default() += 1;
+                *is_changed.get_mut(label).expect("invariant: labels are in the window") = true;
+            };
             again.compare_on_demand(labels, &computed, &mut stored.on_demand, count)?;
         }
         Ok(is_changed.iter().filter(|is_changed| **is_changed).count() as u64)
@@ -404,11 +413,4 @@ impl Comparison {
         answers.sort_unstable_by_key(|answer| answer.label);
         answers
     }
-}
-
-/// The columns of the on-demand features that use a stored feature.
-fn computed_from(plan: &ServicePlan, feature: usize) -> impl Iterator<Item = usize> {
-    let columns = plan.on_demand.iter().flat_map(|on_demand| &on_demand.columns).enumerate();
-    let using = columns.filter(move |(_, column)| column.inputs.contains(&OnDemandInput::Feature(feature)));
-    using.map(|(position, _)| plan.stored_features() + position)
 }

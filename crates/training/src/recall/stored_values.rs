@@ -53,7 +53,11 @@ impl<'a> StoredValues<'a> {
         service: &'a ServicePlan,
         view: &ViewPlan,
     ) -> Self {
-        Self::new(node, dataset, service, view.features.fields().clone(), view.columns.clone())
+        let features: Fields = match view.pooling {
+            None => view.features.fields().clone(),
+            Some(_) => view.columns.iter().filter_map(|column| service.field(*column)).cloned().collect(),
+        };
+        Self::new(node, dataset, service, features, view.columns.clone())
     }
 
     pub(super) fn on_demand(node: &'a Node, dataset: &'a DatasetState, service: &'a ServicePlan) -> Self {

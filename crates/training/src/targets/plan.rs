@@ -126,6 +126,8 @@ impl TargetPlan {
             alias: view.name.clone(),
             feature: draft.feature.clone(),
             keys: keys.collect(),
+            hidden: None,
+            pooling: None,
         };
         let service = ServiceDefinition {
             project: view.project.clone(),

@@ -102,8 +102,8 @@ impl<'a> Definitions<'a> {
 
     /// The features of a service that are not ignored.
     fn columns(&self, service: &ServiceDefinition) -> Vec<String> {
-        let stored = service.features.iter().map(|feature| format!("{}__{}", feature.alias, feature.feature));
-        let computed = service.on_demand_features().iter().map(|feature| feature.name.to_string());
+        let stored = service.returned_features().map(|feature| feature.column());
+        let computed = service.returned_on_demand().map(|feature| feature.name.to_string());
         stored.chain(computed).filter(|column| !is_ignored(self.ignore, column)).collect()
     }
 
@@ -113,7 +113,7 @@ impl<'a> Definitions<'a> {
         for column in self.columns(service) {
             let (sources, mut texts) = self.sources(service, &column);
             texts.extend(sources.into_iter().map(|source| self.signature(source)));
-            if corrected.iter().any(|name| name.as_str() == column) {
+            if service.computed_with(&column).iter().any(|feature| corrected.contains(&feature.name)) {
                 texts.insert(format!("revision {}", service.revision));
             }
             all.insert(column, texts);
@@ -125,12 +125,12 @@ impl<'a> Definitions<'a> {
     fn sources(&self, service: &'a ServiceDefinition, column: &str) -> (Vec<Source<'a>>, BTreeSet<String>) {
         let catalog = self.reviewer.catalog;
         let (mut unvisited, mut texts) = (Vec::new(), BTreeSet::new());
-        let computed = service.on_demand_features().iter().find(|feature| feature.name.as_str() == column);
-        texts.extend(
-            computed.map(|own| format!("{:?} {}", select_list::tokens(&own.expression), own.data_type)),
-        );
-        let inputs: Vec<&str> =
-            computed.map_or_else(|| vec![column], |own| own.inputs.iter().map(String::as_str).collect());
+        let computed = service.computed_with(column);
+        for own in &computed {
+            texts.insert(format!("{} {:?} {}", own.name, select_list::tokens(&own.expression), own.data_type));
+        }
+        let inputs = computed.iter().flat_map(|own| &own.inputs).map(String::as_str);
+        let inputs: Vec<&str> = inputs.chain([column]).collect();
         let is_input = |alias: &Name, feature: &Name| {
             let mut rests =
                 inputs.iter().filter_map(|input| input.strip_prefix(alias.as_str())?.strip_prefix("__"));
@@ -142,7 +142,7 @@ impl<'a> Definitions<'a> {
             });
             for (used, name) in key_features.chain([(feature, &feature.feature)]) {
                 let Some(view) = catalog.view_by_id(used.view) else { continue };
-                texts.insert(format!("{} {}/{} {:?}", used.alias, view.project, view.name, used.keys));
+                texts.insert(format!("{} {}/{} {:?} {:?}", used.alias, view.project, view.name, used.keys, used.pooling));
                 unvisited.push(Source { view, column: name.as_str(), is_aggregated: false });
             }
         }

@@ -72,7 +72,7 @@ impl Log {
         let has_past_lookups = !log.lookup_times(|_| false).is_empty();
         let has_column = |service: &ServiceDefinition, name: &Name| {
             service.request_columns().iter().any(|column| column.name == *name)
-                || service.on_demand_features().iter().any(|feature| feature.name == *name)
+                || service.returned_on_demand().any(|feature| feature.name == *name)
         };
         let past = log.lookup_times(|name| catalog.every_service().any(|service| has_column(service, name)));
         let past: Vec<&str> = past.into_iter().map(Name::as_str).collect();

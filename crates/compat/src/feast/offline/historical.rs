@@ -175,6 +175,8 @@ fn service_of(
             key_features: BTreeMap::new(),
             alias: None,
             keys: BTreeMap::new(),
+            pool: None,
+            hidden: false,
         });
         if views.iter().all(|known| known.id != view.id) {
             views.push(view.clone());

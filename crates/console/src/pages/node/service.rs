@@ -137,10 +137,12 @@ fn features(subject: &Subject, service: &Service) -> Section {
                 Cell::code(expression),
             ),
         };
-        vec![name, Cell::code(&feature.r#type), from, Cell::code(&feature.key_columns.join(", "))]
+        let name = if service.hidden.contains(feature) { name.below("hidden") } else { name };
+        let pool = if feature.pool.is_empty() { String::new() } else { format!(" ({})", feature.pool) };
+        vec![name, Cell::code(&feature.r#type), from, Cell::code(&(feature.key_columns.join(", ") + &pool))]
     };
     let table = Table::new(&["Column", "Type", "From", "By"])
-        .at_most(service.features.len())
-        .rows(service.features.iter().map(row));
+        .at_most(service.features.len() + service.hidden.len())
+        .rows(service.features.iter().chain(&service.hidden).map(row));
     Section::new("Features", table).beside(Cell::number(service.features.len() as u64))
 }

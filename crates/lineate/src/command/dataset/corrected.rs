@@ -7,7 +7,7 @@ use lineate_client::{
     v1::{View, definition::Definition, service::Feature},
 };
 use lineate_evidence::certificate::Obstacle;
-use lineate_types::{DataType, Name, Revision};
+use lineate_types::{DataType, Name, OnDemandFeature, Revision};
 
 use crate::error::Error;
 
@@ -41,7 +41,9 @@ pub(super) async fn columns(
     let described = client.describe(&format!("service:{project}/{service}")).await?.definition;
     let Some(Definition::Service(service)) = described else { return Ok(Vec::new()) };
     check_known(&format!("service {}", service.name), service.revision)?;
-    let stored = || service.features.iter().filter(|feature| feature.expression.is_empty());
+    // Hidden features are first, and each precedes those that use it.
+    let all = || service.hidden.iter().chain(&service.features);
+    let stored = || all().filter(|feature| feature.expression.is_empty());
     let views: BTreeMap<&str, &str> =
         stored().map(|feature| (feature.alias.as_str(), feature.view.as_str())).collect();
     // As a key from a feature is written: `alias.feature`.
@@ -56,8 +58,9 @@ pub(super) async fn columns(
         }
     }
     let sent = service.request.iter().map(|column| (&column.name, column.r#type.as_str()));
-    let inputs = typed(sent.chain(stored().map(|feature| (&feature.column, feature.r#type.as_str()))));
-    let may_differ = |feature: &&Feature| match feature.expression.as_str() {
+    let mut inputs = typed(sent.chain(all().map(|feature| (&feature.column, feature.r#type.as_str()))));
+    inputs.push((OnDemandFeature::AS_OF.to_owned(), DataType::Timestamp));
+    let may_differ = |feature: &Feature| match feature.expression.as_str() {
         "" => {
             aggregates.contains(&format!("{}.{}", feature.alias, feature.feature))
                 || feature.key_columns.iter().any(|key| aggregates.contains(key))
@@ -67,7 +70,19 @@ pub(super) async fn columns(
                 && is_affected(expression, &inputs, Origin::OnDemand(&feature.column), counts)
         }
     };
-    Ok(service.features.iter().filter(may_differ).map(|feature| feature.column.clone()).collect())
+    // The training set lacks hidden features, so the checker computes them for the expressions that use them.
+    let (mut hidden, mut columns): (Vec<&str>, Vec<String>) = Default::default();
+    for (position, feature) in all().enumerate() {
+        let text = feature.expression.to_lowercase();
+        let mut words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+        if words.any(|word| hidden.contains(&word)) || may_differ(feature) {
+            match position < service.hidden.len() {
+                true => hidden.push(&feature.column),
+                false => columns.push(feature.column.clone()),
+            }
+        }
+    }
+    Ok(columns)
 }
 
 /// Describes a view version.

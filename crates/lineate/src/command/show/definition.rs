@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use lineate_client::v1::{
     Annotations, CatalogListing, Column, Definition, Entity, Service, View,
     definition::Definition as Kind,
+    service::Feature,
     view::{Aggregate, Identity, Source},
 };
 use lineate_types::DurationUs;
@@ -211,15 +212,17 @@ fn show_service(page: &mut Page, service: &Service) {
     warn(page, service.revision_warning.as_deref());
     page.gap();
     let mut table = described_table(&["COLUMN", "TYPE", "FROM", "BY", "DESCRIPTION"], said);
-    for feature in &service.features {
+    let hidden = service.hidden.iter().map(|feature| (feature, " (hidden)"));
+    for (feature, mark) in service.features.iter().map(|feature| (feature, "")).chain(hidden) {
+        let pool = if feature.pool.is_empty() { String::new() } else { format!(" ({})", feature.pool) };
         table.row([
-            feature.column.clone(),
+            format!("{}{mark}", feature.column),
             feature.r#type.clone(),
             match feature.expression.as_str() {
                 "" => format!("{}.{}", feature.view, feature.feature),
                 expression => expression.to_owned(),
             },
-            feature.key_columns.join(", "),
+            feature.key_columns.join(", ") + &pool,
             description(said, &feature.column).to_owned(),
         ]);
     }
@@ -356,22 +359,21 @@ fn aggregate_document(aggregate: &Aggregate) -> Value {
 
 fn service_document(service: &Service) -> Value {
     let said = service.annotations.as_ref();
-    let features: Vec<Value> = service
-        .features
-        .iter()
-        .map(|feature| {
-            json!({
-                "column": feature.column,
-                "type": feature.r#type,
-                "view": feature.view,
-                "alias": feature.alias,
-                "feature": feature.feature,
-                "key_columns": feature.key_columns,
-                "expression": number::text_or_null(&feature.expression),
-                "description": number::text_or_null(description(said, &feature.column)),
-            })
+    let feature_document = |feature: &Feature| {
+        json!({
+            "column": feature.column,
+            "type": feature.r#type,
+            "view": feature.view,
+            "alias": feature.alias,
+            "feature": feature.feature,
+            "key_columns": feature.key_columns,
+            "pool": number::text_or_null(&feature.pool),
+            "expression": number::text_or_null(&feature.expression),
+            "description": number::text_or_null(description(said, &feature.column)),
         })
-        .collect();
+    };
+    let features: Vec<Value> = service.features.iter().map(feature_document).collect();
+    let hidden: Vec<Value> = service.hidden.iter().map(feature_document).collect();
     let request = service.request.iter().map(|column| {
         let description = number::text_or_null(description(said, &column.name));
         json!({"name": column.name, "type": column.r#type, "description": description})
@@ -383,6 +385,7 @@ fn service_document(service: &Service) -> Value {
         "version": service.version,
         "keys": column_documents(&service.keys),
         "request": request.collect::<Vec<_>>(),
+        "hidden": hidden,
         "features": features,
         "record": service.record,
         "retired": service.retired,

@@ -419,15 +419,17 @@ fn view_facts(view: &ViewDefinition) -> Facts {
 }
 
 fn service_facts(service: &ServiceDefinition, of_view: impl Fn(lineate_types::ViewId) -> String) -> Facts {
+    let kind = |is_hidden: bool| if is_hidden { "hidden feature" } else { "feature" };
     let feature = |feature: &lineate_types::ServiceFeature| {
         let keys = feature.keys.iter().map(|key| format!("{}={key}", key.key));
         let keys = keys.collect::<Vec<_>>().join(" ");
-        let name = format!("{}__{}", feature.alias, feature.feature);
-        (("feature", name), format!("{} {keys}", of_view(feature.view)).trim().to_owned())
+        let pool = feature.pooling.map_or(String::new(), |pooling| format!(" pool={}", pooling.as_str()));
+        let read = format!("{} {keys}{pool}", of_view(feature.view));
+        ((kind(feature.is_hidden()), feature.column()), read.trim().to_owned())
     };
     let on_demand = service.on_demand_features().iter();
     let on_demand =
-        on_demand.map(|feature| (("feature", feature.name.to_string()), feature.expression.clone()));
+        on_demand.map(|feature| ((kind(feature.is_hidden()), feature.name.to_string()), feature.expression.clone()));
     let request = service.request_columns().iter();
     let request = request.map(|column| (("request", column.name.to_string()), column.data_type.to_string()));
     service.features.iter().map(feature).chain(on_demand).chain(request).collect()

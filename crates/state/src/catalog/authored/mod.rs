@@ -11,7 +11,7 @@ mod watches;
 
 use std::{collections::BTreeMap, fmt};
 
-use lineate_types::{FileOptions, KeyFeature, KnownAfter, Name};
+use lineate_types::{FileOptions, KeyFeature, KnownAfter, Name, Pooling};
 use serde::{
     Deserialize, Deserializer,
     de::{MapAccess, Visitor, value::MapAccessDeserializer},
@@ -243,8 +243,12 @@ pub struct OnDemandFeature {
     /// The name of its column.
     #[cfg_attr(test, schemars(with = "schema::Name"))]
     pub name: Name,
-    /// An expression in SQL over the columns of `request` and the other features, such as `amount / customer__average`.
+    /// An expression in SQL, such as `amount / customer__average`. It can use the stored features, the keys, the columns of `request`,
+    /// earlier on-demand features, and `as_of()`, which is the time of the label or the lookup.
     pub expression: String,
+    /// Whether it is only for later on-demand features, and is not returned.
+    #[serde(default)]
+    pub hidden: bool,
     /// A description for people.
     pub description: Option<String>,
 }
@@ -265,6 +269,10 @@ pub struct Selection {
     pub keys: BTreeMap<Name, Name>,
     /// The keys whose values are features of another view of the service.
     pub key_features: BTreeMap<Name, KeyFeature>,
+    /// How the values for a list of keys become one. `None` returns them as a list.
+    pub pool: Option<Pooling>,
+    /// Whether the features are read, but not returned.
+    pub hidden: bool,
 }
 
 /// Features of one view in a service.
@@ -286,10 +294,17 @@ struct SelectionMap {
     #[cfg_attr(test, schemars(with = "Option<schema::Name>"))]
     alias: Option<Name>,
     /// Where each key comes from: a column of the request, as in `{customer_id: friend_id}`, or a feature of another view of the service,
-    /// as in `{merchant_id: cards.home_merchant}`. Default: the column with the name of the key.
+    /// as in `{merchant_id: cards.home_merchant}`. If that feature is a list, each element is looked up. Default: the column with the
+    /// name of the key.
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "BTreeMap<String, String>"))]
     keys: BTreeMap<Name, String>,
+    /// For a list of keys: `avg` returns the average of numbers, or of each component of vectors. Default: a list of all values.
+    #[cfg_attr(test, schemars(example = &"avg"))]
+    pool: Option<String>,
+    /// Whether the features are only for keys and on-demand features, and are not returned.
+    #[serde(default)]
+    hidden: bool,
 }
 
 impl<'de> Deserialize<'de> for Selection {
@@ -305,8 +320,8 @@ impl<'de> Visitor<'de> for SelectionVisitor {
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(
-            "`view.feature`, `view.*`, or a map with `view` and optionally `features` or `exclude`, `as` and \
-             `keys`",
+            "`view.feature`, `view.*`, or a map with `view` and optionally `features` or `exclude`, `as`, \
+             `keys`, `pool` and `hidden`",
         )
     }
 
@@ -327,17 +342,27 @@ impl<'de> Visitor<'de> for SelectionVisitor {
             alias: None,
             keys: BTreeMap::new(),
             key_features: BTreeMap::new(),
+            pool: None,
+            hidden: false,
         })
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Selection, A::Error> {
-        let SelectionMap { view, features, exclude, alias, keys } =
+        let SelectionMap { view, features, exclude, alias, keys, pool, hidden } =
             SelectionMap::deserialize(MapAccessDeserializer::new(map))?;
         if features.is_some() && !exclude.is_empty() {
             return Err(serde::de::Error::custom(
                 "`exclude` leaves features out of all of them; remove it, or remove `features`",
             ));
         }
+        let pool = match pool.as_deref() {
+            None => None,
+            Some("avg") => Some(Pooling::Avg),
+            Some(other) => {
+                let why = format!("`{other}` is not a pool; write `pool: avg`, or leave it out to get a list");
+                return Err(serde::de::Error::custom(why));
+            }
+        };
         let name = |text: &str| Name::new(text).map_err(serde::de::Error::custom);
         let (mut columns, mut key_features) = (BTreeMap::new(), BTreeMap::new());
         for (key, source) in keys {
@@ -347,6 +372,6 @@ impl<'de> Visitor<'de> for SelectionVisitor {
                 columns.insert(key, name(&source)?);
             }
         }
-        Ok(Selection { view, features, exclude, alias, keys: columns, key_features })
+        Ok(Selection { view, features, exclude, alias, keys: columns, key_features, pool, hidden })
     }
 }

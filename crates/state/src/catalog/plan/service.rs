@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_types::{
-    DataType, KeyFeature, KeyMapping, KeyType, Name, NodeKind, ServiceDefinition, ServiceFeature,
+    DataType, KeyFeature, KeyMapping, KeyType, Name, NodeKind, Pooling, ServiceDefinition, ServiceFeature,
     VersionedName, ViewDefinition, limits,
 };
 
@@ -22,7 +22,13 @@ impl Planner<'_> {
         }
         check_columns(&features)?;
         self.check_key_columns(&features)?;
-        self.check_key_features(&features)?;
+        let listed = self.check_key_features(&features)?;
+        for feature in &mut features {
+            feature.pooling = self.pooling(feature, listed.contains(&feature.alias))?;
+        }
+        if features.iter().all(ServiceFeature::is_hidden) && authored.on_demand.iter().all(|one| one.hidden) {
+            return Err(Error::Invalid("all its features are hidden; a service must return at least one".into()));
+        }
         let predecessor = self.catalog.service_versions(&self.project, &authored.name).pop();
         let revision = self.revising.after(predecessor.map(|service| service.revision));
         let check = |text: &str, columns: &[(String, DataType)]| self.engine.check(revision, text, columns);
@@ -58,6 +64,7 @@ impl Planner<'_> {
         let mut details = vec![self.describe(&service)];
         details.extend(key_features(&service));
         details.extend(on_demand::describe(&service));
+        details.extend(hidden(&service));
         if let (ChangeKind::Changed, Some(present)) = (kind, &present) {
             details.extend(service_change::differences(&self.catalog, present, &service));
             let changed = answers::changed(self.reviewer(), present, &service);
@@ -134,6 +141,8 @@ impl Planner<'_> {
                 alias: alias.clone(),
                 feature,
                 keys: keys.clone(),
+                hidden: selection.hidden.then_some(true),
+                pooling: selection.pool,
             });
         }
         Ok(())
@@ -159,28 +168,62 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Checks that each key that comes from a feature names one of its type, in a view whose keys callers send.
-    fn check_key_features(&self, features: &[ServiceFeature]) -> Result<(), Error> {
+    /// Checks that each key that comes from a feature names one of its type or a list of that, in a view whose keys callers send. Returns
+    /// the aliases with such a list.
+    fn check_key_features(&self, features: &[ServiceFeature]) -> Result<BTreeSet<Name>, Error> {
         let aliases: BTreeMap<&Name, &ServiceFeature> =
             features.iter().map(|feature| (&feature.alias, feature)).collect();
+        let mut listed = BTreeSet::new();
         for feature in aliases.values() {
             let keys = self.catalog.view_by_id(feature.view).map_or(&[][..], |view| &view.keys);
             for (mapping, key) in feature.keys.iter().zip(keys) {
                 let Some(from) = &mapping.from else { continue };
-                let checked = self.check_key_feature(from, key.key_type, &aliases);
-                checked
-                    .map_err(|error| error.within(&format!("key `{}` of `{}`", key.name, feature.alias)))?;
+                let within = |error: Error| error.within(&format!("key `{}` of `{}`", key.name, feature.alias));
+                let is_list = self.check_key_feature(from, key.key_type, &aliases).map_err(within)?;
+                if is_list && !listed.insert(feature.alias.clone()) {
+                    let why = "another key comes from a list, too, and only one may; let callers send one of them";
+                    return Err(within(Error::Invalid(why.to_owned())));
+                }
             }
         }
-        Ok(())
+        Ok(listed)
     }
 
+    /// What a feature returns for a list of keys, if it has one.
+    fn pooling(&self, feature: &ServiceFeature, has_list: bool) -> Result<Option<Pooling>, Error> {
+        let ServiceFeature { alias, feature: name, .. } = feature;
+        let pooling = match feature.pooling {
+            None if !has_list => return Ok(None),
+            Some(_) if !has_list => {
+                return Err(Error::Invalid(format!(
+                    "`{alias}` has `pool`, but none of its keys comes from a list; remove `pool`, or name a list in `keys`, such as a `last_k`"
+                )));
+            }
+            named => named.unwrap_or(Pooling::List),
+        };
+        let view = self.catalog.view_by_id(feature.view).ok_or_else(|| Error::no_view(feature.view))?;
+        let (_, stored) = view.feature(name.as_str()).ok_or_else(|| unknown_feature(view, name))?;
+        let result = pooling.result_type(&stored.data_type).ok_or_else(|| {
+            Error::Invalid(format!(
+                "`{alias}.{name}` has type {}, but `pool: avg` is for int32, int64, floats, vectors and lists of these numbers; \
+                 choose such features with `features`, or remove `pool`",
+                stored.data_type
+            ))
+        })?;
+        // Logs of predictions define a column with the text of the type.
+        match result.to_string().parse::<DataType>() {
+            Ok(_) => Ok(Some(pooling)),
+            Err(cause) => Err(Error::Invalid(format!("`{alias}.{name}` cannot be returned as a list: {cause}; leave it out"))),
+        }
+    }
+
+    /// Returns whether the feature is a list of keys.
     fn check_key_feature(
         &self,
         from: &KeyFeature,
         key_type: KeyType,
         aliases: &BTreeMap<&Name, &ServiceFeature>,
-    ) -> Result<(), Error> {
+    ) -> Result<bool, Error> {
         let KeyFeature { alias, feature } = from;
         let Some(source) = aliases.get(alias) else {
             let known: Vec<&str> = aliases.keys().map(|alias| alias.as_str()).collect();
@@ -196,11 +239,15 @@ impl Planner<'_> {
         }
         let view = self.catalog.view_by_id(source.view).ok_or_else(|| Error::no_view(source.view))?;
         let (_, found) = view.feature(feature.as_str()).ok_or_else(|| unknown_feature(view, feature))?;
-        match found.data_type == key_type.data_type() {
-            true => Ok(()),
+        let (element, is_list) = match &found.data_type {
+            DataType::List(element) => (&**element, true),
+            single => (single, false),
+        };
+        match *element == key_type.data_type() {
+            true => Ok(is_list),
             false => Err(Error::Invalid(format!(
-                "it has type {key_type}, but `{alias}.{feature}` has {}; give both the same type",
-                found.data_type
+                "it has type {key_type}, but {}`{alias}.{feature}` has {element}; give both the same type",
+                if is_list { "each element of " } else { "" }
             ))),
         }
     }
@@ -221,10 +268,22 @@ impl Planner<'_> {
 
 /// Describes the keys that come from features, a line each.
 fn key_features(service: &ServiceDefinition) -> BTreeSet<String> {
-    let keys =
-        service.features.iter().flat_map(|feature| feature.keys.iter().map(move |key| (&feature.alias, key)));
-    let keys = keys.filter(|(_, key)| key.from.is_some());
-    keys.map(|(alias, key)| format!("{alias} takes its key {} from {key}", key.key)).collect()
+    let mut lines = BTreeSet::new();
+    for ServiceFeature { alias, keys, pooling, .. } in &service.features {
+        let keys = keys.iter().filter(|key| key.from.is_some());
+        let lines_of_keys = keys.map(|key| format!("{alias} takes its key {} from {key}", key.key));
+        lines.extend(lines_of_keys);
+        lines.extend(pooling.map(|pooling| format!("{alias} takes the {} of all elements", pooling.as_str())));
+    }
+    lines
+}
+
+/// Names the hidden features, if there are any.
+fn hidden(service: &ServiceDefinition) -> Option<String> {
+    let stored = service.features.iter().filter(|feature| feature.is_hidden()).map(ServiceFeature::column);
+    let computed = service.on_demand_features().iter().filter(|feature| feature.is_hidden());
+    let names: Vec<String> = stored.chain(computed.map(|feature| feature.name.to_string())).collect();
+    (!names.is_empty()).then(|| format!("does not return {}", names.join(", ")))
 }
 
 fn check_columns(features: &[ServiceFeature]) -> Result<(), Error> {
@@ -241,6 +300,12 @@ fn check_columns(features: &[ServiceFeature]) -> Result<(), Error> {
             )));
         }
         let first = aliases.entry(&feature.alias).or_insert(feature);
+        if first.pooling != feature.pooling {
+            return Err(Error::Invalid(format!(
+                "`{}` occurs with and without `pool`; rename one of them with `as`",
+                feature.alias
+            )));
+        }
         if (first.view, &first.keys) != (feature.view, &feature.keys) {
             return Err(Error::Invalid(format!(
                 "`{}` stands for two view versions or key mappings; rename one of them with `as`",

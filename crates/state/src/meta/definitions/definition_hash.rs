@@ -110,6 +110,11 @@ struct ServiceFeatureForm<'a> {
     feature: &'a Name,
     #[n(4)]
     keys: &'a [lineate_types::KeyMapping],
+    /// This and the next field are absent in the form if the feature has neither.
+    #[n(5)]
+    hidden: Option<bool>,
+    #[n(6)]
+    pooling: Option<lineate_types::Pooling>,
 }
 
 /// The definition hash of a view version.
@@ -174,6 +179,8 @@ pub(in crate::meta) fn form_of_service(catalog: &Catalog, service: &ServiceDefin
             alias: &feature.alias,
             feature: &feature.feature,
             keys: &feature.keys,
+            hidden: feature.hidden,
+            pooling: feature.pooling,
         }
     });
     let form = ServiceForm {

@@ -12,7 +12,7 @@ use super::{
 };
 
 /// One row for each feature of each version of a service. Owner, description and tags are those of the service.
-/// Only a feature that the service computes has a description of its own there.
+/// Only a feature that the service computes has a description of its own there. A hidden feature has no column.
 pub(super) const SERVICES: SystemTable = SystemTable {
     name: "services",
     columns: &[
@@ -36,12 +36,12 @@ pub(super) const SERVICES: SystemTable = SystemTable {
             let said = node.definitions().annotations(NodeKind::Service, &service.project, &service.name);
             let annotations = row![said.owner.as_deref(), said.description.as_deref(), tags(&said)];
             let feature_row = |feature: &ServiceFeature| {
-                let view = session.catalog.view_by_id(feature.view);
+                let (view, column) = (session.catalog.view_by_id(feature.view), feature.column());
                 row![
                     &service.project,
                     &service.name,
                     service.version,
-                    format!("{}__{}", feature.alias, feature.feature),
+                    (!feature.is_hidden()).then_some(column.as_str()),
                     view.map(|view| &view.name),
                     view.map(|view| view.version),
                     &feature.feature,
@@ -53,10 +53,10 @@ pub(super) const SERVICES: SystemTable = SystemTable {
                     &service.project,
                     &service.name,
                     service.version,
-                    &feature.name,
+                    (!feature.is_hidden()).then_some(&feature.name),
                     Value::Null,
                     Value::Null,
-                    Value::Null,
+                    feature.is_hidden().then_some(&feature.name),
                     feature.expression.as_str(),
                 ]
             };
