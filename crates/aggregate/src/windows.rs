@@ -170,9 +170,14 @@ impl Windows {
 }
 
 impl TieBreakers {
+    /// Returns their columns, given one for each of [`Windows::inputs`].
+    pub(crate) fn columns(self, inputs: &[ArrayRef]) -> &[ArrayRef] {
+        inputs.split_at(inputs.len() - self.inputs).1
+    }
+
     /// Returns the bytes by which each row is compared, given a column for each of [`Windows::inputs`].
     pub(crate) fn keys(self, inputs: &[ArrayRef]) -> Result<Option<Rows>> {
-        let (_, columns) = inputs.split_at(inputs.len() - self.inputs);
+        let columns = self.columns(inputs);
         let keys = (!columns.is_empty()).then(|| sort_keys(columns));
         keys.transpose().map_err(|cause| Error::Mismatch(cause.to_string()))
     }

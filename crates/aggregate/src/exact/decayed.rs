@@ -13,12 +13,14 @@ use crate::Scalar;
 /// The half-lives in an era.
 const ERA: i64 = AggregateFunction::HALF_LIVES;
 /// Any sum times two to this power rounds to zero.
-const VANISHING: i64 = -10_000;
+pub(super) const VANISHING: i64 = -10_000;
+/// If the exponent of a term exceeds that of its sum by so much, the sum makes room.
+const CROWDED: i32 = 48;
 
 /// How the values of an input decay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Decay {
-    half_life_us: i64,
+    pub(super) half_life_us: i64,
     /// Whether each value is taken as 1.
     pub(crate) is_count: bool,
 }
@@ -48,13 +50,7 @@ impl Decay {
     #[inline]
     pub(crate) fn term(self, value: f64, time: i64) -> Term {
         let (half_lives, fraction) = self.split(time);
-        let number = match Number::of_float(value * exp2(fraction)) {
-            Number::Finite { whole, exponent } => {
-                Number::Finite { whole, exponent: exponent + half_lives.rem_euclid(ERA) as i32 }
-            }
-            other => other,
-        };
-        Term { number, is_odd: half_lives.div_euclid(ERA) & 1 != 0 }
+        Term::of(value * exp2(fraction), half_lives)
     }
 
     /// The whole half-lives up to a time, and the fraction of the next.
@@ -65,10 +61,29 @@ impl Decay {
     }
 }
 
+impl Term {
+    /// `product * 2^half_lives`.
+    #[inline]
+    pub(super) fn of(product: f64, half_lives: i64) -> Self {
+        let number = Number::of_float(product).doubled(half_lives.rem_euclid(ERA) as i32);
+        Self { number, is_odd: half_lives.div_euclid(ERA) & 1 != 0 }
+    }
+}
+
 impl DecayedSum {
     #[inline]
     pub(crate) fn add_term(&mut self, term: Term) {
-        self.sum_of(term).add(term.number);
+        let sum = self.sum_of(term);
+        // Terms grow with time, and those that have left a sliding window leave zeros. With these, it would overflow into slow digits.
+        if let Number::Finite { exponent, .. } = term.number
+            && exponent - sum.finite.exponent >= CROWDED
+            && sum.finite.whole != 0
+        {
+            let zeros = sum.finite.whole.trailing_zeros();
+            sum.finite.whole >>= zeros;
+            sum.finite.exponent += zeros as i32;
+        }
+        sum.add(term.number);
     }
 
     /// Removes a term that was added.

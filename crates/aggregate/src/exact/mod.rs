@@ -8,8 +8,10 @@ mod running;
 mod scaled;
 mod squares;
 mod sum;
+mod weights;
 
 pub(crate) use decayed::{Decay, DecayedSum, Term};
 pub(crate) use running::RunningTotals;
 pub(crate) use squares::Squares;
 pub(crate) use sum::{Number, Sum};
+pub(crate) use weights::Weights;

@@ -48,6 +48,15 @@ impl Number {
             }
         }
     }
+
+    /// Returns `self * 2^times`.
+    #[inline]
+    pub(super) fn doubled(self, times: i32) -> Self {
+        match self {
+            Self::Finite { whole, exponent } => Self::Finite { whole, exponent: exponent + times },
+            other => other,
+        }
+    }
 }
 
 impl Sum {

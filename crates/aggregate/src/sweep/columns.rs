@@ -5,7 +5,6 @@ use std::hash::Hash;
 use arrow::{
     array::{Array, ArrayRef},
     buffer::{NullBuffer, ScalarBuffer},
-    row::Rows,
 };
 use foldhash::HashMap;
 use lineate_segment::{schema::arrow_type, versions::EventIds};
@@ -16,6 +15,7 @@ use lineate_types::{
     DataType,
 };
 
+use super::versions::TieOrder;
 use crate::{
     Error, Result, Windows,
     category::{Category, counted_values},
@@ -29,7 +29,7 @@ use crate::{
 pub struct EventColumns {
     pub(super) inputs: Vec<InputColumn>,
     pub(super) ids: Option<EventIds>,
-    pub(super) tie_breakers: Option<Rows>,
+    pub(super) tie_breakers: Option<TieOrder>,
 }
 
 /// The values of an input. A form is only present if a function needs it.
@@ -68,7 +68,7 @@ impl EventColumns {
                 "the columns of events do not have the types of the inputs".to_owned(),
             ));
         }
-        let tie_breakers = windows.tie_breakers().keys(inputs)?;
+        let tie_breakers = TieOrder::of(windows.tie_breakers().columns(inputs))?;
         let ids = ids.map(EventIds::of).transpose().map_err(|cause| Error::Mismatch(cause.to_string()))?;
         let inputs =
             windows.aggregated_inputs().iter().zip(inputs).enumerate().map(|(position, (input, column))| {

@@ -107,7 +107,7 @@ impl InputSweep {
     /// Appends the results for the labels whose windows were placed.
     pub(super) fn answer(&mut self, column: &InputColumn, labels: &[i64], buffers: &mut Buffers) {
         if let Some(decay) = self.treatment.decay {
-            buffers.gather_terms(decay, column);
+            buffers.prepare_decay(decay, column, labels);
             return self.each(|aggregates, windows| aggregates.decayed(windows, decay, labels, buffers));
         }
         self.each(Aggregates::count);
@@ -233,10 +233,7 @@ impl Aggregates {
 
     /// Computes decayed sums or counts. All aggregates are the same one then.
     fn decayed(&mut self, windows: &LabelWindows, decay: Decay, labels: &[i64], buffers: &mut Buffers) {
-        let mut labels = labels.iter().copied();
-        buffers.decayed_sums(windows, |sum| {
-            let label = labels.next().expect("invariant: each window has a label");
-            let result = sum.result(decay, label, windows.window.end(label));
+        buffers.decayed_results(decay, labels, windows, |result| {
             self.outputs.iter_mut().for_each(|output| output.results.push(result));
         });
     }

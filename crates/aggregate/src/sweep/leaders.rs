@@ -3,7 +3,11 @@
 //! Scores change with each event, but a heap only follows them when a label asks. So an event costs a constant time, and a label a
 //! logarithm for each value that has changed and each that it returns.
 
-use std::collections::{BinaryHeap, VecDeque};
+use std::{
+    collections::{BinaryHeap, VecDeque},
+    mem,
+    ops::Range,
+};
 
 use super::accumulators::Accumulator;
 
@@ -45,6 +49,16 @@ pub(super) struct LatestValues {
     events: Vec<VecDeque<u32>>,
 }
 
+/// Finds the latest values if events only enter a window at its end. They are then among the new events and the list of the label before.
+#[derive(Debug, Default)]
+pub(super) struct LatestOnTime {
+    /// For each number, whether the list that is being made has it.
+    is_listed: Vec<bool>,
+    /// The position of the latest event of each value, with its number. The latest is first.
+    list: Vec<(usize, u32)>,
+    earlier: Vec<(usize, u32)>,
+}
+
 impl Leader {
     #[inline]
     fn new(number: u32, score: u32) -> Self {
@@ -74,17 +88,16 @@ impl Leaders {
 
     /// Returns the `k` greatest values that have a score, from the greatest.
     pub(super) fn first(&mut self, k: usize) -> &[Leader] {
+        if self.heap.len() <= 2 * (k + self.changed.len()) {
+            self.sort();
+            let scored = self.heap.iter().take(k).take_while(|leader| leader.score() > 0).count();
+            return self.heap.split_at(scored).0;
+        }
         while let Some(number) = self.changed.pop() {
             self.follow(number);
         }
         let Self { heap, frontier, first, .. } = self;
         first.clear();
-        if heap.len() <= 2 * k {
-            first.extend(heap.iter().filter(|leader| leader.score() > 0));
-            first.sort_unstable_by(|a, b| b.cmp(a));
-            first.truncate(k);
-            return first;
-        }
         let candidate = |place: usize| Some((*heap.get(place).filter(|leader| leader.score() > 0)?, place));
         frontier.clear();
         let mut next = candidate(0);
@@ -107,6 +120,24 @@ impl Leaders {
             self.changed.push(number);
         }
         &mut value.score
+    }
+
+    /// Follows all changes by sorting the heap, which is faster if they and the wanted values are most of it.
+    fn sort(&mut self) {
+        let Self { values, changed, heap, .. } = self;
+        for number in changed.drain(..) {
+            let value = values.get_mut(number as usize).expect(NUMBER);
+            value.is_changed = false;
+            let leader = Leader::new(number, value.score);
+            match heap.get_mut(value.place as usize) {
+                Some(entry) => *entry = leader,
+                None => heap.push(leader),
+            }
+        }
+        heap.sort_unstable_by_key(|leader| !leader.0);
+        for (place, leader) in heap.iter().enumerate() {
+            values.get_mut(leader.number() as usize).expect(NUMBER).place = place as u32;
+        }
     }
 
     /// Moves a value to where its score belongs in the heap.
@@ -172,6 +203,46 @@ impl LatestValues {
     pub(super) fn grow(&mut self, numbers: usize) {
         self.leaders.grow(numbers);
         self.events.resize_with(numbers.max(self.events.len()), VecDeque::new);
+    }
+}
+
+impl LatestOnTime {
+    /// Makes room for some numbers.
+    pub(super) fn grow(&mut self, numbers: usize) {
+        self.is_listed.resize(numbers.max(self.is_listed.len()), false);
+    }
+
+    /// Calls `answer` with the list of each window, given the number of the value of each event.
+    #[inline]
+    pub(super) fn slide(
+        &mut self,
+        k: usize,
+        numbers: &[u32],
+        windows: &[Range<usize>],
+        mut answer: impl FnMut(&[(usize, u32)]),
+    ) {
+        let (Self { is_listed, list, earlier }, mut seen) = (self, 0);
+        list.clear();
+        for window in windows {
+            mem::swap(list, earlier);
+            list.clear();
+            let new = window.start.max(seen)..window.end;
+            let values = numbers.get(new.clone()).expect("invariant: windows only move forward, over these events");
+            let stayed = earlier.iter().copied().take_while(|(event, _)| *event >= window.start);
+            for (event, number) in new.zip(values.iter().copied()).rev().chain(stayed) {
+                if list.len() == k {
+                    break;
+                }
+                if !mem::replace(is_listed.get_mut(number as usize).expect(NUMBER), true) {
+                    list.push((event, number));
+                }
+            }
+            for (_, number) in list.iter() {
+                *is_listed.get_mut(*number as usize).expect(NUMBER) = false;
+            }
+            seen = window.end;
+            answer(list.as_slice());
+        }
     }
 }
 

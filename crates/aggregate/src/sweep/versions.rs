@@ -1,7 +1,14 @@
 //! Decides for which labels each version of an event counts.
 
-use arrow::row::Rows;
+use std::fmt;
+
+use arrow::{
+    array::ArrayRef,
+    compute::{LexicographicalComparator, SortColumn},
+};
 use lineate_segment::versions::EventIds;
+
+use crate::Result;
 
 /// A stored row of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +45,27 @@ pub(super) struct Events {
     events: Vec<Event>,
     /// The versions of one event time that have an id, with their positions in `events`.
     tied: Vec<(u32, usize)>,
+}
+
+/// Compares rows as the bytes of their tie-breakers in a tree do. Making these bytes would also take time for the rows that do not tie.
+pub(super) struct TieOrder(LexicographicalComparator);
+
+impl TieOrder {
+    /// `None` if there are no columns.
+    pub(super) fn of(columns: &[ArrayRef]) -> Result<Option<Self>> {
+        if columns.is_empty() {
+            return Ok(None);
+        }
+        let columns: Vec<SortColumn> =
+            columns.iter().map(|values| SortColumn { values: values.clone(), options: None }).collect();
+        Ok(Some(Self(LexicographicalComparator::try_new(&columns)?)))
+    }
+}
+
+impl fmt::Debug for TieOrder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TieOrder")
+    }
 }
 
 impl Events {
@@ -111,9 +139,9 @@ impl Event {
 }
 
 /// Sorts the events of each time by their [tie-breakers](crate::Windows::with_tie_breakers).
-pub(super) fn break_ties(events: &mut [Event], tie_breakers: &Rows) {
+pub(super) fn break_ties(events: &mut [Event], tie_breakers: &TieOrder) {
     for same_time in events.chunk_by_mut(|a, b| a.time == b.time) {
-        same_time.sort_by_key(|event| tie_breakers.row(event.row as usize));
+        same_time.sort_by(|a, b| tie_breakers.0.compare(a.row as usize, b.row as usize));
     }
 }
 

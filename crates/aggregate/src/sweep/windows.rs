@@ -7,12 +7,13 @@ use lineate_types::AggregateFunction;
 use super::{
     accumulators::{Count, DistinctValues, Histogram, Sums},
     columns::InputColumn,
-    leaders::{LatestValues, Leaders},
+    leaders::{LatestOnTime, LatestValues, Leaders},
     max_tree::{MaxTree, NONE},
     timeline::Timeline,
 };
 use crate::{
-    exact::{Decay, DecayedSum, Number, RunningTotals, Squares, Sum, Term},
+    Scalar,
+    exact::{Decay, DecayedSum, Number, RunningTotals, Squares, Sum, Term, Weights},
     window::Window,
     words::WordType,
 };
@@ -38,12 +39,17 @@ pub(super) struct Buffers {
     pub(super) histogram: Histogram,
     pub(super) frequent: Leaders,
     latest: LatestValues,
+    latest_on_time: LatestOnTime,
     /// The number of the value of each event, with the position of the event.
     numbered: Vec<(u32, u32)>,
     /// The rows of one list.
     listed: Vec<u32>,
     tree: MaxTree,
     terms: Vec<Term>,
+    event_weights: Weights,
+    label_weights: Weights,
+    /// Set if `totals` has the terms instead: the half-lives that they are relative to.
+    origin: Option<i64>,
     words: Vec<i64>,
     totals: RunningTotals,
     /// Whether `totals` has the words. `None` until a sum is needed.
@@ -103,13 +109,36 @@ impl Buffers {
 
     /// Computes the terms of the events of the timeline.
     pub(super) fn gather_terms(&mut self, decay: Decay, column: &InputColumn) {
-        self.terms.clear();
-        let Some((word_type, words)) = &column.words else {
-            return self.terms.extend(self.timeline.times().iter().map(|time| decay.term(1.0, *time)));
-        };
-        self.gather_words(words);
-        let events = self.words.iter().zip(self.timeline.times());
-        self.terms.extend(events.map(|(word, time)| decay.term(word_type.float(*word), *time)));
+        self.weigh_events(decay, column);
+        self.collect_terms();
+    }
+
+    /// Prepares [`Self::decayed_results`]. If the terms are of similar size, all windows share running totals.
+    pub(super) fn prepare_decay(&mut self, decay: Decay, column: &InputColumn, labels: &[i64]) {
+        self.weigh_events(decay, column);
+        self.origin = if self.timeline.has_changes() { None } else { self.event_weights.sum_up(&mut self.totals) };
+        match self.origin {
+            Some(_) => self.label_weights.set_labels(decay, labels),
+            None => self.collect_terms(),
+        }
+    }
+
+    /// Calls `answer` with the decayed sum of each label.
+    pub(super) fn decayed_results(
+        &mut self,
+        decay: Decay,
+        labels: &[i64],
+        windows: &LabelWindows,
+        mut answer: impl FnMut(Scalar),
+    ) {
+        if let Some(origin) = self.origin {
+            return self.label_weights.results(&self.totals, origin, &windows.events, answer);
+        }
+        let mut labels = labels.iter().copied();
+        self.decayed_sums(windows, |sum| {
+            let label = labels.next().expect("invariant: each window has a label");
+            answer(sum.result(decay, label, windows.window.end(label)));
+        });
     }
 
     /// Calls `answer` with the sum of the terms in each window.
@@ -125,9 +154,18 @@ impl Buffers {
         windows: &LabelWindows,
         mut answer: impl FnMut(&[u32]),
     ) {
-        let Self { timeline, numbers, numbered, latest, listed, .. } = self;
+        let Self { timeline, numbers, numbered, latest, latest_on_time, listed, .. } = self;
         match (function, &column.dictionary) {
             (AggregateFunction::LastK { k }, _) => self.last_rows(k as usize, windows, answer),
+            (AggregateFunction::LastUnique { k }, Some(dictionary)) if !timeline.has_changes() => {
+                timeline.gather(&dictionary.numbers, numbers);
+                latest_on_time.grow(dictionary.rows.len());
+                latest_on_time.slide(k as usize, numbers, &windows.events, |values| {
+                    listed.clear();
+                    listed.extend(values.iter().rev().map(|(_, number)| dictionary.row(*number)));
+                    answer(listed);
+                });
+            }
             (AggregateFunction::LastUnique { k }, Some(dictionary)) => {
                 timeline.gather(&dictionary.numbers, numbers);
                 numbered.clear();
@@ -153,6 +191,19 @@ impl Buffers {
                 .for_each(|same_end| self.maxima_on_time(inverted, same_end)),
             true => lengths.iter_mut().for_each(|windows| self.maxima_over_changes(inverted, windows)),
         }
+    }
+
+    fn weigh_events(&mut self, decay: Decay, column: &InputColumn) {
+        self.event_weights.set_events(decay, self.timeline.times());
+        if let Some((word_type, words)) = &column.words {
+            self.gather_words(words);
+            self.event_weights.multiply(self.words.iter().map(|word| word_type.float(*word)));
+        }
+    }
+
+    fn collect_terms(&mut self) {
+        self.terms.clear();
+        self.terms.extend(self.event_weights.terms());
     }
 
     fn last_rows(&mut self, k: usize, windows: &LabelWindows, mut answer: impl FnMut(&[u32])) {

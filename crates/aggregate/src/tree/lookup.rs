@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use arrow::array::{ArrayRef, AsArray};
-use lineate_types::{AggregateFunction, DataType, TimestampUs};
+use lineate_types::{DataType, TimestampUs};
 
 use super::{
     distinct::{NewestTimes, count_in_leaf},
@@ -49,6 +49,9 @@ pub(super) struct Lookup<'a> {
     pub(super) time: TimestampUs,
 }
 
+/// The events below nodes that have too many values to count them.
+struct Uncounted(u64);
+
 /// Collects the events of a window.
 trait Collector<'a> {
     /// Adds a row that has a value.
@@ -71,7 +74,7 @@ impl<'a> Lookup<'a> {
                     self.last_k(feature)?
                 } else if feature.is_indexed() {
                     Value::Int64(self.distinct(newest_times.as_ref(), times.start) as i64)
-                } else if counted.is_some() || feature.function == AggregateFunction::Distinct {
+                } else if feature.is_tallied() {
                     let tally = tally.get_or_insert_default();
                     self.extend(tally, &mut tallied_from, times);
                     match counted {
@@ -87,6 +90,17 @@ impl<'a> Lookup<'a> {
             }
         }
         Ok(())
+    }
+
+    /// For about how many events [`Self::answer`] takes time, because their nodes do not count their values.
+    pub(super) fn uncounted_events(&self) -> u64 {
+        let mut uncounted = Uncounted(0);
+        for features in self.input.features.chunk_by(|a, b| a.window.offset == b.window.offset) {
+            if let Some(longest) = features.iter().rfind(|feature| feature.is_tallied()) {
+                self.collect(self.root, &self.times(longest), &mut uncounted);
+            }
+        }
+        uncounted.0
     }
 
     /// The time that spans are compared with. It is before the end of those of final versions.
@@ -218,6 +232,17 @@ impl<'a> Collector<'a> for Tally<'a> {
     fn add_node(&mut self, _: &InputShape, summary: &'a Summary) -> bool {
         let Some(values) = summary.values() else { return summary.count() == 0 };
         values.counts().for_each(|(value, count)| self.add(value, count));
+        true
+    }
+}
+
+impl<'a> Collector<'a> for Uncounted {
+    fn add_row(&mut self, _: &InputShape, _: Row<'a>) {}
+
+    fn add_node(&mut self, _: &InputShape, summary: &'a Summary) -> bool {
+        if summary.values().is_none() {
+            self.0 += summary.count();
+        }
         true
     }
 }

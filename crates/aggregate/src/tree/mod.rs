@@ -114,6 +114,17 @@ impl EventTree {
         })
     }
 
+    /// For about how many events [`Self::read`] takes time, because they have too many different values. This takes logarithmic time.
+    #[doc(hidden)]
+    pub fn uncounted_events(&self, shape: &Shape, at: TimestampUs) -> u64 {
+        let (layout, root) = (&shape.layout, &self.root);
+        if matches!(root, Root::Small(_)) {
+            return 0;
+        }
+        let inputs = shape.inputs.iter().filter(|input| input.needs.counted_values > 0);
+        inputs.map(|input| Lookup { layout, input, root, fold: None, time: at }.uncounted_events()).sum()
+    }
+
     /// Drops the events whose time is before `before`, and ignores such events from now on. Some may stay while their leaf also has
     /// newer events.
     pub fn expire(&mut self, shape: &Shape, before: TimestampUs) {

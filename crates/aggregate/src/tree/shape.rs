@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     Windows,
+    category::counted_values,
     exact::{Decay, Term},
     window::Window,
     windows::{Output, TieBreakers, Treatment},
@@ -267,5 +268,10 @@ impl Feature {
     /// Whether the index of values answers it. That only knows the newest event of each value, so the window must have no offset.
     pub(super) fn is_indexed(&self) -> bool {
         self.function == AggregateFunction::Distinct && self.window.offset.0 == 0
+    }
+
+    /// Whether a lookup counts the events of each value for it.
+    pub(super) fn is_tallied(&self) -> bool {
+        counted_values(self.function).is_some() || (self.function == AggregateFunction::Distinct && !self.is_indexed())
     }
 }

@@ -157,6 +157,8 @@ fn values_are_counted_exactly_if_nodes_have_too_many() {
     let mut tree = EventTree::default();
     assert!((0..ROWS).all(|row| case.offer(&mut tree, (row * 7919 % ROWS) as usize)));
     case.check(&tree, ROWS as usize, ROWS + 5, 0);
+    let uncounted = |at: i64| tree.uncounted_events(&case.shape, TimestampUs(at));
+    assert!((1000..=3000).contains(&uncounted(ROWS + 5)) && uncounted(100) == 0);
     case.check_sweep(&[ROWS / 2, ROWS, ROWS + ROWS / 2], 0);
 }
 
@@ -176,6 +178,24 @@ fn decayed_sums_are_exact_over_256_half_lives_at_any_time() {
         tree.read(&case.shape, TimestampUs(at), |_, value| found.push(answer_of(value))).unwrap();
         found.extend(case.sweep(&[at]).iter().map(|column| answer_in(column, 0)));
         assert_eq!(found, [Answer::FloatBits(bits), Answer::FloatBits(bits)], "{start}");
+    }
+}
+
+/// Short histories take running totals, and long ones a sliding sum that crosses eras.
+#[test]
+fn decayed_sums_of_events_on_time_equal_the_definition() {
+    for (seed, half_lives) in [20, 60, 700].into_iter().enumerate() {
+        let (mut random, duration) = (Random(seed as u64), 7 * half_lives);
+        let event = |_: usize| {
+            let time = random.below(duration) - duration / 2;
+            Event { visible_at: time, amount: Some((random.below(4000) - 500) as f64 * UNIT), ..plain_event(time) }
+        };
+        let events: Vec<Event> = (0..600).map(event).collect();
+        let half_life = DurationUs(7);
+        let functions = [DecayedSum { half_life }, DecayedCount { half_life }];
+        let aggregates = with_offsets(functions.map(|function| aggregate(function, "amount", 50)), 20);
+        let labels: Vec<i64> = (-duration / 2 - 30..duration / 2 + 90).step_by(11).collect();
+        Case::new(aggregates, Identity::Row, events).check_sweep(&labels, seed);
     }
 }
 

@@ -212,6 +212,8 @@ impl MatchedRun {
     pub(super) fn gather(&self, rows: &[u32], schema: &SchemaRef) -> lineate_segment::Result<RecordBatch> {
         match self {
             Self::Stored(run) => run.gather(rows, schema),
+            // Aggregates have one row for each label.
+            Self::Received(all) if rows.iter().copied().eq(0..all.num_rows() as u32) => select(all, schema),
             Self::Received(all) => {
                 Ok(take_record_batch(&select(all, schema)?, &UInt32Array::from(rows.to_vec()))?)
             }

@@ -29,6 +29,9 @@ use crate::row::{PackedRow, RowHeader, RowLayout};
 
 pub(crate) use trees::Origin;
 
+/// The most events whose values a lookup counts one by one. It holds the lock, so the apply thread waits, and other lookups wait behind it.
+const COUNTED_LOCKED: u64 = 65_536;
+
 /// The table of one version of a view of aggregates.
 pub(crate) struct EventTable {
     /// The history of the view.
@@ -177,7 +180,7 @@ impl EventTable {
         Ok(EventBatch::new(&self.shape, rows.num_rows(), &self.plan.inputs(rows)?, &ids)?)
     }
 
-    /// Returns the aggregates of a key at a time, or `None` if the table does not know its events.
+    /// Returns the aggregates of a key at a time, or `None` if the table does not know its events or would be locked for too long.
     pub(crate) fn find(
         &self,
         key: &[u8],
@@ -188,6 +191,9 @@ impl EventTable {
         let (mut row, empty) = (self.layout.begin_aggregates(&header(key, at)), EventTree::default());
         let trees = self.read();
         let tree = trees.find(key, hash, at, untouched, &empty)?;
+        if tree.uncounted_events(&self.shape, at) > COUNTED_LOCKED {
+            return None;
+        }
         // After a failure, the events are read from the history, which reports the error if it recurs.
         tree.read(&self.shape, at, |feature, value| row.set(feature, value)).ok()?;
         drop(trees);
