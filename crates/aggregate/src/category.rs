@@ -21,7 +21,9 @@ impl<'a> Category<'a> {
         match (data_type, bytes.first_chunk::<8>(), bytes.first_chunk::<4>()) {
             (DataType::Bool, ..) => Self::Bool(bytes.first() == Some(&1)),
             (DataType::UInt64, Some(word), _) => Self::Integer(u64::from_ne_bytes(*word).into()),
-            (DataType::Int32 | DataType::Int64, Some(word), _) => Self::Integer(i64::from_ne_bytes(*word).into()),
+            (DataType::Int32 | DataType::Int64, Some(word), _) => {
+                Self::Integer(i64::from_ne_bytes(*word).into())
+            }
             (DataType::Int32, None, Some(half)) => Self::Integer(i32::from_ne_bytes(*half).into()),
             _ => Self::Text(bytes),
         }
@@ -77,7 +79,10 @@ mod tests {
             (DataType::String, b"12345678".to_vec(), "12345678"),
         ];
         for (data_type, bytes, expected) in cases {
-            assert_eq!(Category::of(&data_type, &bytes).text(&mut TextBuffer::default()), expected.as_bytes());
+            assert_eq!(
+                Category::of(&data_type, &bytes).text(&mut TextBuffer::default()),
+                expected.as_bytes()
+            );
         }
     }
 }

@@ -10,7 +10,9 @@ pub enum Error {
     #[error("internal: {0}")]
     Mismatch(String),
     /// The lists of a column have more values or bytes than Arrow can address.
-    #[error("the lists or texts of an aggregate have over 2 GiB; use a smaller `k`, or fewer labels at a time")]
+    #[error(
+        "the lists or texts of an aggregate have over 2 GiB; use a smaller `k`, or fewer labels at a time"
+    )]
     ListsTooLarge,
     /// A column cannot be built.
     #[error("internal: {0}")]

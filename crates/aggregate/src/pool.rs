@@ -150,7 +150,8 @@ mod tests {
     #[test]
     fn vectors_have_the_average_of_each_component() {
         let large = 2_f32.powi(60);
-        let vectors = [Some([9.0, 9.0]), Some([large, 1.0]), None, Some([3.0, 1.0]), Some([-large, 4.0]), None];
+        let vectors =
+            [Some([9.0, 9.0]), Some([large, 1.0]), None, Some([3.0, 1.0]), Some([-large, 4.0]), None];
         let vectors = vectors.map(|vector| vector.map(|vector| vector.map(Some)));
         let vectors = FixedSizeListArray::from_iter_primitive::<Float32Type, _, _>(vectors, 2);
         let found = pooled(vectors.slice(1, 5), &[4, 1]).expect("vectors");
@@ -159,7 +160,8 @@ mod tests {
 
     #[test]
     fn lists_that_do_not_match_have_no_average() {
-        let rows = [vec![Some(1.0)], vec![Some(1.0), Some(2.0)], vec![None], vec![Some(1.0)], vec![Some(2.0)]];
+        let rows =
+            [vec![Some(1.0)], vec![Some(1.0), Some(2.0)], vec![None], vec![Some(1.0)], vec![Some(2.0)]];
         let values = ListArray::from_iter_primitive::<Float64Type, _, _>(rows.map(Some));
         let found = pooled(values, &[2, 1, 2]).expect("lists");
         assert_eq!(found.as_list::<i32>(), &lists(&[None, None, Some(&[1.5])]));

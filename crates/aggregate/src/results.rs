@@ -159,7 +159,9 @@ impl ResultColumn {
 /// The buffers of single values. Each boolean is given as a byte.
 fn buffers(data_type: &ArrowType, values: MutableBuffer, starts: &[usize]) -> Result<Vec<Buffer>> {
     Ok(match data_type {
-        ArrowType::Boolean => vec![values.iter().map(|byte| *byte != 0).collect::<BooleanBuffer>().into_inner()],
+        ArrowType::Boolean => {
+            vec![values.iter().map(|byte| *byte != 0).collect::<BooleanBuffer>().into_inner()]
+        }
         ArrowType::Utf8 | ArrowType::Binary => vec![offsets(starts)?, values.into()],
         _ => vec![values.into()],
     })

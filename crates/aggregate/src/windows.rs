@@ -75,7 +75,9 @@ impl Windows {
             })?;
             let window = Window::of(aggregate);
             if window.offset.0 < 0 || !is_in_bounds(function, window) {
-                return Err(Error::Mismatch(format!("`{aggregate}` has a window that its function does not take")));
+                return Err(Error::Mismatch(format!(
+                    "`{aggregate}` has a window that its function does not take"
+                )));
             }
             let wanted = (input, Treatment { decay: Decay::of(function), is_lifetime: window.is_lifetime });
             let input = treated.iter().position(|known| *known == wanted).unwrap_or_else(|| {

@@ -133,7 +133,10 @@ async fn read(source: &UploadSource, room: usize) -> Result<Bytes> {
     let mut content = Vec::new();
     let mut file = File::open(path).await.map_err(unreadable)?.take(room as u64 + 1);
     if file.read_to_end(&mut content).await.map_err(unreadable)? > room {
-        let why = format!("the labels of a preview have at most {} MiB; take a sample", limits::PREVIEW_BYTES >> 20);
+        let why = format!(
+            "the labels of a preview have at most {} MiB; take a sample",
+            limits::PREVIEW_BYTES >> 20
+        );
         return Err(unreadable(io::Error::new(io::ErrorKind::InvalidInput, why)));
     }
     Ok(content.into())

@@ -5,7 +5,10 @@ use clap::Command;
 /// clap adds `help` to the last group.
 const GROUPS: [(&str, &[&str]); 9] = [
     ("Get started", &["demo", "tutorial", "init", "serve", "ui"]),
-    ("Define features", &["infer", "preview", "apply", "show", "search", "default-project", "retire", "remove"]),
+    (
+        "Define features",
+        &["infer", "preview", "apply", "show", "search", "default-project", "retire", "remove"],
+    ),
     ("Write rows", &["ingest", "push", "source", "fill", "refresh", "withdraw"]),
     ("Read features", &["get", "sql", "export"]),
     ("Train and monitor models", &["dataset", "model", "run", "check"]),

@@ -43,8 +43,8 @@ pub use lineate_replica::{
     blobs::{DiskSpace, KeptOutputs, NewBlobs, OpenedText, OutputCounts, SystemDisk},
     grow_into_cluster, notice_of_erased,
     read::{
-        HistoryReads, HistoryRuns, KeyLists, OnDemandColumn, OnDemandInput, OnDemandPlan, RowRange, RowStatistics,
-        ServicePlan, Snapshot, ViewPlan, ViewRows, WantedRows, WantedVersions, history_schema,
+        HistoryReads, HistoryRuns, KeyLists, OnDemandColumn, OnDemandInput, OnDemandPlan, RowRange,
+        RowStatistics, ServicePlan, Snapshot, ViewPlan, ViewRows, WantedRows, WantedVersions, history_schema,
         ranked_history_schema, recorded_schema, removed_rows,
     },
     stored_state, system,

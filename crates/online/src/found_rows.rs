@@ -306,7 +306,8 @@ pub(crate) fn live_column(
     visibility: &Visibility,
     at: TimestampUs,
 ) -> Result<ArrayRef> {
-    let found: Vec<FoundRow<'_>> = rows.iter().map(|row| FoundRow::of(row.as_ref(), visibility, at)).collect();
+    let found: Vec<FoundRow<'_>> =
+        rows.iter().map(|row| FoundRow::of(row.as_ref(), visibility, at)).collect();
     if found.is_empty() { Ok(new_empty_array(field.data_type())) } else { column_of(&found, cell, field) }
 }
 

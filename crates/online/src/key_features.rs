@@ -88,12 +88,19 @@ impl LookupPlan {
 
 /// Returns the canonical bytes of a key. `sent` is the key that the sent parts alone would be, and is empty if one is null. `element` is the
 /// same for the part from a list, if there is one.
-fn build(sent: &[u8], sources: &[KeySource<'_>], entity: usize, element: &[u8], at: TimestampUs) -> Option<Vec<u8>> {
+fn build(
+    sent: &[u8],
+    sources: &[KeySource<'_>],
+    entity: usize,
+    element: &[u8],
+    at: TimestampUs,
+) -> Option<Vec<u8>> {
     let mut parts = Vec::new();
     EntityKey::from_bytes(sent.to_vec()).ok()?.visit(|value| parts.push(encode(value))).ok()?;
     // The sources ascend by their position in the key.
     for source in sources {
-        let part = if source.planned.is_list { Some(element.to_vec()) } else { encode(source.value(entity, at)?) };
+        let part =
+            if source.planned.is_list { Some(element.to_vec()) } else { encode(source.value(entity, at)?) };
         parts.insert(source.planned.key.min(parts.len()), part);
     }
     // Canonical bytes are those of the key without parts, followed by those of each part.

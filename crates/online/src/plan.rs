@@ -148,7 +148,9 @@ impl LookupPlan {
                 let of_elements = mem::replace(&mut cells, results.cloned().collect());
                 list = Some(PlannedList { cells: of_elements, layout });
             }
-            columns.extend(view.positions().zip(cells.into_iter().map(|cell| PlannedColumn { view: number, cell })));
+            columns.extend(
+                view.positions().zip(cells.into_iter().map(|cell| PlannedColumn { view: number, cell })),
+            );
             let planned_key = |from: &KeyFromFeature| {
                 let source = hot.table(TableId::of(&service.views.get(from.view)?.view))?;
                 let cell = source.layout().cell(from.feature.name())?.clone();
@@ -165,7 +167,8 @@ impl LookupPlan {
                 list,
             });
         }
-        let hidden: Vec<PlannedColumn> = columns.split_off(&service.stored_features()).into_values().collect();
+        let hidden: Vec<PlannedColumn> =
+            columns.split_off(&service.stored_features()).into_values().collect();
         let columns: Vec<PlannedColumn> = columns.into_values().collect();
         if (columns.len(), hidden.len()) != (service.stored_features(), service.hidden.len()) {
             return Err(Error::Internal(format!("a feature of `{}` has no view", service.service)));

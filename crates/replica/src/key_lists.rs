@@ -130,13 +130,22 @@ mod tests {
     fn lists_are_complete_once_all_their_elements_have_values() {
         // The first list is sliced off, and the null one has an element.
         let field = Arc::new(Field::new("item", DataType::Int64, true));
-        let (offsets, nulls) = (OffsetBuffer::from_lengths([1, 2, 1, 0, 3]), vec![true, true, false, true, true]);
-        let all = ListArray::new(field.clone(), offsets, Arc::new(Int64Array::from_iter_values(0..7)), Some(nulls.into()));
+        let (offsets, nulls) =
+            (OffsetBuffer::from_lengths([1, 2, 1, 0, 3]), vec![true, true, false, true, true]);
+        let all = ListArray::new(
+            field.clone(),
+            offsets,
+            Arc::new(Int64Array::from_iter_values(0..7)),
+            Some(nulls.into()),
+        );
         let column: ArrayRef = Arc::new(all.slice(1, 4));
         let lists = KeyLists::new(&column, Pooling::List).expect("lists");
         assert_eq!(lists.elements().as_primitive::<Int64Type>().values().to_vec(), [1, 2, 4, 5, 6]);
         assert_eq!(lists.owners().collect::<Vec<_>>(), [0, 0, 3, 3, 3]);
-        assert_eq!([1, 2, 4, 5].map(|count| lists.complete(0, count)), [(0..0, 0), (0..3, 2), (0..3, 2), (0..4, 5)]);
+        assert_eq!(
+            [1, 2, 4, 5].map(|count| lists.complete(0, count)),
+            [(0..0, 0), (0..3, 2), (0..3, 2), (0..4, 5)]
+        );
         assert_eq!(lists.complete(3, 3), (3..4, 3));
         let results = lists.results(1..4, &field, &lists.elements().slice(2, 3)).expect("fits");
         assert_eq!(results.as_list::<i32>(), &all.slice(2, 3));

@@ -52,13 +52,18 @@ struct Opened {
 /// # Errors
 /// The request is too large or invalid, the caller lacks the role in its project, the store lacks the rows of a view, or there are too many
 /// heavy requests. If the labels do not fit, the stream ends with an error.
-pub async fn run(app: &App, request: impl Stream<Item = Result<Piece, Status>>) -> Result<Events<PreviewEvent>> {
+pub async fn run(
+    app: &App,
+    request: impl Stream<Item = Result<Piece, Status>>,
+) -> Result<Events<PreviewEvent>> {
     let (permit, waited) = (app.heavy_permit()?, app.bounds().send_timeout);
     let receiving = timeout(waited, receive(request, limits::PREVIEW_BYTES));
     let request: Option<PreviewRequest> = receiving.await.map_err(|_| Error::TimedOut { waited })??;
     let mut request = request.ok_or_else(|| {
         let limit = limits::PREVIEW_BYTES >> 20;
-        Error::Invalid(format!("the labels and definitions of a preview have at most {limit} MiB; take a sample"))
+        Error::Invalid(format!(
+            "the labels and definitions of a preview have at most {limit} MiB; take a sample"
+        ))
     })?;
     let labels = labels(&mut request)?;
     let plan = plan(app, request).await?;
@@ -74,7 +79,8 @@ pub async fn run(app: &App, request: impl Stream<Item = Result<Piece, Status>>) 
     }
     let (service, warnings) = (&plan.service().service, datasets::warnings(plan.service(), labels.mode));
     trace::about("service", service.name.as_str());
-    let listed = app.node().tasks().list_work("preview", Some(service.project.clone()), service.name.to_string());
+    let listed =
+        app.node().tasks().list_work("preview", Some(service.project.clone()), service.name.to_string());
     let (node, app) = (app.node().clone(), app.clone());
     let opening = move |progress: OnProgress| async move {
         let progress = listed.following(progress);
@@ -94,9 +100,12 @@ pub async fn run(app: &App, request: impl Stream<Item = Result<Piece, Status>>) 
 fn labels(request: &mut PreviewRequest) -> Result<PreviewLabels> {
     if request.labels.len() > limits::LOAD_FILES {
         let (files, limit) = (request.labels.len(), limits::LOAD_FILES);
-        return Err(Error::Invalid(format!("the labels are in {files} files, but the limit is {limit}; join some")));
+        return Err(Error::Invalid(format!(
+            "the labels are in {files} files, but the limit is {limit}; join some"
+        )));
     }
-    let files = request.labels.drain(..).map(|file| ForeignFile::from_bytes(&file.name, file.content)).collect();
+    let files =
+        request.labels.drain(..).map(|file| ForeignFile::from_bytes(&file.name, file.content)).collect();
     Ok(PreviewLabels {
         files,
         options: file_options(request.file_options.take())?,

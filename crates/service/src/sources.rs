@@ -150,7 +150,8 @@ async fn check_going_on(app: &App, project: &Name, view: &Name) -> Result<()> {
     loop {
         let is_observed = app.node().sources().observation(project, view).is_some();
         if let SourceMode::Stopped(why) = app.node().sources().stored(project, view)?.mode {
-            let refusal = lineate_state::Error::Conflict(format!("the source of `{view}` stays stopped: {why}"));
+            let refusal =
+                lineate_state::Error::Conflict(format!("the source of `{view}` stays stopped: {why}"));
             return Err(NodeError::from(refusal).into());
         }
         if is_observed || !app.leads() || since.elapsed() >= RESUME_TIMEOUT {

@@ -141,7 +141,8 @@ fn load(view: ViewId, rows: &[Row], number: u64) -> Option<Work> {
         path: commitment(number, 0),
         hashes: commitment(number, 1),
         read_as: None,
-        identity: None, load_name: None,
+        identity: None,
+        load_name: None,
     };
     let load = Load {
         view,

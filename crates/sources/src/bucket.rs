@@ -58,16 +58,29 @@ pub fn open(url: &str, options: &BTreeMap<String, String>) -> Result<(Arc<dyn Ob
             let builder = configured(AmazonS3Builder::from_env(), AmazonS3Builder::with_config, options)?;
             let value = |key: AmazonS3ConfigKey| builder.get_config_value(&key);
             let endpoint = value(AmazonS3ConfigKey::S3Endpoint).or(value(AmazonS3ConfigKey::Endpoint));
-            check_http(endpoint, value(AmazonS3ConfigKey::Client(ClientConfigKey::AllowHttp)), "AWS_ALLOW_HTTP")?;
-            builder.with_bucket_name(bucket).with_retry(RETRIES).build().map(|store| shared(SingleDeletes(store)))
+            check_http(
+                endpoint,
+                value(AmazonS3ConfigKey::Client(ClientConfigKey::AllowHttp)),
+                "AWS_ALLOW_HTTP",
+            )?;
+            builder
+                .with_bucket_name(bucket)
+                .with_retry(RETRIES)
+                .build()
+                .map(|store| shared(SingleDeletes(store)))
         }
         "az" => {
             let builder =
                 configured(MicrosoftAzureBuilder::from_env(), MicrosoftAzureBuilder::with_config, options)?;
             let value = |key: AzureConfigKey| builder.get_config_value(&key);
             // The emulator has an address of its own, and needs no TLS.
-            let endpoint = value(AzureConfigKey::Endpoint).filter(|_| is_off(value(AzureConfigKey::UseEmulator)));
-            check_http(endpoint, value(AzureConfigKey::Client(ClientConfigKey::AllowHttp)), "AZURE_ALLOW_HTTP")?;
+            let endpoint =
+                value(AzureConfigKey::Endpoint).filter(|_| is_off(value(AzureConfigKey::UseEmulator)));
+            check_http(
+                endpoint,
+                value(AzureConfigKey::Client(ClientConfigKey::AllowHttp)),
+                "AZURE_ALLOW_HTTP",
+            )?;
             builder.with_container_name(bucket).with_retry(RETRIES).build().map(shared)
         }
         "gs" => configured(
@@ -110,7 +123,9 @@ fn configured<Builder, Key: FromStr>(
 
 /// Refuses an endpoint without TLS unless that is allowed. Each request would fail with an error that does not say why.
 fn check_http(endpoint: Option<String>, allow_http: Option<String>, variable: &str) -> Result<(), String> {
-    if endpoint.is_some_and(|endpoint| endpoint.to_ascii_lowercase().starts_with("http://")) && is_off(allow_http) {
+    if endpoint.is_some_and(|endpoint| endpoint.to_ascii_lowercase().starts_with("http://"))
+        && is_off(allow_http)
+    {
         return Err(format!(
             "the endpoint of the object store has no TLS; to use it anyway, set `{variable}=true` in the environment, or `allow_http` in \
              the `options` of a connection"
@@ -121,7 +136,9 @@ fn check_http(endpoint: Option<String>, allow_http: Option<String>, variable: &s
 
 /// Whether `object_store` reads a setting as false. It refuses what is no boolean.
 fn is_off(setting: Option<String>) -> bool {
-    setting.is_none_or(|setting| ["false", "0", "off", "no", "n"].iter().any(|no| setting.eq_ignore_ascii_case(no)))
+    setting.is_none_or(|setting| {
+        ["false", "0", "off", "no", "n"].iter().any(|no| setting.eq_ignore_ascii_case(no))
+    })
 }
 
 fn shared(store: impl ObjectStore) -> Arc<dyn ObjectStore> {
@@ -189,7 +206,8 @@ mod tests {
 
     #[test]
     fn an_endpoint_without_tls_names_the_variable_that_allows_it() {
-        let with = |allowed| key("s3://b", &[("aws_endpoint_url_s3", "http://127.0.0.1"), ("allow_http", allowed)]);
+        let with =
+            |allowed| key("s3://b", &[("aws_endpoint_url_s3", "http://127.0.0.1"), ("allow_http", allowed)]);
         assert!(with("false").expect_err("is refused").contains("AWS_ALLOW_HTTP=true"));
         assert_eq!(with("true").as_deref(), Ok(""));
     }

@@ -30,9 +30,11 @@ const LEAST_AFTER_FAILURE: usize = 16;
 const WOULD_COUNT_TWICE: &str = "the file was loaded before with other bytes, and the view has `identity: row`, so its events would count \
                                  twice; put new events into a new file, or withdraw its load and give it another name";
 /// The error of a rejected file that a retry does not find.
-const IS_GONE: &str = "it was not tried again, because the source no longer lists this file; put it back, or discard it here";
+const IS_GONE: &str =
+    "it was not tried again, because the source no longer lists this file; put it back, or discard it here";
 /// The doubt about a pattern that has never matched. One that has can find nothing, since loaded files are often moved away.
-const NEVER_MATCHED: &str = "no file has matched its pattern yet; check the pattern, and the `url` of its connection";
+const NEVER_MATCHED: &str =
+    "no file has matched its pattern yet; check the pattern, and the `url` of its connection";
 
 /// A file that the source has not read in this version.
 struct Changed {
@@ -66,7 +68,8 @@ pub(crate) async fn follow(
     writer: &mut SourceWriter<'_>,
     pattern: &str,
 ) -> Result<Infallible, Failure> {
-    let matched = SourcePosition { state: serde_json::json!({ "matched": pattern }).to_string(), shown: String::new() };
+    let matched =
+        SourcePosition { state: serde_json::json!({ "matched": pattern }).to_string(), shown: String::new() };
     let mut has_matched = writer.stored().position.as_ref() == Some(&matched);
     // Release 0.10 stored no position.
     let has_earlier_files = writer.stored().position.is_none()
@@ -84,8 +87,9 @@ pub(crate) async fn follow(
             writer.step(SourceStep { position: Some(matched.clone()), ..task.step() }).await?;
             has_matched = true;
         }
-        let mut notices =
-            Vec::from_iter((has_matched && files.is_empty()).then(|| "no file matches its pattern now".to_owned()));
+        let mut notices = Vec::from_iter(
+            (has_matched && files.is_empty()).then(|| "no file matches its pattern now".to_owned()),
+        );
         files.retain(|file| source.since.is_none_or(|since| file.modified >= since));
         // A retry makes the writer outdated, so a first listing follows it.
         if listed_at.is_none() {
@@ -318,6 +322,11 @@ impl Decisions {
         self.known
             .push((changed.path, KnownFile { version: Some(changed.version), loaded, is_rejected: true }));
         let (path, modified) = (changed.file.path.clone(), Some(changed.file.modified));
-        self.outcomes.push(FileOutcome::Rejected(RejectedFile { path, modified, rejected_at: *arrived, error }));
+        self.outcomes.push(FileOutcome::Rejected(RejectedFile {
+            path,
+            modified,
+            rejected_at: *arrived,
+            error,
+        }));
     }
 }

@@ -207,7 +207,8 @@ async fn make_of(
         target.end_at(corrections.time_of(snapshot.at()))?;
     }
     let pinned = (snapshot.at(), &corrections);
-    let targets = TargetJoin::open(&node, targets, &request.time_column, pinned, &progress, &cancellation).await?;
+    let targets =
+        TargetJoin::open(&node, targets, &request.time_column, pinned, &progress, &cancellation).await?;
     let labels = LabelRules { erased: ErasedLabels::erased(&read, &erased), targets, split: split.clone() };
     let worker =
         Worker { node, plan, snapshot, mode, corrections, is_verification: false, progress, cancellation };
@@ -367,7 +368,8 @@ impl Worker {
                 path: sealed_later,
                 hashes: sealed_later,
                 read_as: read_as.clone(),
-                identity: None, load_name: None,
+                identity: None,
+                load_name: None,
             };
             Ok((path.clone(), source))
         });

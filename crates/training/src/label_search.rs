@@ -23,7 +23,9 @@ use lineate_node::{
 };
 use lineate_segment::{matcher::Visibility, versions::RowOrder};
 use lineate_state::{command::CreateDataset, level::Level, meta::DatasetState};
-use lineate_types::{DurationUs, EntityKey, Feature, HistoryId, MatchMode, TimestampUs, VersionedName, ViewDefinition};
+use lineate_types::{
+    DurationUs, EntityKey, Feature, HistoryId, MatchMode, TimestampUs, VersionedName, ViewDefinition,
+};
 
 use crate::{
     Error, Result,
@@ -108,7 +110,8 @@ impl LabelSearch {
         if self.referring_views.is_empty() {
             return Ok(false);
         }
-        let (plan, targets) = (self.plan_of(&dataset.draft)?, TargetPlan::of_spine(&self.node, &dataset.draft.spine)?);
+        let (plan, targets) =
+            (self.plan_of(&dataset.draft)?, TargetPlan::of_spine(&self.node, &dataset.draft.spine)?);
         Ok(with_targets(&plan, &targets).views.iter().any(is_referring))
     }
 
@@ -333,7 +336,9 @@ impl Criteria {
                     let at = TimestampUs(times.value(row)).saturating_add(*after);
                     let is_found = |key: EntityKey| match loss {
                         Loss::Row => rows.has_label(key.as_bytes(), at, visibility),
-                        Loss::Values(_) => rows.has_winner(key.as_bytes(), at, visibility, RowOrder::of(&plan.view)),
+                        Loss::Values(_) => {
+                            rows.has_winner(key.as_bytes(), at, visibility, RowOrder::of(&plan.view))
+                        }
                     };
                     if key.is_some_and(is_found) {
                         marks.add(first + row, loss)?;
@@ -375,10 +380,7 @@ impl Loss {
             return Self::Row;
         }
         let depends = |other: &&ViewPlan| other.with_key_sources().any(|source| source.alias == view.alias);
-        Self::of_columns(
-            service,
-            service.views.iter().filter(depends).flat_map(ViewPlan::positions),
-        )
+        Self::of_columns(service, service.views.iter().filter(depends).flat_map(ViewPlan::positions))
     }
 
     /// For a label that got an erased key of a view from features.
@@ -392,7 +394,8 @@ impl Loss {
 
     /// The columns of some stored features, unless they are hidden, and the on-demand features that are computed from them.
     fn of_columns(service: &ServicePlan, features: impl Iterator<Item = usize>) -> Self {
-        let lost: BTreeSet<usize> = features.flat_map(|feature| service.computed_from(feature).chain([feature])).collect();
+        let lost: BTreeSet<usize> =
+            features.flat_map(|feature| service.computed_from(feature).chain([feature])).collect();
         let fields = lost.into_iter().filter_map(|position| service.output.fields().get(position));
         Self::Values(fields.map(|field| field.name().clone()).collect())
     }

@@ -489,8 +489,10 @@ fn with_impact(
         let name = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
         let features = catalog.service(&draft.project, &name).into_iter().flat_map(|one| &one.features);
         let of_targets = draft.spine.targets().iter().map(|target| target.view);
-        let mut views =
-            features.map(|feature| feature.view).chain(of_targets).filter_map(|view| catalog.view_by_id(view));
+        let mut views = features
+            .map(|feature| feature.view)
+            .chain(of_targets)
+            .filter_map(|view| catalog.view_by_id(view));
         !impact.has_read_rows(record)
             && views.any(|view| keys.contains_key(&(view.project.clone(), view.entity.clone())))
     };

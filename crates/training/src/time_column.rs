@@ -43,11 +43,8 @@ pub(crate) fn choose(
         )));
     };
     // With two times, one is often that of the outcome. Joining at it would leak the future.
-    let schema = spine_intake(plan, only)?
-        .with_file_options(options.clone())
-        .open_all(&files)?
-        .schema()
-        .clone();
+    let schema =
+        spine_intake(plan, only)?.with_file_options(options.clone()).open_all(&files)?.schema().clone();
     let is_time = |data_type: &DataType| {
         matches!(data_type, DataType::Timestamp(..) | DataType::Date32 | DataType::Date64)
     };

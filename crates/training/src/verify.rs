@@ -125,7 +125,8 @@ async fn check(
     let corrections = node.time().clock_corrections().recorded_by(dataset.created);
     let corrected_since = node.time().clock_corrections().len() - corrections.len();
     let (time_column, pinned) = (&dataset.draft.spine.time_column, (snapshot.at(), &corrections));
-    let later = TargetJoin::open(node, targets.clone(), time_column, pinned, &progress, &cancellation).await?;
+    let later =
+        TargetJoin::open(node, targets.clone(), time_column, pinned, &progress, &cancellation).await?;
     let worker = Worker {
         node: node.clone(),
         plan,
@@ -304,7 +305,8 @@ impl Worker {
         let names = join.schema().fields().iter().map(|field| field.name().clone());
         let mut columns: Vec<(String, Hash)> = names.zip(joined.hashes).collect();
         if !targets.is_empty() {
-            let again = targets.hash_again(&StoredSpine::open(blobs, &spine.physical)?, &self.cancellation)?;
+            let again =
+                targets.hash_again(&StoredSpine::open(blobs, &spine.physical)?, &self.cancellation)?;
             columns.retain(|(name, _)| again.iter().all(|(target, _)| target != name));
             columns.extend(again);
         }

@@ -291,7 +291,8 @@ impl AggregateFunction {
         let is_short_decimal =
             matches!(values, Decimal { precision, .. } if *precision <= Self::DECIMAL_DIGITS);
         let is_scalar = !matches!(values, List(_) | Map(_) | Struct(_) | Vector { .. });
-        let is_category = matches!(values, DataType::String | DataType::Bool | DataType::UInt64 | Int32 | Int64);
+        let is_category =
+            matches!(values, DataType::String | DataType::Bool | DataType::UInt64 | Int32 | Int64);
         match (self, values) {
             (Self::Count, _) => Some(Int64),
             (Self::DecayedCount { .. }, _) => Some(Float64),
@@ -300,9 +301,10 @@ impl AggregateFunction {
             (Self::Sum, Decimal { scale, .. }) => {
                 is_short_decimal.then_some(Decimal { precision: 38, scale: *scale })
             }
-            (Self::Sum | Self::DecayedSum { .. } | Self::Avg | Self::Variance | Self::Percentile { .. }, _) => {
-                is_number.then_some(Float64)
-            }
+            (
+                Self::Sum | Self::DecayedSum { .. } | Self::Avg | Self::Variance | Self::Percentile { .. },
+                _,
+            ) => is_number.then_some(Float64),
             (Self::Min | Self::Max, _) => {
                 (is_number || is_short_decimal || matches!(values, Timestamp | Date | Duration))
                     .then(|| values.clone())

@@ -54,7 +54,10 @@ pub(crate) async fn run(
 /// Whether a result was made before the leader had seen the source work or fail for good.
 pub(crate) fn is_premature(result: &CheckResult) -> bool {
     let is_early = |detail: &str| [NOT_REACHED, NOT_READ, ONLY_RETRIED].contains(&detail);
-    result.findings.iter().any(|finding| finding.column == STATE && finding.detail.as_deref().is_some_and(is_early))
+    result
+        .findings
+        .iter()
+        .any(|finding| finding.column == STATE && finding.detail.as_deref().is_some_and(is_early))
 }
 
 /// What is wrong. `before` is what the last result has found. The state is last, because the cause is appended to its text.

@@ -2,11 +2,7 @@
 
 use std::ops::Range;
 
-use super::{
-    Decay, Number, RunningTotals, Term,
-    decayed::VANISHING,
-    exp2::exp2,
-};
+use super::{Decay, Number, RunningTotals, Term, decayed::VANISHING, exp2::exp2};
 use crate::Scalar;
 
 /// Terms that are further apart than so many half-lives never fit into running totals.
@@ -48,8 +44,8 @@ impl Weights {
             return None;
         }
         let events = self.factors.iter().zip(&self.half_lives);
-        let numbers =
-            events.map(|(factor, half_lives)| Number::of_float(*factor).doubled((half_lives - origin) as i32));
+        let numbers = events
+            .map(|(factor, half_lives)| Number::of_float(*factor).doubled((half_lives - origin) as i32));
         totals.fill(numbers).then_some(origin)
     }
 

@@ -9,9 +9,7 @@ use arrow::{
 use foldhash::HashMap;
 use lineate_segment::{schema::arrow_type, versions::EventIds};
 use lineate_types::{
-    AggregateFunction::{
-        self, Avg, DecayedSum, Distinct, LastUnique, Max, Min, Percentile, Sum, Variance,
-    },
+    AggregateFunction::{self, Avg, DecayedSum, Distinct, LastUnique, Max, Min, Percentile, Sum, Variance},
     DataType,
 };
 
@@ -88,7 +86,8 @@ impl InputColumn {
         let word_type = WordType::of(data_type);
         let words = word_type.filter(|_| has_words).zip(has_words.then(|| words_of(column)).transpose()?);
         let is_counted = functions().any(|function| counted_values(function).is_some());
-        let has_numbers = is_counted || functions().any(|function| matches!(function, Distinct | LastUnique { .. }));
+        let has_numbers =
+            is_counted || functions().any(|function| matches!(function, Distinct | LastUnique { .. }));
         let has_bytes = has_numbers || functions().any(AggregateFunction::is_last_k);
         let bytes = has_bytes.then(|| ValueBytes::of(column)).transpose()?;
         let dictionary = bytes.as_ref().filter(|_| has_numbers).map(|bytes| {

@@ -124,7 +124,8 @@ impl InputSweep {
         }
         if let Some((dictionary, bytes)) = column.dictionary.as_ref().zip(column.bytes.as_ref()) {
             buffers.timeline.gather(&dictionary.numbers, &mut buffers.numbers);
-            let category = |number: u32| Category::of(&self.data_type, bytes.get(dictionary.row(number) as usize));
+            let category =
+                |number: u32| Category::of(&self.data_type, bytes.get(dictionary.row(number) as usize));
             for (aggregates, windows) in self.aggregates.iter_mut().zip(&self.windows) {
                 aggregates.distinct(windows, dictionary, buffers);
                 aggregates.frequent(windows, dictionary, category, buffers);
@@ -168,7 +169,12 @@ impl InputSweep {
     }
 
     /// Adds the windows that were placed to those of some labels, and the last of them also to all later labels. There must be one.
-    pub(super) fn add_lasting_slice(&mut self, labels: Range<usize>, column: &InputColumn, buffers: &mut Buffers) {
+    pub(super) fn add_lasting_slice(
+        &mut self,
+        labels: Range<usize>,
+        column: &InputColumn,
+        buffers: &mut Buffers,
+    ) {
         let set_aside = |Aggregates { outputs, partials, .. }: &mut Aggregates| {
             mem::replace(partials, Partials::new(outputs, labels.len()))
         };
@@ -303,7 +309,8 @@ impl Aggregates {
         category: impl Fn(u32) -> Category<'v>,
         Buffers { timeline, numbers, frequent, .. }: &mut Buffers,
     ) {
-        let Some(most) = self.outputs.iter().filter_map(|output| counted_values(output.function)).max() else {
+        let Some(most) = self.outputs.iter().filter_map(|output| counted_values(output.function)).max()
+        else {
             return;
         };
         frequent.grow(dictionary.rows.len());
@@ -311,7 +318,8 @@ impl Aggregates {
             let first = frequent.first(most);
             for output in &mut self.outputs {
                 let Some(k) = counted_values(output.function) else { continue };
-                let counted = first.iter().take(k).map(|value| (category(value.number()), u64::from(value.score())));
+                let counted =
+                    first.iter().take(k).map(|value| (category(value.number()), u64::from(value.score())));
                 output.results.push_counted(counted);
             }
         });

@@ -227,7 +227,8 @@ impl LatestOnTime {
             mem::swap(list, earlier);
             list.clear();
             let new = window.start.max(seen)..window.end;
-            let values = numbers.get(new.clone()).expect("invariant: windows only move forward, over these events");
+            let values =
+                numbers.get(new.clone()).expect("invariant: windows only move forward, over these events");
             let stayed = earlier.iter().copied().take_while(|(event, _)| *event >= window.start);
             for (event, number) in new.zip(values.iter().copied()).rev().chain(stayed) {
                 if list.len() == k {
@@ -265,7 +266,8 @@ impl Accumulator for LatestValues {
     #[inline]
     fn subtract(&mut self, (number, event): (u32, u32)) {
         let events = self.events.get_mut(number as usize).expect(NUMBER);
-        let place = if events.front() == Some(&event) { 0 } else { events.partition_point(|other| *other < event) };
+        let place =
+            if events.front() == Some(&event) { 0 } else { events.partition_point(|other| *other < event) };
         events.remove(place);
         if place == events.len() {
             *self.leaders.score_of(number) = events.back().map_or(0, |latest| latest + 1);

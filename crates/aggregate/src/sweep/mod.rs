@@ -115,7 +115,9 @@ impl Sweep {
             versions::break_ties(events, tie_breakers);
         }
         let (part, mut has_all_events) = (self.part, false);
-        for (input, column) in self.inputs.iter_mut().zip(&columns.inputs).filter(|(input, _)| part.has(input)) {
+        for (input, column) in
+            self.inputs.iter_mut().zip(&columns.inputs).filter(|(input, _)| part.has(input))
+        {
             if !has_all_events || column.nulls.is_some() {
                 self.buffers.timeline.fill(events, column.nulls.as_ref(), labels);
                 has_all_events = column.nulls.is_none();

@@ -184,7 +184,8 @@ impl Partials {
         }
         for (label, &count) in self.counts.iter().enumerate() {
             let sum = || self.sums.get(label).expect(LABEL);
-            let extreme = |word: i64| word_type.filter(|_| count > 0).map_or(Scalar::Null, |of| of.scalar(word));
+            let extreme =
+                |word: i64| word_type.filter(|_| count > 0).map_or(Scalar::Null, |of| of.scalar(word));
             results.push(match function {
                 Count => Scalar::Integer(count as i64),
                 Total => sum().total(data_type),

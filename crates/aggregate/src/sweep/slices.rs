@@ -25,7 +25,11 @@ impl<'a> Slices<'a> {
     pub fn new(sweep: &'a mut Sweep, labels: &'a [i64]) -> Option<Self> {
         sweep.sliced_bytes()?;
         let part = sweep.part;
-        sweep.inputs.iter_mut().filter(|input| part.has(input)).for_each(|input| input.begin_slices(labels.len()));
+        sweep
+            .inputs
+            .iter_mut()
+            .filter(|input| part.has(input))
+            .for_each(|input| input.begin_slices(labels.len()));
         Some(Self { sweep, labels })
     }
 
@@ -77,8 +81,10 @@ impl<'a> Slices<'a> {
         let inputs = self.sweep.inputs.iter().filter(|input| Part::Lifetime.has(input));
         let earliest: Option<Window> = inputs.flat_map(|input| input.windows()).max();
         let is_seen = |visible: &i64| Some(visible) <= self.labels.last();
-        let visible = versions.iter().map(|version| version.visible).filter(is_seen).max().unwrap_or(i64::MIN);
-        self.labels
-            .partition_point(|label| *label < visible || earliest.is_some_and(|window| window.end(*label) <= newest))
+        let visible =
+            versions.iter().map(|version| version.visible).filter(is_seen).max().unwrap_or(i64::MIN);
+        self.labels.partition_point(|label| {
+            *label < visible || earliest.is_some_and(|window| window.end(*label) <= newest)
+        })
     }
 }

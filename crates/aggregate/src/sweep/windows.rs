@@ -116,7 +116,8 @@ impl Buffers {
     /// Prepares [`Self::decayed_results`]. If the terms are of similar size, all windows share running totals.
     pub(super) fn prepare_decay(&mut self, decay: Decay, column: &InputColumn, labels: &[i64]) {
         self.weigh_events(decay, column);
-        self.origin = if self.timeline.has_changes() { None } else { self.event_weights.sum_up(&mut self.totals) };
+        self.origin =
+            if self.timeline.has_changes() { None } else { self.event_weights.sum_up(&mut self.totals) };
         match self.origin {
             Some(_) => self.label_weights.set_labels(decay, labels),
             None => self.collect_terms(),
@@ -211,7 +212,9 @@ impl Buffers {
         let rows = timeline.rows();
         if !timeline.has_changes() {
             for events in &windows.events {
-                answer(rows.get(events.start.max(events.end.saturating_sub(k))..events.end).unwrap_or_default());
+                answer(
+                    rows.get(events.start.max(events.end.saturating_sub(k))..events.end).unwrap_or_default(),
+                );
             }
             return;
         }
@@ -251,7 +254,9 @@ impl Buffers {
         let mut next = 0;
         for label in 0_usize.. {
             // The longest window has the most labels.
-            let Some(end) = lengths.last().and_then(|longest| Some(longest.events.get(label)?.end)) else { break };
+            let Some(end) = lengths.last().and_then(|longest| Some(longest.events.get(label)?.end)) else {
+                break;
+            };
             for (word, event) in words.get(next..end).unwrap_or_default().iter().zip(next..) {
                 while peaks.last().is_some_and(|(_, peak)| *peak <= word ^ inverted) {
                     peaks.pop();

@@ -41,7 +41,8 @@ impl Fold {
 
     /// The memory of a boxed fold.
     pub(super) fn bytes(&self) -> usize {
-        let summaries = block_bytes(size_of_val(&*self.summaries)) + self.summaries.iter().map(Summary::bytes).sum::<usize>();
+        let summaries = block_bytes(size_of_val(&*self.summaries))
+            + self.summaries.iter().map(Summary::bytes).sum::<usize>();
         block_bytes(size_of::<Self>()) + summaries + self.listed.bytes() + self.waiting.bytes()
     }
 
@@ -51,7 +52,13 @@ impl Fold {
 
     /// Takes rows before an event time out of a tree, as [`Root::take_before`] does, and summarizes those that are settled by a time.
     /// Returns the latest event time that it took.
-    pub(super) fn take_from(&mut self, shape: &Shape, root: &mut Root, before: i64, settled_by: i64) -> Option<i64> {
+    pub(super) fn take_from(
+        &mut self,
+        shape: &Shape,
+        root: &mut Root,
+        before: i64,
+        settled_by: i64,
+    ) -> Option<i64> {
         let (layout, mut candidates, mut latest) = (&shape.layout, Leaf::default(), None);
         // Rows are not looked at again for each one that settles, so that the time stays linear.
         let waiting = self.waiting.len(layout);
@@ -97,7 +104,8 @@ fn listed_rows(shape: &Shape, leaves: [&Leaf; 2]) -> Leaf {
     let mut rows: Vec<Row<'_>> = Vec::new();
     for input in shape.lifetime_inputs() {
         for feature in input.features.iter().filter(|feature| feature.function.is_last_k()) {
-            let mut latest = Latest::new(&shape.layout, input, feature.function, i64::MIN..FOREVER, FOREVER - 1);
+            let mut latest =
+                Latest::new(&shape.layout, input, feature.function, i64::MIN..FOREVER, FOREVER - 1);
             leaves.into_iter().for_each(|leaf| latest.search_leaf(leaf));
             rows.extend(latest.rows());
         }

@@ -36,7 +36,8 @@ impl<'a> Latest<'a> {
         times: Range<i64>,
         at: i64,
     ) -> Self {
-        let (k, is_unique) = (function.k().unwrap_or(0) as usize, matches!(function, AggregateFunction::LastUnique { .. }));
+        let (k, is_unique) =
+            (function.k().unwrap_or(0) as usize, matches!(function, AggregateFunction::LastUnique { .. }));
         Self { layout, input, k, is_unique, times, at, found: Vec::new() }
     }
 
@@ -119,7 +120,9 @@ impl<'a> Latest<'a> {
     /// Whether values are unique, and each one in a subtree was found with a higher recency than its bound.
     fn has_all_values_of(&self, node: &Node, bound: Recency<'a>) -> bool {
         let summary = node.summary(self.input.position);
-        let Some(values) = summary.values().filter(|_| self.is_unique && node.settled <= self.at) else { return false };
+        let Some(values) = summary.values().filter(|_| self.is_unique && node.settled <= self.at) else {
+            return false;
+        };
         let later = self.found.iter().take_while(|(recency, _)| *recency > bound);
         later.map(|(_, row)| values.count_of(self.input.bytes(*row))).sum::<u64>() == summary.count()
     }

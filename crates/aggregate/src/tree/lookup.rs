@@ -84,7 +84,10 @@ impl<'a> Lookup<'a> {
                 } else {
                     self.extend(&mut summary, &mut summarized_from, times);
                     let result = summary.result(self.input, feature, self.time.0);
-                    Value::of(result.expect("invariant: summaries answer all other functions"), &feature.data_type)
+                    Value::of(
+                        result.expect("invariant: summaries answer all other functions"),
+                        &feature.data_type,
+                    )
                 };
                 out(feature.position, value);
             }
@@ -188,7 +191,8 @@ impl<'a> Lookup<'a> {
     }
 
     fn last_k(&self, feature: &Feature) -> Result<Value> {
-        let mut latest = Latest::new(self.layout, self.input, feature.function, self.times(feature), self.at());
+        let mut latest =
+            Latest::new(self.layout, self.input, feature.function, self.times(feature), self.at());
         latest.search(self.root);
         if let Some(fold) = self.fold {
             latest.search(&fold.waiting);

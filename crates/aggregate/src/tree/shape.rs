@@ -197,7 +197,9 @@ impl InputShape {
             Cells { fingerprint: Some(position), .. } => words(position, 2).map(<[u64]>::to_byte_slice),
             _ => None,
         };
-        bytes.expect("invariant: `Cells::provide` adds a cell for values that are counted, and the row has a value")
+        bytes.expect(
+            "invariant: `Cells::provide` adds a cell for values that are counted, and the row has a value",
+        )
     }
 
     /// What `distinct` compares. `None` if the row has no value.
@@ -251,7 +253,9 @@ impl Needs {
                     (needs.newest, needs.values) = (true, true);
                     needs.counted_values = needs.counted_values.max(k as usize);
                 }
-                AggregateFunction::TopK { .. } | AggregateFunction::Mode | AggregateFunction::Histogram { .. } => {
+                AggregateFunction::TopK { .. }
+                | AggregateFunction::Mode
+                | AggregateFunction::Histogram { .. } => {
                     (needs.counted_values, needs.values) = (MOST_VALUES, true)
                 }
             }
@@ -262,7 +266,12 @@ impl Needs {
 
 impl Feature {
     fn of((position, output): (usize, &Output)) -> Self {
-        Self { position, function: output.function, window: output.window, data_type: output.data_type.clone() }
+        Self {
+            position,
+            function: output.function,
+            window: output.window,
+            data_type: output.data_type.clone(),
+        }
     }
 
     /// Whether the index of values answers it. That only knows the newest event of each value, so the window must have no offset.
@@ -272,6 +281,7 @@ impl Feature {
 
     /// Whether a lookup counts the events of each value for it.
     pub(super) fn is_tallied(&self) -> bool {
-        counted_values(self.function).is_some() || (self.function == AggregateFunction::Distinct && !self.is_indexed())
+        counted_values(self.function).is_some()
+            || (self.function == AggregateFunction::Distinct && !self.is_indexed())
     }
 }

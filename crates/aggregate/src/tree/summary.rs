@@ -72,7 +72,8 @@ impl Summary {
     pub(super) fn bytes(&self) -> usize {
         let (lowest, highest) = self.exponents;
         let digits = if highest - lowest > NARROW_EXPONENTS { DIGITS_BYTES } else { 0 };
-        let decayed = |sum: &DecayedSum| block_bytes(size_of::<DecayedSum>()) + sum.overflows() * DIGITS_BYTES;
+        let decayed =
+            |sum: &DecayedSum| block_bytes(size_of::<DecayedSum>()) + sum.overflows() * DIGITS_BYTES;
         let values = |values: &ValueCounts| block_bytes(size_of::<ValueCounts>()) + values.bytes();
         let costly = |costly: &Costly| {
             block_bytes(size_of::<Costly>())

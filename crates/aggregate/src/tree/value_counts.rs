@@ -53,7 +53,9 @@ impl ValueCounts {
         }
         match self.find(value) {
             Ok(position) => self.entries.get_mut(position).expect(FOUND).count += count,
-            Err(_) if self.entries.len() >= most || self.bytes.len() + value.len() > MOST_BYTES => self.give_up(),
+            Err(_) if self.entries.len() >= most || self.bytes.len() + value.len() > MOST_BYTES => {
+                self.give_up()
+            }
             Err(position) => {
                 let start = self.bytes.len() as u32;
                 make_room(&mut self.bytes, value.len());
@@ -93,7 +95,9 @@ impl ValueCounts {
     }
 
     fn value(&self, entry: &Entry) -> &[u8] {
-        self.bytes.get(entry.start as usize..entry.end as usize).expect("invariant: `add` appends the bytes of each entry")
+        self.bytes
+            .get(entry.start as usize..entry.end as usize)
+            .expect("invariant: `add` appends the bytes of each entry")
     }
 
     fn give_up(&mut self) {

@@ -21,7 +21,10 @@ fn results_do_not_depend_on_the_cuts() {
         let functions = [Count, Sum, Avg, Min, Max, Variance].into_iter().take(5 + seed as usize / 2 % 2);
         let aggregates = functions.flat_map(|function| {
             let windows = [("amount", 7), ("amount", 120), ("items", 40)];
-            windows.map(|(value, over)| aggregate(function, value, over)).into_iter().chain([lifetime(function, "amount")])
+            windows
+                .map(|(value, over)| aggregate(function, value, over))
+                .into_iter()
+                .chain([lifetime(function, "amount")])
         });
         let further = [
             aggregate(DecayedSum { half_life: DurationUs(1) }, "amount", 256),

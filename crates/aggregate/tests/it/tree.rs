@@ -106,7 +106,8 @@ fn sweeps_equal_the_definition() {
         if is_on_time {
             events.iter_mut().for_each(|event| event.visible_at = event.rank.event_time.0);
         }
-        let aggregates = [all_functions(&[duration / 2]), further_functions(duration / 2, duration / 4), lifetimes(3)];
+        let aggregates =
+            [all_functions(&[duration / 2]), further_functions(duration / 2, duration / 4), lifetimes(3)];
         let identity = if is_on_time { Identity::Row } else { Identity::Integer };
         let mut labels: Vec<i64> = (0..25).map(|_| random.below(2 * duration)).collect();
         labels.sort_unstable();
@@ -141,7 +142,9 @@ fn a_tree_that_folds_stays_exact_and_small() {
         let end = TimestampUs(3 * DURATION);
         tree.fold(&case.shape, TimestampUs(2 * DURATION), end);
         case.check(&tree, case.events.len(), end.0, seed);
-        assert!(tree.is_behind_fold(TimestampUs(DURATION / 2)) && !tree.is_behind_fold(TimestampUs(DURATION)));
+        assert!(
+            tree.is_behind_fold(TimestampUs(DURATION / 2)) && !tree.is_behind_fold(TimestampUs(DURATION))
+        );
         assert!(tree.bytes() * 10 < unfolded.bytes(), "{} of {} bytes", tree.bytes(), unfolded.bytes());
     }
 }
@@ -172,7 +175,8 @@ fn decayed_sums_are_exact_over_256_half_lives_at_any_time() {
         let amounts = [(0, 1e30), (1, -0.1), (400, 1e-7), (760, 1e300), (763, -5e299)];
         let event = |(time, amount): (i64, f64)| Event { amount: Some(amount), ..plain_event(start + time) };
         let aggregates = vec![aggregate(function, "amount", 256 * HALF_LIFE)];
-        let (case, mut tree) = (Case::new(aggregates, Identity::Row, amounts.map(event).into()), EventTree::default());
+        let (case, mut tree) =
+            (Case::new(aggregates, Identity::Row, amounts.map(event).into()), EventTree::default());
         assert!((0..amounts.len()).all(|row| case.offer(&mut tree, row)));
         let (at, mut found) = (start + 256 * HALF_LIFE, Vec::new());
         tree.read(&case.shape, TimestampUs(at), |_, value| found.push(answer_of(value))).unwrap();
@@ -188,7 +192,11 @@ fn decayed_sums_of_events_on_time_equal_the_definition() {
         let (mut random, duration) = (Random(seed as u64), 7 * half_lives);
         let event = |_: usize| {
             let time = random.below(duration) - duration / 2;
-            Event { visible_at: time, amount: Some((random.below(4000) - 500) as f64 * UNIT), ..plain_event(time) }
+            Event {
+                visible_at: time,
+                amount: Some((random.below(4000) - 500) as f64 * UNIT),
+                ..plain_event(time)
+            }
         };
         let events: Vec<Event> = (0..600).map(event).collect();
         let half_life = DurationUs(7);
@@ -352,7 +360,8 @@ impl Case {
         });
         let inputs: Vec<ArrayRef> = inputs.collect();
         let batch = EventBatch::new(&shape, events.len(), &inputs, &ids).unwrap();
-        let columns = EventColumns::new(&windows, &inputs, (identity != Identity::Row).then_some(&ids[..])).unwrap();
+        let columns =
+            EventColumns::new(&windows, &inputs, (identity != Identity::Row).then_some(&ids[..])).unwrap();
         Self { aggregates, identity, events, windows, columns, shape, batch }
     }
 
@@ -368,7 +377,12 @@ impl Case {
             deleted: event.deleted,
         };
         let mut sweep = Sweep::new(&self.windows, labels.len());
-        sweep.answer(&self.columns, &rows.iter().map(version).collect::<Vec<_>>(), labels, Sweep::exact_start);
+        sweep.answer(
+            &self.columns,
+            &rows.iter().map(version).collect::<Vec<_>>(),
+            labels,
+            Sweep::exact_start,
+        );
         sweep.finish().unwrap()
     }
 
@@ -406,7 +420,9 @@ impl Case {
             let events = events.filter(|(time, _)| (start..end).contains(time));
             let values = events.filter_map(|(time, event)| Some((time, value_of(aggregate, event)?)));
             let expected = match aggregate.function {
-                DecayedSum { half_life } => decayed(values.map(|(time, value)| (time, number(&value))), half_life.0, at),
+                DecayedSum { half_life } => {
+                    decayed(values.map(|(time, value)| (time, number(&value))), half_life.0, at)
+                }
                 DecayedCount { half_life } => decayed(values.map(|(time, _)| (time, 1.0)), half_life.0, at),
                 function => by_definition(function, values.map(|(_, value)| value).collect()),
             };
@@ -503,9 +519,13 @@ fn further_functions(window: i64, offset: i64) -> Vec<Aggregate> {
 }
 
 fn lifetimes(offset: i64) -> Vec<Aggregate> {
-    let of_amounts = [Count, Sum, Avg, Variance, Min, Max, LastK { k: 3 }].map(|function| (function, "amount"));
+    let of_amounts =
+        [Count, Sum, Avg, Variance, Min, Max, LastK { k: 3 }].map(|function| (function, "amount"));
     let lists = [(LastK { k: 5 }, "shop"), (LastUnique { k: 10 }, "shop"), (LastUnique { k: 9 }, "items")];
-    with_offsets(of_amounts.into_iter().chain(lists).map(|(function, column)| lifetime(function, column)), offset)
+    with_offsets(
+        of_amounts.into_iter().chain(lists).map(|(function, column)| lifetime(function, column)),
+        offset,
+    )
 }
 
 fn all_functions(windows: &[i64]) -> Vec<Aggregate> {
@@ -664,7 +684,9 @@ fn by_definition(function: AggregateFunction, values: Vec<Answer>) -> Answer {
         LastK { k } => Answer::List(values.iter().take(k as usize).cloned().collect()),
         LastUnique { k } => {
             let mut seen = BTreeSet::new();
-            Answer::List(values.iter().filter(|value| seen.insert(*value)).take(k as usize).cloned().collect())
+            Answer::List(
+                values.iter().filter(|value| seen.insert(*value)).take(k as usize).cloned().collect(),
+            )
         }
         TopK { k } => Answer::List(most_frequent(&values, k).into_iter().map(|(value, _)| value).collect()),
         Mode => most_frequent(&values, 1).remove(0).0,
@@ -706,14 +728,19 @@ fn decayed(amounts: impl Iterator<Item = (i64, f64)>, half_life: i64, at: i64) -
     let fraction = |time: i64| time.rem_euclid(half_life) as f64 / half_life as f64;
     let (mut units, mut not_finite) = (0_i128, 0.0_f64);
     for (time, amount) in amounts {
-        let (term, age) = (amount * exp2(fraction(time)), at.div_euclid(half_life) - time.div_euclid(half_life));
+        let (term, age) =
+            (amount * exp2(fraction(time)), at.div_euclid(half_life) - time.div_euclid(half_life));
         assert!(age <= 12);
         match term.is_finite() {
             true => units += (term * (1_i128 << (74 - age)) as f64) as i128,
             false => not_finite += term,
         }
     }
-    let sum = if not_finite == 0.0 { units as f64 / (1_i128 << 74) as f64 * exp2(-fraction(at)) } else { not_finite };
+    let sum = if not_finite == 0.0 {
+        units as f64 / (1_i128 << 74) as f64 * exp2(-fraction(at))
+    } else {
+        not_finite
+    };
     float(if sum.is_nan() { f64::NAN } else { sum })
 }
 

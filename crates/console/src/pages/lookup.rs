@@ -185,8 +185,13 @@ impl Lookup {
 
     /// Warns if the answer may have come from rows that were withdrawn since, or was computed from withdrawn rows.
     fn withdrawals(&self, app: &App) -> Vec<Notice> {
-        let names: BTreeSet<&str> =
-            self.service.features.iter().chain(&self.service.hidden).map(|feature| feature.view.as_str()).collect();
+        let names: BTreeSet<&str> = self
+            .service
+            .features
+            .iter()
+            .chain(&self.service.hidden)
+            .map(|feature| feature.view.as_str())
+            .collect();
         let defined = |name: &str| catalog::view_named(app, &format!("{}/{name}", self.subject.project)).ok();
         let views: Vec<_> = names.into_iter().filter_map(defined).collect();
         let lost = views

@@ -45,7 +45,11 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
     let lead = match key_rows::window(&view, feature) {
         Some(window) => format!(
             "{} before {}, newest first, with their duplicates and corrections.",
-            if window.0 == i64::MAX { "All events".to_owned() } else { format!("The events in the {window}") },
+            if window.0 == i64::MAX {
+                "All events".to_owned()
+            } else {
+                format!("The events in the {window}")
+            },
             words::time(key_rows::window_end(&view, feature, at))
         ),
         None => format!("The rows that happened up to {}, newest first.", words::time(at)),

@@ -68,7 +68,12 @@ fn by_values(counted: &Counted, keys: &[usize], others: &[usize]) -> Option<Vec<
 }
 
 /// Adds the columns that distinguish the most rows of the same time, until at most `enough` have the same keys and time as another one.
-pub(super) fn extended(counted: &Counted, mut keys: Vec<usize>, columns: &[usize], enough: u64) -> Vec<usize> {
+pub(super) fn extended(
+    counted: &Counted,
+    mut keys: Vec<usize>,
+    columns: &[usize],
+    enough: u64,
+) -> Vec<usize> {
     let mut repeated = counted.repeated(&keys);
     while repeated > enough {
         let left = columns.iter().copied().filter(|at| !keys.contains(at));

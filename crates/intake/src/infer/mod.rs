@@ -312,7 +312,8 @@ fn infer_partitioned(
         let doubt = column.doubt.as_ref().filter(|_| column.not_a_number.is_none())?;
         Some(format!("column {} is text: {doubt}", crate::conversion_error::excerpt(&column.name)))
     });
-    let findings = Findings { options, warnings: spellings.warnings.into_iter().chain(doubts).collect(), identity };
+    let findings =
+        Findings { options, warnings: spellings.warnings.into_iter().chain(doubts).collect(), identity };
     let inferred = Inferred {
         has_naive_times: times.any(|(column, _)| column.has_naive_times),
         may_be_local: is_naive && counted.have_time_of_day(),

@@ -63,7 +63,8 @@ pub(super) fn candidates(columns: &[Column], known: &Known, has_keys: bool) -> R
     let created = times().filter(|(position, _)| *position != event_time);
     let created_time =
         created.filter(|(_, column)| names::is_created_time(&column.name)).map(|(at, _)| at).min();
-    let possible = key_candidates(columns, |position| position == event_time || Some(position) == created_time);
+    let possible =
+        key_candidates(columns, |position| position == event_time || Some(position) == created_time);
     // Floats are only known to be whole once they are read.
     let is_id = |column: &Column| names::is_key(&column.name) && !column.is_type(&DataType::Float64);
     let ids = possible.iter().copied().filter(|at| columns.get(*at).is_some_and(is_id)).collect();

@@ -25,7 +25,9 @@ fn found(keys: &[&str], header: &str, row: impl Fn(usize) -> String) -> String {
     let (inferred, findings) = infer_with(&files, &known, &FileOptions::default(), &|_| {}).expect("a view");
     let chosen = inferred.columns.iter().filter(|column| matches!(column.role, Role::Key(_)));
     let identity = match findings.identity {
-        Some(InferredIdentity::Features(names)) => names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join("+"),
+        Some(InferredIdentity::Features(names)) => {
+            names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join("+")
+        }
         Some(InferredIdentity::Row) => "row".to_owned(),
         None => "none".to_owned(),
     };
@@ -68,7 +70,8 @@ fn measurements_and_corrections_are_no_events() {
 /// The type of the last column.
 fn last_type(bytes: impl Into<Bytes>) -> String {
     let files = [ForeignFile::from_bytes("rows", bytes.into())];
-    let (inferred, _) = infer_with(&files, &Known::default(), &FileOptions::default(), &|_| {}).expect("a view");
+    let (inferred, _) =
+        infer_with(&files, &Known::default(), &FileOptions::default(), &|_| {}).expect("a view");
     match inferred.columns.last().map(|column| &column.role) {
         Some(Role::Feature(data_type)) => data_type.to_string(),
         other => panic!("{other:?} is no feature"),
@@ -86,7 +89,9 @@ fn lists_of_floats_with_one_length_are_vectors() {
         ("emb", ["[0.5, 1]", "[0.5, null]"], "json"),
         ("emb", ["[1, 2]", "[3, 4]"], "json"),
     ] {
-        let row = |id: u8, list: &str| format!("{{\"item_id\": {id}, \"timestamp\": {START_S}, \"{name}\": {list}}}\n");
+        let row = |id: u8, list: &str| {
+            format!("{{\"item_id\": {id}, \"timestamp\": {START_S}, \"{name}\": {list}}}\n")
+        };
         assert_eq!(last_type(row(1, first) + &row(2, second)), expected, "{name}: {first}, {second}");
     }
     assert_eq!(last_type(format!("item_id,timestamp,emb\n1,{START_S},\"{long}\"\n")), "vector<float64,8>");

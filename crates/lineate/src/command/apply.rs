@@ -121,8 +121,15 @@ pub(super) async fn definitions_in(
     python: Option<PathBuf>,
     client: &Client,
 ) -> Result<Vec<DefinitionFile>, Error> {
-    let mut arguments =
-        Arguments { files, plan: true, yes: false, upgrade: false, python, definitions: Vec::new(), of_python: None };
+    let mut arguments = Arguments {
+        files,
+        plan: true,
+        yes: false,
+        upgrade: false,
+        python,
+        definitions: Vec::new(),
+        of_python: None,
+    };
     arguments.read().await?;
     let Arguments { mut definitions, of_python, .. } = arguments;
     if let Some(of_python) = of_python {

@@ -8,7 +8,8 @@ use std::{
 use clap::Args;
 use lineate_client::v1::{Progress, progress::Unit};
 use lineate_intake::infer::{
-    InferProgress, Inferred, InferredColumn, InferredIdentity, Known, Role, infer_with, infer_without_keys, stem,
+    InferProgress, Inferred, InferredColumn, InferredIdentity, Known, Role, infer_with, infer_without_keys,
+    stem,
 };
 use lineate_types::{DataType, DurationUs, FileOptions, Name, ViewDefinition};
 use serde_json::{Value, json};

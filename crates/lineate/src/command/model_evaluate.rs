@@ -57,7 +57,8 @@ pub(super) async fn evaluate(arguments: Arguments, client: &Client) -> Result<Ev
     let (mut bar, bytes) = (Bar::new(), std::fs::metadata(&outputs).ok().map(|metadata| metadata.len()));
     let outputs = client.upload(UploadSource::File(outputs), bar.bytes("sending the outputs", bytes)).await?;
     let (split, group) = asked.clone();
-    let request = EvaluateModelRequest { model, test, label, split, group, k, ..EvaluateModelRequest::default() };
+    let request =
+        EvaluateModelRequest { model, test, label, split, group, k, ..EvaluateModelRequest::default() };
     let evaluation = client.evaluate_model(request, outputs, |progress| bar.show(&progress)).await?;
     match (&evaluation.split, &evaluation.group) == (&asked.0, &asked.1) {
         true => Ok(evaluation),

@@ -72,7 +72,11 @@ pub(crate) struct Arguments {
     options: FileArguments,
 }
 
-pub(crate) async fn run(arguments: Arguments, client: &Client, output: &mut Output) -> Result<Outcome, Error> {
+pub(crate) async fn run(
+    arguments: Arguments,
+    client: &Client,
+    output: &mut Output,
+) -> Result<Outcome, Error> {
     let (started, format, file) = (Instant::now(), output.format(), arguments.output.file());
     let mut formulas = arguments.formulas.for_file(file.as_ref().map(OutputFile::path))?;
     let request = PreviewRequest {

@@ -23,7 +23,8 @@ pub(super) fn for_view(text: &str, view: &ViewDefinition) -> String {
 fn replaced(text: &str, is_feature: &dyn Fn(&str) -> bool) -> String {
     let (mut done, mut rest) = (String::with_capacity(text.len()), text);
     while let Some((before, after)) = rest.split_once("`--") {
-        let found = after.split_once('`').and_then(|(flag, behind)| Some((in_view(flag, is_feature)?, behind)));
+        let found =
+            after.split_once('`').and_then(|(flag, behind)| Some((in_view(flag, is_feature)?, behind)));
         let (words, behind) = found.unwrap_or_else(|| ("`--".to_owned(), after));
         done.extend([before, words.as_str()]);
         rest = behind;
@@ -72,9 +73,15 @@ mod tests {
     fn flags_become_keys_and_other_text_stays() {
         for (text, expected) in [
             ("name it with `--null-text`", "name it with `nulls` in the view's `files`"),
-            ("say `--null-text 'n/a'` or `--null-text ''`", "say `files: {nulls: ['n/a']}` or `files: {nulls: ['']}`"),
+            (
+                "say `--null-text 'n/a'` or `--null-text ''`",
+                "say `files: {nulls: ['n/a']}` or `files: {nulls: ['']}`",
+            ),
             ("`--time-format %Y%m%d`", "`files: {time_formats: ['%Y%m%d']}`"),
-            ("`--skip-footer 2`, `--time-zone +01:00`", "`files: {skip_footer: 2}`, `files: {time_zone: '+01:00'}`"),
+            (
+                "`--skip-footer 2`, `--time-zone +01:00`",
+                "`files: {skip_footer: 2}`, `files: {time_zone: '+01:00'}`",
+            ),
             (r"`--sheet 'Ann'\''s'`", "`files: {sheet: 'Ann''s'}`"),
             ("`--column amount=Net sum`", "`from: 'Net sum'` in the feature `amount`"),
             ("`--column id=NAME`", "`from: {id: NAME}` in the view"),

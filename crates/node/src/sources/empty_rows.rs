@@ -54,8 +54,15 @@ mod tests {
             (Some(DOUBTFUL - 1), &[false, false], Some(DOUBTFUL)),
             (Some(DOUBTFUL), &[true], Some(0)),
         ] {
-            assert_eq!(counted(before, latest_first.iter().copied()), expected, "{before:?} {latest_first:?}");
+            assert_eq!(
+                counted(before, latest_first.iter().copied()),
+                expected,
+                "{before:?} {latest_first:?}"
+            );
         }
-        assert_eq!([None, Some(DOUBTFUL - 1), Some(DOUBTFUL)].map(|rows| doubt(rows).is_some()), [false, false, true]);
+        assert_eq!(
+            [None, Some(DOUBTFUL - 1), Some(DOUBTFUL)].map(|rows| doubt(rows).is_some()),
+            [false, false, true]
+        );
     }
 }

@@ -146,7 +146,8 @@ impl<'a> SourceWriter<'a> {
     /// # Errors
     /// It does not.
     pub fn check_columns(&self, table: SchemaRef) -> Result<()> {
-        let explained = |error: Error| Error::Invalid(advice::for_view(&error.to_string(), &self.targets.newest));
+        let explained =
+            |error: Error| Error::Invalid(advice::for_view(&error.to_string(), &self.targets.newest));
         self.targets.converter.check_columns(table).map_err(explained)
     }
 
@@ -344,7 +345,8 @@ impl<'a> SourceWriter<'a> {
             true => message.clone(),
             false => format!("`{column}`: {message}"),
         };
-        let lines: BTreeSet<String> = notices.into_iter().map(|notice| advice::for_view(&line(notice), &self.targets.newest)).collect();
+        let lines: BTreeSet<String> =
+            notices.into_iter().map(|notice| advice::for_view(&line(notice), &self.targets.newest)).collect();
         let key = (self.stored.project.clone(), self.stored.source.view.clone());
         if let Some(observation) = self.node.observations().lock().get_mut(&key) {
             observation.of_rows = lines.into_iter().take(NOTICES).collect();

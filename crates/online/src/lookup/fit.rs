@@ -89,7 +89,9 @@ fn estimated_bytes(table: &Table, segments: &[SegmentInfo], ranges: BucketRanges
                 keys.unwrap_or(0) * history.key_bytes() as u64
             }
             Table::Events(events) => {
-                let keys_of = |info: &SegmentInfo| info.keys * live_rows(info, range, TimestampUs::MIN) / info.rows.max(1);
+                let keys_of = |info: &SegmentInfo| {
+                    info.keys * live_rows(info, range, TimestampUs::MIN) / info.rows.max(1)
+                };
                 let keys = segments.iter().map(keys_of).max().unwrap_or(0);
                 shares.map(|(_, rows)| rows).sum::<u64>() * events.bytes_of(1) as u64
                     + keys * events.bytes_of_folds(1) as u64

@@ -51,12 +51,13 @@ impl Online {
         size: &Arc<Size>,
     ) -> Result<RowCopies> {
         let lookup = Arc::new(ListLookup::new(plan, view, keys, copies, moment)?);
-        let (lists, elements) = if lookup.sources.iter().map(|rows| bytes_of(rows)).sum::<usize>() <= LIST_BYTES_INLINE {
-            lookup.keys(size)?
-        } else {
-            let lookup = lookup.clone();
-            self.on_blocking_thread(size, move |_, size| lookup.keys(size)).await?
-        };
+        let (lists, elements) =
+            if lookup.sources.iter().map(|rows| bytes_of(rows)).sum::<usize>() <= LIST_BYTES_INLINE {
+                lookup.keys(size)?
+            } else {
+                let lookup = lookup.clone();
+                self.on_blocking_thread(size, move |_, size| lookup.keys(size)).await?
+            };
         let table = &lookup.parts()?.0.rows;
         let found = self.rows_in_views(&[(table, &elements)], moment, size).await?.pop().unwrap_or_default();
         let mut rows = if bytes_of(&found) + found.len() * lookup.element_bytes()? <= ROW_BYTES_INLINE {
@@ -76,10 +77,17 @@ impl Online {
 
 impl ListLookup {
     /// Takes only the first entity if all have the same keys, as the user of a ranking request does.
-    fn new(plan: &Arc<LookupPlan>, view: usize, keys: &LookupKeys, copies: &[RowCopies], moment: &Moment) -> Result<Self> {
+    fn new(
+        plan: &Arc<LookupPlan>,
+        view: usize,
+        keys: &LookupKeys,
+        copies: &[RowCopies],
+        moment: &Moment,
+    ) -> Result<Self> {
         let planned = plan.views.get(view).ok_or_else(|| no_list(plan))?;
         let is_source = |number: usize| planned.key_features.iter().any(|from| from.view == number);
-        let mut read = plan.views.iter().enumerate().filter(|(number, _)| *number == view || is_source(*number));
+        let mut read =
+            plan.views.iter().enumerate().filter(|(number, _)| *number == view || is_source(*number));
         let is_repeated = read.all(|(_, read)| keys.built(read.keys).is_repeated());
         let sent = keys.built(planned.keys);
         let sent = if is_repeated { sent.first() } else { sent.clone() };
@@ -118,7 +126,9 @@ impl ListLookup {
         let header = RowHeader { key: &[], rank, is_undated: false, visible_at: at, deleted: false };
         let headers: Vec<_> = (0..lists.lists()).map(|list| (list, header)).collect();
         let packed = layout.pack(&columns.iter().map(Some).collect::<Vec<_>>(), &headers)?;
-        let counted = |(list, row): (usize, PackedRow)| size.add(Some(&row)).map(|()| (!lists.is_null(list)).then_some(row));
+        let counted = |(list, row): (usize, PackedRow)| {
+            size.add(Some(&row)).map(|()| (!lists.is_null(list)).then_some(row))
+        };
         packed.into_iter().enumerate().map(counted).collect()
     }
 
@@ -130,7 +140,9 @@ impl ListLookup {
 
     fn parts(&self) -> Result<(&PlannedView, &ViewPlan, &PlannedList)> {
         let views = self.plan.views.get(self.view).zip(self.plan.service.views.get(self.view));
-        views.and_then(|(planned, view)| Some((planned, view, planned.list.as_ref()?))).ok_or_else(|| no_list(&self.plan))
+        views
+            .and_then(|(planned, view)| Some((planned, view, planned.list.as_ref()?)))
+            .ok_or_else(|| no_list(&self.plan))
     }
 }
 

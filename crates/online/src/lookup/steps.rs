@@ -54,7 +54,8 @@ impl Online {
         for (position, _) in &dependent {
             copies.insert(*position, Vec::new());
         }
-        let (listed, dependent): (Vec<_>, Vec<_>) = dependent.into_iter().partition(|(_, view)| view.list.is_some());
+        let (listed, dependent): (Vec<_>, Vec<_>) =
+            dependent.into_iter().partition(|(_, view)| view.list.is_some());
         for (position, _) in listed {
             let rows = self.rows_of_lists(plan, position, keys, copies, moment, size).await?;
             if let Some(place) = copies.get_mut(position) {

@@ -65,9 +65,13 @@ impl AggregateRow<'_> {
             write(cell, &list, once(&mut draft))?;
         }
         for (feature, column) in columns {
-            let field = layout.schema().fields().get(feature).filter(|field| field.data_type() == column.data_type());
+            let field =
+                layout.schema().fields().get(feature).filter(|field| field.data_type() == column.data_type());
             let Some(cell) = field.and(layout.cells().get(feature)) else {
-                return Err(Error::Internal(format!("aggregate {feature} does not have the type {}", column.data_type())));
+                return Err(Error::Internal(format!(
+                    "aggregate {feature} does not have the type {}",
+                    column.data_type()
+                )));
             };
             write(cell, &column, once(&mut draft))?;
         }

@@ -69,7 +69,9 @@ impl RowLayout {
     /// Returns an error if a feature has a type that cannot be packed. That would be a bug.
     pub(crate) fn of<'v>(versions: impl IntoIterator<Item = &'v ViewDefinition>) -> Result<Self> {
         let features = versions.into_iter().flat_map(|view| &view.features);
-        Self::of_columns(features.map(|feature| arrow_field(feature.column.as_str(), &feature.data_type, true)))
+        Self::of_columns(
+            features.map(|feature| arrow_field(feature.column.as_str(), &feature.data_type, true)),
+        )
     }
 
     /// The layout of rows with some columns. A repeated name is ignored.

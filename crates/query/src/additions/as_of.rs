@@ -51,7 +51,8 @@ mod tests {
 
     #[test]
     fn only_expressions_with_the_column_have_the_time() {
-        let columns = ["as_of", OnDemandFeature::AS_OF].map(|name| arrow_field(name, &DataType::Timestamp, true));
+        let columns =
+            ["as_of", OnDemandFeature::AS_OF].map(|name| arrow_field(name, &DataType::Timestamp, true));
         let compiled = compile("AS_OF( )", &Arc::new(Schema::new(columns.to_vec()))).expect("compiles");
         assert_eq!((compiled.data_type, compiled.inputs), (DataType::Timestamp, vec![1]));
         let of_events = Arc::new(Schema::new(columns[..1].to_vec()));

@@ -63,10 +63,11 @@ pub(crate) fn rewrite(tree: &mut (impl Visit + VisitMut), revision: Revision) ->
         Ok(()) => ControlFlow::Continue(()),
         Err(error) => ControlFlow::Break(error),
     };
-    visit_expressions_mut(tree, replace).break_value().map_or(Ok(()), Err)
+    visit_expressions_mut(tree, replace).break_value().map_or(Ok(()), Err)?;
+    rewrites::guard_epochs(tree)
 }
 
-/// Whether a statement can have an added form. Any constant that looks like a far time counts, because only types show whether it is one.
+/// Whether a statement can have an added form. Any comparison with a far date counts, because only types show whether it is a time.
 pub(crate) fn are_used(sql: &str) -> bool {
     let Ok(mut parsed) = statement::parse(sql) else { return false };
     let is_added = |part: &Expr| (added_name(part).is_some() || rewrites::is_far_time(part)).then_some(());
@@ -122,6 +123,8 @@ mod tests {
             ("SELECT t AT TIME ZONE zone", true),
             ("SELECT t + (INTERVAL '1 day') * n", true),
             ("SELECT t < DATE '9999-12-31'", true),
+            ("SELECT TIMESTAMP '9999-12-31'", true),
+            ("SELECT coalesce(d, DATE '9999-12-31') > e, CAST('9999-12-31' AS TIMESTAMP(6))", false),
             ("SELECT t AT TIME ZONE 'UTC' < DATE '2100-12-31'", false),
             ("SELECT count(*) * 2, year, lambda FROM date WHERE t > now() - INTERVAL '1 day'", false),
             ("SELECT 'md5(a) -> 1234-5678' -- year(t)", false),

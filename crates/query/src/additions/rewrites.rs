@@ -147,7 +147,9 @@ pub(super) fn is_far_time(part: &Expr) -> bool {
         Expr::BinaryOp { left, right, .. }
         | Expr::IsDistinctFrom(left, right)
         | Expr::IsNotDistinctFrom(left, right) => is_far_constant(left) || is_far_constant(right),
-        Expr::Between { expr, low, high, .. } => is_far_constant(expr) || is_far_constant(low) || is_far_constant(high),
+        Expr::Between { expr, low, high, .. } => {
+            is_far_constant(expr) || is_far_constant(low) || is_far_constant(high)
+        }
         Expr::InList { expr, list, .. } => is_far_constant(expr) || list.iter().any(is_far_constant),
         Expr::Case { operand: Some(operand), conditions, .. } => {
             is_far_constant(operand) || conditions.iter().any(|branch| is_far_constant(&branch.condition))
@@ -162,7 +164,8 @@ pub(super) fn is_far_time(part: &Expr) -> bool {
 /// # Errors
 /// As [`replace`].
 pub(super) fn guard_epochs(tree: &mut (impl Visit + VisitMut)) -> Result<()> {
-    let makes_intervals = |part: &Expr| name_of(part).filter(|name| name == "age" || name == MULTIPLY_INTERVAL);
+    let makes_intervals =
+        |part: &Expr| name_of(part).filter(|name| name == "age" || name == MULTIPLY_INTERVAL);
     if find(&*tree, makes_intervals).is_none() {
         return Ok(());
     }
@@ -361,7 +364,8 @@ fn is_far_constant(part: &Expr) -> bool {
         Expr::Value(value) | Expr::TypedString(TypedString { value, .. }) => {
             value.clone().into_string().is_some_and(|text| is_far(&text))
         }
-        Expr::Nested(inner) | Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr: inner, .. } => {
+        Expr::Nested(inner)
+        | Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr: inner, .. } => {
             is_far_constant(inner)
         }
         _ => false,

@@ -59,7 +59,9 @@ pub(super) fn bounded(expression: Expr) -> Result<Expr> {
 
 fn with_limit(list: Expr, body: &Expr) -> EngineResult<Expr> {
     let refused = |what: &str| {
-        passed_on(Error::Invalid(format!("outside of queries, a lambda must be short, and cannot have {what}")))
+        passed_on(Error::Invalid(format!(
+            "outside of queries, a lambda must be short, and cannot have {what}"
+        )))
     };
     let (mut limit, mut arguments) = (FewItems::default(), vec![list]);
     body.apply(|part| {
@@ -99,7 +101,8 @@ impl ScalarUDFImpl for FewItems {
         let columns = columns.iter().map(|column| column.to_array(1)).collect::<EngineResult<Vec<_>>>()?;
         let of_row = |row: usize| {
             let copied: u128 = columns.iter().map(|column| row_bytes(column, row)).sum();
-            items.size(row) * (self.item_bytes as u128 + copied) + self.copies as u128 * row_bytes(&values, row)
+            items.size(row) * (self.item_bytes as u128 + copied)
+                + self.copies as u128 * row_bytes(&values, row)
         };
         let bytes: u128 = (0..arguments.number_rows).map(of_row).sum();
         if bytes <= MOST_BYTES {

@@ -77,8 +77,7 @@ fn planned(rules: Rules, text: &str, schema: &DFSchema) -> Result<Expr> {
     let planned = engine(rules).create_logical_expr_from_sql_expr(parsed, schema)?;
     check(&planned)?;
     check_size(&planned)?;
-    lambdas::check(&planned, schema)?;
-    Ok(planned)
+    lambdas::bounded(planned)
 }
 
 fn simplified(rules: Rules, text: &str, columns: &SchemaRef) -> Result<Simplified> {
@@ -330,7 +329,6 @@ mod tests {
             ("make_array(amount)", "single values"),
             ("CAST(NULL AS BIGINT[2000000000]) IS NULL", "no fixed length"),
             ("repeat('x', 30000) || repeat('y', 30000) || country", "a constant becomes a text of"),
-            ("any_match(['DE'], code -> code = country)", "a lambda must be short"),
             ("any_match([amount], a -> any_match([a], b -> a = b))", "a lambda must be short"),
             ("any_match([country], code -> repeat(code, 30000) = '')", "a lambda must be short"),
             ("NULL", "use CAST"),

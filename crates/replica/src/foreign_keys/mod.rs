@@ -136,10 +136,14 @@ impl ForeignKey {
     }
 
     /// If exactly one of the key columns is a list, returns a row for each of its elements, and the number of the row that it is from.
-    fn with_elements(&self, rows: &RecordBatch) -> lineate_segment::Result<Option<(RecordBatch, Vec<usize>)>> {
+    fn with_elements(
+        &self,
+        rows: &RecordBatch,
+    ) -> lineate_segment::Result<Option<(RecordBatch, Vec<usize>)>> {
         let column_of = |field: &FieldRef| Some((field.name().clone(), rows.column_by_name(field.name())?));
         let keys = self.columns.iter().filter_map(|(field, _)| column_of(field));
-        let lists: Vec<_> = keys.filter(|(_, column)| matches!(column.data_type(), ArrowType::List(_))).collect();
+        let lists: Vec<_> =
+            keys.filter(|(_, column)| matches!(column.data_type(), ArrowType::List(_))).collect();
         let [(list, values)] = &lists[..] else { return Ok(None) };
         let lists = KeyLists::new(values, Pooling::List);
         let lists = lists.map_err(|cause| lineate_segment::Error::Invalid(cause.to_string()))?;
@@ -153,7 +157,11 @@ impl ForeignKey {
         Ok(Some((RecordBatch::try_from_iter(columns)?, owners)))
     }
 
-    fn visit_rows(&self, rows: &RecordBatch, mut visit: impl FnMut(usize, &[u8])) -> lineate_segment::Result<()> {
+    fn visit_rows(
+        &self,
+        rows: &RecordBatch,
+        mut visit: impl FnMut(usize, &[u8]),
+    ) -> lineate_segment::Result<()> {
         let mut columns = Vec::with_capacity(self.columns.len());
         for (field, key_type) in &self.columns {
             let Some(column) = read_as(rows, field, *key_type)? else { return Ok(()) };

@@ -13,11 +13,11 @@ mod service_plan;
 mod snapshot;
 mod view_rows;
 
+#[doc(hidden)]
+pub use crate::key_lists::KeyLists;
 pub use events::EventPlan;
 pub use history::{history_schema, ranked_history_schema};
 pub use history_reads::HistoryReads;
-#[doc(hidden)]
-pub use crate::key_lists::KeyLists;
 pub use on_demand::{OnDemandColumn, OnDemandInput, OnDemandPlan};
 #[doc(hidden)]
 pub use pending::TiedRows;

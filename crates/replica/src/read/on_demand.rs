@@ -94,7 +94,8 @@ impl OnDemandPlan {
         let of_request = request.iter().enumerate().map(|(position, (name, data_type))| {
             (OnDemandInput::Request(position), arrow_field(name.as_str(), data_type, true))
         });
-        let of_service = stored.iter().map(|(position, field)| (OnDemandInput::Feature(*position), (*field).clone()));
+        let of_service =
+            stored.iter().map(|(position, field)| (OnDemandInput::Feature(*position), (*field).clone()));
         let time = (OnDemandInput::Time, arrow_field(OnDemandFeature::AS_OF, &DataType::Timestamp, true));
         let inputs = of_service.chain(of_request).chain([time]);
         let mut known: Columns =
@@ -107,7 +108,8 @@ impl OnDemandPlan {
             steps.push(Arc::new(step));
         }
         let returned = steps.iter().filter(|step| !step.is_hidden);
-        let columns: Vec<OnDemandColumn> = returned.map(|step| OnDemandColumn::of(step.number, &steps)).collect();
+        let columns: Vec<OnDemandColumn> =
+            returned.map(|step| OnDemandColumn::of(step.number, &steps)).collect();
         let is_used = |feature: usize| {
             columns.iter().any(|column| column.inputs.contains(&OnDemandInput::Feature(feature)))
         };
@@ -156,7 +158,9 @@ impl OnDemandPlan {
     pub fn compute(&self, request: &[ArrayRef], stored: &[ArrayRef], rows: usize) -> Result<Vec<ArrayRef>> {
         let find = |input: OnDemandInput| match input {
             OnDemandInput::Request(position) => request.get(position).cloned(),
-            OnDemandInput::Feature(feature) => stored.get(self.features.binary_search(&feature).ok()?).cloned(),
+            OnDemandInput::Feature(feature) => {
+                stored.get(self.features.binary_search(&feature).ok()?).cloned()
+            }
             OnDemandInput::Time => request.get(self.request.len()).cloned(),
         };
         let results = evaluate(&self.steps, find, rows)?.into_iter().zip(&self.steps);
@@ -191,7 +195,8 @@ impl OnDemandColumn {
     /// # Errors
     /// Returns an error if this program cannot compile the expression, or if an input has another type.
     pub fn compute(&self, inputs: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef> {
-        let find = |input: OnDemandInput| inputs.get(self.inputs.iter().position(|known| *known == input)?).cloned();
+        let find =
+            |input: OnDemandInput| inputs.get(self.inputs.iter().position(|known| *known == input)?).cloned();
         Ok(evaluate(&self.steps, find, rows)?.pop().expect("invariant: its own expression is the last step"))
     }
 }
@@ -207,7 +212,10 @@ impl Step {
         let (mut arguments, mut fields) = (Vec::new(), Vec::new());
         for name in &feature.inputs {
             let (argument, field) = columns.get(name).ok_or_else(|| {
-                Error::Internal(format!("on-demand feature `{}` uses `{name}`, which the service lacks", feature.name))
+                Error::Internal(format!(
+                    "on-demand feature `{}` uses `{name}`, which the service lacks",
+                    feature.name
+                ))
             })?;
             arguments.push(*argument);
             fields.push(field.clone());

@@ -90,7 +90,8 @@ impl ServicePlan {
         let mut views: Vec<(ViewPlan, Vec<Field>)> = Vec::new();
         let (mut output, mut hidden) = (Vec::with_capacity(service.features.len()), Vec::new());
         let first_hidden = service.returned_features().count() + service.returned_on_demand().count();
-        for wanted in service.returned_features().chain(service.features.iter().filter(|one| one.is_hidden())) {
+        for wanted in service.returned_features().chain(service.features.iter().filter(|one| one.is_hidden()))
+        {
             let lacks = || {
                 Error::Internal(format!("service `{service}` uses a view or feature that the catalog lacks"))
             };
@@ -135,7 +136,8 @@ impl ServicePlan {
         });
         let views = views.collect::<Result<Vec<ViewPlan>>>()?;
         let on_demand = service.on_demand.as_ref();
-        let stored: Vec<(usize, &Field)> = output.iter().enumerate().chain((first_hidden..).zip(&hidden)).collect();
+        let stored: Vec<(usize, &Field)> =
+            output.iter().enumerate().chain((first_hidden..).zip(&hidden)).collect();
         let on_demand = on_demand
             .map(|on_demand| OnDemandPlan::of(on_demand, service.revision, &stored, compile))
             .transpose()?;
@@ -165,7 +167,9 @@ impl ServicePlan {
     pub fn computed_from(&self, feature: usize) -> impl Iterator<Item = usize> {
         let columns = self.on_demand.iter().flat_map(|on_demand| &on_demand.columns);
         let columns = (self.stored_features()..).zip(columns);
-        columns.filter(move |(_, column)| column.inputs.contains(&OnDemandInput::Feature(feature))).map(|(at, _)| at)
+        columns
+            .filter(move |(_, column)| column.inputs.contains(&OnDemandInput::Feature(feature)))
+            .map(|(at, _)| at)
     }
 
     /// What requests and labels must have beside the keys.
@@ -334,7 +338,8 @@ impl ViewPlan {
         let list = self.key_features.iter().find(|from| from.is_list()).map(|from| from.key);
         let mut parts: Vec<(ArrayRef, KeyType)> = Vec::new();
         for (key, (column, key_type)) in self.key_parts(rows, features)?.into_iter().enumerate() {
-            let values = if list == Some(key) { lists.elements().clone() } else { take(column, &owners, None)? };
+            let values =
+                if list == Some(key) { lists.elements().clone() } else { take(column, &owners, None)? };
             parts.push((values, key_type));
         }
         let parts: Vec<_> = parts.iter().map(|(values, key_type)| (values, *key_type)).collect();
@@ -342,7 +347,11 @@ impl ViewPlan {
     }
 
     /// The column of each key.
-    fn key_parts<'r>(&self, rows: &'r RecordBatch, features: &'r [ArrayRef]) -> Result<Vec<(&'r ArrayRef, KeyType)>> {
+    fn key_parts<'r>(
+        &self,
+        rows: &'r RecordBatch,
+        features: &'r [ArrayRef],
+    ) -> Result<Vec<(&'r ArrayRef, KeyType)>> {
         let mut columns = Vec::with_capacity(self.key_columns.len());
         for (position, (name, key)) in self.key_columns.iter().zip(&self.view.keys).enumerate() {
             let column = match self.key_features.iter().position(|from| from.key == position) {

@@ -144,7 +144,10 @@ fn indexed(node: &Node, catalog: &Catalog, (project, kind, name): &DefinitionNam
         let computed = service.on_demand_features();
         let summary = match catalog.is_retired(service) {
             true => "retired".to_owned(),
-            false => counted((service.returned_features().count() + service.returned_on_demand().count()) as u64, "feature"),
+            false => counted(
+                (service.returned_features().count() + service.returned_on_demand().count()) as u64,
+                "feature",
+            ),
         };
         (service.version, summary, computed.iter().map(|one| (&one.name, &one.data_type)).collect())
     };

@@ -381,7 +381,17 @@ fn message(app: &App, state: &DatasetState) -> Dataset {
         _ => (Vec::new(), Vec::new()),
     };
     let (columns, files) = (columns.collect(), files.collect());
-    Dataset { views, inputs, columns, files, matches, warnings, targets, complete_until_us, ..summary(app, state) }
+    Dataset {
+        views,
+        inputs,
+        columns,
+        files,
+        matches,
+        warnings,
+        targets,
+        complete_until_us,
+        ..summary(app, state)
+    }
 }
 
 /// Converts the result of verifying a training set to a message.

@@ -96,7 +96,5 @@ fn types(plan: &ServicePlan) -> Vec<String> {
         let data_type = view.and_then(|view| wanted.data_type(&view.view));
         data_type.map(|data_type| data_type.to_string()).unwrap_or_default()
     });
-    stored
-        .chain(plan.service.returned_on_demand().map(|feature| feature.data_type.to_string()))
-        .collect()
+    stored.chain(plan.service.returned_on_demand().map(|feature| feature.data_type.to_string())).collect()
 }

@@ -155,8 +155,10 @@ fn function(authored: &authored::Aggregate) -> Result<(AggregateFunction, &str),
         (Percentile { .. }, _, _, None) | (_, None, Some(_), _) | (_, None, _, None) => {
             Ok((with_options(function, authored)?, text))
         }
-        _ => Err("`at` is only for `percentile`, and `k` only for `last_k`, `top_k` and `histogram`; remove it"
-            .into()),
+        _ => Err(
+            "`at` is only for `percentile`, and `k` only for `last_k`, `top_k` and `histogram`; remove it"
+                .into(),
+        ),
     }
 }
 
@@ -170,7 +172,9 @@ fn with_options(
         (_, false) => function,
         (LastK { k }, true) => LastUnique { k },
         (_, true) => {
-            return Err("`unique` is only for `last_k`; remove it, or count different values with `distinct`".into());
+            return Err(
+                "`unique` is only for `last_k`; remove it, or count different values with `distinct`".into(),
+            );
         }
     };
     let Some(text) = &authored.half_life else { return Ok(function) };
@@ -285,7 +289,8 @@ fn window_length(text: &str, function: AggregateFunction) -> Result<Option<Durat
         true => None,
         false => Some(text.parse::<DurationUs>().map_err(|cause| cause.to_string())?),
     };
-    let longest = function.half_life().map(|half_life| half_life.0.saturating_mul(AggregateFunction::HALF_LIVES));
+    let longest =
+        function.half_life().map(|half_life| half_life.0.saturating_mul(AggregateFunction::HALF_LIVES));
     match (length, longest) {
         (Some(DurationUs(0)), _) => Err(format!("a window of {text} never has an event")),
         (_, Some(longest)) if length.is_none_or(|length| length.0 > longest) => Err(format!(

@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 
 use lineate_types::{
-    DataType, KeyMapping, KeyType, Name, OnDemand, OnDemandFeature, RequestColumn, ServiceDefinition, ServiceFeature,
-    limits,
+    DataType, KeyMapping, KeyType, Name, OnDemand, OnDemandFeature, RequestColumn, ServiceDefinition,
+    ServiceFeature, limits,
 };
 
 use super::{
@@ -70,7 +70,8 @@ pub(super) fn resolve(
     let mut columns = inputs(catalog, request.iter().chain(&keys), stored);
     let mut features: Vec<OnDemandFeature> = Vec::new();
     for (position, feature) in on_demand.iter().enumerate() {
-        let resolved = resolve_feature(feature, on_demand.get(position + 1..).unwrap_or_default(), &columns, check)?;
+        let resolved =
+            resolve_feature(feature, on_demand.get(position + 1..).unwrap_or_default(), &columns, check)?;
         columns.push((resolved.name.to_string(), resolved.data_type.clone()));
         features.push(resolved);
     }
@@ -197,7 +198,12 @@ pub(super) fn differences(old: &ServiceDefinition, new: &ServiceDefinition) -> V
                 lines.push(format!("{}: {} -> {}", feature.name, was.data_type, feature.data_type));
             }
             Some(was) if was.hidden != feature.hidden => {
-                lines.push(format!("{}: hidden {} -> {}", feature.name, was.is_hidden(), feature.is_hidden()));
+                lines.push(format!(
+                    "{}: hidden {} -> {}",
+                    feature.name,
+                    was.is_hidden(),
+                    feature.is_hidden()
+                ));
             }
             Some(_) => {}
         }

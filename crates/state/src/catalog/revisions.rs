@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_types::{
-    Aggregate, DataType, EventExpression, EventIdentity, Name, Revision,
-    ServiceDefinition, ViewDefinition,
+    Aggregate, DataType, EventExpression, EventIdentity, Name, Revision, ServiceDefinition, ViewDefinition,
 };
 
 use super::{Catalog, CheckExpression, CheckedExpression, on_demand, revised_queries};

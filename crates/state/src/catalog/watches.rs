@@ -221,7 +221,9 @@ impl Watch {
                     list("limits", monitor.limits.iter().map(limit).collect()),
                     list("ignore", monitor.ignore.clone()),
                 ];
-                if let Some(Gate { test, test_version, label, expect, slices, uses, group, split }) = &monitor.gate {
+                if let Some(Gate { test, test_version, label, expect, slices, uses, group, split }) =
+                    &monitor.gate
+                {
                     lines.extend([
                         Some(format!("gate: `{label}` of {test}@v{test_version}")),
                         split.as_ref().map(|part| format!("gate split: {part}")),

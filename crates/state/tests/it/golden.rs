@@ -64,7 +64,8 @@ fn commands() -> Vec<Command> {
         path: hash(7),
         hashes: hash(4),
         read_as: None,
-        identity: None, load_name: None,
+        identity: None,
+        load_name: None,
     };
     let owner = AssertionDraft {
         service: false,

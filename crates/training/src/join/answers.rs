@@ -6,7 +6,10 @@ use std::{
 };
 
 use arrow::{
-    array::{Array, ArrayData, ArrayRef, BooleanBufferBuilder, RecordBatch, make_array, new_empty_array, new_null_array},
+    array::{
+        Array, ArrayData, ArrayRef, BooleanBufferBuilder, RecordBatch, make_array, new_empty_array,
+        new_null_array,
+    },
     buffer::{Buffer, NullBuffer},
     compute::{concat, interleave},
     datatypes::{ArrowNativeType, SchemaRef},
@@ -81,7 +84,8 @@ impl Answers {
             of_tile.as_ref().is_none_or(|answered| answered.is_valid(element % TILE_ROWS))
         };
         let owners = self.lists.as_ref()?.owners().enumerate();
-        let mut labels: Vec<usize> = owners.filter(|(element, _)| is_answered(*element)).map(|(_, label)| label).collect();
+        let mut labels: Vec<usize> =
+            owners.filter(|(element, _)| is_answered(*element)).map(|(_, label)| label).collect();
         labels.dedup();
         Some(labels.len() as u64)
     }
@@ -105,15 +109,26 @@ impl Answers {
             return take(&lists.results(0..lists.lists(), field, &waiting)?);
         }
         self.gather_matched(feature, buffers, room, &mut |more| {
-            let values = if waiting.is_empty() { more.clone() } else { concat(&[waiting.as_ref(), more.as_ref()])? };
+            let values =
+                if waiting.is_empty() { more.clone() } else { concat(&[waiting.as_ref(), more.as_ref()])? };
             let (complete, used) = lists.complete(next, values.len());
             (next, waiting) = (complete.end, values.slice(used, values.len() - used));
-            if complete.is_empty() { Ok(()) } else { take(&lists.results(complete, field, &values.slice(0, used))?) }
+            if complete.is_empty() {
+                Ok(())
+            } else {
+                take(&lists.results(complete, field, &values.slice(0, used))?)
+            }
         })
     }
 
     /// Gathers a value for everything that was matched: labels, or the elements of their lists.
-    fn gather_matched(&self, feature: &SchemaRef, buffers: &Buffers, room: &Room, take: Take<'_>) -> Result<()> {
+    fn gather_matched(
+        &self,
+        feature: &SchemaRef,
+        buffers: &Buffers,
+        room: &Room,
+        take: Take<'_>,
+    ) -> Result<()> {
         let mut column = self.placement.distribute(buffers.take());
         match feature.field(0).data_type().primitive_width() {
             Some(4) => self.gather_words::<u32>(feature, &mut column, |word| word as u32, take)?,

@@ -53,7 +53,9 @@ impl MissingCopies {
         for (view, columns) in read.into_values() {
             let original = planned.views_in(view.recorded_history()).next_back();
             let Some((original, copy)) = original.zip(planned.view_with_rows(view)) else {
-                return Err(lineate_node::Error::Internal(format!("the catalog lacks the events of {view}")).into());
+                return Err(
+                    lineate_node::Error::Internal(format!("the catalog lacks the events of {view}")).into()
+                );
             };
             let mut copy = copy.clone();
             copy.features.retain(|feature| columns.contains(feature.column.as_str()));
@@ -83,8 +85,14 @@ impl MissingCopies {
         let mut copies = BTreeMap::new();
         for MissingCopy { original, foreign_keys, copy } in self.0 {
             let history = copy.history;
-            let copying =
-                node.reads().copy_events(original, foreign_keys, copy, up_to, progress.clone(), cancellation.clone());
+            let copying = node.reads().copy_events(
+                original,
+                foreign_keys,
+                copy,
+                up_to,
+                progress.clone(),
+                cancellation.clone(),
+            );
             copies.insert(history, Arc::new(copying.await?));
         }
         Ok(Copies(copies))

@@ -67,7 +67,8 @@ pub(super) fn keys_of(
 ) -> Result<(Vec<Option<EntityKey>>, Option<KeyLists>)> {
     let Some(first) = labels.first() else {
         let list = view.key_features.iter().find(|from| from.is_list()).zip(view.pooling);
-        let lists = list.map(|(from, pooling)| KeyLists::new(&new_empty_array(from.feature.data_type()), pooling));
+        let lists =
+            list.map(|(from, pooling)| KeyLists::new(&new_empty_array(from.feature.data_type()), pooling));
         return Ok((Vec::new(), lists.transpose()?));
     };
     let labels = concat_batches(first.schema_ref(), labels)?;

@@ -17,7 +17,9 @@ use arrow::{
     datatypes::{Schema, SchemaRef},
 };
 use lineate_intake::SpineIntake;
-use lineate_node::{HistoryRuns, Node, OnDemandPlan, ServicePlan, TemporaryCopy, ViewPlan, ViewRows, WantedRows};
+use lineate_node::{
+    HistoryRuns, Node, OnDemandPlan, ServicePlan, TemporaryCopy, ViewPlan, ViewRows, WantedRows,
+};
 use lineate_segment::{
     matcher::{Spine, Visibility},
     row_bytes::least_row_bytes,
@@ -182,7 +184,11 @@ impl LabelJoin {
 
     /// Returns the keys of stored labels in a view, also if they come from features. Each has the number of its label, which can have a
     /// list of them.
-    pub(crate) fn keys(&self, view: &ViewPlan, labels: &RecordBatch) -> Result<Vec<(usize, Option<EntityKey>)>> {
+    pub(crate) fn keys(
+        &self,
+        view: &ViewPlan,
+        labels: &RecordBatch,
+    ) -> Result<Vec<(usize, Option<EntityKey>)>> {
         let labels = slice::from_ref(labels);
         let sorted = KeySets::of(&self.plan).sort(labels, &self.time_column)?;
         let (keys, lists) = keys_of(view, labels, &sorted, &self.matcher(), &Room::of_fixed_size())?;
@@ -250,7 +256,8 @@ impl LabelJoin {
         let own = labels.num_columns();
         let mut columns: BTreeMap<usize, ArrayRef> = labels.columns().iter().cloned().enumerate().collect();
         let first_computed = own + self.plan.stored_features();
-        let is_computed = |column: &usize| (first_computed..own + self.plan.output.fields().len()).contains(column);
+        let is_computed =
+            |column: &usize| (first_computed..own + self.plan.output.fields().len()).contains(column);
         let computed = self.plan.on_demand.as_ref().filter(|_| wanted.iter().any(is_computed));
         let is_wanted = |feature: usize| {
             wanted.contains(&(own + feature)) || computed.is_some_and(|on_demand| on_demand.uses(feature))
@@ -272,7 +279,8 @@ impl LabelJoin {
             let values = compute(on_demand, &request, &stored, labels.num_rows(), room)?;
             columns.extend((first_computed..).zip(values));
         }
-        let fields = labels.schema_ref().fields().iter().chain(self.plan.output.fields()).chain(&self.plan.hidden);
+        let fields =
+            labels.schema_ref().fields().iter().chain(self.plan.output.fields()).chain(&self.plan.hidden);
         let schema = Schema::new(fields.cloned().collect::<Vec<_>>()).project(wanted)?;
         let columns = wanted.iter().filter_map(|column| columns.get(column).cloned()).collect();
         let options = RecordBatchOptions::new().with_row_count(Some(labels.num_rows()));
@@ -308,7 +316,8 @@ impl LabelJoin {
                 }
                 Task::Place { view } => {
                     let matches = mem::take(&mut *lock(&state.matches));
-                    let answers = Arc::new(Answers::with_lists(matches, labels.num_rows(), sorted.lists(view)));
+                    let answers =
+                        Arc::new(Answers::with_lists(matches, labels.num_rows(), sorted.lists(view)));
                     *lock(&state.answers) = vec![answers; state.features.len()];
                 }
                 Task::Column { column, .. } => {
@@ -332,7 +341,8 @@ impl LabelJoin {
         let mut label_bytes = 0;
         for (plan, rows) in self.plan.views.iter().zip(&self.rows) {
             let runs = rows.runs_in(&(0..limits::BUCKETS))?;
-            label_bytes += runs.iter().map(|run| aggregate_bytes(plan, run.as_ref())).max().unwrap_or(0) as usize;
+            label_bytes +=
+                runs.iter().map(|run| aggregate_bytes(plan, run.as_ref())).max().unwrap_or(0) as usize;
         }
         let bytes = labels.saturating_mul(label_bytes);
         room.take(bytes).map(|()| room.release(bytes))

@@ -15,7 +15,7 @@ use lineate_segment::{
     row_bytes::{is_varying, least_row_bytes},
     run::RowSource,
 };
-use lineate_types::{Pooling, BucketRange, TimestampUs, limits};
+use lineate_types::{BucketRange, Pooling, TimestampUs, limits};
 
 use crate::{Error, Result, worker::Worker};
 

@@ -87,9 +87,11 @@ impl PreviewPlan {
         let (service, read, mode) = (plan.clone(), with_targets(&plan, &targets), labels.mode);
         let labels = tokio::task::spawn_blocking(move || OpenLabels::open(&service, &read, labels)).await??;
         let copies = missing.make(&node, read_point, &progress, &cancellation).await?;
-        let (time, corrections, reads) = (labels.time_column.clone(), node.time().clock_corrections(), Arc::default());
+        let (time, corrections, reads) =
+            (labels.time_column.clone(), node.time().clock_corrections(), Arc::default());
         let join = LabelJoin::open_with(&node, plan.clone(), &time, read_point, &reads, &copies).await?;
-        let targets = TargetJoin::open_with(&node, targets, &time, (read_point, &corrections), &copies).await?;
+        let targets =
+            TargetJoin::open_with(&node, targets, &time, (read_point, &corrections), &copies).await?;
         // A history that was removed has no rows, which would look like an answer.
         if !node.meta().read().catalog().histories().is_superset(&histories) {
             let why = "a view was removed during the preview; send it again".to_owned();
@@ -144,7 +146,9 @@ impl Preview {
                 columns.extend(join.features_of_first(&labels.slice(0, rows.min(labels_at_once(&plan))))?);
                 Ok(columns)
             };
-            let Some(joined) = adder.next_batch(|| Ok(labels.batches.next().transpose()?), compute)? else { break };
+            let Some(joined) = adder.next_batch(|| Ok(labels.batches.next().transpose()?), compute)? else {
+                break;
+            };
             let times = times_of(slice::from_ref(&joined), &labels.time_column)?;
             rows += times.len() as u64;
             ahead += times.iter().filter(|time| **time > as_of.saturating_add(CLOCK_SKEW)).count() as u64;
@@ -162,7 +166,12 @@ impl Preview {
 }
 
 /// The positions of the keys, the time and the columns of the request.
-fn needed_columns(plan: &ServicePlan, targets: &TargetJoin, labels: &Schema, time: &str) -> Result<Vec<usize>> {
+fn needed_columns(
+    plan: &ServicePlan,
+    targets: &TargetJoin,
+    labels: &Schema,
+    time: &str,
+) -> Result<Vec<usize>> {
     let mut columns = [KeySets::of(plan).columns(labels, time), targets.needed(labels)].concat();
     for (name, _) in plan.request_columns() {
         columns.push(labels.index_of(name.as_str())?);

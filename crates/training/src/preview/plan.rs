@@ -64,7 +64,8 @@ impl PreviewPlan {
             read.iter().flat_map(|plan| [plan.view.read_history(), plan.view.recorded_history()]).collect();
         let known = stored.histories();
         histories.retain(|history| known.contains(history));
-        let notices = plan.views.iter().filter_map(|plan| doubt(node, &stored, &planned, &plan.view)).collect();
+        let notices =
+            plan.views.iter().filter_map(|plan| doubt(node, &stored, &planned, &plan.view)).collect();
         let missing = MissingCopies::of(&stored, &planned, &read)?;
         Ok(Self { plan: Arc::new(plan), targets, missing, histories, read_point, notices })
     }
@@ -90,12 +91,15 @@ fn only_service(file: &mut authored::Definitions) -> Result<Name> {
     let names: Vec<&str> = file.services.iter().map(|service| service.name.as_str()).collect();
     if names.len() > 1 {
         let names = names.join(", ");
-        return Err(Error::Invalid(format!("the definitions have several services: {names}; choose one with `--service`")));
+        return Err(Error::Invalid(format!(
+            "the definitions have several services: {names}; choose one with `--service`"
+        )));
     }
     if let Some(only) = file.services.first() {
         return Ok(only.name.clone());
     }
-    let is_aggregated = |view: &authored::View| matches!(view.computation, Some(authored::Computation::Aggregates(_)));
+    let is_aggregated =
+        |view: &authored::View| matches!(view.computation, Some(authored::Computation::Aggregates(_)));
     let has_aggregates = file.views.iter().any(is_aggregated);
     let views = file.views.iter().filter(|view| is_aggregated(view) || !has_aggregates);
     let features: Vec<authored::Selection> = views.map(all_features).collect();
@@ -136,7 +140,10 @@ fn check_rows(stored: &Catalog, planned: &Catalog, plan: &ViewPlan) -> Result<()
     let versions: Vec<&ViewDefinition> = stored.views_in(view.history).collect();
     let refusal = |why: String| {
         let remedy = match view.derived() {
-            Some(_) => format!("try its query with `lineate sql`, or apply it and run `lineate refresh {}`", view.name),
+            Some(_) => format!(
+                "try its query with `lineate sql`, or apply it and run `lineate refresh {}`",
+                view.name
+            ),
             None => "apply that view and load its rows first".to_owned(),
         };
         Error::Invalid(format!("view `{}` cannot be previewed, because {why}; {remedy}", view.name))
@@ -157,9 +164,11 @@ fn check_rows(stored: &Catalog, planned: &Catalog, plan: &ViewPlan) -> Result<()
                 || copy.is_some_and(|copy| copy.keys.iter().any(|key| key.name.as_str() == column))
         }
     };
-    let is_stored =
-        |column: &Name| versions.iter().flat_map(|version| &version.features).any(|one| one.column == *column);
-    match view.features.iter().find(|feature| is_read(feature.column.as_str()) && !is_stored(&feature.column)) {
+    let is_stored = |column: &Name| {
+        versions.iter().flat_map(|version| &version.features).any(|one| one.column == *column)
+    };
+    match view.features.iter().find(|feature| is_read(feature.column.as_str()) && !is_stored(&feature.column))
+    {
         Some(feature) => Err(refusal(format!("its feature `{}` is new and has no values yet", feature.name))),
         None => Ok(()),
     }

@@ -134,7 +134,8 @@ impl JoinedAgain {
     /// A segment is damaged.
     pub(super) fn with_late_inputs(&self, labels: &RecordBatch) -> Result<BTreeSet<Cell>> {
         let hidden = self.views.iter().flat_map(|view| &view.hidden).copied();
-        let used: Vec<usize> = hidden.filter(|feature| self.service.computed_from(*feature).next().is_some()).collect();
+        let used: Vec<usize> =
+            hidden.filter(|feature| self.service.computed_from(*feature).next().is_some()).collect();
         let mut cells = BTreeSet::new();
         if used.is_empty() {
             return Ok(cells);
@@ -182,11 +183,17 @@ impl JoinedAgain {
     }
 
     /// The cells of some columns that the late rows change. `after` has their values with all rows.
-    fn late_cells(&self, labels: &RecordBatch, columns: &[usize], after: &RecordBatch) -> Result<BTreeSet<Cell>> {
+    fn late_cells(
+        &self,
+        labels: &RecordBatch,
+        columns: &[usize],
+        after: &RecordBatch,
+    ) -> Result<BTreeSet<Cell>> {
         let mut cells = self.differences(&self.before, labels, columns, after)?;
         if let Some((pinned, only_late)) = &self.alone {
             self.join(only_late, labels, columns, |start, values| {
-                let found = self.differences(pinned, &labels.slice(start, values.num_rows()), columns, values)?;
+                let found =
+                    self.differences(pinned, &labels.slice(start, values.num_rows()), columns, values)?;
                 cells.extend(found.into_iter().map(|(row, feature)| (start + row, feature)));
                 Ok(())
             })?;

@@ -33,7 +33,8 @@ use lineate_segment::{
 };
 use lineate_state::meta::DatasetState;
 use lineate_types::{
-    ClockCorrections, HistoryId, MatchMode, Name, TimestampUs, VersionedName, ViewDefinition, ViewId, Withdrawals,
+    ClockCorrections, HistoryId, MatchMode, Name, TimestampUs, VersionedName, ViewDefinition, ViewId,
+    Withdrawals,
 };
 
 pub use self::uncompared::{Uncompared, uncompared};
@@ -231,8 +232,9 @@ async fn pin(
     };
     let concerned =
         plan.views.iter().filter(|plan| plan.with_key_sources().any(|read| corrected(read).is_some()));
-    let (views, others): (Vec<ViewPlan>, Vec<ViewPlan>) =
-        concerned.cloned().partition(|plan| plan.events.is_none() && plan.key_features.is_empty() && plan.hidden.is_empty());
+    let (views, others): (Vec<ViewPlan>, Vec<ViewPlan>) = concerned
+        .cloned()
+        .partition(|plan| plan.events.is_none() && plan.key_features.is_empty() && plan.hidden.is_empty());
     let mut of_targets = TargetPlan::of_spine(node, &draft.spine)?;
     of_targets.retain(|target| target.plan.views.iter().any(|read| corrected(read).is_some()));
     if views.is_empty() && others.is_empty() && of_targets.is_empty() {
@@ -247,8 +249,12 @@ async fn pin(
         true => None,
         false => {
             let (is_corrected, copies) = (|plan: &ViewPlan| corrected(plan).is_some(), Copies::default());
-            let joining = Joining { time_column: &draft.spine.time_column, mode: draft.mode, copies: &copies };
-            Some(JoinedAgain::open(node, &dataset, plan.clone(), others, joining, is_corrected, period).await?)
+            let joining =
+                Joining { time_column: &draft.spine.time_column, mode: draft.mode, copies: &copies };
+            Some(
+                JoinedAgain::open(node, &dataset, plan.clone(), others, joining, is_corrected, period)
+                    .await?,
+            )
         }
     };
     let mut targets = Vec::new();
@@ -257,8 +263,10 @@ async fn pin(
         read_again.extend(read.iter().filter_map(corrected));
         let missing = MissingCopies::of_stored(node, &read)?;
         let copies = missing.make(node, corrections.up_to, progress, cancellation).await?;
-        let joining = Joining { time_column: LATER_TIME_COLUMN, mode: Some(MatchMode::Event), copies: &copies };
-        let again = JoinedAgain::open(node, &dataset, service, read, joining, |_: &ViewPlan| true, period).await?;
+        let joining =
+            Joining { time_column: LATER_TIME_COLUMN, mode: Some(MatchMode::Event), copies: &copies };
+        let again =
+            JoinedAgain::open(node, &dataset, service, read, joining, |_: &ViewPlan| true, period).await?;
         targets.push((target, again));
     }
     let plan = ServicePlan {
@@ -271,7 +279,16 @@ async fn pin(
     let clock_corrections = node.time().clock_corrections().recorded_by(dataset.created);
     let withdrawn =
         plan.views.iter().map(|view| (view.view.id, crate::join::withdrawn(node, view))).collect();
-    Ok(Some(Pinned { dataset, plan, joined_again, targets, read_again, before, clock_corrections, withdrawn }))
+    Ok(Some(Pinned {
+        dataset,
+        plan,
+        joined_again,
+        targets,
+        read_again,
+        before,
+        clock_corrections,
+        withdrawn,
+    }))
 }
 
 impl Comparison {

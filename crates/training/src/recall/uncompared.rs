@@ -21,7 +21,9 @@ use lineate_node::{
     impact::{self, Doubt, Impact, Origin},
 };
 use lineate_state::{catalog::watches::holds_rows_of, meta::DatasetState};
-use lineate_types::{DurationUs, Hash, HistoryId, TimestampUs, VersionedName, ViewDefinition, ViewId, limits};
+use lineate_types::{
+    DurationUs, Hash, HistoryId, TimestampUs, VersionedName, ViewDefinition, ViewId, limits,
+};
 use tokio::runtime::Handle;
 
 use super::{Corrections, arrivals::Arrivals, late_rows::Changes};

@@ -95,7 +95,8 @@ pub(crate) fn store_spine(
     let mut columns = schema.fields().iter().map(SpineColumn::new).collect::<Result<Vec<_>>>()?;
     let keys = KeySets::of(&worker.plan);
     let time = schema.column_with_name(time_column).map(|(position, _)| position);
-    let source = LabelSource { batches, erased, targets, adder, split, time_column, left_out: 0, split_rows: [0; 3] };
+    let source =
+        LabelSource { batches, erased, targets, adder, split, time_column, left_out: 0, split_rows: [0; 3] };
     let present = worker.corrections.time_of(worker.snapshot.at()).saturating_add(CLOCK_SKEW);
     let mut labels = Labels::begin(source, keys.columns(&schema, time_column), time, present)?;
     while labels.next.is_some() {
@@ -147,7 +148,17 @@ pub(crate) fn store_spine(
         targets,
     };
     let columns = columns.into_iter().map(SpineColumn::finish).collect();
-    Ok(NewSpine { draft, columns, earliest, ahead, left_out, file_rows, read_as, of_targets, sorted: sorted? })
+    Ok(NewSpine {
+        draft,
+        columns,
+        earliest,
+        ahead,
+        left_out,
+        file_rows,
+        read_as,
+        of_targets,
+        sorted: sorted?,
+    })
 }
 
 /// Reads labels, without those of erased entities, adds their targets, and splits them.

@@ -84,7 +84,12 @@ impl TargetJoin {
             let last_event_time = join.last_event_time()?;
             opened.push(OpenTarget { target, join, last_event_time, incomplete: 0, after_rows: 0 });
         }
-        Ok(Self { time_column: time_column.to_owned(), targets: opened, labels: 0, earliest: TimestampUs::MAX })
+        Ok(Self {
+            time_column: time_column.to_owned(),
+            targets: opened,
+            labels: 0,
+            earliest: TimestampUs::MAX,
+        })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -160,7 +165,11 @@ impl TargetJoin {
                 message,
                 rows: 0,
             }));
-            notices.extend(removed_rows(&node.rows().read(), plan, self.earliest.saturating_add(draft.after)));
+            notices.extend(removed_rows(
+                &node.rows().read(),
+                plan,
+                self.earliest.saturating_add(draft.after),
+            ));
             notices.extend(plan.failure_notices());
         }
         notices
@@ -170,7 +179,11 @@ impl TargetJoin {
     ///
     /// # Errors
     /// The spine or a segment is damaged, or the caller disconnected.
-    pub(crate) fn hash_again(&self, spine: &StoredSpine, cancellation: &Cancellation) -> Result<Vec<(String, Hash)>> {
+    pub(crate) fn hash_again(
+        &self,
+        spine: &StoredSpine,
+        cancellation: &Cancellation,
+    ) -> Result<Vec<(String, Hash)>> {
         let (fields, needed) = (self.fields(), self.needed(spine.schema()));
         let hashers = fields.iter().map(|field| Ok(ColumnHasher::new(field)?));
         let mut hashers = hashers.collect::<Result<Vec<ColumnHasher>>>()?;
@@ -207,7 +220,9 @@ impl OpenTarget {
         // A count of 0 looks like a value, also if the rows only end too early.
         for view in target.plan.views.iter().map(|plan| &plan.view).filter(|_| *after_rows > 0) {
             if *last_event_time == TimestampUs::MIN {
-                messages.push(format!("the snapshot has no rows for view {view}; load some with `lineate ingest`"));
+                messages.push(format!(
+                    "the snapshot has no rows for view {view}; load some with `lineate ingest`"
+                ));
             } else if !target.has_stated_end {
                 messages.push(format!(
                     "for {after_rows} of {labels} labels, {after} after their times is later than the last row for view \

@@ -13,8 +13,7 @@ use lineate_state::{
     command::{SpineDraft, TargetDraft},
 };
 use lineate_types::{
-    KeyMapping, Name, ServiceDefinition, ServiceFeature, TimestampUs, VersionedName, ViewDefinition,
-    limits,
+    KeyMapping, Name, ServiceDefinition, ServiceFeature, TimestampUs, VersionedName, ViewDefinition, limits,
 };
 
 use super::{Target, Targets};
@@ -38,22 +37,34 @@ impl Targets {
     ///
     /// # Errors
     /// A view or a feature does not exist, a name is taken, or there are too many.
-    pub(crate) fn resolve(&self, node: &Node, catalog: &Catalog, service: &ServicePlan) -> Result<Vec<TargetPlan>> {
+    pub(crate) fn resolve(
+        &self,
+        node: &Node,
+        catalog: &Catalog,
+        service: &ServicePlan,
+    ) -> Result<Vec<TargetPlan>> {
         if self.columns.len() > limits::TARGETS {
             let (count, limit) = (self.columns.len(), limits::TARGETS);
             return Err(Error::Invalid(format!("there are {count} targets, but the limit is {limit}")));
         }
         if self.columns.is_empty() && self.complete_until.is_some() {
-            return Err(Error::Invalid("`--complete-until` is about targets; name one, or leave it out".to_owned()));
+            return Err(Error::Invalid(
+                "`--complete-until` is about targets; name one, or leave it out".to_owned(),
+            ));
         }
-        let mut names: BTreeSet<&str> = service.output.fields().iter().map(|field| field.name().as_str()).collect();
+        let mut names: BTreeSet<&str> =
+            service.output.fields().iter().map(|field| field.name().as_str()).collect();
         let mut plans = Vec::new();
         for target in &self.columns {
             if !names.insert(target.name.as_str()) {
                 return Err(target.invalid("a feature or another target has this name; choose another one"));
             }
-            let draft = target.draft(catalog, &service.service, self.complete_until.unwrap_or(TimestampUs::MAX))?;
-            plans.push(TargetPlan { has_stated_end: self.complete_until.is_some(), ..TargetPlan::of(node, catalog, draft)? });
+            let draft =
+                target.draft(catalog, &service.service, self.complete_until.unwrap_or(TimestampUs::MAX))?;
+            plans.push(TargetPlan {
+                has_stated_end: self.complete_until.is_some(),
+                ..TargetPlan::of(node, catalog, draft)?
+            });
         }
         Ok(plans)
     }
@@ -66,7 +77,9 @@ impl Target {
         }
         let used = service.features.iter().find(|feature| feature.alias == self.view.name);
         let view = match used.and_then(|used| catalog.view_by_id(used.view)) {
-            Some(view) if self.view.version.is_none() && view.feature(self.feature.as_str()).is_some() => view,
+            Some(view) if self.view.version.is_none() && view.feature(self.feature.as_str()).is_some() => {
+                view
+            }
             of_service => {
                 let name = of_service.map_or(&self.view.name, |view| &view.name).clone();
                 catalog.view(&service.project, &VersionedName { name, version: self.view.version })?
@@ -98,7 +111,9 @@ impl Target {
         }
         for input in catalog.with_inputs(view) {
             if let Some(original) = holds_rows_of(input).or_else(|| rejects_of(input)) {
-                return Err(self.invalid(&format!("{input} has what was kept out of `{original}`; use that view")));
+                return Err(
+                    self.invalid(&format!("{input} has what was kept out of `{original}`; use that view"))
+                );
             }
         }
         Ok(())
@@ -117,10 +132,16 @@ impl TargetPlan {
     }
 
     fn of(node: &Node, catalog: &Catalog, draft: TargetDraft) -> Result<Self> {
-        let lacks = || lineate_node::Error::Internal(format!("the catalog lacks the view of target `{}`", draft.name));
+        let lacks = || {
+            lineate_node::Error::Internal(format!("the catalog lacks the view of target `{}`", draft.name))
+        };
         let view = catalog.view_by_id(draft.view).ok_or_else(lacks)?;
         let keys = view.keys.iter().zip(&draft.keys);
-        let keys = keys.map(|(key, column)| KeyMapping { key: key.name.clone(), column: column.clone(), from: None });
+        let keys = keys.map(|(key, column)| KeyMapping {
+            key: key.name.clone(),
+            column: column.clone(),
+            from: None,
+        });
         let feature = ServiceFeature {
             view: view.id,
             alias: view.name.clone(),
@@ -138,7 +159,8 @@ impl TargetPlan {
             revision: view.revision,
         };
         let mut plan = node.reads().plan_in(catalog, &service)?;
-        plan.output = Arc::new(Schema::new(vec![plan.output.field(0).clone().with_name(draft.name.as_str())]));
+        plan.output =
+            Arc::new(Schema::new(vec![plan.output.field(0).clone().with_name(draft.name.as_str())]));
         Ok(Self { draft, plan: Arc::new(plan), has_stated_end: true })
     }
 
@@ -167,13 +189,18 @@ impl TargetPlan {
     ///
     /// # Errors
     /// A column is missing.
-    pub(crate) fn later(&self, labels: &RecordBatch, time_column: &str) -> Result<(RecordBatch, BooleanArray)> {
+    pub(crate) fn later(
+        &self,
+        labels: &RecordBatch,
+        time_column: &str,
+    ) -> Result<(RecordBatch, BooleanArray)> {
         let TargetDraft { keys, after, complete_until, .. } = &self.draft;
         let times = times_of(std::slice::from_ref(labels), time_column)?;
         let later = || times.iter().map(|time| time.saturating_add(*after));
         let is_incomplete: Vec<bool> = later().map(|time| time > *complete_until).collect();
         // Their values are not used, so their times only have to be harmless.
-        let clamped = TimestampMicrosecondArray::from_iter_values(later().map(|time| time.min(*complete_until).0));
+        let clamped =
+            TimestampMicrosecondArray::from_iter_values(later().map(|time| time.min(*complete_until).0));
         let clamped: ArrayRef = Arc::new(clamped.with_data_type(timestamp_type()));
         let mut columns = vec![(LATER_TIME_COLUMN, clamped)];
         for key in keys {

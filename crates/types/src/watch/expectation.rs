@@ -101,7 +101,9 @@ impl Metric {
     fn named(name: &str) -> Result<Self, String> {
         let k = |text: &str| {
             let k = text.parse::<u32>().ok().filter(|k| *k > 0);
-            k.ok_or_else(|| format!("`{name}`: write after `@` how many rows of each group count, as in `ndcg@10`"))
+            k.ok_or_else(|| {
+                format!("`{name}`: write after `@` how many rows of each group count, as in `ndcg@10`")
+            })
         };
         let plain = || Self::ALL.into_iter().chain(Self::BINARY).chain(Self::MACRO);
         match name.split_once('@') {
@@ -219,7 +221,18 @@ mod tests {
             "AUC>=.70".parse::<Expectation>().map(|read| read.to_string()).as_deref(),
             Ok("auc >= 0.7")
         );
-        for text in ["auc", "auc = 1", "f2 > 0", "ndcg > 0", "ndcg@0 > 0", "ndcg@k > 0", "auc@3 > 0", "auc > nan", "auc > current.auc * 2", "0.7 <= auc"] {
+        for text in [
+            "auc",
+            "auc = 1",
+            "f2 > 0",
+            "ndcg > 0",
+            "ndcg@0 > 0",
+            "ndcg@k > 0",
+            "auc@3 > 0",
+            "auc > nan",
+            "auc > current.auc * 2",
+            "0.7 <= auc",
+        ] {
             assert!(text.parse::<Expectation>().is_err(), "{text}");
         }
     }

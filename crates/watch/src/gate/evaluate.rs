@@ -126,7 +126,11 @@ pub async fn evaluate_with(
         name: name.clone(),
         service: VersionedName { name: draft.service.clone(), version: Some(draft.service_version) },
         spine: upload_labels(node, rows, outputs).await?,
-        spine_path: format!("outputs of {} on {}", models::title(&model), test_rows::title(&test, split.as_deref())),
+        spine_path: format!(
+            "outputs of {} on {}",
+            models::title(&model),
+            test_rows::title(&test, split.as_deref())
+        ),
         time_column: draft.spine.time_column.clone(),
         mode: draft.mode,
         snapshot: Some(draft.snapshot),
@@ -227,7 +231,9 @@ fn first_difference(stored: &ArrayRef, sent: &ArrayRef) -> Option<usize> {
 
 /// All metrics that labels and outputs of this kind have, and those of `rankings`, as decimal text.
 fn metrics(scored: &Scored, rankings: &[Metric]) -> Result<Vec<(String, String)>> {
-    let measure = |metric: Metric| scored.measure(metric, ALL_ROWS).map(|value| (metric.to_string(), value.to_string()));
+    let measure = |metric: Metric| {
+        scored.measure(metric, ALL_ROWS).map(|value| (metric.to_string(), value.to_string()))
+    };
     let of_classes = if measure(Metric::F1).is_ok() { Metric::BINARY } else { Metric::MACRO };
     let mut metrics: Vec<_> =
         Metric::ALL.into_iter().chain(of_classes).filter_map(|metric| measure(metric).ok()).collect();

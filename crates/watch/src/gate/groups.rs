@@ -29,11 +29,14 @@ impl Groups {
     /// Reads a column. `is_labelled` says for each of its rows whether it counts. Blocks.
     pub(super) fn read(rows: &TestRows, name: &str, is_labelled: &[bool]) -> Result<Self> {
         let mut groups = Self { of_rows: Vec::new(), sizes: Vec::new() };
-        let (mut numbers, mut marks) = (HashMap::<Hash, u32>::new(), is_labelled.iter().copied().zip(1_u64..));
+        let (mut numbers, mut marks) =
+            (HashMap::<Hash, u32>::new(), is_labelled.iter().copied().zip(1_u64..));
         visit_ids(rows, name, |id| {
             let Some((true, row)) = marks.next() else { return Ok(()) };
             let Some(id) = id else {
-                return Err(invalid(format!("row {row} has a label but no `{name}`; each such row needs a group")));
+                return Err(invalid(format!(
+                    "row {row} has a label but no `{name}`; each such row needs a group"
+                )));
             };
             let next = numbers.len() as u32;
             groups.add(*numbers.entry(id).or_insert(next));
@@ -115,7 +118,9 @@ fn visit_ids(rows: &TestRows, name: &str, mut visit: impl FnMut(Option<Hash>) ->
 
 fn check_count(name: &str, groups: usize) -> Result<()> {
     if groups > MOST_GROUPS {
-        return Err(invalid(format!("`{name}` makes more than {MOST_GROUPS} groups; test on a sample of them")));
+        return Err(invalid(format!(
+            "`{name}` makes more than {MOST_GROUPS} groups; test on a sample of them"
+        )));
     }
     Ok(())
 }

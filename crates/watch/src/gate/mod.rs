@@ -233,14 +233,16 @@ fn judge_outputs(
     for slice in own.slices() {
         let has_few_groups = own.has_few_groups(slice);
         with_few_groups += usize::from(has_few_groups);
-        let is_judged = |expectation: &&Expectation| !(has_few_groups && expectation.metrics().any(Metric::needs_groups));
+        let is_judged =
+            |expectation: &&Expectation| !(has_few_groups && expectation.metrics().any(Metric::needs_groups));
         let expect = gate.expect.iter().filter(applies).filter(is_judged);
         findings.extend(expect.map(|expectation| finding(expectation, slice, &own, current.as_ref())));
     }
     let rows = own.rows();
     if is_left {
         // The rows of a group are not independent, so each group is one sample.
-        let (what, samples) = own.groups().map_or(("accuracies", rows), |groups| ("metrics of groups", groups));
+        let (what, samples) =
+            own.groups().map_or(("accuracies", rows), |groups| ("metrics of groups", groups));
         let tolerance = tolerance(samples, gate.uses.unwrap_or(uses));
         findings.push(of_uses(&format!("a difference of {what} is certain to ±{tolerance:.3}")));
     }
@@ -251,7 +253,9 @@ fn judge_outputs(
         slices => format!("{rows} rows{groups} of {tested}, and {slices} slices"),
     };
     if with_few_groups > 0 {
-        warnings.push(format!("rankings were not judged in {with_few_groups} of the slices, for lack of 100 groups"));
+        warnings.push(format!(
+            "rankings were not judged in {with_few_groups} of the slices, for lack of 100 groups"
+        ));
     }
     if is_needed && current.is_none() {
         *passed += "; no other version has the alias, so expectations with `current` do not apply";
@@ -307,7 +311,10 @@ fn uses(node: &Node, evaluations: &[EvaluationState], test: &DatasetState, gate:
     let is_same = |one: &&EvaluationState| {
         let draft = &one.draft;
         let has = |labels: Option<Hash>| {
-            labels.is_some() && [draft.test, draft.outputs].iter().any(|set| labels_hash(node, set, &draft.label) == labels)
+            labels.is_some()
+                && [draft.test, draft.outputs]
+                    .iter()
+                    .any(|set| labels_hash(node, set, &draft.label) == labels)
         };
         let overlaps = draft.split.is_none() || gate.split.is_none() || draft.split == gate.split;
         (overlaps && (draft.test == test.record || has(whole))) || has(part)

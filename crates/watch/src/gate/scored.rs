@@ -146,7 +146,8 @@ impl Scored {
             (None, None) => self.scorer.measure(metric, &self.pairs),
             (None, Some(rows)) => self.scorer.measure(metric, &self.pairs_at(rows)),
             (Some(groups), _) => {
-                let mut sorted: Vec<u32> = rows.cloned().unwrap_or_else(|| (0..self.pairs.len() as u32).collect());
+                let mut sorted: Vec<u32> =
+                    rows.cloned().unwrap_or_else(|| (0..self.pairs.len() as u32).collect());
                 let whole = groups.whole(&mut sorted).ok_or("the slice has only some rows of a group")?;
                 self.scorer.measure_groups(metric, whole.into_iter().map(|rows| self.pairs_at(rows)))
             }

@@ -50,7 +50,10 @@ impl TestRows {
     }
 
     /// The columns at some positions. A batch can be empty.
-    pub(super) fn batches(&self, positions: Vec<usize>) -> Result<impl Iterator<Item = Result<RecordBatch>> + use<>> {
+    pub(super) fn batches(
+        &self,
+        positions: Vec<usize>,
+    ) -> Result<impl Iterator<Item = Result<RecordBatch>> + use<>> {
         let (chosen, mut done) = (self.chosen.clone(), 0);
         let of_part = move |batch: Result<RecordBatch>| -> Result<RecordBatch> {
             let Some(chosen) = &chosen else { return batch };
@@ -97,8 +100,7 @@ pub(super) fn position_of(set: &DatasetState, name: &str) -> Result<usize> {
         .collect();
     let only = features.first().copied().filter(|_| features.len() == 1);
     names().position(|column| column == name).or(only).ok_or_else(|| {
-        let near =
-            Name::nearest(name, names()).map(|near| format!("; did you mean `{near}`?"));
+        let near = Name::nearest(name, names()).map(|near| format!("; did you mean `{near}`?"));
         invalid(format!("the test set has no column `{name}`{}", near.unwrap_or_default()))
     })
 }

@@ -127,7 +127,12 @@ impl<'a> Definitions<'a> {
         let (mut unvisited, mut texts) = (Vec::new(), BTreeSet::new());
         let computed = service.computed_with(column);
         for own in &computed {
-            texts.insert(format!("{} {:?} {}", own.name, select_list::tokens(&own.expression), own.data_type));
+            texts.insert(format!(
+                "{} {:?} {}",
+                own.name,
+                select_list::tokens(&own.expression),
+                own.data_type
+            ));
         }
         let inputs = computed.iter().flat_map(|own| &own.inputs).map(String::as_str);
         let inputs: Vec<&str> = inputs.chain([column]).collect();
@@ -142,7 +147,10 @@ impl<'a> Definitions<'a> {
             });
             for (used, name) in key_features.chain([(feature, &feature.feature)]) {
                 let Some(view) = catalog.view_by_id(used.view) else { continue };
-                texts.insert(format!("{} {}/{} {:?} {:?}", used.alias, view.project, view.name, used.keys, used.pooling));
+                texts.insert(format!(
+                    "{} {}/{} {:?} {:?}",
+                    used.alias, view.project, view.name, used.keys, used.pooling
+                ));
                 unvisited.push(Source { view, column: name.as_str(), is_aggregated: false });
             }
         }

@@ -80,7 +80,8 @@ pub(super) fn evaluations(model: &Model) -> Option<Section> {
     let row = |one: &Evaluation| {
         let part = if one.split.is_empty() { String::new() } else { format!("part {}: ", one.split) };
         let ranked = if one.group.is_empty() { String::new() } else { format!(" within each {}", one.group) };
-        let test = Cell::node(&format!("dataset:{}", one.test)).below(&format!("{part}predicts {}{ranked}", one.label));
+        let test = Cell::node(&format!("dataset:{}", one.test))
+            .below(&format!("{part}predicts {}{ranked}", one.label));
         let value =
             |name: &&str| one.metrics.get(*name).map(|value| words::rounded(*value)).unwrap_or_default();
         let time = Cell::time(TimestampUs(one.commit_time_us)).to(links::node(&one.record));

@@ -61,7 +61,9 @@ impl PythonDefinitions {
         let directory = directory.map_err(|cause| failed("write", &std::env::temp_dir(), cause))?;
         let path = directory.path().join("answer.json");
         let program = interpreter.or_else(default_interpreter).ok_or_else(|| {
-            Error::Input(format!("{name} needs Python, and there is none on the PATH; name one with --python"))
+            Error::Input(format!(
+                "{name} needs Python, and there is none on the PATH; name one with --python"
+            ))
         })?;
         let mut command = Command::new(&program);
         command.args(["-c", START]).arg(&path).args(scripts).stdin(Stdio::null()).stdout(io::stderr());
@@ -103,7 +105,10 @@ impl PythonDefinitions {
             document.insert("project".to_owned(), project.into());
         }
         // JSON is YAML. The lines that an error names are those of this text.
-        Ok(DefinitionFile { name: format!("{name} (as YAML)"), yaml: format!("{:#}", Value::Object(document)) })
+        Ok(DefinitionFile {
+            name: format!("{name} (as YAML)"),
+            yaml: format!("{:#}", Value::Object(document)),
+        })
     }
 }
 

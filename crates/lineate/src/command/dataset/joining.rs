@@ -40,7 +40,8 @@ pub(crate) struct TargetArguments {
 
 fn target(text: &str) -> Result<Target, String> {
     let parts = text.split_once('=').and_then(|(name, rest)| Some((name, rest.split_once('+')?)));
-    let (name, (feature, after)) = parts.ok_or("write NAME=VIEW.FEATURE+AFTER, such as trips=stats.trips_28d+28d")?;
+    let (name, (feature, after)) =
+        parts.ok_or("write NAME=VIEW.FEATURE+AFTER, such as trips=stats.trips_28d+28d")?;
     let after = after.trim().parse::<DurationUs>().map_err(|cause| cause.to_string())?;
     Ok(Target { name: name.trim().to_owned(), feature: feature.trim().to_owned(), after_us: after.0 })
 }

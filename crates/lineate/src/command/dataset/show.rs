@@ -85,8 +85,9 @@ pub(super) fn facts(page: &mut Page, dataset: &Dataset) {
     let parts = SPLIT_PARTS.iter().zip(&dataset.split_rows);
     let parts: Vec<String> = parts.map(|(part, rows)| format!("{} {part}", number::count(*rows))).collect();
     let targets = dataset.targets.iter();
-    let targets: Vec<String> =
-        targets.map(|target| format!("{}={}+{}", target.name, target.feature, DurationUs(target.after_us))).collect();
+    let targets: Vec<String> = targets
+        .map(|target| format!("{}={}+{}", target.name, target.feature, DurationUs(target.after_us)))
+        .collect();
     page.facts([
         ("service", dataset.service.clone()),
         ("views", dataset.views.join(", ")),

@@ -59,13 +59,16 @@ impl TemporaryCopy {
         let (stored, wanted) = (ViewSchema::of(original).stored(true), ViewSchema::of(copy).stored(true));
         let fields = stored.fields().iter().filter(|field| {
             let is_same = |other: &FieldRef| other.name() == field.name();
-            wanted.fields().iter().any(is_same) || foreign_keys.iter().flat_map(ForeignKey::fields).any(is_same)
+            wanted.fields().iter().any(is_same)
+                || foreign_keys.iter().flat_map(ForeignKey::fields).any(is_same)
         });
         let columns = Arc::new(Schema::new(fields.cloned().collect::<Vec<_>>()));
-        let rows = ViewRows::open(&replica, original.clone(), up_to, WantedRows::EVERYTHING, &Arc::default())?;
+        let rows =
+            ViewRows::open(&replica, original.clone(), up_to, WantedRows::EVERYTHING, &Arc::default())?;
         let (total, mut done) = (rows.statistics(&[])?.rows, 0);
         let is_wanted = |key: KeyRef<'_>, rank: &Rank| {
-            let is_erased = erased.get(key.bytes).is_some_and(|erased| erased.covers(rank.event_time, rank.commit_time));
+            let is_erased =
+                erased.get(key.bytes).is_some_and(|erased| erased.covers(rank.event_time, rank.commit_time));
             rank.commit_time <= up_to && !is_erased
         };
 
@@ -77,18 +80,15 @@ impl TemporaryCopy {
             for run in rows.runs_in(&range.buckets()) {
                 let keys = ScannedKeys::Buckets(range.buckets());
                 let scan = Scan { runs: &[run.as_ref()], keys, schema: &columns, first_rows: usize::MAX };
-                scan.versions(
-                    is_wanted,
-                    |events| {
-                        cancellation.check()?;
-                        check_erasures(&replica, erasures)?;
-                        writer.push(&erased.without_referring(events, original)?)?;
-                        done += events.num_rows() as u64;
-                        let total = Some(total.max(done));
-                        progress(Progress { phase: "copying events", done, total, unit: "rows", rows: done });
-                        Ok::<_, Error>(())
-                    },
-                )?;
+                scan.versions(is_wanted, |events| {
+                    cancellation.check()?;
+                    check_erasures(&replica, erasures)?;
+                    writer.push(&erased.without_referring(events, original)?)?;
+                    done += events.num_rows() as u64;
+                    let total = Some(total.max(done));
+                    progress(Progress { phase: "copying events", done, total, unit: "rows", rows: done });
+                    Ok::<_, Error>(())
+                })?;
             }
         }
         // Not through the cache of open segments, which would keep them.

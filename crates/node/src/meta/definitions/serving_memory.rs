@@ -22,7 +22,9 @@ pub(super) fn describe(replica: &Replica, view: &ViewDefinition, cache_bytes: u6
     )];
     if aggregates.reach().is_none() {
         let per_key = lineate_online::bytes_per_key(aggregates);
-        lines.push(format!("for `over: all`, they also need about {per_key} bytes for all older events of each key"));
+        lines.push(format!(
+            "for `over: all`, they also need about {per_key} bytes for all older events of each key"
+        ));
     }
     if bytes > cache_bytes {
         lines.push(

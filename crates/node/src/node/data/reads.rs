@@ -58,8 +58,9 @@ impl ReadsHandle<'_> {
         cancellation: Cancellation,
     ) -> Result<TemporaryCopy> {
         let replica = self.node.inner.replica.clone();
-        let write =
-            move || TemporaryCopy::write(replica, &original, &foreign_keys, &copy, up_to, &progress, &cancellation);
+        let write = move || {
+            TemporaryCopy::write(replica, &original, &foreign_keys, &copy, up_to, &progress, &cancellation)
+        };
         tokio::task::spawn_blocking(write).await?
     }
 

@@ -223,7 +223,11 @@ impl Recognition {
     }
 
     /// The path is empty if it was erased.
-    fn recorded_path_and_sheet(&self, load: LoadId, identity: Hash) -> Result<Option<(String, Option<String>)>> {
+    fn recorded_path_and_sheet(
+        &self,
+        load: LoadId,
+        identity: Hash,
+    ) -> Result<Option<(String, Option<String>)>> {
         let meta = self.replica.meta();
         let Some(state) = meta.load(load) else { return Ok(None) };
         let Some(Record::Load(recorded)) = meta.ledger().record(&state.record)? else { return Ok(None) };

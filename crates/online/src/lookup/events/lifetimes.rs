@@ -60,7 +60,8 @@ impl Online {
             let Some(key) = keys.keys().get(position) else { continue };
             let (trees, rows) = (table.read(), keys.rows_of(position));
             let old = rows_from(keys, position, trees.oldest_single()).start - rows.start;
-            let can_extend = || trees.can_extend(key.bytes, self.hot().hash(key.bytes), keys.event_time(rows.start));
+            let can_extend =
+                || trees.can_extend(key.bytes, self.hot().hash(key.bytes), keys.event_time(rows.start));
             // The first fill goes from new segments to old ones, so its rows would get behind the fold.
             match old == 0 || (old <= FEW_OLD_ROWS && !trees.coverage().is_new() && can_extend()) {
                 true => offered.push(position),
@@ -69,8 +70,9 @@ impl Online {
         }
         self.merge_events(table, source, keys, offered.into_iter(), Origin::Change(change))?;
         for some in read.chunks(limits::LOAD_KEYS) {
-            let reserve =
-                |key: &KeyRef<'_>| table.write().reserve_for_change(key.bytes, self.hot().hash(key.bytes), change);
+            let reserve = |key: &KeyRef<'_>| {
+                table.write().reserve_for_change(key.bytes, self.hot().hash(key.bytes), change)
+            };
             let reserved: Vec<_> = some.iter().filter_map(|key| Some((*key, reserve(key)?))).collect();
             if let Err(error) = self.read_reserved(table, &reserved, &self.present()) {
                 // Another segment may be lost. These keys are unknown now, so their next lookup reports it.
@@ -192,8 +194,10 @@ impl Reader<'_> {
             for (number, entry) in of_key.clone().zip(entries.by_ref()) {
                 let rank = times.rank(entry);
                 if !self.withdrawn.has(rank.commit_time) {
-                    self.settled_by = self.settled_by.max(self.visibility.corrections.time_of(rank.commit_time));
-                    let row = event_row(self.table, &self.visibility, rows.len(), rank, times.is_deleted(entry));
+                    self.settled_by =
+                        self.settled_by.max(self.visibility.corrections.time_of(rank.commit_time));
+                    let row =
+                        event_row(self.table, &self.visibility, rows.len(), rank, times.is_deleted(entry));
                     events.push(KeyedEvent { key: key.bytes, hash, row });
                     rows.push(number);
                 }

@@ -100,7 +100,12 @@ impl Online {
 
 /// Describes the stored row at a position in a batch.
 fn event_row(table: &EventTable, visibility: &Visibility, row: usize, rank: Rank, deleted: bool) -> EventRow {
-    EventRow { row, rank: table.plan.rank_of(rank, visibility), visible_at: visibility.visible_at(&rank), deleted }
+    EventRow {
+        row,
+        rank: table.plan.rank_of(rank, visibility),
+        visible_at: visibility.visible_at(&rank),
+        deleted,
+    }
 }
 
 /// The entries of the key at a position whose event time is at least `oldest`.

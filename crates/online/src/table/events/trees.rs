@@ -129,7 +129,8 @@ impl EventTrees {
 
     /// Whether a key has a tree that can take rows from an event time on.
     pub(crate) fn can_extend(&self, key: &[u8], hash: u64, from: TimestampUs) -> bool {
-        self.entry(key, hash).is_some_and(|entry| entry.state == State::Loaded && !entry.tree.is_behind_fold(from))
+        self.entry(key, hash)
+            .is_some_and(|entry| entry.state == State::Loaded && !entry.tree.is_behind_fold(from))
     }
 
     /// Returns the events of a key for a lookup at a time: `empty` if it has none, and `None` if they are unknown.
@@ -231,7 +232,14 @@ impl EventTrees {
 
     /// Folds the old events of a key that is being read, whose rows before an event time were all offered. The tree then only answers
     /// from `settled_by` on, at the latest.
-    pub(crate) fn fold(&mut self, key: &[u8], hash: u64, reservation: u64, before: TimestampUs, settled_by: TimestampUs) {
+    pub(crate) fn fold(
+        &mut self,
+        key: &[u8],
+        hash: u64,
+        reservation: u64,
+        before: TimestampUs,
+        settled_by: TimestampUs,
+    ) {
         let before = before.min(self.oldest_single());
         let found = shard_of(&mut self.shards, hash).find_mut(hash, |entry| entry.is_of(key, hash));
         if let Some(entry) = found.filter(|entry| entry.is_read_by(reservation)) {
@@ -291,7 +299,8 @@ impl EventTrees {
         let evicts = |entry: &mut Entry| {
             let is_used = std::mem::take(entry.is_used.get_mut());
             entry.spared = if is_used { 0 } else { entry.spared + 1 };
-            let rounds = if entry.bytes() >= LARGE_BYTES || entry.state == State::Reading { SPARED_ROUNDS } else { 0 };
+            let rounds =
+                if entry.bytes() >= LARGE_BYTES || entry.state == State::Reading { SPARED_ROUNDS } else { 0 };
             (entry.spared > rounds).then(|| entry.bytes())
         };
         let swept = sweep(shard, hand, wanted, evicts, |entry| entry.hash);
@@ -338,7 +347,9 @@ impl EventTrees {
             // The trees may still have the removed events, and a fold never loses them.
             match self.folds {
                 true => self.end(false),
-                false => self.answers_from = self.answers_from.max(removal.before.saturating_add(self.horizon)),
+                false => {
+                    self.answers_from = self.answers_from.max(removal.before.saturating_add(self.horizon))
+                }
             }
         }
         has_work

@@ -428,8 +428,8 @@ fn service_facts(service: &ServiceDefinition, of_view: impl Fn(lineate_types::Vi
         ((kind(feature.is_hidden()), feature.column()), read.trim().to_owned())
     };
     let on_demand = service.on_demand_features().iter();
-    let on_demand =
-        on_demand.map(|feature| ((kind(feature.is_hidden()), feature.name.to_string()), feature.expression.clone()));
+    let on_demand = on_demand
+        .map(|feature| ((kind(feature.is_hidden()), feature.name.to_string()), feature.expression.clone()));
     let request = service.request_columns().iter();
     let request = request.map(|column| (("request", column.name.to_string()), column.data_type.to_string()));
     service.features.iter().map(feature).chain(on_demand).chain(request).collect()

@@ -359,7 +359,8 @@ impl<'de> Visitor<'de> for SelectionVisitor {
             None => None,
             Some("avg") => Some(Pooling::Avg),
             Some(other) => {
-                let why = format!("`{other}` is not a pool; write `pool: avg`, or leave it out to get a list");
+                let why =
+                    format!("`{other}` is not a pool; write `pool: avg`, or leave it out to get a list");
                 return Err(serde::de::Error::custom(why));
             }
         };

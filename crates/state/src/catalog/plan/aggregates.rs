@@ -171,8 +171,11 @@ impl Planner<'_> {
             )));
         }
         let longest = aggregates.iter().max_by_key(|aggregate| aggregate.reach());
-        let Some(aggregate) = longest.filter(|aggregate| aggregate.reach() > Some(retention)) else { return Ok(()) };
-        let offset = aggregate.offset.map(|offset| format!(" with an offset of {offset}")).unwrap_or_default();
+        let Some(aggregate) = longest.filter(|aggregate| aggregate.reach() > Some(retention)) else {
+            return Ok(());
+        };
+        let offset =
+            aggregate.offset.map(|offset| format!(" with an offset of {offset}")).unwrap_or_default();
         Err(Error::Invalid(format!(
             "a window of {}{offset} needs events that `{name}` removes after {retention}; shorten the window, or raise its `retention`",
             aggregate.window

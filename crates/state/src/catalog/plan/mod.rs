@@ -111,7 +111,7 @@ impl Resolved {
         let mut aggregates =
             self.views.iter().filter_map(ViewDefinition::aggregates).flat_map(|of_view| &of_view.features);
         let mut watches = self.watches.iter().flatten().filter_map(|change| change.watch.as_ref());
-        aggregates.any(|aggregate| aggregate.needs_level_11()) 
+        aggregates.any(|aggregate| aggregate.needs_level_11())
             || watches.any(Watch::needs_level_11)
             || self.services.iter().any(ServiceDefinition::needs_level_11)
     }

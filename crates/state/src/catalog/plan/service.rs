@@ -27,7 +27,9 @@ impl Planner<'_> {
             feature.pooling = self.pooling(feature, listed.contains(&feature.alias))?;
         }
         if features.iter().all(ServiceFeature::is_hidden) && authored.on_demand.iter().all(|one| one.hidden) {
-            return Err(Error::Invalid("all its features are hidden; a service must return at least one".into()));
+            return Err(Error::Invalid(
+                "all its features are hidden; a service must return at least one".into(),
+            ));
         }
         let predecessor = self.catalog.service_versions(&self.project, &authored.name).pop();
         let revision = self.revising.after(predecessor.map(|service| service.revision));
@@ -178,10 +180,12 @@ impl Planner<'_> {
             let keys = self.catalog.view_by_id(feature.view).map_or(&[][..], |view| &view.keys);
             for (mapping, key) in feature.keys.iter().zip(keys) {
                 let Some(from) = &mapping.from else { continue };
-                let within = |error: Error| error.within(&format!("key `{}` of `{}`", key.name, feature.alias));
+                let within =
+                    |error: Error| error.within(&format!("key `{}` of `{}`", key.name, feature.alias));
                 let is_list = self.check_key_feature(from, key.key_type, &aliases).map_err(within)?;
                 if is_list && !listed.insert(feature.alias.clone()) {
-                    let why = "another key comes from a list, too, and only one may; let callers send one of them";
+                    let why =
+                        "another key comes from a list, too, and only one may; let callers send one of them";
                     return Err(within(Error::Invalid(why.to_owned())));
                 }
             }
@@ -213,7 +217,9 @@ impl Planner<'_> {
         // Logs of predictions define a column with the text of the type.
         match result.to_string().parse::<DataType>() {
             Ok(_) => Ok(Some(pooling)),
-            Err(cause) => Err(Error::Invalid(format!("`{alias}.{name}` cannot be returned as a list: {cause}; leave it out"))),
+            Err(cause) => Err(Error::Invalid(format!(
+                "`{alias}.{name}` cannot be returned as a list: {cause}; leave it out"
+            ))),
         }
     }
 
@@ -273,7 +279,8 @@ fn key_features(service: &ServiceDefinition) -> BTreeSet<String> {
         let keys = keys.iter().filter(|key| key.from.is_some());
         let lines_of_keys = keys.map(|key| format!("{alias} takes its key {} from {key}", key.key));
         lines.extend(lines_of_keys);
-        lines.extend(pooling.map(|pooling| format!("{alias} takes the {} of all elements", pooling.as_str())));
+        lines
+            .extend(pooling.map(|pooling| format!("{alias} takes the {} of all elements", pooling.as_str())));
     }
     lines
 }

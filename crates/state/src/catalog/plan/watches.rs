@@ -321,7 +321,8 @@ fn gate(authored: &authored::Gate) -> Result<Gate, Error> {
             "`{metric}` needs the column that says which rows are ranked together, such as `group: request_id`"
         ))),
         (None, Some(_)) => Err(Error::Invalid(
-            "`group` is only for `ndcg@k` and `recall@k`; expect one of them, or name the column in `slices`".into(),
+            "`group` is only for `ndcg@k` and `recall@k`; expect one of them, or name the column in `slices`"
+                .into(),
         )),
         _ => Ok(Gate { test, test_version, label, expect, slices, uses, group, split: part }),
     }

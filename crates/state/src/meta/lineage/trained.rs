@@ -148,7 +148,11 @@ impl Meta {
     }
 
     /// Returns the distinct histories that a training set reads.
-    fn histories_of(&self, service: &ServiceDefinition, draft: &CreateDataset) -> Result<BTreeSet<HistoryId>> {
+    fn histories_of(
+        &self,
+        service: &ServiceDefinition,
+        draft: &CreateDataset,
+    ) -> Result<BTreeSet<HistoryId>> {
         let history =
             |view| Ok(self.catalog.view_by_id(view).ok_or_else(|| Error::no_view(view))?.recorded_history());
         views_of(service, draft).into_iter().map(history).collect()
@@ -214,8 +218,12 @@ impl Meta {
         let TargetDraft { name, view: id, feature, keys, after, complete_until } = target.clone();
         let view = self.catalog.view_by_id(id).ok_or_else(|| Error::no_view(id))?;
         // It may have been removed during the join.
-        self.catalog.view(project, &VersionedName { name: view.name.clone(), version: Some(view.version) })?;
-        if view.project != *project || view.feature(feature.as_str()).is_none() || view.keys.len() != keys.len() {
+        self.catalog
+            .view(project, &VersionedName { name: view.name.clone(), version: Some(view.version) })?;
+        if view.project != *project
+            || view.feature(feature.as_str()).is_none()
+            || view.keys.len() != keys.len()
+        {
             return Err(Error::Invalid(format!("target `{name}` does not fit view {view}")));
         }
         Ok(record::Target { name, view: self.recorded_view(id)?, feature, keys, after, complete_until })

@@ -239,7 +239,9 @@ impl Meta {
             unvisited.extend(filled_from.map(|view| view.history));
         }
         for (id, load) in &mut self.loads {
-            if needed.contains(&load.history) || (load.name.is_none() && load.files.iter().all(Option::is_none)) {
+            if needed.contains(&load.history)
+                || (load.name.is_none() && load.files.iter().all(Option::is_none))
+            {
                 continue;
             }
             load.files.fill(None);

@@ -418,8 +418,7 @@ impl Bank {
 
 fn aggregate(feature: &Feature) -> Value {
     let over: Vec<&str> = feature.over.iter().map(|(name, _)| *name).collect();
-    let mut aggregate =
-        json!({"name": feature.name, feature.function: feature.value, "over": over, "unique": feature.is_unique});
+    let mut aggregate = json!({"name": feature.name, feature.function: feature.value, "over": over, "unique": feature.is_unique});
     if let Some(minutes) = feature.offset {
         aggregate["offset"] = json!(["0s", format!("{minutes}m")]);
     }

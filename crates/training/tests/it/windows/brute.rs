@@ -166,11 +166,16 @@ pub(super) fn aggregates<'r>(
             (Some(one), Some(other)) => one.order(&other),
             (one, other) => one.cmp(&other),
         });
-        earlier.time.cmp(&later.time).then(by_id).then_with(|| by_values.fold(Ordering::Equal, Ordering::then))
+        earlier
+            .time
+            .cmp(&later.time)
+            .then(by_id)
+            .then_with(|| by_values.fold(Ordering::Equal, Ordering::then))
     });
     let mut results = BTreeMap::new();
-    for (feature, (window, times)) in
-        features.iter().flat_map(|feature| feature.windows(moment.at).into_iter().map(move |window| (feature, window)))
+    for (feature, (window, times)) in features
+        .iter()
+        .flat_map(|feature| feature.windows(moment.at).into_iter().map(move |window| (feature, window)))
     {
         let buckets = feature.channels.iter().copied().map(Some);
         for bucket in buckets.chain(feature.channels.is_empty().then_some(None)) {
@@ -218,7 +223,8 @@ impl Feature {
                 others.push(Cell::Float64(term.to_bits()));
             }
         }
-        let result = if others.is_empty() { exact::sum(&finite) * exact::exp2(-fraction(at)) } else { sum(&others) };
+        let result =
+            if others.is_empty() { exact::sum(&finite) * exact::exp2(-fraction(at)) } else { sum(&others) };
         Cell::Float64(result.to_bits())
     }
 
@@ -257,7 +263,9 @@ impl Feature {
                 Cell::List(listed.take(self.argument).collect())
             }
             "mode" => most_frequent(values).next().expect("not empty").0,
-            "top_k" => Cell::List(most_frequent(values).take(self.argument).map(|(value, _)| value).collect()),
+            "top_k" => {
+                Cell::List(most_frequent(values).take(self.argument).map(|(value, _)| value).collect())
+            }
             "histogram" => {
                 let entry = |(value, count): (Cell, i128)| match value {
                     Cell::Integer(integer) => (Cell::Text(integer.to_string()), Cell::Integer(count)),
