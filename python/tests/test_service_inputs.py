@@ -137,13 +137,60 @@ def test_an_erased_key_in_a_list_takes_values_and_logged_predictions(server, sto
     log.add(store.get("taste", {"u": 2}), 0.2, ids=["2"])
     assert log.flush(60) and log.left_out == 0
 
-    server.client.json("erase", "--entity", "movie=6", "--order", "case 1", "--yes")
+    left = server.client.json("erase", "--entity", "movie=6", "--order", "case 1", "--yes")["left"]
+    # The log has no list of `taste`, which hides it.
+    assert sum("logged predictions in cinema/ranker_predictions may keep values" in one for one in left) == 1
     kept, cleared = store.sql("SELECT * FROM erased__dataset ORDER BY u").to_arrow().to_pylist()
     assert {name: kept[name] for name in EXPECTED} == {name: values[0] for name, values in EXPECTED.items()}
     assert [cleared[name] for name in ("each__title", "mean__emb", "age", "score")] == [None, None, None, 106]
     logged = store.sql("SELECT * FROM ranker_predictions ORDER BY prediction_id").to_arrow()
     assert logged["prediction_id"].to_pylist() == ["1", "2"]
     assert not {"users_paid", "mean_year", "year_now"} & set(logged.column_names)
+
+
+VISITS = """
+project: cinema
+entities: [{name: hall, keys: [{name: h, type: int64}]}]
+views:
+  - name: visits
+    entity: user
+    event_time: at
+    identity: []
+    features: [{name: m, type: int64}, {name: h, type: int64}]
+  - {name: past, entity: user, events: visits, aggregates: [{name: seen, last_k: m, k: 3, over: [30d]}]}
+  - {name: busy, entity: hall, events: visits, aggregates: [{name: seen, last_k: m, k: 1, over: [30d]}]}
+services:
+  - name: shown
+    features: [past.seen_30d, {view: movies, keys: {m: past.seen_30d}, features: [title]}]
+  - name: unshown
+    features: [{view: past, hidden: true}, {view: movies, keys: {m: past.seen_30d}, features: [title]}]
+"""
+
+
+def test_a_key_whose_event_was_erased_earlier_is_found_or_its_training_set_is_named(server, store):
+    store.apply(VISITS, quiet=True)
+    push(server, "movies", {"m": 8, "title": "t8", "year": 2008, "emb": None})
+    push(server, "visits", {"u": 8, "m": 8, "h": 1})
+    for name in ("shown", "unshown"):
+        assert store.training_set(labels(8), name, name=name).to_arrow()["movies__title"].to_pylist() == [["t8"]]
+
+    def named(*words):
+        return re.findall(r"cinema/(\w+)@v1", " ".join(server.client.json("erase", "--entity", *words)["left"]))
+
+    assert "unshown" not in named("movie=8", "--plan")
+    named("hall=1", "--order", "case 2", "--yes")
+    assert {"shown", "unshown"} & set(named("movie=8", "--order", "case 3", "--yes")) == {"unshown"}
+    (row,) = store.sql("SELECT * FROM shown__dataset").to_arrow().to_pylist()
+    assert (row["past__seen_30d"], row["movies__title"]) == (None, None)
+
+
+def test_a_failure_of_an_expression_that_others_use_counts_once(store):
+    part = "{name: part, expression: CAST(6 AS BIGINT) / (u - 1), hidden: true}"
+    fields = f"on_demand: [{part}, {{name: a, expression: part}}, {{name: b, expression: a + part}}]"
+    store.apply(f"project: cinema\nservices: [{{name: parts, features: [users.paid], {fields}}}]", quiet=True)
+    with pytest.warns(lineate.DataWarning, match="`part`, an on-demand feature, failed once"):
+        made = store.training_set(labels(1, 2), "parts", name="parts")
+    assert made.to_arrow()["b"].to_pylist() == [None, 12]
 
 
 def test_too_long_a_list_is_refused(store):

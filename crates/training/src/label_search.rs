@@ -136,6 +136,13 @@ impl LabelSearch {
                 Some((view.clone(), wanted, Loss::of_key(&plan, view)))
             })
             .collect();
+        // Keys that the service returns are also found after their source has lost its rows.
+        for (view, _, loss) in &keyed_by_features {
+            let wanted = self.wanted.of_entity(&view.view.project, &view.view.entity);
+            if let (Some(key), Some(wanted)) = (ForeignKey::in_training_set(&plan, view), wanted) {
+                copies.push((key, wanted, loss.clone()));
+            }
+        }
         let join = match keyed_by_features.is_empty()
             && joined.iter().all(|view| view.plan.key_features.is_empty())
         {

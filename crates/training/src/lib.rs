@@ -22,6 +22,7 @@ mod files;
 mod join;
 mod label_files;
 mod label_search;
+mod lost_keys;
 mod missing_values;
 mod preview;
 mod queries;

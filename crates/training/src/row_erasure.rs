@@ -29,6 +29,7 @@ use lineate_types::{Hash, HistoryId, Name, Requester, TimestampUs, VersionedName
 use crate::{
     Error, Result,
     label_search::{LabelSearch, Losses},
+    lost_keys,
     queries::{FoundQueries, find_queries, titles},
     returning_rows,
     spine::{CopiedTable, StoredSpine, copy_marked},
@@ -424,8 +425,9 @@ fn with_impact(
     mut report: ErasureReport,
 ) -> Result<ErasureReport> {
     let mut rows = report.rows.clone();
-    for erasure in node.erasures().row_eraser().erasures_of(keys)? {
-        let RowsOfKeys { views, datasets, .. } = erased_by(node, erasure)?;
+    let own = node.erasures().row_eraser().erasures_of(keys)?;
+    for erasure in &own {
+        let RowsOfKeys { views, datasets, .. } = erased_by(node, *erasure)?;
         rows.views.extend(views);
         rows.datasets.extend(datasets);
     }
@@ -448,8 +450,18 @@ fn with_impact(
     let histories: BTreeSet<HistoryId> = views.map(|view| view.history).collect();
     let stored = datasets(node, TimestampUs::MAX);
     let titles: BTreeSet<&String> = rows.datasets.iter().map(|found| &found.dataset).collect();
-    let losing: Vec<Hash> =
-        stored.iter().filter(|set| titles.contains(&title(set))).map(|set| set.record).collect();
+    let has_keys = |view: &ViewDefinition| {
+        is_erased(&view.project, &view.entity) && histories.contains(&view.recorded_history())
+    };
+    let mut with_lost_keys: BTreeSet<Hash> = BTreeSet::new();
+    for set in &stored {
+        if lost_keys::are_in_dataset(node, &catalog, set, &own, &has_keys)? {
+            with_lost_keys.insert(set.record);
+        }
+    }
+    let losing =
+        stored.iter().filter(|set| titles.contains(&title(set)) || with_lost_keys.contains(&set.record));
+    let losing: Vec<Hash> = losing.map(|set| set.record).collect();
     let impact = impact::downstream(
         node.meta(),
         Origin::Erased { keys, histories: &histories, datasets: &losing, apart },
@@ -483,6 +495,7 @@ fn with_impact(
     let with_rows = catalog.every_view().filter(|view| has_rows(format!("{}/{view}", view.project)));
     let shrinking: BTreeSet<HistoryId> = with_rows.map(|view| view.history).collect();
     report.copies.extend(returning_rows::warnings(node, keys, &shrinking, apart));
+    report.copies.extend(lost_keys::warnings_about_logs(&catalog, &has_keys));
     let mut keeping: BTreeMap<&Name, Vec<String>> = BTreeMap::new();
     // Labels from a query were searched, if they have the keys.
     let was_searched = |DatasetState { record, draft, .. }: &DatasetState| {
@@ -498,7 +511,9 @@ fn with_impact(
     };
     // A set that loses the labels of the keys can still have their rows in the values of other labels.
     let keeps_values = |set: &DatasetState| {
-        impact.has_read_rows(&set.record) || !(titles.contains(&title(set)) || was_searched(set))
+        impact.has_read_rows(&set.record)
+            || with_lost_keys.contains(&set.record)
+            || !(titles.contains(&title(set)) || was_searched(set))
     };
     for set in stored.iter().filter(|set| impact.may_affect(&set.record) && keeps_values(set)) {
         keeping.entry(&set.draft.project).or_default().push(title(set));

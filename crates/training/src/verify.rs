@@ -226,26 +226,33 @@ fn lost_rows(node: &Node, dataset: &DatasetState, view: &ViewDefinition) -> Opti
     // Only the labels of the erased keys read such rows. The training set has them until the erasure reaches it.
     let only_unfinished =
         view.aggregates().is_none() && node.erasures().row_eraser().foreign_keys(view).is_empty();
-    let erased_at = erasure_since(node, view.recorded_history(), *snapshot, only_unfinished).transpose()?;
+    let erased_at =
+        erasure_since(node, view.recorded_history(), *snapshot, only_unfinished, &[]).transpose()?;
     Some(erased_at.map_or_else(
         |error| error,
         |erased_at| Error::EventsErased { dataset, view: view.to_string(), erased_at },
     ))
 }
 
-/// Returns the time of the first erasure that has removed rows of a history after a commit time.
-fn erasure_since(
+/// Returns the time of the first erasure that has removed rows of a history after a commit time. Those with the numbers in `except`
+/// do not count.
+///
+/// # Errors
+/// A record is lost or damaged.
+pub(crate) fn erasure_since(
     node: &Node,
     history: HistoryId,
     since: TimestampUs,
     only_unfinished: bool,
+    except: &[u64],
 ) -> Result<Option<TimestampUs>> {
     let erasures = node.rows().read().erasures().clone();
     let meta = node.meta().read();
     let views = meta.catalog().every_view().filter(|view| view.history == history);
     let views: Vec<Hash> = views.filter_map(|view| meta.view_record(view.id)).collect();
     let is_of_history = |record: &Record| matches!(record, Record::Load(record::Load { view, .. }) | Record::Seal(record::Seal { view, .. }) if views.contains(view));
-    for erasure in (0..=erasures.begun()).filter_map(|number| erasures.get(number)) {
+    let numbers = (0..=erasures.begun()).filter(|number| !except.contains(number));
+    for erasure in numbers.filter_map(|number| erasures.get(number)) {
         if !(only_unfinished && erasure.is_done)
             && erasure.rows_gone.is_none_or(|gone| gone > since)
             && meta.erased_by(&erasure.order)?.iter().any(|(_, record, _)| is_of_history(record))

@@ -13,7 +13,9 @@ use std::{
 use arrow::datatypes::FieldRef;
 use lineate_segment::schema::arrow_field;
 use lineate_state::catalog::Catalog;
-use lineate_types::{DataType, Feature, HistoryId, KeyType, Name, ServiceDefinition, ViewDefinition};
+use lineate_types::{
+    DataType, Feature, HistoryId, KeyFeature, KeyType, Name, ServiceDefinition, ViewDefinition,
+};
 use sha2::{Digest, Sha256};
 
 use super::{Condition, ForeignKey};
@@ -88,6 +90,30 @@ impl<'a> PredictionLog<'a> {
             .into_iter()
             .map(|(column, feature)| (column.to_owned(), feature));
         Some((service, logged.collect()))
+    }
+
+    /// The views whose values the log can have without their keys, because a service takes these from a feature that it does not return.
+    /// Internal.
+    #[doc(hidden)]
+    pub fn views_without_keys(self, catalog: &'a Catalog) -> Vec<&'a ViewDefinition> {
+        let mut views = BTreeSet::new();
+        for service in catalog.every_service() {
+            let is_returned = |from: &KeyFeature| {
+                service.returned_features().any(|one| one.alias == from.alias && one.feature == from.feature)
+            };
+            let mut without_keys = Vec::new();
+            for feature in &service.features {
+                if !feature.keys.iter().filter_map(|key| key.from.as_ref()).all(is_returned) {
+                    without_keys.push(feature.view);
+                }
+            }
+            if !without_keys.is_empty()
+                && LoggedService::of(catalog, service, self.0).is_some_and(|one| one.is_complete)
+            {
+                views.extend(without_keys);
+            }
+        }
+        views.into_iter().filter_map(|view| catalog.view_by_id(view)).collect()
     }
 
     /// The features that have the time of a lookup which was too long ago for `as_of`. A row has a value in at most one of them. They

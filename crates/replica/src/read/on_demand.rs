@@ -40,6 +40,8 @@ pub struct OnDemandColumn {
     pub inputs: Vec<OnDemandInput>,
     /// These expressions, followed by its own.
     steps: Vec<Arc<Step>>,
+    /// The numbers of those that no earlier column has. It counts their failures.
+    counted: BTreeSet<usize>,
 }
 
 /// A column that an expression uses.
@@ -108,8 +110,9 @@ impl OnDemandPlan {
             steps.push(Arc::new(step));
         }
         let returned = steps.iter().filter(|step| !step.is_hidden);
+        let mut seen = BTreeSet::new();
         let columns: Vec<OnDemandColumn> =
-            returned.map(|step| OnDemandColumn::of(step.number, &steps)).collect();
+            returned.map(|step| OnDemandColumn::of(step.number, &steps, &mut seen)).collect();
         let is_used = |feature: usize| {
             columns.iter().any(|column| column.inputs.contains(&OnDemandInput::Feature(feature)))
         };
@@ -163,14 +166,14 @@ impl OnDemandPlan {
             }
             OnDemandInput::Time => request.get(self.request.len()).cloned(),
         };
-        let results = evaluate(&self.steps, find, rows)?.into_iter().zip(&self.steps);
+        let results = evaluate(&self.steps, find, rows, |_| true)?.into_iter().zip(&self.steps);
         Ok(results.filter(|(_, step)| !step.is_hidden).map(|(values, _)| values).collect())
     }
 }
 
 impl OnDemandColumn {
-    /// The feature of one of all steps.
-    fn of(number: usize, all: &[Arc<Step>]) -> Self {
+    /// The feature of one of all steps. Adds the numbers of its steps to those that were `seen`.
+    fn of(number: usize, all: &[Arc<Step>], seen: &mut BTreeSet<usize>) -> Self {
         let (mut inputs, mut steps, mut needed) = (Vec::new(), Vec::new(), BTreeSet::from([number]));
         // A step only uses earlier ones.
         while let Some(step) = needed.pop_last().and_then(|number| all.get(number)) {
@@ -186,7 +189,8 @@ impl OnDemandColumn {
             steps.push(step.clone());
         }
         steps.reverse();
-        Self { inputs, steps }
+        let counted = steps.iter().map(|step| step.number).filter(|number| seen.insert(*number)).collect();
+        Self { inputs, steps, counted }
     }
 
     /// Computes the values of some rows, given the columns of [`Self::inputs`]. If an expression fails for a row, such as after a
@@ -197,7 +201,8 @@ impl OnDemandColumn {
     pub fn compute(&self, inputs: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef> {
         let find =
             |input: OnDemandInput| inputs.get(self.inputs.iter().position(|known| *known == input)?).cloned();
-        Ok(evaluate(&self.steps, find, rows)?.pop().expect("invariant: its own expression is the last step"))
+        let mut results = evaluate(&self.steps, find, rows, |number| self.counted.contains(&number))?;
+        Ok(results.pop().expect("invariant: its own expression is the last step"))
     }
 }
 
@@ -234,11 +239,13 @@ impl Step {
     }
 }
 
-/// Returns the result of each of some steps. They ascend, and include all that they use.
+/// Returns the result of each of some steps. They ascend, and include all that they use. `counts` says, given the number of a step,
+/// whether its failures count.
 fn evaluate(
     steps: &[Arc<Step>],
     find: impl Fn(OnDemandInput) -> Option<ArrayRef>,
     rows: usize,
+    counts: impl Fn(usize) -> bool,
 ) -> Result<Vec<ArrayRef>> {
     let mut results: Vec<ArrayRef> = Vec::with_capacity(steps.len());
     for step in steps {
@@ -248,7 +255,7 @@ fn evaluate(
                 results.get(steps.binary_search_by_key(&number, |step| step.number).ok()?).cloned()
             }
         });
-        let values = step.expression.compute(arguments.collect(), rows)?;
+        let values = step.expression.compute_counting(arguments.collect(), rows, counts(step.number))?;
         results.push(values);
     }
     Ok(results)

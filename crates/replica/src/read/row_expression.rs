@@ -64,15 +64,26 @@ impl RowExpression {
 
     /// Computes the values of some rows, given the columns of the inputs. If the expression fails for a row, the value is null.
     pub(super) fn compute(&self, inputs: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef> {
+        self.compute_counting(inputs, rows, true)
+    }
+
+    /// Like [`Self::compute`]. Failures only count if it `counts`, so that rows can be computed twice.
+    pub(super) fn compute_counting(
+        &self,
+        inputs: Vec<ArrayRef>,
+        rows: usize,
+        counts: bool,
+    ) -> Result<ArrayRef> {
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         let inputs = RecordBatch::try_new_with_options(self.source.inputs.clone(), inputs, &options)?;
         let expression = self.expression()?;
         let most = ROWS_AT_ONCE;
         if rows <= most {
-            return self.values(expression, &inputs);
+            return self.values(expression, &inputs, counts);
         }
         let parts = (0..rows).step_by(most);
-        let parts = parts.map(|start| self.values(expression, &inputs.slice(start, most.min(rows - start))));
+        let parts =
+            parts.map(|start| self.values(expression, &inputs.slice(start, most.min(rows - start)), counts));
         let parts = parts.collect::<Result<Vec<ArrayRef>>>()?;
         Ok(concat(&parts.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>())?)
     }
@@ -125,7 +136,7 @@ impl RowExpression {
         }
     }
 
-    fn values(&self, expression: &dyn Expression, rows: &RecordBatch) -> Result<ArrayRef> {
+    fn values(&self, expression: &dyn Expression, rows: &RecordBatch, counts: bool) -> Result<ArrayRef> {
         let count = rows.num_rows();
         // The engine panics for some values. That is a failure like any other, and must not stop the thread that applies the log.
         match catch_panic(|| expression.evaluate(rows)).map_err(Error::Internal).flatten() {
@@ -137,12 +148,15 @@ impl RowExpression {
                 values.data_type()
             ))),
             Err(_) if count <= 1 => {
-                (0..count).for_each(|_| self.count_failure());
+                if counts && count == 1 {
+                    self.count_failure();
+                }
                 Ok(new_null_array(&self.source.data_type, count))
             }
             Err(_) => {
                 let (first, second) = (rows.slice(0, count / 2), rows.slice(count / 2, count - count / 2));
-                let (first, second) = (self.values(expression, &first)?, self.values(expression, &second)?);
+                let (first, second) =
+                    (self.values(expression, &first, counts)?, self.values(expression, &second, counts)?);
                 Ok(concat(&[first.as_ref(), second.as_ref()])?)
             }
         }

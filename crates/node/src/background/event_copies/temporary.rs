@@ -108,7 +108,7 @@ impl TemporaryCopy {
         let overlapping = self.segments.iter().filter(|segment| {
             segment.info().first_bucket.0 < buckets.end && buckets.start <= segment.info().last_bucket.0
         });
-        Ok(overlapping.map(|segment| -> Arc<dyn RowSource> { segment.clone() }).collect())
+        Ok(overlapping.map(|segment| Arc::clone(segment) as Arc<dyn RowSource>).collect())
     }
 }
 
