@@ -171,19 +171,6 @@ def test_events_in_memory_cross_the_edges_of_windows_and_the_fold(cinema):
     assert_equal(cinema.answers("taste", [first.as_of, last.as_of]), found)
 
 
-def test_lookups_follow_a_withdrawal_and_an_erasure_behind_the_fold(cinema, capsys):
-    cinema.write("ratings", cinema.ratings(30), is_pushed=True)
-    for change in (cinema.withdraw_last_push, lambda: cinema.erase_movie(2)):
-        warm_up(cinema)
-        change()
-        check_lookups(cinema)
-    # A training set would leave out the labels of the erased movie.
-    labels = cinema.labels("taste").filter(pc.field("movie_id") != 2)
-    made = cinema.store.training_set(labels, "taste", name="after_erasure")
-    assert_equal(cinema.expected("taste", labels, "known"), made.to_arrow())
-    check_evidence(cinema, made, capsys)
-
-
 def test_lookups_with_a_tiny_cache_and_after_a_restart(cinema):
     cinema.start(LINEATE_CACHE_BYTES="4KiB")
     for is_pushed in (True, False):
@@ -196,3 +183,16 @@ def test_lookups_with_a_tiny_cache_and_after_a_restart(cinema):
         check_past_lookups(cinema, service, "known")
     cinema.start()
     check_lookups(cinema)
+
+
+def test_lookups_follow_a_withdrawal_and_an_erasure_behind_the_fold(cinema, capsys):
+    cinema.write("ratings", cinema.ratings(30), is_pushed=True)
+    for change in (cinema.withdraw_last_push, lambda: cinema.erase_movie(2)):
+        warm_up(cinema)
+        change()
+        check_lookups(cinema)
+    # A training set would leave out the labels of the erased movie.
+    labels = cinema.labels("taste").filter(pc.field("movie_id") != 2)
+    made = cinema.store.training_set(labels, "taste", name="after_erasure")
+    assert_equal(cinema.expected("taste", labels, "known"), made.to_arrow())
+    check_evidence(cinema, made, capsys)
