@@ -7,6 +7,7 @@ only the rows of its own user and movies.
 import datetime
 import json
 import re
+from unittest import mock
 
 import lineate
 import pyarrow as pa
@@ -117,6 +118,38 @@ def test_lookups_training_sets_and_certificates_agree(server, store, capsys):
     (directory / "corrected.txt").unlink(missing_ok=True)
     assert leaks.check(evidence) == 1
     assert "age: 2 values are not the result of" in capsys.readouterr().out
+
+
+UNCERTIFIED = """
+project: cinema
+services:
+  - name: partly
+    features: [{view: users, features: [paid], hidden: true}]
+    request: [{name: since, type: timestamp}, {name: doc, type: string}]
+    on_demand:
+      - {name: product, expression: users__paid * 9223372036854775807, hidden: true}
+      - {name: overflow, expression: product}
+      - {name: midnights, expression: "date_diff('day', since, as_of())"}
+      - {name: field, expression: "doc ->> 'a'"}
+      - {name: days, expression: "floor(extract(epoch FROM as_of() - since) / 86400)"}
+      - {name: more, expression: users__paid + 1}
+"""
+
+
+def test_certify_and_its_script_name_an_overflow_and_added_sql(server, store, capsys):
+    store.apply(UNCERTIFIED, quiet=True)
+    spine = pa.table({"u": [1], "event_timestamp": [AT], "since": [START], "doc": ['{"a": "b"}']})
+    (row,) = store.training_set(spine, "partly", name="partly").to_arrow().to_pylist()
+    assert [row[name] for name in ("overflow", "midnights", "field", "days", "more")] == [None, 4, "b", 4, 101]
+
+    directory, named = server.directory / "partly", ["overflow", "midnights", "field"]
+    run = server.client.run("dataset", "certify", "partly", "--output", directory, "--format", "json")
+    assert (run.code, json.loads(run.stdout)["not_recomputed_columns"]) == (1, named)
+    with mock.patch("sys.argv", ["leaks.py"]):
+        assert module_of(directory / "leaks.py").main() == 2
+    printed = capsys.readouterr()
+    assert re.findall(r"(\w+): not recomputed", printed.out) == named
+    assert "all other columns are right" in printed.err
 
 
 def test_recall_names_the_columns_that_a_hidden_feature_changes(server, store):

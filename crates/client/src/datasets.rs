@@ -158,7 +158,21 @@ impl Client {
         dataset: &str,
         on_progress: impl FnMut(Progress),
     ) -> Result<VerifyReport> {
-        let request = VerifyDatasetRequest { dataset: self.reference(dataset) };
+        self.verify_dataset_with(dataset, false, on_progress).await
+    }
+
+    /// Like [`Self::verify_dataset`], and can ask for [`VerifyReport::equal_without_corrections`]. Internal.
+    ///
+    /// # Errors
+    /// Those of [`Self::verify_dataset`].
+    #[doc(hidden)]
+    pub async fn verify_dataset_with(
+        &self,
+        dataset: &str,
+        without_corrections: bool,
+        on_progress: impl FnMut(Progress),
+    ) -> Result<VerifyReport> {
+        let request = VerifyDatasetRequest { dataset: self.reference(dataset), without_corrections };
         let verify = || {
             let (mut datasets, request) = (service!(self, datasets_client::DatasetsClient), request.clone());
             async move { datasets.verify(request).await }

@@ -36,6 +36,7 @@ mod stored_file;
 mod targets;
 mod threads;
 mod time_column;
+mod uncorrected;
 mod verify;
 mod worker;
 
@@ -59,4 +60,6 @@ pub use row_erasure::{erase_entities_with_sql, plan_erasure_with_sql};
 pub use rows::DatasetRows;
 pub use stored_file::DatasetFile;
 pub use targets::{Target, Targets};
+#[doc(hidden)]
+pub use uncorrected::equal_without_corrections;
 pub use verify::{ColumnCheck, FileCheck, VerifyReport, verify};

@@ -267,7 +267,7 @@ pub(crate) fn erasure_since(
 ///
 /// # Errors
 /// The hashes were erased or are damaged, or the spine does not match the record.
-fn recorded_hashes(node: &Node, dataset: &DatasetState) -> Result<(Vec<Hash>, Vec<Hash>)> {
+pub(crate) fn recorded_hashes(node: &Node, dataset: &DatasetState) -> Result<(Vec<Hash>, Vec<Hash>)> {
     let DatasetState { version, record, draft, .. } = dataset;
     let title = format!("{}/{}@v{version}", draft.project, draft.name);
     let corrupt = |why: &str| Error::from(lineate_node::Error::Corrupt(format!("dataset {title}: {why}")));

@@ -598,7 +598,7 @@ def check(evidence: Evidence) -> int:
                 return False
             print(f"{name}: {differing(labels[name], values, what)}")
         if may_differ:
-            print(f"{name}: not recomputed with the store's corrections to SQL, which could explain that")
+            print(f"{name}: not recomputed with the store's corrections and additions to SQL, which could explain that")
             undecided.append(name)
         return True
 

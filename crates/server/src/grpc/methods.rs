@@ -148,7 +148,7 @@ grpc_service! {
         fn download(DownloadDatasetRequest) -> Events<DownloadDatasetEvent> =
             datasets::download(app, request.into_inner().dataset).await?;
         fn verify(VerifyDatasetRequest) -> Events<VerifyDatasetEvent> =
-            datasets::verify(app, &request.into_inner().dataset)?;
+            datasets::verify_with(app, request.get_ref())?;
         fn preview(Streaming<Piece>) -> Events<PreviewEvent> = preview::run(app, request.into_inner()).await?;
     }
 }

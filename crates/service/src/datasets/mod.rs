@@ -12,7 +12,7 @@ use lineate_proto::{
     file_options, match_mode,
     v1::{
         CreateDatasetEvent, CreateDatasetRequest, Dataset, DatasetColumn, DatasetFile, DownloadDatasetEvent,
-        Progress, VerifyDatasetEvent, VerifyReport, ViewCost, ViewMatches, create_dataset_event,
+        Progress, VerifyDatasetEvent, VerifyDatasetRequest, VerifyReport, ViewCost, ViewMatches, create_dataset_event,
         verify_dataset_event,
         verify_report::{Check, Finding},
     },
@@ -52,6 +52,13 @@ pub fn show(app: &App, named: &str) -> Result<Dataset> {
 
 /// Verifies a training set. Streams progress, then the report.
 pub fn verify(app: &App, named: &str) -> Result<Events<VerifyDatasetEvent>> {
+    verify_with(app, &VerifyDatasetRequest { dataset: named.to_owned(), without_corrections: false })
+}
+
+/// Like [`verify`], with the options of a request. Internal.
+#[doc(hidden)]
+pub fn verify_with(app: &App, request: &VerifyDatasetRequest) -> Result<Events<VerifyDatasetEvent>> {
+    let (named, without_corrections) = (request.dataset.as_str(), request.without_corrections);
     trace::about("dataset", named);
     let reference = parse::reference("dataset", named)?;
     let (project, name) = (app.project(reference.project)?, reference.name);
@@ -59,7 +66,13 @@ pub fn verify(app: &App, named: &str) -> Result<Events<VerifyDatasetEvent>> {
     work::run(
         app,
         |progress| async move {
-            Ok(report(lineate_training::verify(worker.node(), project.as_ref(), &name, progress).await?))
+            let node = worker.node();
+            let found = lineate_training::verify(node, project.as_ref(), &name, Arc::clone(&progress)).await?;
+            let equal_without_corrections = match without_corrections && found.verified {
+                true => lineate_training::equal_without_corrections(node, found.dataset.clone(), progress).await?,
+                false => Vec::new(),
+            };
+            Ok(VerifyReport { equal_without_corrections, ..report(found) })
         },
         |progress| VerifyDatasetEvent { event: Some(verify_dataset_event::Event::Progress(progress)) },
         |report| VerifyDatasetEvent { event: Some(verify_dataset_event::Event::Report(report)) },

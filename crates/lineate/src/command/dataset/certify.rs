@@ -119,14 +119,18 @@ pub(crate) async fn run(
             return Err(refusal(with_cause(&obstacle, &view)));
         }
     }
-    let were_rows_hashed = rehearse(client, &dataset).await?.map_err(refusal)?;
+    let is_joined = |one: &corrected::Corrected<'_>| matches!(one.origin, corrected::Origin::Joined(_));
+    let needs_join =
+        !corrected.is_empty() && !corrected::columns(client, &project, &service, &is_joined).await?.is_empty();
+    let Rehearsal { were_rows_hashed, equal } =
+        rehearse(client, &dataset, needs_join).await?.map_err(refusal)?;
     if client.show_dataset(&dataset).await?.files != files {
         return Err(refusal("an erasure has changed it meanwhile".to_owned()));
     }
     let not_recomputed = match corrected.is_empty() {
         true => Vec::new(),
         false => {
-            let differs = |one: &corrected::Corrected<'_>| uncorrected::differs(one, part.path(), &evidence);
+            let differs = |one: &corrected::Corrected<'_>| uncorrected::differs(one, part.path(), &evidence, &equal);
             corrected_columns(client, &project, &service, &targets, &differs).await?
         }
     };
@@ -171,17 +175,28 @@ async fn corrected_columns(
     Ok(columns)
 }
 
-/// Has the server do what the checker will do: hash the rows, and compute the values from them. Returns whether it has hashed them,
-/// which an older one cannot, or else what differs.
-async fn rehearse(client: &Client, dataset: &str) -> Result<Result<bool, String>, Error> {
+/// What the server has confirmed.
+struct Rehearsal {
+    /// Whether it has hashed the rows, which an older one cannot.
+    were_rows_hashed: bool,
+    /// The on-demand features that have the same values without corrections, if it was asked for them.
+    equal: Vec<String>,
+}
+
+/// Has the server do what the checker will do: hash the rows, and compute the values from them. The inner error says what differs.
+async fn rehearse(
+    client: &Client,
+    dataset: &str,
+    without_corrections: bool,
+) -> Result<Result<Rehearsal, String>, Error> {
     let mut bar = Bar::new();
     let hashed = client.check_row_hashes(dataset, |progress| bar.show(&progress)).await?;
     let were_rows_hashed = hashed.is_some();
     if let Some(problem) = hashed.and_then(|hashed| hashed.problems.into_iter().next()) {
         return Ok(Err(problem));
     }
-    match client.verify_dataset(dataset, |progress| bar.show(&progress)).await {
-        Ok(report) if report.verified => Ok(Ok(were_rows_hashed)),
+    match client.verify_dataset_with(dataset, without_corrections, |progress| bar.show(&progress)).await {
+        Ok(report) if report.verified => Ok(Ok(Rehearsal { were_rows_hashed, equal: report.equal_without_corrections })),
         Ok(_) => Ok(Err(format!(
             "its files or a repeated join differ from its record; `lineate dataset verify {dataset}` says how"
         ))),
@@ -342,7 +357,7 @@ impl Report for Certified {
         if !self.not_recomputed.is_empty() {
             let columns = self.not_recomputed.join(", ");
             page.note(&format!(
-                "it lacks the store's corrections to SQL, so these columns are not recomputed: {columns}"
+                "it lacks the store's corrections and additions to SQL, so these columns are not recomputed: {columns}"
             ));
         }
         if !self.were_rows_hashed {

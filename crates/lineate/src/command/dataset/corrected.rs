@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_client::{
     Client,
-    v1::{View, definition::Definition, service::Feature},
+    v1::{View, definition::Definition},
 };
 use lineate_evidence::certificate::Obstacle;
 use lineate_types::{DataType, Name, OnDemandFeature, Revision};
@@ -19,11 +19,19 @@ pub(super) struct Corrected<'a> {
     pub(super) origin: Origin<'a>,
 }
 
+impl<'a> Corrected<'a> {
+    fn new(text: &'a str, inputs: &'a [(String, DataType)], origin: Origin<'a>) -> Self {
+        Self { text, inputs: inputs.iter().map(|(name, _)| name.as_str()).collect(), origin }
+    }
+}
+
 /// What an expression belongs to.
 #[derive(Clone, Copy)]
 pub(super) enum Origin<'a> {
     /// The on-demand feature with this column.
     OnDemand(&'a str),
+    /// The same, if it is hidden or uses a hidden feature or `as_of()`. The training set lacks that column, so only a join can compute it.
+    Joined(&'a str),
     /// Aggregates of this revision, over the rows of a view.
     Aggregates { revision: u32, events: &'a View },
 }
@@ -60,26 +68,35 @@ pub(super) async fn columns(
     let sent = service.request.iter().map(|column| (&column.name, column.r#type.as_str()));
     let mut inputs = typed(sent.chain(all().map(|feature| (&feature.column, feature.r#type.as_str()))));
     inputs.push((OnDemandFeature::AS_OF.to_owned(), DataType::Timestamp));
-    let may_differ = |feature: &Feature| match feature.expression.as_str() {
-        "" => {
-            aggregates.contains(&format!("{}.{}", feature.alias, feature.feature))
-                || feature.key_columns.iter().any(|key| aggregates.contains(key))
-        }
-        expression => {
-            service.revision > Revision::FIRST.number()
-                && is_affected(expression, &inputs, Origin::OnDemand(&feature.column), counts)
-        }
-    };
-    // The training set lacks hidden features, so the checker computes them for the expressions that use them.
-    let (mut hidden, mut columns): (Vec<&str>, Vec<String>) = Default::default();
+    // The checker computes hidden features for the expressions that use them. Corrections can reach them from aggregates, or from
+    // on-demand expressions.
+    let hidden: Vec<&str> = service.hidden.iter().map(|feature| feature.column.as_str()).collect();
+    let (mut from_aggregates, mut from_expressions): (Vec<&str>, Vec<&str>) = Default::default();
+    let mut columns = Vec::new();
     for (position, feature) in all().enumerate() {
-        let text = feature.expression.to_lowercase();
-        let mut words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
-        if words.any(|word| hidden.contains(&word)) || may_differ(feature) {
-            match position < service.hidden.len() {
-                true => hidden.push(&feature.column),
-                false => columns.push(feature.column.clone()),
+        let (text, column) = (feature.expression.as_str(), feature.column.as_str());
+        let is_hidden = position < hidden.len();
+        let has_other_aggregates = match text {
+            "" => {
+                aggregates.contains(&format!("{}.{}", feature.alias, feature.feature))
+                    || feature.key_columns.iter().any(|key| aggregates.contains(key))
             }
+            _ => mentions(text, &from_aggregates),
+        };
+        let origin = match is_hidden || mentions(text, &hidden) || calls_as_of(text) {
+            true => Origin::Joined(column),
+            false => Origin::OnDemand(column),
+        };
+        let may_differ = has_other_aggregates
+            || (!text.is_empty()
+                && service.revision > Revision::FIRST.number()
+                && (mentions(text, &from_expressions) || is_corrected(text, &inputs))
+                && counts(&Corrected::new(text, &inputs, origin)));
+        match (may_differ, is_hidden) {
+            (false, _) => {}
+            (true, false) => columns.push(column.to_owned()),
+            (true, true) if has_other_aggregates => from_aggregates.push(column),
+            (true, true) => from_expressions.push(column),
         }
     }
     Ok(columns)
@@ -124,8 +141,16 @@ pub(super) fn of_aggregates<'v>(view: &'v View, events: &View, counts: Counts<'_
 }
 
 fn is_affected(text: &str, inputs: &[(String, DataType)], origin: Origin<'_>, counts: Counts<'_>) -> bool {
-    let names = inputs.iter().map(|(name, _)| name.as_str());
-    is_corrected(text, inputs) && counts(&Corrected { text, inputs: names.collect(), origin })
+    is_corrected(text, inputs) && counts(&Corrected::new(text, inputs, origin))
+}
+
+fn mentions(expression: &str, columns: &[&str]) -> bool {
+    let text = expression.to_lowercase();
+    text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').any(|word| columns.contains(&word))
+}
+
+fn calls_as_of(expression: &str) -> bool {
+    expression.to_lowercase().replace(char::is_whitespace, "").contains(OnDemandFeature::AS_OF)
 }
 
 fn typed<'a>(columns: impl Iterator<Item = (&'a String, &'a str)>) -> Vec<(String, DataType)> {

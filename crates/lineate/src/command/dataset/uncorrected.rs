@@ -29,14 +29,23 @@ struct Computed {
     stored: Vec<String>,
 }
 
-/// Whether the correction changes a value for the rows in the directory of a certificate, or this cannot be ruled out.
-pub(super) fn differs(corrected: &Corrected<'_>, directory: &Path, evidence: &DatasetEvidence) -> bool {
-    check_equal(corrected, directory, evidence).is_none()
+/// Whether the correction changes a value for the rows in the directory of a certificate, or this cannot be ruled out. `equal` are
+/// the columns in which the server has found no change.
+pub(super) fn differs(
+    corrected: &Corrected<'_>,
+    directory: &Path,
+    evidence: &DatasetEvidence,
+    equal: &[String],
+) -> bool {
+    match corrected.origin {
+        Origin::Joined(column) => equal.iter().all(|name| name != column),
+        Origin::OnDemand(_) | Origin::Aggregates { .. } => check_equal(corrected, directory, evidence).is_none(),
+    }
 }
 
 fn check_equal(corrected: &Corrected<'_>, directory: &Path, evidence: &DatasetEvidence) -> Option<()> {
     let (path, renamed) = match corrected.origin {
-        Origin::OnDemand(_) => (directory.join("rows.parquet"), BTreeMap::new()),
+        Origin::OnDemand(_) | Origin::Joined(_) => (directory.join("rows.parquet"), BTreeMap::new()),
         Origin::Aggregates { events, .. } => (
             directory.join("views").join(format!("{}@v{}.parquet", events.name, events.version)),
             evidence.stored_columns(&events.name, events.version).ok()?,
@@ -46,7 +55,7 @@ fn check_equal(corrected: &Corrected<'_>, directory: &Path, evidence: &DatasetEv
     let columns = file.schema().clone();
     let compile = |text: &str, revision| Computed::new(text, revision, &corrected.inputs, &columns, &renamed);
     let (plain, own, result) = match corrected.origin {
-        Origin::OnDemand(column) => (compile(corrected.text, Revision::FIRST)?, None, Some(column)),
+        Origin::OnDemand(column) | Origin::Joined(column) => (compile(corrected.text, Revision::FIRST)?, None, Some(column)),
         Origin::Aggregates { revision, .. } => {
             // What is only counted can have a type that no feature has.
             let counted = format!("CASE WHEN ({}) IS NOT NULL THEN true END", corrected.text);
