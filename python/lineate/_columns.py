@@ -93,7 +93,7 @@ def to_convert(values: Any, *, nan_is_null: bool, lists_as_json: bool = False) -
         keeps_nan = survey.has_nan and not nan_is_null
         if survey.has_dictionaries:
             return _as_json_if_possible(values, survey, nan_is_null)
-        if not (survey.has_lists and (keeps_nan or lists_as_json)):
+        if not (survey.has_lists and (keeps_nan or lists_as_json or _are_maps(values))):
             column = _array(values, survey, nan_is_null)
             if not keeps_nan:
                 return column
@@ -112,12 +112,24 @@ def floats_to_convert(column: Any) -> Any:
 
 
 def to_keep(values: Any, *, nan_is_null: bool) -> Any:
-    """A column with the type of its values.
+    """A column with the type of its values. Lists of pairs that have no type as lists are maps.
 
     Raises:
         ValueError: There is no such type. PyArrow also raises the other `CONVERSION_ERRORS`.
     """
-    return _kept(*_surveyed(values), nan_is_null)
+    try:
+        return _kept(*_surveyed(values), nan_is_null)
+    except ValueError:
+        if not _are_maps(values):
+            raise
+    maps = [one if isinstance(one, list) else None for one in values]
+    pairs = [pair for one in maps for pair in one or ()]
+    ends = list(itertools.accumulate((len(one or ()) for one in maps), initial=0))
+    # A null offset makes a null map.
+    offsets = [None if one is None else start for one, start in zip(maps, ends, strict=False)] + ends[-1:]
+    keys = pa.array([key for key, _ in pairs], pa.string())
+    items = to_keep([item for _, item in pairs], nan_is_null=nan_is_null)
+    return pa.MapArray.from_arrays(pa.array(offsets, pa.int32()), keys, items)
 
 
 def to_keep_or_json(values: Any, *, is_sample: bool = False) -> Any:
@@ -178,6 +190,20 @@ def of_rows(column: Any) -> Any:
     if isinstance(column, pa.ChunkedArray):
         return pa.chunked_array([of_rows(chunk) for chunk in column.chunks])
     return pa.StructArray.from_arrays(column.flatten(), fields=[column.type[0].with_metadata({"lineate.rows": "1"})])
+
+
+def _are_maps(values: Any) -> bool:
+    """Whether these are maps as pandas gets them from Arrow: lists of tuples of a text and a value."""
+    has_pairs = False
+    for one in values:
+        if isinstance(one, list):
+            are_pairs = all(isinstance(pair, tuple) and len(pair) == 2 and isinstance(pair[0], str) for pair in one)
+            if not are_pairs or len(dict(one)) < len(one):
+                return False
+            has_pairs |= bool(one)
+        elif type(one).__name__ not in MISSING_TYPES and not (isinstance(one, float) and math.isnan(one)):
+            return False
+    return has_pairs
 
 
 def _wrapped(name: str, column: Any) -> Any:

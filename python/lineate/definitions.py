@@ -6,6 +6,7 @@ They say the same as a YAML file, whose fields `lineate apply --help` explains.
 from __future__ import annotations
 
 import datetime
+import functools
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
@@ -109,6 +110,9 @@ class _Usable:
 
         If that feature is a list, each element is looked up, and the results are lists; `pool="avg"` returns their mean
         instead. `hidden` features are only for keys and on-demand features, and are not returned."""
+        if pool not in (None, "avg"):
+            advice = 'write `pool="avg"`, or leave it out to get a list'
+            raise InvalidError(f"`{pool}` is not a pool for view `{self.name}`; {advice}")
         fields = {
             "view": self.name,
             "features": list(features),
@@ -286,6 +290,15 @@ class Avg(Aggregate):
     """The exact sum, divided by the count."""
 
     _FUNCTION = "avg"
+
+    if not TYPE_CHECKING:  # Type checkers keep the inherited signature.
+
+        @functools.wraps(Aggregate.__init__)
+        def __init__(self, *arguments: Any, **options: Any) -> None:
+            if "half_life" in options:
+                advice = "for a decayed mean, divide a `Sum` by a `Count` with that `half_life` in an on-demand feature"
+                raise WrongTypeError(f"`Avg` has no `half_life`; {advice}")
+            super().__init__(*arguments, **options)
 
 
 class Min(Aggregate):

@@ -68,6 +68,13 @@ def test_services_and_monitors_are_printed_with_the_words_of_yaml():
     assert yaml.safe_load(str(monitor)) == {"monitors": [expected]}
 
 
+def test_an_option_that_does_not_exist_names_the_way_out():
+    with pytest.raises(lineate.WrongTypeError, match="divide a `Sum` by a `Count`"):
+        lineate.Avg("amount", half_life="1d", over="7d")
+    with pytest.raises(lineate.InvalidError, match='`max` is not a pool for view `vectors`; write `pool="avg"`'):
+        lineate.View("vectors", USER).use(pool="max")
+
+
 def apply(place: Lineate, *words: str):
     variables = environment(PYTHONPATH=str(ROOT / "python"))
     return place.run("apply", *words, "--python", sys.executable, "--format", "json", env=variables)
@@ -99,6 +106,13 @@ def test_a_wrong_python_file_says_why_and_makes_no_store(place, text, advice):
     place.write("bad.py", text)
     run = apply(place, "bad.py")
     assert run.code == 1 and advice in run.error()["message"] and not (place.directory / "store").exists()
+
+
+def test_a_python_without_pyarrow_is_told_of_the_option(place):
+    place.write("pyarrow.py", "raise ModuleNotFoundError('pyarrow')")
+    place.write("events.py", EVENTS)
+    run = apply(place, "events.py")
+    assert run.code == 1 and "name another Python with --python" in run.stderr
 
 
 def test_inferred_events_of_one_second_all_count(shared):

@@ -178,6 +178,18 @@ def test_a_gate_that_cannot_work_is_refused(store, settings, advice):
         store.plan(lineate.Monitor("odd@production", gate=lineate.Gate("offers@v1", label="stars", **settings)))
 
 
+def test_a_plan_says_what_the_test_set_of_a_gate_lacks(store, offers):
+    def warnings(test, **settings):
+        gate = lineate.Gate(test, expect="f1 > 0.5", **settings)
+        changes = store.plan(lineate.Monitor("odd@production", gate=gate)).changes
+        return [one for change in changes if "odd@" in change.name for one in change.consequences]
+
+    assert warnings("offers@v1", label="stars", split="test") == warnings("later@v1", label="stars") == []
+    column, part = warnings("holdout@v1", label="churnd", split="test")
+    assert "no version can pass its gate: the test set has no column `churnd`" in column
+    assert "holdout@v1 is not split" in part
+
+
 def scored_slices(errors, groups):
     """SliceLine's score of the groups of two columns and of their pairs, with pandas."""
     found = {}

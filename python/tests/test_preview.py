@@ -95,6 +95,45 @@ def shop(shared):
     return shared
 
 
+MIX = """
+project: shop
+views: [{name: mix, entity: customer, events: purchases, aggregates: [{name: h, histogram: %s, k: 4, over: [7d]}]}]
+services:
+  - name: ranker
+    features: [mix.h_7d]
+    request: [{name: candidate, type: %s}]
+    on_demand: [{name: seen, expression: "%s"}]
+"""
+
+
+def candidates(*pairs):
+    return [{"customer_id": who, "candidate": one, "event_timestamp": "2024-03-08T00:00:00Z"} for who, one in pairs]
+
+
+def test_a_histogram_is_read_by_a_column(shop):
+    labels = candidates((7, 1), (7, 0), (8, 0), (8, 1), (9, 1), (7, None))
+    definitions = MIX % ("receipt % 2", "int64", "map_extract(mix__h_7d, candidate)[1]")
+    assert shop.preview(labels, definitions).to_arrow()["seen"].to_pylist() == [2, None, 1, None, None, None]
+    with pytest.raises(lineate.InvalidError, match=r"write `map_extract\(map, key\)\[1\]`"):
+        shop.preview(candidates((7, "b")), MIX % ("branch_id", "string", "mix__h_7d[candidate]"))
+
+
+def test_the_maps_of_a_data_frame_can_be_sent_again(shop):
+    definitions = MIX % ("receipt", "string", "map_extract(mix__h_7d, candidate)[1]")
+    frame = shop.preview(candidates((9, "1"), (7, "3"), (9, "1"), (8, "3")), definitions).to_pandas()
+    frame = frame.drop(columns="seen").rename(columns={"mix__h_7d": "counts"})
+    expected = [None, [("1", 1), ("3", 1)], None, [("2", 1)]]
+    again = shop.preview(frame, definitions).to_arrow()
+    assert (again["counts"].to_pylist(), again["seen"].to_pylist()) == (expected, [None, 1, None, None])
+    frame = frame.drop(columns="candidate").assign(customer_id=range(4))
+    assert lineate.infer(frame, "kept", keys="customer_id")[0].features == {"counts": "map<string,int64>"}
+    types = {"counts": "map<string,int64>", "words": "map<string,string>"}
+    shop.apply(lineate.View("kept", "customer", types), quiet=True)
+    shop.ingest("kept", frame.assign(words=[[("a", "b")], [], None, None]))
+    kept = shop.sql("SELECT counts, words FROM kept ORDER BY customer_id").to_arrow()
+    assert kept.to_pydict() == {"counts": expected, "words": [[("a", "b")], [], None, None]}
+
+
 PROFILES = "{name: profiles, entity: customer, event_time: at, features: [%s]}"
 
 

@@ -99,6 +99,18 @@ def test_a_target_is_a_label_with_the_lineage_of_a_feature(shop, tmp_path, capsy
     assert column(shop.dataset("churn@v1"), "branch_id") == [1, 1, 1]
 
 
+def test_a_window_that_starts_before_its_label_gets_a_notice(shop):
+    lags = {"trips": lineate.Count(over="7d", offset=["0d", "1d"]), "ever": lineate.Count(over="all")}
+    shop.apply(lineate.Aggregates("lags", "customer", "purchases", lags), quiet=True)
+    features = {"exact": "trips_7d", "early": "trips_7d_before_1d", "ever": "ever_all"}
+    targets = {name: Target(f"lags.{feature}", after="7d") for name, feature in features.items()}
+    with pytest.warns(lineate.DataWarning) as said:
+        shop.training_set(LABELS, "churn", targets=targets)
+    early, ever = (str(one.message) for one in said if "can leak the target" in str(one.message))
+    assert "`early`" in early and "take it 8d after the label" in early
+    assert "`ever`" in ever and "a window of 7d instead of `all`" in ever
+
+
 def test_a_wrong_target_is_refused_and_nothing_is_recorded(shop):
     for options, why in [
         ({"targets": {"x": Target("stats.trips_8d", after="7d")}}, "did you mean `trips_7d`"),

@@ -104,6 +104,9 @@ impl From<DataFusionError> for Error {
             },
             DataFusionError::SQL(cause, _) => (ErrorKind::Invalid, cause.to_string()),
             DataFusionError::Plan(why) => (ErrorKind::Invalid, of_plan(&as_written(without_coercion(why)))),
+            DataFusionError::Execution(why) if why.starts_with("get_field function requires all") => {
+                (ErrorKind::Invalid, COMPUTED_KEY.to_owned())
+            }
             DataFusionError::Execution(why) => (ErrorKind::Invalid, without_coercion(why).to_owned()),
             DataFusionError::IoError(cause) => of_temporary_file(cause),
             DataFusionError::ArrowError(cause, _) => match cause.as_ref() {
@@ -120,6 +123,10 @@ impl From<DataFusionError> for Error {
         Self::Engine { kind, message }
     }
 }
+
+/// The error for `map[column]`.
+const COMPUTED_KEY: &str = "the key in `map[key]` must be a constant; for a key from a column, write `map_extract(map, key)[1]`, \
+                            which is null if the map lacks the key";
 
 /// Parts of the planner's messages, and what to write instead.
 const ADVICE: [(&[&str], &str); 6] = [

@@ -211,6 +211,16 @@ fn wrong_type(found: &ArrowType) -> Error {
                 "its values are of type {found}, which no feature can have; take the seconds with `extract(epoch FROM …)`"
             )
         }
+        ArrowType::List(_) | ArrowType::LargeList(_) | ArrowType::FixedSizeList(..) => {
+            "its values are lists, but they must be numbers, text, times or other single values; take an element with \
+             `…[1]`, the length with `cardinality(…)`, or a text with `array_to_string(…, ',')`"
+                .to_owned()
+        }
+        ArrowType::Map(..) | ArrowType::Struct(_) => {
+            "its values are maps or structs, but they must be numbers, text, times or other single values; take one \
+             with `…['name']`"
+                .to_owned()
+        }
         _ => format!(
             "its values are of type {found}, but they must be numbers, text, times or other single values; use CAST"
         ),
@@ -326,7 +336,8 @@ mod tests {
             ("sum(amount)", "sum"),
             ("(SELECT 1)", "is not a value of one row"),
             ("amount + tip", "tip"),
-            ("make_array(amount)", "single values"),
+            ("make_array(amount)", "single values; take an element"),
+            ("named_struct('a', amount)", "single values; take one"),
             ("CAST(NULL AS BIGINT[2000000000]) IS NULL", "no fixed length"),
             ("repeat('x', 30000) || repeat('y', 30000) || country", "a constant becomes a text of"),
             ("any_match([amount], a -> any_match([a], b -> a = b))", "a lambda must be short"),

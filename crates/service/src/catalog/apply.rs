@@ -119,6 +119,7 @@ impl Prepared {
             let warnings = name.and_then(|name| query_warnings.get(&name)).into_iter().flatten();
             change.details.extend(warnings.map(|warning| format!("warning: {warning}")));
         }
+        watches::warn_of_gates(&app, &definitions, &mut plan);
         sources::warn(&app, &definitions, &mut plan);
         first_project::settle(&app, second, plan, intent == Intent::Plan).await
     }

@@ -7,7 +7,7 @@ use lineate_state::catalog::{
     watches::Gate,
 };
 use lineate_types::{Name, VersionedName, ViewDefinition};
-use lineate_watch::{Store, plan_without_tables, views_read};
+use lineate_watch::{Store, gate::lacks_of, plan_without_tables, views_read};
 
 use crate::{App, Error, Result};
 
@@ -44,6 +44,24 @@ pub(super) async fn warn(app: &App, file: &Definitions, mut plan: Plan) -> Plan 
         }
     }
     plan
+}
+
+/// Says in the plan which gates name a column or a part that their test set lacks. A test set may be created later.
+pub(super) fn warn_of_gates(app: &App, file: &Definitions, plan: &mut Plan) {
+    for monitor in &file.monitors {
+        let Some(gate) = &monitor.gate else { continue };
+        let Ok(wanted) = gate.test.parse::<VersionedName>() else { continue };
+        let Ok(test) = app.node().records().dataset(&file.project, &wanted) else { continue };
+        let columns: Vec<&str> = [&gate.label].into_iter().chain(&gate.group).map(String::as_str).collect();
+        let part = gate.split.as_deref().map(str::to_ascii_lowercase);
+        let lacks = lacks_of(&test, &columns, part.as_deref());
+        let changes = plan.changes.iter_mut().filter(|change| change.what == "monitor");
+        for change in changes.filter(|change| change.name == monitor.model) {
+            change
+                .consequences
+                .extend(lacks.iter().map(|why| format!("no version can pass its gate: {why}")));
+        }
+    }
 }
 
 /// The rules of a view, and how fresh it must be.

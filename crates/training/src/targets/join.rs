@@ -153,7 +153,7 @@ impl TargetJoin {
         Ok(())
     }
 
-    /// Says which values of the counted labels are null, and which may lack rows.
+    /// Says which values of the counted labels are null, which may lack rows, and which windows start before their labels.
     pub(crate) fn notices(&self, node: &Node) -> Vec<Notice> {
         let mut notices = Vec::new();
         for open in &self.targets {
@@ -209,8 +209,18 @@ impl TargetJoin {
 impl OpenTarget {
     fn messages(&self, labels: u64) -> Vec<String> {
         let Self { target, last_event_time, incomplete, after_rows, .. } = self;
-        let TargetDraft { after, complete_until, .. } = &target.draft;
+        let TargetDraft { feature, after, complete_until, .. } = &target.draft;
         let mut messages = Vec::new();
+        for aggregate in target.plan.views.iter().filter_map(|plan| plan.view.aggregate(feature.as_str())) {
+            let advice = match aggregate.reach() {
+                Some(reach) if reach <= *after => continue,
+                Some(reach) => format!("take it {reach} after the label, or use a shorter window"),
+                None => format!("use a window of {after} instead of `all`"),
+            };
+            messages.push(format!(
+                "the window of `{feature}` starts before the label's time, so features can leak the target; {advice}"
+            ));
+        }
         if *incomplete > 0 {
             messages.push(format!(
                 "null for {incomplete} of {labels} labels, because {after} after their times is later than {complete_until}, \

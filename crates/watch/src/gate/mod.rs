@@ -167,6 +167,14 @@ fn made_from(input: &WithdrawnInput) -> String {
     }
 }
 
+/// Says which of these columns a test set lacks, and whether it lacks the part. Internal.
+#[doc(hidden)]
+pub fn lacks_of(test: &DatasetState, columns: &[&str], part: Option<&str>) -> Vec<String> {
+    let of_columns = columns.iter().filter_map(|name| position_of(test, name).err());
+    let of_part = part.and_then(|part| check_part(test, part).err());
+    of_columns.chain(of_part).map(|error| error.to_string()).collect()
+}
+
 /// Judges the outputs of the version on the test set. Returns the obstacle that ends this.
 fn judge_outputs(
     node: &Node,

@@ -70,7 +70,8 @@ impl PythonDefinitions {
         let status = command.status().map_err(|cause| failed("run", &program, cause))?;
         let Some(written) = std::fs::metadata(&path).ok().filter(|_| status.success()) else {
             return Err(Error::Input(format!(
-                "{name}: {} ended without definitions ({status}); nothing was applied",
+                "{name}: {} ended without definitions ({status}); nothing was applied; if it lacks a package, install that \
+                 there, or name another Python with --python",
                 program.display()
             )));
         };
