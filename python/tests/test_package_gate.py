@@ -144,7 +144,7 @@ def test_a_gate_judges_whole_groups_of_its_part(store, offers):
 
     test, train = offers.split("test"), offers.split("train")
     stars = test.to_pandas()["stars"].fillna(0).to_numpy(float)
-    define(slices=["device"], uses=2)
+    define(slices=["device"], uses=3)  # With that of the test above.
     good, bad, other = (version(store, "ranker") for _ in range(3))
     # Another part is no evaluation for the gate, and no use of its labels.
     store.evaluate(other, train, [0.5] * len(train), label="stars")

@@ -30,7 +30,9 @@ pub async fn equal_without_corrections(
     let project = dataset.draft.project.clone();
     let progress = node.tasks().list_work("verification", Some(project), title).following(progress);
     let joiner = node.clone();
-    node.tasks().work(|cancellation| async move { compare(joiner, dataset, progress, cancellation).await }).await
+    node.tasks()
+        .work(|cancellation| async move { compare(joiner, dataset, progress, cancellation).await })
+        .await
 }
 
 async fn compare(

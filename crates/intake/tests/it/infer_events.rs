@@ -74,7 +74,7 @@ fn last_type(bytes: impl Into<Bytes>) -> String {
         infer_with(&files, &Known::default(), &FileOptions::default(), &|_| {}).expect("a view");
     match inferred.columns.last().map(|column| &column.role) {
         Some(Role::Feature(data_type)) => data_type.to_string(),
-        other => panic!("{other:?} is no feature"),
+        other => unreachable!("{other:?} is no feature"),
     }
 }
 

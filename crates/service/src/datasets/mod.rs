@@ -12,8 +12,8 @@ use lineate_proto::{
     file_options, match_mode,
     v1::{
         CreateDatasetEvent, CreateDatasetRequest, Dataset, DatasetColumn, DatasetFile, DownloadDatasetEvent,
-        Progress, VerifyDatasetEvent, VerifyDatasetRequest, VerifyReport, ViewCost, ViewMatches, create_dataset_event,
-        verify_dataset_event,
+        Progress, VerifyDatasetEvent, VerifyDatasetRequest, VerifyReport, ViewCost, ViewMatches,
+        create_dataset_event, verify_dataset_event,
         verify_report::{Check, Finding},
     },
 };
@@ -67,9 +67,12 @@ pub fn verify_with(app: &App, request: &VerifyDatasetRequest) -> Result<Events<V
         app,
         |progress| async move {
             let node = worker.node();
-            let found = lineate_training::verify(node, project.as_ref(), &name, Arc::clone(&progress)).await?;
+            let found =
+                lineate_training::verify(node, project.as_ref(), &name, Arc::clone(&progress)).await?;
             let equal_without_corrections = match without_corrections && found.verified {
-                true => lineate_training::equal_without_corrections(node, found.dataset.clone(), progress).await?,
+                true => {
+                    lineate_training::equal_without_corrections(node, found.dataset.clone(), progress).await?
+                }
                 false => Vec::new(),
             };
             Ok(VerifyReport { equal_without_corrections, ..report(found) })

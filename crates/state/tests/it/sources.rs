@@ -150,7 +150,7 @@ fn names_of_loads_and_empty_rows_need_level_11_and_are_stored() {
     }
     host.apply(Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() }));
     assert!(matches!(host.apply(named(1)), Reply::Loaded { .. }));
-    assert_eq!(host.apply(counting), Reply::Done);
+    assert!(matches!(host.apply(counting), Reply::Written { rows: 0, .. }));
     host.restart();
     assert_eq!(stored(&host).empty_rows, Some(3));
     for known in [named(2), load(1, &[1], false)] {

@@ -120,8 +120,8 @@ pub(crate) async fn run(
         }
     }
     let is_joined = |one: &corrected::Corrected<'_>| matches!(one.origin, corrected::Origin::Joined(_));
-    let needs_join =
-        !corrected.is_empty() && !corrected::columns(client, &project, &service, &is_joined).await?.is_empty();
+    let needs_join = !corrected.is_empty()
+        && !corrected::columns(client, &project, &service, &is_joined).await?.is_empty();
     let Rehearsal { were_rows_hashed, equal } =
         rehearse(client, &dataset, needs_join).await?.map_err(refusal)?;
     if client.show_dataset(&dataset).await?.files != files {
@@ -130,7 +130,8 @@ pub(crate) async fn run(
     let not_recomputed = match corrected.is_empty() {
         true => Vec::new(),
         false => {
-            let differs = |one: &corrected::Corrected<'_>| uncorrected::differs(one, part.path(), &evidence, &equal);
+            let differs =
+                |one: &corrected::Corrected<'_>| uncorrected::differs(one, part.path(), &evidence, &equal);
             corrected_columns(client, &project, &service, &targets, &differs).await?
         }
     };
@@ -196,7 +197,9 @@ async fn rehearse(
         return Ok(Err(problem));
     }
     match client.verify_dataset_with(dataset, without_corrections, |progress| bar.show(&progress)).await {
-        Ok(report) if report.verified => Ok(Ok(Rehearsal { were_rows_hashed, equal: report.equal_without_corrections })),
+        Ok(report) if report.verified => {
+            Ok(Ok(Rehearsal { were_rows_hashed, equal: report.equal_without_corrections }))
+        }
         Ok(_) => Ok(Err(format!(
             "its files or a repeated join differ from its record; `lineate dataset verify {dataset}` says how"
         ))),

@@ -146,7 +146,8 @@ fn is_affected(text: &str, inputs: &[(String, DataType)], origin: Origin<'_>, co
 
 fn mentions(expression: &str, columns: &[&str]) -> bool {
     let text = expression.to_lowercase();
-    text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').any(|word| columns.contains(&word))
+    text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
+        .any(|word| columns.contains(&word))
 }
 
 fn calls_as_of(expression: &str) -> bool {

@@ -39,7 +39,9 @@ pub(super) fn differs(
 ) -> bool {
     match corrected.origin {
         Origin::Joined(column) => equal.iter().all(|name| name != column),
-        Origin::OnDemand(_) | Origin::Aggregates { .. } => check_equal(corrected, directory, evidence).is_none(),
+        Origin::OnDemand(_) | Origin::Aggregates { .. } => {
+            check_equal(corrected, directory, evidence).is_none()
+        }
     }
 }
 
@@ -55,7 +57,9 @@ fn check_equal(corrected: &Corrected<'_>, directory: &Path, evidence: &DatasetEv
     let columns = file.schema().clone();
     let compile = |text: &str, revision| Computed::new(text, revision, &corrected.inputs, &columns, &renamed);
     let (plain, own, result) = match corrected.origin {
-        Origin::OnDemand(column) | Origin::Joined(column) => (compile(corrected.text, Revision::FIRST)?, None, Some(column)),
+        Origin::OnDemand(column) | Origin::Joined(column) => {
+            (compile(corrected.text, Revision::FIRST)?, None, Some(column))
+        }
         Origin::Aggregates { revision, .. } => {
             // What is only counted can have a type that no feature has.
             let counted = format!("CASE WHEN ({}) IS NOT NULL THEN true END", corrected.text);
