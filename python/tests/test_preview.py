@@ -2,10 +2,9 @@
 
 import json
 
+import lineate
 import pytest
 from program import Lineate, clustered, serving
-
-import lineate
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 

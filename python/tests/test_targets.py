@@ -2,11 +2,10 @@
 
 import pickle
 
-import pytest
-from program import Lineate, module_of
-
 import lineate
+import pytest
 from lineate import Target
+from program import Lineate, module_of
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 

@@ -139,7 +139,7 @@ impl LabelSearch {
         // Keys that the service returns are also found after their source has lost its rows.
         for (view, _, loss) in &keyed_by_features {
             let wanted = self.wanted.of_entity(&view.view.project, &view.view.entity);
-            if let (Some(key), Some(wanted)) = (ForeignKey::in_training_set(&plan, view), wanted) {
+            if let (Some(key), Some(wanted)) = (plan.key_in_training_set(view), wanted) {
                 copies.push((key, wanted, loss.clone()));
             }
         }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use lineate_node::{ForeignKey, Node, PredictionLog, ServicePlan, ViewPlan};
+use lineate_node::{Node, PredictionLog, ServicePlan, ViewPlan};
 use lineate_state::{catalog::Catalog, meta::DatasetState};
 use lineate_types::{Name, TimestampUs, VersionedName, ViewDefinition};
 
@@ -62,7 +62,7 @@ pub(crate) fn warnings_about_logs(
 /// Whether training sets have the keys of a view as long as they have its values. An erasure clears the features that its key came from,
 /// so they must not give other keys to other views.
 fn stores_keys(service: &ServicePlan, view: &ViewPlan) -> bool {
-    let key = ForeignKey::in_training_set(service, view);
+    let key = service.key_in_training_set(view);
     let shares_source = |other: &&ViewPlan| {
         let mut sources = other.key_features.iter();
         sources.any(|from| {
@@ -70,7 +70,7 @@ fn stores_keys(service: &ServicePlan, view: &ViewPlan) -> bool {
         })
     };
     let mut sharing = service.views.iter().filter(shares_source);
-    key.is_some() && sharing.all(|other| ForeignKey::in_training_set(service, other) == key)
+    key.is_some() && sharing.all(|other| service.key_in_training_set(other) == key)
 }
 
 /// Whether a retention or another erasure has taken rows from a view since a snapshot, and may have left the labels that read them.

@@ -81,7 +81,7 @@ enum Output {
     Text,
 }
 
-/// After an arrow, only what begins like a path is one. So `$ref` and `/home` are keys, as in PostgreSQL.
+/// After an arrow, only what begins like a path is one. So `$ref` and `/usr` are keys, as in PostgreSQL.
 fn steps_of_operator(text: &str) -> EngineResult<Vec<Step<'_>>> {
     match text == "$" || text.starts_with("$.") || text.starts_with("$[") {
         true => steps_of_path(text),

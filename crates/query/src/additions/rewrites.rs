@@ -99,11 +99,11 @@ const TEMPLATES: &[Template] = &[
         sql: "longest_run(array_sort(array_agg($1) FILTER (WHERE $1 IS NOT NULL)))",
         kind: Kind::OfGroups,
     },
-    // As doubles, 0.07 times 100 would be more than 7.
+    // As doubles, 0.07 times 100 is a little more than 7. The last factor takes back such errors of rounding.
     Template {
         names: &["percentile_disc", "quantile_disc"],
         operands: &["value", FRACTION],
-        sql: "array_element(array_sort(array_agg($1) FILTER (WHERE $1 IS NOT NULL)), greatest(CAST(ceil(CAST($2 AS DECIMAL(16, 15)) * count($1)) AS BIGINT), 1))",
+        sql: "array_element(array_sort(array_agg($1) FILTER (WHERE $1 IS NOT NULL)), greatest(CAST(ceil(CAST($2 AS DOUBLE) * count($1) * CAST(0.999999999999999 AS DOUBLE)) AS BIGINT), 1))",
         kind: Kind::OfGroups,
     },
 ];

@@ -20,7 +20,7 @@ use arrow::{
     compute::{cast, take},
     datatypes::{DataType as ArrowType, FieldRef},
 };
-use lineate_segment::schema::{EntityKeys, arrow_field, arrow_type};
+use lineate_segment::schema::{EntityKeys, arrow_type};
 use lineate_state::catalog::Catalog;
 use lineate_types::{HistoryId, KeyType, Name, Pooling, ViewDefinition};
 use parking_lot::Mutex;
@@ -31,10 +31,7 @@ pub use self::{
     rejected_messages::ERASED_MESSAGE,
     second_keys::SecondKey,
 };
-use crate::{
-    key_lists::KeyLists,
-    read::{ServicePlan, ViewPlan},
-};
+use crate::key_lists::KeyLists;
 
 /// Columns that hold the key of an entity.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,24 +62,10 @@ impl ForeignKey {
     #[doc(hidden)]
     pub const ANY: &[u8] = &[];
 
-    /// The key of a view of a service, as columns of its training sets. `None` if a part comes from a feature that it does not return.
-    /// Internal.
-    #[doc(hidden)]
-    pub fn in_training_set(service: &ServicePlan, view: &ViewPlan) -> Option<Self> {
-        let mut columns: Vec<(FieldRef, KeyType)> = Vec::new();
-        for (position, (sent, key)) in view.key_columns.iter().zip(&view.view.keys).enumerate() {
-            let field = match view.key_features.iter().find(|from| from.key == position) {
-                None => Arc::new(arrow_field(sent.as_str(), &key.key_type.data_type(), true)),
-                Some(from) => {
-                    let source = service.views.get(from.view)?;
-                    let (place, _) = source.features.column_with_name(from.feature.name())?;
-                    Arc::clone(service.field(*source.columns.get(place)?)?)
-                }
-            };
-            columns.push((field, key.key_type));
-        }
-        let (project, entity) = (view.view.project.clone(), view.view.entity.clone());
-        Some(Self { project, entity, columns, condition: None, search: None })
+    /// The key of a view, in these columns of other rows.
+    pub(crate) fn of_view(view: &ViewDefinition, columns: Vec<(FieldRef, KeyType)>) -> Self {
+        let (project, entity) = (view.project.clone(), view.entity.clone());
+        Self { project, entity, columns, condition: None, search: None }
     }
 
     /// The project and the name of the entity.

@@ -17,7 +17,7 @@ use lineate_types::{
 };
 
 use super::{EventPlan, KeyLists, OnDemandInput, OnDemandPlan};
-use crate::{Error, Result, expressions::CompileExpression};
+use crate::{Error, Result, expressions::CompileExpression, foreign_keys::ForeignKey};
 
 /// A resolved service version.
 #[derive(Debug, Clone)]
@@ -241,6 +241,25 @@ impl ServicePlan {
     pub fn failure_notices(&self) -> Vec<lineate_intake::Notice> {
         let of_windows = self.views.iter().flat_map(|view| &view.events).flat_map(|events| events.failures());
         of_windows.chain(self.on_demand.iter().flat_map(|features| features.failures())).collect()
+    }
+
+    /// The key of one of its views, as columns of its training sets. `None` if a part comes from a feature that it does not return.
+    /// Internal.
+    #[doc(hidden)]
+    pub fn key_in_training_set(&self, view: &ViewPlan) -> Option<ForeignKey> {
+        let mut columns: Vec<(FieldRef, KeyType)> = Vec::new();
+        for (position, (sent, key)) in view.key_columns.iter().zip(&view.view.keys).enumerate() {
+            let field = match view.key_features.iter().find(|from| from.key == position) {
+                None => Arc::new(arrow_field(sent.as_str(), &key.key_type.data_type(), true)),
+                Some(from) => {
+                    let source = self.views.get(from.view)?;
+                    let (place, _) = source.features.column_with_name(from.feature.name())?;
+                    Arc::clone(self.field(*source.columns.get(place)?)?)
+                }
+            };
+            columns.push((field, key.key_type));
+        }
+        Some(ForeignKey::of_view(&view.view, columns))
     }
 }
 
