@@ -46,7 +46,7 @@ SHAPES = [
     ("trace model:late", {"start", "direction", "size", "root", "complete", "depth_limited", "cut", "cursor", "nodes", "edges"}),
     ("diff dataset:labels@v1 model:late@v1", DIFF),
     ("show", {"definitions", "default_project"}),
-    ("show service:shelf", SERVICE | {"retired", "revision", "revision_warning"}),
+    ("show service:shelf", SERVICE | {"hidden", "retired", "revision", "revision_warning"}),
     ("verify", VERDICT),
     ("verify model:late", VERDICT),
     ("cluster status", STATUS | {"segment_bytes", "ledger_entries", "log", "disk", "clock", "members", "cluster", "level", "moved_files", "moved_bytes", "certificate_warnings", "memory_warning", "build"}),

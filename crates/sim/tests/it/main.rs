@@ -12,6 +12,7 @@ use lineate_sim::{Flaw, Runs, Settings, run, run_many};
 const SHORT: Settings = Settings { seed: 0, seconds: 6, trace_lines: 60, flaw: None };
 
 /// Fails if one of so many runs finds a mistake. Returns the kinds of events that happened.
+#[expect(clippy::panic, reason = "it fails the test that calls it")]
 fn expect_nothing_found(runs: u64) -> Vec<&'static str> {
     let counts = run_many(1..=runs, SHORT).unwrap_or_else(|found| {
         let (seed, lines, error) = (found.seed, &found.failure.lines, found.failure.error.chain());
