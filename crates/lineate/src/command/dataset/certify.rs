@@ -423,7 +423,7 @@ mod tests {
 
     #[test]
     fn every_package_that_the_script_imports_is_named() {
-        let own = "bisect collections copy dataclasses datetime decimal fractions math pathlib struct sys typing verify hashes windows";
+        let own = "bisect collections contextlib copy dataclasses datetime decimal fractions heapq math pathlib re struct sys typing verify hashes windows";
         let lines = LEAK_SCRIPTS.iter().chain([&WINDOWS_SCRIPT]).flat_map(|(_, script)| script.lines());
         let imports = lines.filter(|line| line.starts_with("import ") || line.starts_with("from "));
         let modules = imports.filter_map(|line| line.split([' ', '.']).nth(1));
