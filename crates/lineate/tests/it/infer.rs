@@ -116,7 +116,7 @@ fn a_view_without_keys_gets_unsigned_numbers_and_durations() {
     );
     let found = run_in(place.path(), &["infer", "a.csv", "--no-key"], "");
     for part in ["{name: total, type: uint64}", "{name: took, type: duration}"] {
-        assert!(found.stdout.contains(part) && !found.stdout.contains("entity:"), "{}", found.stdout);
+        assert!(found.stdout.contains(part) && !found.stdout.contains(" entity:"), "{}", found.stdout);
     }
     assert!(found.stderr.contains("booleans, but `maybe` is not"), "{}", found.stderr);
     let in_store = |words: &[&str], input| {

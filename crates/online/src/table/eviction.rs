@@ -31,6 +31,12 @@ impl HotTable {
         self.make_room((keys * HotRows::KEY_BYTES).min(self.budget.largest()), now);
     }
 
+    /// Like [`Self::make_room_for_keys`], for the entries of a table of events, which are larger.
+    pub(crate) fn make_room_for_trees<'k>(&self, keys: impl Iterator<Item = &'k [u8]>, now: TimestampUs) {
+        let bytes: usize = keys.map(super::events::bytes_of_empty_entry).sum();
+        self.make_room(bytes.min(self.budget.largest()), now);
+    }
+
     /// Evicts entries that were not looked up recently, until there is room. Returns false if there will never be.
     pub(crate) fn make_room(&self, bytes: usize, now: TimestampUs) -> bool {
         self.budget.may_hold(bytes) && self.evict_for(bytes, usize::MAX, now)

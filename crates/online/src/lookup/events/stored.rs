@@ -87,7 +87,7 @@ impl Online {
         found: &mut [Option<PackedRow>],
         moment: &Moment,
     ) -> Result<()> {
-        self.hot().make_room_for_keys(keys.len(), moment.at);
+        self.hot().make_room_for_trees(keys.iter().map(|key| key.bytes), moment.at);
         let reserve = |key: &KeyRef<'_>| table.write().reserve(key.bytes, self.hot().hash(key.bytes));
         let reserved: Vec<_> = keys.iter().filter_map(|key| Some((*key, reserve(key)?))).collect();
         self.read_reserved(table, &reserved, moment)?;

@@ -419,6 +419,11 @@ impl Entry {
     }
 }
 
+/// The memory of the entry of a key whose events are still to be read.
+pub(in crate::table) fn bytes_of_empty_entry(key: &[u8]) -> usize {
+    ENTRY_BYTES + key.len() + EventTree::default().bytes()
+}
+
 fn shard_of(shards: &mut [HashTable<Entry>], hash: u64) -> &mut HashTable<Entry> {
     let shard = shards.get_mut(shard_number(hash, shards.len()));
     shard.expect("invariant: there is at least one shard, and the number is below their number")
