@@ -49,6 +49,7 @@ pub(crate) const RUST: &[&str] = &[
     "the_demo_shows_itself_in_a_new_directory_that_it_names",
     "the_first_read_of_a_damaged_file_has_the_right_answer",
     "the_last_node_goes_on_when_the_others_are_lost_for_good",
+    "the_lifetimes_of_a_large_key_are_sliced",
     "the_parts_of_a_large_training_set_come_in_order",
     "the_peers_make_the_same_training_set",
     "the_tasks_of_a_worker_that_dies_are_run_again",

@@ -190,7 +190,8 @@ pub(super) fn guard_epochs(tree: &mut (impl Visit + VisitMut)) -> Result<()> {
 /// It is misused.
 pub(super) fn replace(part: &mut Expr) -> Result<()> {
     count_far_time_in_microseconds(part);
-    if let Expr::Lambda(lambda) = &*part {
+    if let Expr::Lambda(lambda) = part {
+        call_for_lists(&mut lambda.body);
         return check_fields(lambda);
     }
     let Some(name) = name_of(part) else { return Ok(()) };
@@ -426,6 +427,26 @@ fn is_quoted(value: &Expr) -> bool {
 fn is_fraction(value: &Expr) -> bool {
     let Expr::Value(ValueWithSpan { value: Value::Number(digits, _), .. }) = value else { return false };
     digits.parse::<f64>().is_ok_and(|number| (0.0..=1.0).contains(&number))
+}
+
+/// Writes `[a, b]` as `make_array(a, b)`. Between brackets, DataFusion takes the parameter of a lambda for a column.
+fn call_for_lists(body: &mut Expr) {
+    let _ = visit_expressions_mut(body, |part| {
+        if let Expr::Array(list) = part
+            && !list.elem.is_empty()
+        {
+            let parser = Parser::new(&GenericDialect {}).try_with_sql("make_array()");
+            let mut call =
+                parser.and_then(|mut parser| parser.parse_expr()).expect("invariant: this is a call");
+            if let Expr::Function(Function { args: FunctionArguments::List(arguments), .. }) = &mut call {
+                let items = mem::take(&mut list.elem).into_iter();
+                arguments.args =
+                    items.map(|item| FunctionArg::Unnamed(FunctionArgExpr::Expr(item))).collect();
+                *part = call;
+            }
+        }
+        ControlFlow::<()>::Continue(())
+    });
 }
 
 fn ends_with_lambda(call: &Function) -> bool {

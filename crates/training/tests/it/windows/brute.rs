@@ -160,7 +160,8 @@ pub(super) fn aggregates<'r>(
         is_latest && !row.deleted
     });
     rows.sort_by(|later, earlier| {
-        let by_id = if identity == Identity::Id { earlier.id.cmp(&later.id) } else { Ordering::Equal };
+        // Ids are stored as text.
+        let id = |row: &Row| row.id.filter(|_| identity == Identity::Id).map(|id| id.to_string());
         let lists = features.iter().filter(|feature| feature.function == "last_k");
         let by_values = lists.map(|list| match (earlier.value(list.value), later.value(list.value)) {
             (Some(one), Some(other)) => one.order(&other),
@@ -169,7 +170,7 @@ pub(super) fn aggregates<'r>(
         earlier
             .time
             .cmp(&later.time)
-            .then(by_id)
+            .then_with(|| id(earlier).cmp(&id(later)))
             .then_with(|| by_values.fold(Ordering::Equal, Ordering::then))
     });
     let mut results = BTreeMap::new();
