@@ -140,7 +140,7 @@ mod tests {
         let beside = "any_match(string_to_array(s, ','), item -> item || ',b' = s)";
         assert_eq!(computed(beside, "a,b"), Ok(true));
         assert!(computed(beside, &"item,".repeat(10_000)).expect_err("is long").contains("could take"));
-        assert_eq!(computed("any_match([s || 'b'], s -> array_has([s], 'ab'))", "a"), Ok(true));
+        assert_eq!(computed("any_match([s || 'b'], x -> array_has([x], 'ab'))", "a"), Ok(true));
         let eightfold = |list: &str| format!("array_transform({list}, x -> [x, x, x, x, x, x, x, x])");
         let chain = format!("{} IS NULL", eightfold(&eightfold("[s]")));
         assert_eq!(computed(&chain, "a"), Ok(false));
