@@ -27,7 +27,7 @@ nav:
   - Overview: README.md
   - Start: [install.md, python.md, cli.md, feast.md]
   - Concepts: [data-model.md, time.md, guarantees.md]
-  - Build features: [definitions.md, files.md, streaming.md, windows.md, derived-views.md, on-demand.md, preview.md, backfill.md, undo.md]
+  - Build features: [definitions.md, files.md, streaming.md, windows.md, derived-views.md, on-demand.md, preview.md, recipes.md, backfill.md, undo.md]
   - Sources: [sources.md, kafka.md, postgresql.md, delta-sources.md]
   - Train and serve: [training-sets.md, targets.md, models.md, serving.md, other-languages.md]
   - Monitor: [rules.md, checks.md, monitoring.md, promotion-gates.md, console.md]
