@@ -176,7 +176,8 @@ def test_messages_behind_an_open_transaction_are_lag(world):
     with pytest.raises(lineate.TimedOutError):
         world.store.wait_for_source(topic, timeout=1)
     producer.abort_transaction(DEADLINE_S)
-    assert world.wait(topic).position == "next offset 4"
+    # The broker can write the marker of the abort after the wait has begun.
+    assert world.wait(topic).position in ("next offset 3", "next offset 4")
     assert world.ids(topic) == [1, 3]
 
 
