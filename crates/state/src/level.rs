@@ -41,8 +41,10 @@ impl Level {
     pub const SOURCES: Self = Self(10);
     /// The level with offsets, lifetimes and further functions of aggregates, lists as keys, targets, and metrics of rankings.
     pub const RANKING_FEATURES: Self = Self(11);
+    /// The level with the roles `serve` and `audit`, governed projects, records of access and explanations, approvers, and revision 5.
+    pub const GOVERNANCE: Self = Self(12);
     /// The greatest level that this release supports.
-    pub const SUPPORTED: Self = Self::RANKING_FEATURES;
+    pub const SUPPORTED: Self = Self::GOVERNANCE;
 }
 
 impl fmt::Display for Level {
