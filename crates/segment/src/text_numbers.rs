@@ -1,6 +1,6 @@
 //! Numbers distinct texts in the order in which they first occur.
 //!
-//! Texts that repeat are often short, such as codes of countries or airports. These are hashed and compared as one integer.
+//! Texts that repeat are often short, such as codes, categories and ids. These are hashed and compared as one integer.
 //!
 //! The numbers do not depend on the hashes, which differ from process to process, so that texts cannot be chosen to collide.
 
@@ -11,7 +11,7 @@ use foldhash::quality::RandomState;
 /// The numbers of texts. Long ones are kept as `T`, which borrows or owns their bytes. There must be fewer than `u32::MAX`.
 #[derive(Debug, Default)]
 pub struct TextNumbers<T> {
-    short: HashMap<u64, u32, RandomState>,
+    short: HashMap<u128, u32, RandomState>,
     long: HashMap<T, u32, RandomState>,
 }
 
@@ -28,9 +28,7 @@ impl<T: Borrow<[u8]> + Hash + Eq> TextNumbers<T> {
         T: From<&'t [u8]>,
     {
         let next = self.count();
-        if text.len() < size_of::<u64>() {
-            // The leading one tells texts apart that differ only in leading zeros.
-            let word = text.iter().fold(1_u64, |word, byte| (word << u8::BITS) | u64::from(*byte));
+        if let Some(word) = word_of(text) {
             return *self.short.entry(word).or_insert(next);
         }
         if let Some(known) = self.long.get::<[u8]>(text) {
@@ -41,14 +39,29 @@ impl<T: Borrow<[u8]> + Hash + Eq> TextNumbers<T> {
     }
 }
 
+/// A number that no other text has, if the text has fewer than 16 bytes.
+#[inline]
+fn word_of(text: &[u8]) -> Option<u128> {
+    let (low, high) = match (text.first_chunk::<8>(), text.last_chunk::<8>()) {
+        _ if text.len() >= size_of::<u128>() => return None,
+        // The two overlap, so the length can take the place of a byte.
+        (Some(first), Some(last)) => (u64::from_le_bytes(*first), u64::from_le_bytes(*last) >> u8::BITS),
+        _ => (text.iter().fold(0_u64, |word, byte| (word << u8::BITS) | u64::from(*byte)), 0),
+    };
+    Some(u128::from(high << u8::BITS | text.len() as u64) << u64::BITS | u128::from(low))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn only_equal_texts_have_the_same_number() {
-        let of_length = |length: usize| [0_u8, 1, 255].map(|byte| vec![byte; length]);
-        let texts: Vec<Vec<u8>> = (1..12).flat_map(of_length).chain([Vec::new()]).collect();
+        // Each has zeros, and at most one other byte.
+        let of_length = |length: usize| {
+            (0..=length).map(move |place| (0..length).map(|at| if at == place { 255 } else { 0 }).collect())
+        };
+        let texts: Vec<Vec<u8>> = (0..20).flat_map(of_length).collect();
         let mut numbers = TextNumbers::<Box<[u8]>>::default();
         for _ in 0..2 {
             for (expected, text) in (0_u32..).zip(&texts) {

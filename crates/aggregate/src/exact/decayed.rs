@@ -46,6 +46,11 @@ impl Decay {
         function.half_life().map(|half_life| Self { half_life_us: half_life.0, is_count })
     }
 
+    /// Whether an event has the same weight in both.
+    pub(crate) fn has_half_life_of(self, other: Self) -> bool {
+        self.half_life_us == other.half_life_us
+    }
+
     /// The term of a value with an event time.
     #[inline]
     pub(crate) fn term(self, value: f64, time: i64) -> Term {

@@ -22,6 +22,20 @@ pub(super) fn exp2(exponent: f64) -> f64 {
     COEFFICIENTS.iter().fold(0.0, |sum, coefficient| sum * exponent + coefficient)
 }
 
+/// Replaces each exponent by its [`exp2`]. Each step of a series waits for the one before, so several series advance together.
+pub(super) fn exp2_of_each(exponents: &mut [f64]) {
+    const TOGETHER: usize = 12;
+    let (groups, rest) = exponents.as_chunks_mut::<TOGETHER>();
+    for group in groups {
+        let mut sums = [0.0; TOGETHER];
+        for coefficient in COEFFICIENTS {
+            sums.iter_mut().zip(&*group).for_each(|(sum, exponent)| *sum = *sum * exponent + coefficient);
+        }
+        *group = sums;
+    }
+    rest.iter_mut().for_each(|exponent| *exponent = exp2(*exponent));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -42,6 +56,14 @@ mod tests {
         ] {
             assert_eq!(exp2(exponent).to_bits(), bits, "{exponent}");
         }
+    }
+
+    #[test]
+    fn powers_have_the_same_bits_in_groups() {
+        let exponents: Vec<f64> = (-50..=50).map(|step| f64::from(step) / 50.0).collect();
+        let mut powers = exponents.clone();
+        exp2_of_each(&mut powers);
+        assert!(exponents.iter().zip(powers).all(|(exponent, power)| exp2(*exponent).to_bits() == power.to_bits()));
     }
 
     #[test]

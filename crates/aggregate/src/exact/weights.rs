@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::{Decay, Number, RunningTotals, Term, decayed::VANISHING, exp2::exp2};
+use super::{Decay, RunningTotals, Term, decayed::VANISHING, exp2::exp2_of_each};
 use crate::Scalar;
 
 /// Terms that are further apart than so many half-lives never fit into running totals.
@@ -13,10 +13,12 @@ const TOTALED_HALF_LIVES: u64 = 64;
 pub(crate) struct Weights {
     half_lives: Vec<i64>,
     factors: Vec<f64>,
+    /// Of events, each factor times the value.
+    products: Vec<f64>,
 }
 
 impl Weights {
-    /// Replaces the times by those of events, which have the value 1.
+    /// Replaces the times by those of events. [`Self::set_values`] must follow.
     pub(crate) fn set_events(&mut self, decay: Decay, times: &[i64]) {
         self.fill(decay, times, 1.0);
     }
@@ -28,13 +30,14 @@ impl Weights {
 
     /// Gives each event a value.
     #[inline]
-    pub(crate) fn multiply(&mut self, values: impl Iterator<Item = f64>) {
-        self.factors.iter_mut().zip(values).for_each(|(factor, value)| *factor *= value);
+    pub(crate) fn set_values(&mut self, values: impl Iterator<Item = f64>) {
+        self.products.clear();
+        self.products.extend(self.factors.iter().zip(values).map(|(factor, value)| factor * value));
     }
 
     /// The term of each event.
     pub(crate) fn terms(&self) -> impl Iterator<Item = Term> {
-        self.factors.iter().zip(&self.half_lives).map(|(factor, half_lives)| Term::of(*factor, *half_lives))
+        self.products.iter().zip(&self.half_lives).map(|(product, half_lives)| Term::of(*product, *half_lives))
     }
 
     /// Fills totals with the terms of the events, and returns the half-lives that they are relative to. `None` if they do not fit.
@@ -43,10 +46,8 @@ impl Weights {
         if self.half_lives.last().is_some_and(|last| last.abs_diff(origin) > TOTALED_HALF_LIVES) {
             return None;
         }
-        let events = self.factors.iter().zip(&self.half_lives);
-        let numbers = events
-            .map(|(factor, half_lives)| Number::of_float(*factor).doubled((half_lives - origin) as i32));
-        totals.fill(numbers).then_some(origin)
+        let events = self.products.iter().zip(&self.half_lives);
+        totals.fill_floats(events.map(|(product, half_lives)| (*product, (half_lives - origin) as i32))).then_some(origin)
     }
 
     /// Calls `answer` with the result of each label, given the events in its window and what [`Self::sum_up`] made of all events.
@@ -78,9 +79,7 @@ impl Weights {
             self.factors.extend(same.iter().map(|time| (time - first + rest) as f64));
             times = later;
         }
-        // In a loop of their own, several series are computed at a time.
-        for factor in &mut self.factors {
-            *factor = exp2(sign * (*factor / length as f64));
-        }
+        self.factors.iter_mut().for_each(|factor| *factor = sign * (*factor / length as f64));
+        exp2_of_each(&mut self.factors);
     }
 }

@@ -1,13 +1,10 @@
 //! The values of the events of many keys, in the forms that their functions need.
 
-use std::hash::Hash;
-
 use arrow::{
     array::{Array, ArrayRef},
     buffer::{NullBuffer, ScalarBuffer},
 };
-use foldhash::HashMap;
-use lineate_segment::{schema::arrow_type, versions::EventIds};
+use lineate_segment::{schema::arrow_type, text_numbers::TextNumbers, versions::EventIds};
 use lineate_types::{
     AggregateFunction::{self, Avg, DecayedSum, Distinct, LastUnique, Max, Min, Percentile, Sum, Variance},
     DataType,
@@ -106,13 +103,14 @@ impl InputColumn {
 
 impl Dictionary {
     /// Numbers values in the order in which they first occur.
-    fn of<T: Eq + Hash>(values: impl Iterator<Item = T>) -> Self {
-        let (mut known, mut rows) = (HashMap::default(), Vec::new());
-        let number_of = |(value, row): (T, u32)| {
-            *known.entry(value).or_insert_with(|| {
+    fn of<'v>(values: impl Iterator<Item = &'v [u8]>) -> Self {
+        let (mut known, mut rows) = (TextNumbers::<&[u8]>::default(), Vec::new());
+        let number_of = |(value, row): (&'v [u8], u32)| {
+            let number = known.number_of(value);
+            if number as usize == rows.len() {
                 rows.push(row);
-                rows.len() as u32 - 1
-            })
+            }
+            number
         };
         let numbers = values.zip(0..).map(number_of).collect();
         Self { numbers, rows }
@@ -145,6 +143,7 @@ const NUMBERED: &str = "invariant: each row has a number, and each number has a 
 fn bins(word_type: WordType, words: &[i64]) -> (Vec<u32>, Vec<i64>) {
     let bin = |word: &i64| bin_of(word_type.float(*word));
     let bin_in = |row: usize| bin(words.get(row).expect(NUMBERED));
-    let Dictionary { numbers, rows } = Dictionary::of(words.iter().map(bin)).sorted_by(bin_in);
+    let bytes: Vec<[u8; 8]> = words.iter().map(|word| bin(word).to_ne_bytes()).collect();
+    let Dictionary { numbers, rows } = Dictionary::of(bytes.iter().map(<[u8; 8]>::as_slice)).sorted_by(bin_in);
     (numbers, rows.iter().map(|row| bin_in(*row as usize)).collect())
 }

@@ -119,7 +119,7 @@ impl Sweep {
             self.inputs.iter_mut().zip(&columns.inputs).filter(|(input, _)| part.has(input))
         {
             if !has_all_events || column.nulls.is_some() {
-                self.buffers.timeline.fill(events, column.nulls.as_ref(), labels);
+                self.buffers.fill(events, column.nulls.as_ref());
                 has_all_events = column.nulls.is_none();
             }
             input.place_windows(&mut self.buffers, labels, |label, window| {

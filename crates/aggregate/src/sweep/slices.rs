@@ -65,7 +65,7 @@ impl<'a> Slices<'a> {
             break_ties(events, tie_breakers);
         }
         for (input, column) in inputs.iter_mut().zip(&columns.inputs).filter(|(input, _)| part.has(input)) {
-            buffers.timeline.fill(events, column.nulls.as_ref(), labels);
+            buffers.fill(events, column.nulls.as_ref());
             input.place_windows(buffers, labels, |label, window| {
                 Some(window.start(label)).filter(|start| *start <= newest.time)
             });

@@ -14,12 +14,21 @@ use super::{
 pub(super) struct Timeline {
     times: Vec<i64>,
     rows: Vec<u32>,
-    /// For each label, how many events are before it.
-    ends: Vec<usize>,
+    /// Windows share their bounds: those of other inputs are often the same, and one with an offset ends where another starts.
+    /// Only the first `searches` are about these events.
+    searched: Vec<Search>,
+    searches: usize,
     /// In the order of their labels. Most keys have none.
     changes: Vec<Change>,
     /// Whether each event counts, while a window slides over changes.
     counting: Vec<bool>,
+}
+
+/// Some ascending times, and how many events are before each.
+#[derive(Debug, Default)]
+struct Search {
+    bounds: Vec<i64>,
+    positions: Vec<usize>,
 }
 
 /// An event begins or ceases to count for another reason than its time.
@@ -33,10 +42,15 @@ pub(super) struct Change {
 
 impl Timeline {
     /// Replaces the events by those whose rows are not null.
-    pub(super) fn fill(&mut self, events: &[Event], nulls: Option<&NullBuffer>, labels: &[i64]) {
+    pub(super) fn fill(&mut self, events: &[Event], nulls: Option<&NullBuffer>) {
         self.times.clear();
         self.rows.clear();
         self.changes.clear();
+        self.searches = 0;
+        if nulls.is_none() && events.iter().all(|event| event.from_label == 0 && event.until_label == NEVER) {
+            self.times.extend(events.iter().map(|event| event.time));
+            return self.rows.extend(events.iter().map(|event| event.row));
+        }
         for event in
             events.iter().filter(|event| nulls.is_none_or(|nulls| nulls.is_valid(event.row as usize)))
         {
@@ -51,8 +65,6 @@ impl Timeline {
             self.rows.push(event.row);
         }
         self.changes.sort_unstable_by_key(|change| change.label);
-        self.ends.clear();
-        self.ends.extend(positions(&self.times, labels.iter().copied()));
     }
 
     /// The row of each event.
@@ -73,20 +85,36 @@ impl Timeline {
         values.extend(self.rows.iter().map(value));
     }
 
-    /// Replaces `windows` by the events in the window of each label, given its first time. Without `ends`, windows end at their labels.
+    /// Replaces `windows` by the events in the window of each label, given its first time and the first time after it.
     pub(super) fn find_windows(
-        &self,
+        &mut self,
         starts: impl Iterator<Item = i64>,
-        ends: Option<impl Iterator<Item = i64>>,
+        ends: impl Iterator<Item = i64>,
         windows: &mut Vec<Range<usize>>,
     ) {
-        let starts = positions(&self.times, starts);
-        let window = |(start, end): (usize, usize)| start.min(end)..end;
+        let [starts, ends] = [self.search(starts), self.search(ends)]
+            .map(|search| &self.searched.get(search).expect(SEARCHED).positions);
         windows.clear();
-        match ends {
-            Some(ends) => windows.extend(starts.zip(positions(&self.times, ends)).map(window)),
-            None => windows.extend(starts.zip(self.ends.iter().copied()).map(window)),
+        windows.extend(starts.iter().zip(ends).map(|(start, end)| *start.min(end)..*end));
+    }
+
+    /// Returns the position of the search for some bounds in `searched`.
+    fn search(&mut self, bounds: impl Iterator<Item = i64>) -> usize {
+        if self.searches == self.searched.len() {
+            self.searched.push(Search::default());
         }
+        let (known, spare) = self.searched.split_at_mut(self.searches);
+        let new = spare.first_mut().expect(SEARCHED);
+        new.bounds.clear();
+        new.bounds.extend(bounds);
+        let is_same = |known: &Search| known.bounds.first() == new.bounds.first() && known.bounds == new.bounds;
+        if let Some(search) = known.iter().position(is_same) {
+            return search;
+        }
+        new.positions.clear();
+        new.positions.extend(positions(&self.times, new.bounds.iter().copied()));
+        self.searches += 1;
+        self.searches - 1
     }
 
     pub(super) fn has_changes(&self) -> bool {
@@ -156,6 +184,7 @@ impl Timeline {
     }
 }
 
+const SEARCHED: &str = "invariant: there is an entry for each search";
 const EVENT: &str =
     "invariant: windows only move forward, and they and changes refer to events of the timeline";
 

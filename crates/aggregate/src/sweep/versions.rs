@@ -77,6 +77,13 @@ impl Events {
         labels: &[i64],
     ) -> &mut [Event] {
         self.events.clear();
+        let is_on_time = versions.iter().all(|version| version.visible <= version.time && !version.deleted);
+        if is_on_time && (ids.is_none() || versions.is_sorted_by(|a, b| a.time < b.time)) {
+            let seen = versions.partition_point(|version| Some(&version.time) < labels.last());
+            let event = |&Version { time, row, .. }: &Version| Event { time, row, from_label: 0, until_label: NEVER };
+            self.events.extend(versions.iter().take(seen).map(event));
+            return &mut self.events;
+        }
         // The first label after the event time.
         let mut next = 0;
         for same_time in versions.chunk_by(|a, b| a.time == b.time) {

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use arrow::buffer::NullBuffer;
 use lineate_types::AggregateFunction;
 
 use super::{
@@ -10,6 +11,7 @@ use super::{
     leaders::{LatestOnTime, LatestValues, Leaders},
     max_tree::{MaxTree, NONE},
     timeline::Timeline,
+    versions::Event,
 };
 use crate::{
     Scalar,
@@ -47,6 +49,8 @@ pub(super) struct Buffers {
     tree: MaxTree,
     terms: Vec<Term>,
     event_weights: Weights,
+    /// The decay of `event_weights`, if they are those of the timeline.
+    weighed: Option<Decay>,
     label_weights: Weights,
     /// Set if `totals` has the terms instead: the half-lives that they are relative to.
     origin: Option<i64>,
@@ -66,8 +70,7 @@ impl LabelWindows {
     /// Finds and counts the events in the window of each label, given its first time.
     pub(super) fn place(&mut self, buffers: &mut Buffers, labels: &[i64], starts: impl Iterator<Item = i64>) {
         let (Buffers { timeline, numbers, .. }, window) = (buffers, self.window);
-        let ends = (window.offset.0 != 0).then(|| labels.iter().map(move |label| window.end(*label)));
-        timeline.find_windows(starts, ends, &mut self.events);
+        timeline.find_windows(starts, labels.iter().map(|label| window.end(*label)), &mut self.events);
         self.counts.clear();
         if timeline.has_changes() {
             // Counting needs a value for each event, but ignores it.
@@ -80,6 +83,12 @@ impl LabelWindows {
 }
 
 impl Buffers {
+    /// Replaces the events of the timeline by those whose rows are not null.
+    pub(super) fn fill(&mut self, events: &[Event], nulls: Option<&NullBuffer>) {
+        self.timeline.fill(events, nulls);
+        self.weighed = None;
+    }
+
     /// Takes the words of the events of the timeline from a column.
     pub(super) fn gather_words(&mut self, column: &[i64]) {
         self.timeline.gather(column, &mut self.words);
@@ -88,7 +97,12 @@ impl Buffers {
 
     /// Calls `answer` with the sum of the words in each window.
     #[inline]
-    pub(super) fn sums(&mut self, word_type: WordType, windows: &LabelWindows, answer: impl FnMut(&Sum)) {
+    pub(super) fn sums(&mut self, word_type: WordType, windows: &LabelWindows, mut answer: impl FnMut(&Sum)) {
+        if *self.has_totals.get_or_insert_with(|| {
+            !self.timeline.has_changes() && fill_totals(&mut self.totals, word_type, &self.words)
+        }) {
+            return windows.events.iter().for_each(|events| answer(&self.totals.sum(events)));
+        }
         match word_type {
             WordType::Float64 => self.sums_of(|word| WordType::Float64.number(word), windows, answer),
             WordType::Float32 => self.sums_of(|word| WordType::Float32.number(word), windows, answer),
@@ -187,6 +201,9 @@ impl Buffers {
     pub(super) fn find_maxima(&mut self, inverted: i64, lengths: &mut [LabelWindows]) {
         lengths.iter_mut().for_each(|windows| windows.maxima.clear());
         match self.timeline.has_changes() {
+            false if lengths.iter().all(|windows| windows.window.is_lifetime) => {
+                lengths.iter_mut().for_each(|windows| self.maxima_so_far(inverted, windows));
+            }
             false => lengths
                 .chunk_by_mut(|a, b| a.window.offset == b.window.offset)
                 .for_each(|same_end| self.maxima_on_time(inverted, same_end)),
@@ -195,10 +212,15 @@ impl Buffers {
     }
 
     fn weigh_events(&mut self, decay: Decay, column: &InputColumn) {
-        self.event_weights.set_events(decay, self.timeline.times());
-        if let Some((word_type, words)) = &column.words {
-            self.gather_words(words);
-            self.event_weights.multiply(self.words.iter().map(|word| word_type.float(*word)));
+        if !self.weighed.replace(decay).is_some_and(|before| before.has_half_life_of(decay)) {
+            self.event_weights.set_events(decay, self.timeline.times());
+        }
+        match &column.words {
+            Some((word_type, words)) => {
+                self.gather_words(words);
+                self.event_weights.set_values(self.words.iter().map(|word| word_type.float(*word)));
+            }
+            None => self.event_weights.set_values(std::iter::repeat(1.0)),
         }
     }
 
@@ -239,12 +261,18 @@ impl Buffers {
         windows: &LabelWindows,
         mut answer: impl FnMut(&Sum),
     ) {
-        let Self { timeline, words, totals, has_totals, .. } = self;
-        let numbers = words.iter().map(|word| number(*word));
-        if *has_totals.get_or_insert_with(|| !timeline.has_changes() && totals.fill(numbers)) {
-            return windows.events.iter().for_each(|events| answer(&totals.sum(events)));
-        }
+        let Self { timeline, words, .. } = self;
         timeline.slide(words, &windows.events, &mut Sums::<_, false>::new(number), |sums| answer(&sums.sum));
+    }
+
+    /// No event leaves a window without a start.
+    fn maxima_so_far(&self, inverted: i64, windows: &mut LabelWindows) {
+        let (mut next, mut greatest) = (0, NONE);
+        windows.maxima.extend(windows.events.iter().map(|events| {
+            let new = self.words.get(next..events.end).unwrap_or_default();
+            (next, greatest) = (events.end, new.iter().map(|word| word ^ inverted).fold(greatest, i64::max));
+            greatest
+        }));
     }
 
     /// These windows of a label end at the same event, so the maximum of each is the first peak in it.
@@ -281,6 +309,18 @@ impl Buffers {
                 tree.set(change.event, word.map_or(NONE, |word| word ^ inverted));
             }
             windows.maxima.push(tree.max(events.clone()));
+        }
+    }
+}
+
+/// Returns false if the totals of the words might not be exact.
+fn fill_totals(totals: &mut RunningTotals, word_type: WordType, words: &[i64]) -> bool {
+    match word_type {
+        WordType::Float64 => totals.fill_floats(words.iter().map(|word| (WordType::Float64.float(*word), 0))),
+        WordType::Float32 => totals.fill_floats(words.iter().map(|word| (WordType::Float32.float(*word), 0))),
+        WordType::Integer | WordType::Decimal => {
+            totals.fill_integers(words);
+            true
         }
     }
 }

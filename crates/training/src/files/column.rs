@@ -38,10 +38,10 @@ pub(crate) struct ColumnEncoder {
     writer: Option<Writer>,
 }
 
+/// A nested column can be several columns in Parquet, each with a writer.
 enum Writer {
     /// Encodes pages without the Parquet library.
-    Direct(Box<dyn ChunkWriter>),
-    /// A nested column has several writers.
+    Direct(Vec<Box<dyn ChunkWriter>>),
     Library(Vec<ArrowColumnWriter>),
 }
 
@@ -87,7 +87,7 @@ impl ColumnEncoder {
     pub(crate) fn memory_bytes(&self) -> usize {
         match &self.writer {
             None => self.first.iter().map(column_bytes).sum(),
-            Some(Writer::Direct(direct)) => direct.memory_bytes(),
+            Some(Writer::Direct(leaves)) => leaves.iter().map(|leaf| leaf.memory_bytes()).sum(),
             Some(Writer::Library(leaves)) => leaves.iter().map(ArrowColumnWriter::memory_size).sum(),
         }
     }
@@ -109,7 +109,7 @@ impl Writer {
     /// The writer that suits the only column of a sample.
     fn suited_to(sample: &RecordBatch) -> ParquetResult<Self> {
         let settings = encoding::suited_to(sample, settings())?.build();
-        if let Some(direct) = pages::writer(sample.schema_ref(), &settings)? {
+        if let Some(direct) = pages::writers(sample.schema_ref(), &settings)? {
             return Ok(Self::Direct(direct));
         }
         // Only a file has column writers. This one gets no rows.
@@ -120,7 +120,7 @@ impl Writer {
 
     fn write(&mut self, field: &Field, values: &ArrayRef) -> ParquetResult<()> {
         match self {
-            Self::Direct(direct) => direct.write(values),
+            Self::Direct(leaves) => leaves.iter_mut().try_for_each(|leaf| leaf.write(values)),
             Self::Library(writers) => {
                 let leaves = compute_leaves(field, values)?;
                 writers.iter_mut().zip(&leaves).try_for_each(|(writer, leaf)| writer.write(leaf))
@@ -130,9 +130,9 @@ impl Writer {
 
     fn finish(self) -> ParquetResult<Vec<Leaf>> {
         match self {
-            Self::Direct(direct) => {
-                let (pages, described) = direct.finish()?;
-                Ok(vec![Leaf::Pages(pages, described)])
+            Self::Direct(leaves) => {
+                let leaves = leaves.into_iter().map(|leaf| leaf.finish());
+                leaves.map(|leaf| leaf.map(|(pages, described)| Leaf::Pages(pages, described))).collect()
             }
             Self::Library(leaves) => leaves.into_iter().map(|leaf| leaf.close().map(Leaf::Encoded)).collect(),
         }

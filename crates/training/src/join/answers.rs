@@ -7,12 +7,12 @@ use std::{
 
 use arrow::{
     array::{
-        Array, ArrayData, ArrayRef, BooleanBufferBuilder, RecordBatch, make_array, new_empty_array,
+        Array, ArrayData, ArrayRef, BooleanBufferBuilder, MutableArrayData, RecordBatch, make_array, new_empty_array,
         new_null_array,
     },
     buffer::{Buffer, NullBuffer},
     compute::{concat, interleave},
-    datatypes::{ArrowNativeType, SchemaRef},
+    datatypes::{ArrowNativeType, DataType, SchemaRef},
 };
 use lineate_node::KeyLists;
 use lineate_segment::{
@@ -204,12 +204,25 @@ impl Answers {
                 *places.get_mut(label).expect(IN_TILE) = (part_of(place), row_of(place));
             }
             for places in small_batches(&places, &parts) {
-                take(&interleave(&values, places)?)?;
+                take(&values_at(&values, places)?)?;
             }
         }
         room.release(bytes);
         Ok(())
     }
+}
+
+/// Returns the values at some places.
+fn values_at(parts: &[&dyn Array], places: &[(usize, usize)]) -> Result<ArrayRef> {
+    // `interleave` would fetch each element of a list by itself.
+    let is_nested = parts.first().is_some_and(|part| matches!(part.data_type(), DataType::List(_) | DataType::Map(..)));
+    if !is_nested || parts.len() > places.len() {
+        return Ok(interleave(parts, places)?);
+    }
+    let parts: Vec<ArrayData> = parts.iter().map(|part| part.to_data()).collect();
+    let mut values = MutableArrayData::new(parts.iter().collect(), false, places.len());
+    places.iter().try_for_each(|(part, row)| values.try_extend(*part, *row, row + 1))?;
+    Ok(make_array(values.freeze()))
 }
 
 /// The number of labels in each tile of a window.

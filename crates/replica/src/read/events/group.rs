@@ -154,6 +154,7 @@ impl<'a> Group<'a> {
             next_row += run.reached.len() as u32;
         }
         self.versions.clear();
+        self.versions.reserve(next_row as usize);
         self.withdrawn.clear();
         for _ in &self.labels {
             let first = self.versions.len();

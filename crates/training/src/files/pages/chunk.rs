@@ -27,7 +27,7 @@ use super::compressor::Compressor;
 /// More than the header of a page takes.
 const HEADER_BYTES: usize = 64;
 
-/// The finished pages of a column that is not nested.
+/// The finished pages of a column.
 pub(super) struct Chunk {
     column: ColumnDescPtr,
     compression: Compression,
@@ -37,6 +37,8 @@ pub(super) struct Chunk {
     kinds: Vec<PageEncodingStats>,
     offsets: OffsetIndexBuilder,
     rows: usize,
+    /// The values and the nulls. A row of a nested column has at least one.
+    levels: usize,
     /// All sizes include the headers.
     bytes: usize,
     uncompressed_bytes: usize,
@@ -59,6 +61,7 @@ impl Chunk {
             kinds: Vec::new(),
             offsets: OffsetIndexBuilder::new(),
             rows: 0,
+            levels: 0,
             bytes: 0,
             uncompressed_bytes: 0,
             dictionary_bytes: 0,
@@ -70,17 +73,22 @@ impl Chunk {
         self.column.max_def_level() > 0
     }
 
+    /// The definition level of a value that is not null.
+    pub(super) fn defined(&self) -> u32 {
+        self.column.max_def_level().unsigned_abs().into()
+    }
+
     /// The size of the pages.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Adds a data page.
-    pub(super) fn push_data(&mut self, encoded: Vec<u8>, rows: usize, encoding: Encoding) -> Result<()> {
+    pub(super) fn push_data(&mut self, encoded: Vec<u8>, rows: usize, levels: usize, encoding: Encoding) -> Result<()> {
         let offset = self.bytes;
         let page = self.serialize(encoded, |buf| Page::DataPage {
             buf,
-            num_values: rows as u32,
+            num_values: levels as u32,
             encoding,
             def_level_encoding: Encoding::RLE,
             rep_level_encoding: Encoding::RLE,
@@ -89,6 +97,7 @@ impl Chunk {
         self.offsets.append_offset_and_size(offset as i64, page.len() as i32);
         self.offsets.append_row_count(rows as i64);
         self.rows += rows;
+        self.levels += levels;
         self.pages.0.push_back(page);
         match self.kinds.last_mut() {
             Some(kind) if kind.encoding == encoding => kind.count += 1,
@@ -120,7 +129,7 @@ impl Chunk {
         text_bytes: Option<i64>,
     ) -> Result<(Pages, ColumnCloseResult)> {
         let rows = self.rows as i64;
-        let nulls = statistics.null_count_opt().filter(|_| self.is_nullable());
+        let nulls = statistics.null_count_opt().filter(|_| self.is_nullable() && self.column.max_rep_level() == 0);
         let levels = nulls.map(|nulls| LevelHistogram::from(vec![nulls as i64, rows - nulls as i64]));
         let encodings = self.kinds.iter().map(|kind| kind.encoding).chain([Encoding::RLE]).collect();
         let metadata = ColumnChunkMetaData::builder(self.column)
@@ -129,7 +138,7 @@ impl Chunk {
             .set_page_encoding_stats(self.kinds)
             .set_total_compressed_size(self.bytes as i64)
             .set_total_uncompressed_size(self.uncompressed_bytes as i64)
-            .set_num_values(rows)
+            .set_num_values(self.levels as i64)
             .set_data_page_offset(0)
             .set_statistics(statistics)
             .set_unencoded_byte_array_data_bytes(text_bytes)

@@ -27,7 +27,19 @@ pub(super) fn put_levels(page: &mut Vec<u8>, valid: &BooleanBufferBuilder, value
 pub(super) fn put_indexes(page: &mut Vec<u8>, indexes: &[u32]) {
     let width = indexes.iter().fold(1_u32, |bits, index| bits | index).ilog2() + 1;
     page.push(width as u8);
-    let mut rest = indexes;
+    put_runs(page, indexes, width);
+}
+
+/// Appends the repetition or definition levels of a nested column, after their length. `greatest` is the greatest possible one, and not 0.
+pub(super) fn put_nested_levels(page: &mut Vec<u8>, levels: &[u32], greatest: u32) {
+    let mut runs = Vec::new();
+    put_runs(&mut runs, levels, greatest.ilog2() + 1);
+    page.extend_from_slice(&(runs.len() as u32).to_le_bytes());
+    page.extend_from_slice(&runs);
+}
+
+fn put_runs(page: &mut Vec<u8>, values: &[u32], width: u32) {
+    let mut rest = values;
     loop {
         let mixed: usize = rest.chunks(GROUP).take_while(|group| !repeats(group)).map(<[u32]>::len).sum();
         let (packed, later) = rest.split_at(mixed);
@@ -47,7 +59,7 @@ fn repeats(group: &[u32]) -> bool {
 }
 
 fn put_repeated(page: &mut Vec<u8>, value: u32, count: usize, width: u32) {
-    put_varint(page, count << 1);
+    put_varint(page, (count as u64) << 1);
     page.extend(value.to_le_bytes().into_iter().take(width.div_ceil(u8::BITS) as usize));
 }
 
@@ -72,11 +84,11 @@ fn put_packed(page: &mut Vec<u8>, values: &[u32], width: u32) {
 }
 
 fn put_packed_header(page: &mut Vec<u8>, groups: usize) {
-    put_varint(page, (groups << 1) | 1);
+    put_varint(page, ((groups as u64) << 1) | 1);
 }
 
 /// Appends a number as ULEB128.
-fn put_varint(page: &mut Vec<u8>, mut number: usize) {
+pub(super) fn put_varint(page: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         page.push((number as u8) | 0x80);
         number >>= 7;

@@ -4,9 +4,10 @@ use std::{slice, sync::Arc};
 
 use arrow::{
     array::{
-        ArrayData, AsArray, Float64Array, Int64Array, RecordBatch, StringArray, UInt64Array, make_array,
+        ArrayData, AsArray, Float64Array, Int64Array, ListArray, MapArray, RecordBatch, StringArray, StructArray,
+        UInt64Array, make_array,
     },
-    buffer::Buffer,
+    buffer::{Buffer, OffsetBuffer},
     compute::concat_batches,
     datatypes::{Field, SchemaRef, TimeUnit},
 };
@@ -121,15 +122,22 @@ fn all_settings() -> Vec<WriterProperties> {
     [false, true].into_iter().flat_map(with).collect()
 }
 
-/// A file with one column chunk.
+/// Also with differences, if the values are integers.
+fn settings_for(data_type: &DataType) -> Vec<WriterProperties> {
+    let delta = settings().set_dictionary_enabled(false).set_encoding(Encoding::DELTA_BINARY_PACKED).build();
+    all_settings().into_iter().chain((!data_type.is_floating()).then_some(delta)).collect()
+}
+
+/// A file with one column.
 fn written(schema: &SchemaRef, settings: &WriterProperties, parts: &[ArrayRef]) -> Bytes {
-    let mut chunk = writer(schema, settings).expect("a supported type").expect("written here");
-    parts.iter().for_each(|part| chunk.write(part).expect("of the type"));
-    let (pages, described) = chunk.finish().expect("compresses");
     let file = ArrowWriter::try_new(Vec::<u8>::new(), schema.clone(), Some(settings.clone()));
     let (mut file, _) = file.and_then(ArrowWriter::into_serialized_writer).expect("a file");
     let mut group = file.next_row_group().expect("a row group");
-    group.append_column(&pages, described).expect("is as described");
+    for mut chunk in writers(schema, settings).expect("a supported type").expect("written here") {
+        parts.iter().for_each(|part| chunk.write(part).expect("of the type"));
+        let (pages, described) = chunk.finish().expect("compresses");
+        group.append_column(&pages, described).expect("is as described");
+    }
     group.close().expect("has its column");
     Bytes::from(file.into_inner().expect("memory"))
 }
@@ -176,7 +184,7 @@ proptest! {
         let mut ends: Vec<usize> = cuts.iter().map(|cut| cut % column.rows).chain([0, column.rows]).collect();
         ends.sort_unstable();
         let parts: Vec<ArrayRef> = ends.windows(2).map(|part| values.slice(part[0], part[1] - part[0])).collect();
-        for settings in all_settings() {
+        for settings in settings_for(&column.data_type) {
             let file = written(&schema, &settings, &parts);
             // Arrow compares the bytes of floats.
             prop_assert!(read(&file, PageIndexPolicy::Skip, 0) == rows);
@@ -184,6 +192,60 @@ proptest! {
             prop_assert!(file == written(&schema, &settings, slice::from_ref(&values)), "the parts matter");
             prop_assert_eq!(statistics_of(&file), statistics_of(&written_by_library(&rows, &settings)));
         }
+    }
+}
+
+/// Cuts so many elements into lists of up to `longest`. Some of the nulls have elements.
+fn lists_of(elements: usize, longest: u64, is_nullable: bool) -> (OffsetBuffer<i32>, Option<NullBuffer>) {
+    let (mut lengths, mut left) = (vec![0], elements);
+    while left > 0 {
+        lengths.push(left.min((mix(lengths.len() as u64) % (longest + 1)) as usize));
+        left -= lengths[lengths.len() - 1];
+    }
+    let nulls = is_nullable.then(|| (0..lengths.len() as u64).map(|row| !mix(!row).is_multiple_of(7)).collect());
+    (OffsetBuffer::from_lengths(lengths), nulls)
+}
+
+fn assert_is_read(values: &ArrayRef, is_nullable: bool, settings: &WriterProperties) {
+    let (schema, values) = (schema_of(values.data_type(), is_nullable), values.slice(1, values.len() - 1));
+    let rows = RecordBatch::try_new(schema.clone(), vec![values.clone()]).expect("a table");
+    let (first, rest) = (values.len() / 3 * 2, values.len() - values.len() / 3 * 2);
+    let file = written(&schema, settings, &[values.slice(0, first), values.slice(first, rest)]);
+    assert!(read(&file, PageIndexPolicy::Skip, 0) == rows);
+    assert!(read(&file, PageIndexPolicy::Required, first) == rows.slice(first, rest));
+    assert!(file == written(&schema, settings, slice::from_ref(&values)), "the parts matter");
+    let (ours, theirs) = (chunk_of(&file), chunk_of(&written_by_library(&rows, settings)));
+    let nulls = |chunk: &ColumnChunkMetaData| chunk.statistics().expect("statistics").null_count_opt();
+    assert_eq!((ours.num_values(), nulls(&ours)), (theirs.num_values(), nulls(&theirs)));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    #[test]
+    fn the_library_reads_every_list(column in columns(), longest in select(vec![1_u64, 3, 40]), is_nullable: bool) {
+        let (offsets, nulls) = lists_of(column.rows, longest, is_nullable);
+        let element = Field::new_list_field(column.data_type.clone(), column.null_percent.is_some());
+        let lists: ArrayRef = Arc::new(ListArray::new(element.into(), offsets, column.values(), nulls));
+        for settings in settings_for(&column.data_type).iter().step_by(2) {
+            assert_is_read(&lists, is_nullable, settings);
+        }
+    }
+}
+
+#[test]
+fn the_library_reads_every_map() {
+    // In the second case, the dictionary becomes full. In the first, pages end by their levels.
+    for (entries, distinct, is_nullable) in [(4 * PAGE_ROWS, 20, true), (2 * PAGE_ROWS, 1 << 40, false)] {
+        let counts: Int64Array = (0..entries as i64).map(|row| (row % 11 > 0).then_some(row % 50)).collect();
+        let both = StructArray::from(vec![
+            (Arc::new(Field::new("key", DataType::Utf8, false)), texts(entries, distinct, 64, 0)),
+            (Arc::new(Field::new("value", DataType::Int64, true)), Arc::new(counts) as ArrayRef),
+        ]);
+        let (offsets, nulls) = lists_of(entries, 9, is_nullable);
+        let field = Field::new("entries", both.data_type().clone(), false);
+        let maps: ArrayRef = Arc::new(MapArray::new(field.into(), offsets, both, nulls, false));
+        assert_is_read(&maps, is_nullable, &settings().set_dictionary_enabled(true).build());
     }
 }
 
@@ -264,11 +326,13 @@ fn pages_are_plain_once_the_dictionary_is_full() {
 #[test]
 fn other_types_and_encodings_are_left_to_the_library() {
     let is_written = |data_type: DataType, settings: &WriterProperties| {
-        writer(&schema_of(&data_type, true), settings).expect("a supported type").is_some()
+        writers(&schema_of(&data_type, true), settings).expect("a supported type").is_some()
     };
     let (plain, delta) = (settings().build(), settings().set_encoding(Encoding::DELTA_BINARY_PACKED).build());
     assert!(is_written(DataType::Int64, &plain));
-    assert!(!is_written(DataType::Int64, &delta));
+    assert!(is_written(DataType::Int64, &delta) && !is_written(DataType::Float64, &delta));
+    let list = |element| DataType::new_list(element, true);
+    assert!(is_written(list(DataType::Int64), &plain) && !is_written(list(list(DataType::Int64)), &plain));
     assert!(!is_written(DataType::UInt64, &plain));
     assert!(is_written(DataType::Utf8, &settings().set_dictionary_enabled(true).build()));
     assert!(!is_written(DataType::Utf8, &settings().set_dictionary_enabled(false).build()));
@@ -277,7 +341,7 @@ fn other_types_and_encodings_are_left_to_the_library() {
 #[test]
 fn values_that_do_not_fit_the_column_are_rejected() {
     let schema = schema_of(&DataType::Int64, false);
-    let mut numbers = writer(&schema, &settings().build()).expect("a supported type").expect("numbers");
+    let mut numbers = writers(&schema, &settings().build()).expect("a supported type").expect("numbers").remove(0);
     let wrong: [ArrayRef; 3] = [
         Arc::new(Int64Array::from(vec![Some(1), None])),
         Arc::new(UInt64Array::from(vec![1_u64])),

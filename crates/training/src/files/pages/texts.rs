@@ -2,8 +2,10 @@
 //!
 //! The Parquet library compares every text with the least and the greatest one. Here a text of the dictionary is compared only once.
 
+use std::ops::Range;
+
 use arrow::{
-    array::{ArrayRef, AsArray, BooleanBufferBuilder},
+    array::{ArrayRef, AsArray, BooleanBufferBuilder, StringArray},
     datatypes::DataType,
 };
 use lineate_segment::text_numbers::TextNumbers;
@@ -15,7 +17,7 @@ use parquet::{
     file::statistics::{Statistics, ValueStatistics},
 };
 
-use super::{Chunk, ChunkWriter, PAGE_ROWS, Pages, check, hybrid};
+use super::{Chunk, ChunkWriter, Leaf, PAGE_ROWS, Pages, check, hybrid};
 use crate::files::PAGE_BYTES;
 
 /// The statistics have no bounds if one of them is longer, so that the footer stays small.
@@ -50,9 +52,9 @@ struct OpenPage {
 
 impl Texts {
     /// No rows yet.
-    pub(super) fn boxed(chunk: Chunk) -> Box<dyn ChunkWriter> {
+    pub(super) fn new(chunk: Chunk) -> Self {
         let valid = BooleanBufferBuilder::new(0);
-        Box::new(Self {
+        Self {
             dictionary: Vec::new(),
             numbers: TextNumbers::default(),
             page: OpenPage { valid, values: 0, is_plain: false, indexes: Vec::new(), plain: Vec::new() },
@@ -60,7 +62,7 @@ impl Texts {
             text_bytes: 0,
             nulls: 0,
             chunk,
-        })
+        }
     }
 
     /// Adds a value to the open page.
@@ -91,18 +93,40 @@ impl Texts {
         }
     }
 
-    fn is_page_full(&self) -> bool {
-        let bytes = if self.page.is_plain { self.page.plain.len() } else { self.dictionary.len() };
-        self.page.valid.len() == PAGE_ROWS || bytes >= PAGE_BYTES
+    /// Encodes the open page of a column that is not nested.
+    fn end_page(&mut self) -> Result<()> {
+        let (rows, mut levels) = (self.page.valid.len(), Vec::new());
+        if self.chunk.is_nullable() {
+            hybrid::put_levels(&mut levels, &self.page.valid, self.page.values);
+        }
+        self.page.valid.truncate(0);
+        self.push_page(levels, rows, rows)
+    }
+}
+
+impl Leaf for Texts {
+    type Values = StringArray;
+
+    fn values(array: &ArrayRef) -> StringArray {
+        array.as_string::<i32>().clone()
     }
 
-    /// Encodes the open page: the definition levels, and then the texts or their indexes.
-    fn end_page(&mut self) -> Result<()> {
+    fn chunk(&self) -> &Chunk {
+        &self.chunk
+    }
+
+    #[inline]
+    fn add_valid(&mut self, texts: &StringArray, rows: Range<usize>) {
+        rows.for_each(|row| self.add(texts.value(row).as_bytes()));
+    }
+
+    #[inline]
+    fn is_page_full(&self) -> bool {
+        (if self.page.is_plain { self.page.plain.len() } else { self.dictionary.len() }) >= PAGE_BYTES
+    }
+
+    fn push_page(&mut self, mut encoded: Vec<u8>, rows: usize, levels: usize) -> Result<()> {
         let page = &mut self.page;
-        let (rows, mut encoded) = (page.valid.len(), Vec::new());
-        if self.chunk.is_nullable() {
-            hybrid::put_levels(&mut encoded, &page.valid, page.values);
-        }
         let encoding = if page.is_plain {
             encoded.append(&mut page.plain);
             Encoding::PLAIN
@@ -111,23 +135,22 @@ impl Texts {
             page.indexes.clear();
             Encoding::RLE_DICTIONARY
         };
-        self.nulls += (rows - page.values) as u64;
-        page.valid.truncate(0);
+        self.nulls += (levels - page.values) as u64;
         page.values = 0;
         page.is_plain = self.dictionary.len() >= PAGE_BYTES;
-        self.chunk.push_data(encoded, rows, encoding)
+        self.chunk.push_data(encoded, rows, levels, encoding)
     }
 }
 
 impl ChunkWriter for Texts {
     fn write(&mut self, values: &ArrayRef) -> Result<()> {
-        check(values, &DataType::Utf8, &self.chunk)?;
+        check(values, &DataType::Utf8, self.chunk.is_nullable())?;
         for text in values.as_string::<i32>() {
             self.page.valid.append(text.is_some());
             if let Some(text) = text {
                 self.add(text.as_bytes());
             }
-            if self.is_page_full() {
+            if self.page.valid.len() == PAGE_ROWS || self.is_page_full() {
                 self.end_page()?;
             }
         }
