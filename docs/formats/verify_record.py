@@ -15,8 +15,10 @@ import cbor2
 SEALED_DOMAIN = "lineate 2026 sealed text v1"
 KINDS = (
     "genesis source view service load seal dataset run run_event model evaluation promotion assertion collection"
-    " erasure link signing_key"
+    " erasure link signing_key access"
 ).split()
+# By action: the further fields that a change of access must have, and those that it can have.
+ACCESS_FIELDS = {"grant": ({3}, {5}), "revoke": ({3}, set()), "govern": ({7}, {8}), "existing": ({3, 6}, {5})}
 
 
 def canonical(data: bytes, version: int) -> dict:
@@ -52,6 +54,12 @@ def expect(what: str, actual: object, expected: object) -> None:
         raise ValueError(f"{what} is {actual}, expected {expected}")
 
 
+def check_access(fields: dict) -> None:
+    """A change of access has the fields of its action, and no others, such as a token."""
+    required, optional = ACCESS_FIELDS[fields[0]]
+    expect("fields of a change of access", set(fields) - optional, {0, 1, 2, 4} | required)
+
+
 def check(lines: list[str]) -> dict[str, int]:
     counts: dict[str, int] = {}
     leaves: list[bytes] = []
@@ -75,6 +83,8 @@ def check(lines: list[str]) -> dict[str, int]:
             if kind == "promotion" and 3 in record[2]:
                 ended = ("promotion", "b3:" + record[2][3].hex())
                 expect("whether the promotion it ends is before it", ended in records, True)
+            if kind == "access":
+                check_access(record[2])
             expect("whether the first record is a genesis", bool(records) or kind == "genesis", True)
             records.append((kind, record_id))
         elif form == "entry":

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use lineate_proto::v1::{
-    Caller, CallerListing, GrantAccessRequest, ListCallersRequest, RevokeAccessRequest, RevokeRoleRequest,
+    Caller, CallerListing, GovernReply, GovernRequest, GrantAccessRequest, ListCallersRequest,
+    RevokeAccessRequest, RevokeRoleRequest,
 };
-use lineate_types::AccessRole;
+use lineate_types::{AccessRole, DurationUs, GrantedRole, is_signed_in_name};
 
 use crate::{Client, Error, Result, Token, change::Change, connect::service};
 
@@ -13,7 +14,7 @@ use crate::{Client, Error, Result, Token, change::Change, connect::service};
 pub enum GrantToken {
     /// No: the caller has a certificate for its name.
     Never,
-    /// Yes, unless the caller has one.
+    /// Yes, unless the caller has one, or is a user or group of an identity provider.
     IfMissing,
     /// Yes, instead of the one that the caller has.
     New,
@@ -41,7 +42,33 @@ impl Client {
         token: GrantToken,
         expires_us: Option<i64>,
     ) -> Result<Granted> {
-        let new = if token == GrantToken::Never { None } else { Some(Token::random()?) };
+        let (granted, _) = self.grant_role(caller, GrantedRole::Ordered(role), &[], token, expires_us).await?;
+        Ok(granted)
+    }
+
+    /// Like [`Self::grant_access`], also for the roles `audit` and `serve`. Only `serve` takes `services`, and needs at least one, and a
+    /// client with a project. Also returns those of them that are not defined yet, as `project/name`.
+    ///
+    /// # Errors
+    /// Those of [`Self::grant_access`], or a server is too old.
+    pub async fn grant_role(
+        &self,
+        caller: &str,
+        role: GrantedRole,
+        services: &[String],
+        token: GrantToken,
+        expires_us: Option<i64>,
+    ) -> Result<(Granted, Vec<String>)> {
+        // An older server ignores them. It refuses the role `serve`, but would grant another one for the whole project.
+        if role != GrantedRole::Serve && !services.is_empty() {
+            let why = format!("the role `{role}` is for whole projects; only the role `serve` takes services");
+            return Err(tonic::Status::invalid_argument(why).into());
+        }
+        let new = match token {
+            GrantToken::Never => None,
+            GrantToken::IfMissing if is_signed_in_name(caller) => None,
+            GrantToken::IfMissing | GrantToken::New => Some(Token::random()?),
+        };
         let hash = new.as_ref().map(|token| Bytes::copy_from_slice(token.hash().as_bytes()));
         let request = GrantAccessRequest {
             caller: caller.to_owned(),
@@ -51,6 +78,7 @@ impl Client {
             replace_token: token == GrantToken::New,
             expires_us,
             position: None,
+            services: services.to_vec(),
         };
         let change = Change::new(self, "grant", &request)?;
         let granted = change
@@ -61,10 +89,27 @@ impl Client {
             })
             .await?;
         let caller = granted.caller.ok_or_else(|| Error::answer("a grant without its caller"))?;
-        Ok(Granted { caller, token: new.filter(|_| granted.has_new_token) })
+        Ok((Granted { caller, token: new.filter(|_| granted.has_new_token) }, granted.undefined_services))
     }
 
-    /// Lists all callers.
+    /// Governs a project: its reads are recorded and kept for `keep`, and its writers can no longer remove rows. `None` ends that.
+    ///
+    /// # Errors
+    /// This client may not do that, there is nothing to end, a server is too old, or it is unavailable.
+    pub async fn govern(&self, project: &str, keep: Option<DurationUs>) -> Result<GovernReply> {
+        let keep_us = keep.map(|keep| keep.0);
+        let request = GovernRequest { project: project.to_owned(), keep_us, stop: keep.is_none(), position: None };
+        let change = Change::new(self, "govern", &request)?;
+        change
+            .send(|attempt, position| {
+                let mut governance = service!(attempt, governance_client::GovernanceClient);
+                let request = GovernRequest { position, ..request.clone() };
+                async move { governance.govern(request).await }
+            })
+            .await
+    }
+
+    /// Lists all callers, and the governed projects.
     ///
     /// # Errors
     /// This client may not do that, or the server is unavailable.
@@ -94,7 +139,7 @@ impl Client {
         Ok(())
     }
 
-    /// Revokes the role that a caller has for one project. It keeps its other roles and its token. Returns what it may still do, unless
+    /// Revokes the roles that a caller has for one project. It keeps its other roles and its token. Returns what it may still do, unless
     /// all its access was revoked meanwhile.
     ///
     /// # Errors

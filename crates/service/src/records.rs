@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use lineate_ledger::{
     Commitment, Entry, Record, SealedText,
-    graph::{At, Direction, Node},
+    graph::{At, Direction, Graph, Node},
     record::{Kind, Role},
 };
 use lineate_node::{
@@ -18,7 +18,7 @@ use lineate_node::{
 };
 use lineate_types::{Hash, NodeRef, RunRef};
 
-use crate::{App, Result};
+use crate::{App, Error, Result, access::Need};
 
 /// Reads the ledger for one request. Records and texts are on disk, so reading them belongs on a blocking thread.
 #[derive(Clone, Copy)]
@@ -31,6 +31,30 @@ impl App {
     /// The records of the store.
     pub fn records(&self) -> Records<'_> {
         Records(self)
+    }
+
+    /// Whether a node is hidden from the caller because it tells who has access: a change of access, or an agent that only such changes
+    /// name. One change can be about several projects, so the caller must audit all.
+    pub(crate) fn hides_access(&self, graph: &Graph, id: Hash) -> bool {
+        graph.is_about_access(id) && !self.caller().meets_everywhere(Need::Audit)
+    }
+
+    /// # Errors
+    /// A reference means a node that is [hidden](Self::hides_access).
+    pub(crate) fn check_not_about_access(&self, wanted: &NodeRef) -> Result<()> {
+        // Such nodes have no names.
+        if matches!(wanted, NodeRef::Named { .. } | NodeRef::Alias { .. }) {
+            return Ok(());
+        }
+        let meta = self.node().meta().read();
+        match meta.resolve(wanted).is_ok_and(|node| self.hides_access(meta.ledger().graph(), node.id)) {
+            true => Err(Error::Forbidden(format!(
+                "this tells who has access, and `{}` lacks the role `audit` for all projects; auditors of a project query \
+                 `system.grants`",
+                self.principal()
+            ))),
+            false => Ok(()),
+        }
     }
 }
 

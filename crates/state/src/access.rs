@@ -2,14 +2,42 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lineate_types::{AccessRole, Hash, Name, TimestampUs};
+use lineate_ledger::record::ScopedRole;
+use lineate_types::{AccessRole, GrantedRole, Hash, Name, TimestampUs, limits};
 use minicbor::{Decode, Encode};
+
+use crate::{Error, Result};
 
 /// All callers that have access, by their agents. There are none until access is granted for the first time. From then on, one of them
 /// may always grant access ([`CallerAccess::may_always_grant`]).
 pub type Callers = BTreeMap<Hash, CallerAccess>;
 
-/// What a caller may do.
+/// The projects whose reads are recorded.
+pub type GovernedProjects = BTreeMap<Name, Governed>;
+
+/// How a project is governed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct Governed {
+    /// How long its reads are kept. It is positive.
+    #[n(0)]
+    pub keep_us: i64,
+    /// Since when it has been governed without a break. Changing `keep_us` does not change this.
+    #[n(1)]
+    pub since: TimestampUs,
+}
+
+/// The projects in which a caller was granted the role `audit`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
+pub struct Audits {
+    /// Whether it audits all projects, also those that are defined later.
+    #[n(0)]
+    pub everywhere: bool,
+    /// Single projects.
+    #[n(1)]
+    pub projects: BTreeSet<Name>,
+}
+
+/// What a caller may do. The fields of level 12 are `None` instead of empty, so that a caller without them keeps its bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct CallerAccess {
     /// The role in all projects, also in those that are defined later.
@@ -30,17 +58,136 @@ pub struct CallerAccess {
     /// When that was.
     #[n(5)]
     pub granted_at: TimestampUs,
+    /// Where it has the role `audit`. Since level 12.
+    #[n(6)]
+    pub audit: Option<Audits>,
+    /// The services for which it has the role `serve`, by project. Since level 12.
+    #[n(7)]
+    pub serve: Option<BTreeMap<Name, BTreeSet<Name>>>,
+    /// `Some(true)` for a user or group of an identity provider ([`Self::is_signed_in`]). Since level 12.
+    #[n(8)]
+    pub signed_in: Option<bool>,
 }
 
 impl CallerAccess {
-    /// The role in a project.
+    /// A caller without roles, token and expiry.
+    pub const fn without_roles(granted_by: Hash, granted_at: TimestampUs) -> Self {
+        Self {
+            everywhere: None,
+            projects: BTreeMap::new(),
+            token: None,
+            expires: None,
+            granted_by,
+            granted_at,
+            audit: None,
+            serve: None,
+            signed_in: None,
+        }
+    }
+
+    /// The ordered role in a project. The roles `audit` and `serve` do not count.
     pub fn role_in(&self, project: &Name) -> Option<AccessRole> {
         self.everywhere.max(self.projects.get(project).copied())
     }
 
-    /// The greatest role in any project.
+    /// The greatest ordered role in any project.
     pub fn greatest_role(&self) -> Option<AccessRole> {
         self.everywhere.max(self.projects.values().max().copied())
+    }
+
+    /// Whether it has the role `audit` or `operate` in a project.
+    pub fn audits_in(&self, project: &Name) -> bool {
+        self.role_in(project) == Some(AccessRole::Operate)
+            || self.audit.as_ref().is_some_and(|audit| audit.everywhere || audit.projects.contains(project))
+    }
+
+    /// Whether it has the role `audit` or `operate` in some project.
+    pub fn audits_anywhere(&self) -> bool {
+        self.audits_everywhere()
+            || self.audited().next().is_some()
+            || self.greatest_role() == Some(AccessRole::Operate)
+    }
+
+    /// Whether it has the role `audit` or `operate` for all projects.
+    pub fn audits_everywhere(&self) -> bool {
+        self.everywhere == Some(AccessRole::Operate) || self.audit.as_ref().is_some_and(|audit| audit.everywhere)
+    }
+
+    /// The single projects for which it was granted `audit`.
+    pub fn audited(&self) -> impl Iterator<Item = &Name> {
+        self.audit.iter().flat_map(|audit| &audit.projects)
+    }
+
+    /// Whether it has the role `serve` for a service, or `operate` in its project.
+    pub fn serves(&self, project: &Name, service: &Name) -> bool {
+        self.services_in(project).is_some_and(|services| services.contains(service))
+            || self.role_in(project) == Some(AccessRole::Operate)
+    }
+
+    /// Whether it has the role `serve` for some service of a project, or `operate` in the project.
+    pub fn serves_in(&self, project: &Name) -> bool {
+        self.services_in(project).is_some() || self.role_in(project) == Some(AccessRole::Operate)
+    }
+
+    /// Whether it has the role `serve` or `operate` in some project.
+    pub fn serves_anywhere(&self) -> bool {
+        self.served().next().is_some() || self.greatest_role() == Some(AccessRole::Operate)
+    }
+
+    /// The project and the name of each service for which it was granted `serve`.
+    pub fn served(&self) -> impl Iterator<Item = (&Name, &Name)> {
+        let projects = self.serve.iter().flatten();
+        projects.flat_map(|(project, services)| services.iter().map(move |service| (project, service)))
+    }
+
+    /// The roles as they were granted: first those for all projects, then by project. In each place, the ordered role comes first.
+    pub fn roles(&self) -> Vec<ScopedRole> {
+        let scoped = |role, project: Option<&Name>| ScopedRole { role, project: project.cloned(), services: Vec::new() };
+        let mut roles = Vec::new();
+        roles.extend(self.everywhere.map(|role| scoped(GrantedRole::Ordered(role), None)));
+        roles.extend(self.projects.iter().map(|(project, role)| scoped(GrantedRole::Ordered(*role), Some(project))));
+        if self.audit.as_ref().is_some_and(|audit| audit.everywhere) {
+            roles.push(scoped(GrantedRole::Audit, None));
+        }
+        roles.extend(self.audited().map(|project| scoped(GrantedRole::Audit, Some(project))));
+        roles.extend(self.serve.iter().flatten().map(|(project, services)| ScopedRole {
+            services: services.iter().cloned().collect(),
+            ..scoped(GrantedRole::Serve, Some(project))
+        }));
+        roles.sort_by(|one, next| one.project.cmp(&next.project));
+        roles
+    }
+
+    /// Whether it has every role of another caller.
+    pub fn includes(&self, other: &Self) -> bool {
+        self.everywhere >= other.everywhere
+            && other.projects.iter().all(|(project, role)| self.role_in(project) >= Some(*role))
+            && (self.audits_everywhere() || !other.audits_everywhere())
+            && other.audited().all(|project| self.audits_in(project))
+            && other.served().all(|(project, service)| self.serves(project, service))
+    }
+
+    /// Adds the roles of another caller. Its token and its expiry are ignored.
+    pub fn add_roles(&mut self, other: &Self) {
+        self.everywhere = self.everywhere.max(other.everywhere);
+        for (project, role) in &other.projects {
+            let known = self.projects.entry(project.clone()).or_insert(*role);
+            *known = (*known).max(*role);
+        }
+        if let Some(added) = &other.audit {
+            let audit = self.audit.get_or_insert_default();
+            audit.everywhere |= added.everywhere;
+            audit.projects.extend(added.projects.iter().cloned());
+        }
+        for (project, service) in other.served() {
+            self.serve.get_or_insert_default().entry(project.clone()).or_default().insert(service.clone());
+        }
+    }
+
+    /// Whether this is the access of `user:PROVIDER:SUB` or `group:PROVIDER:GROUP`. Only a signed token of that provider has it: it has no
+    /// token of its own, and matches no certificate.
+    pub fn is_signed_in(&self) -> bool {
+        self.signed_in == Some(true)
     }
 
     /// Whether the access has ended.
@@ -48,13 +195,30 @@ impl CallerAccess {
         self.expires.is_some_and(|expires| expires <= now)
     }
 
-    /// Whether the caller may change what others may do, and its access never ends by itself.
+    /// Whether the caller may change what others may do, and its access neither ends by itself nor depends on an identity provider.
     pub fn may_always_grant(&self) -> bool {
-        self.everywhere == Some(AccessRole::Operate) && self.expires.is_none()
+        self.everywhere == Some(AccessRole::Operate) && self.expires.is_none() && !self.is_signed_in()
+    }
+
+    /// Removes all roles that were granted for one project.
+    pub(crate) fn remove_roles_in(&mut self, project: &Name) {
+        self.projects.remove(project);
+        if let Some(audit) = &mut self.audit {
+            audit.projects.remove(project);
+        }
+        if let Some(serve) = &mut self.serve {
+            serve.remove(project);
+        }
+        self.audit.take_if(|audit| !audit.everywhere && audit.projects.is_empty());
+        self.serve.take_if(|serve| serve.is_empty());
+    }
+
+    fn services_in(&self, project: &Name) -> Option<&BTreeSet<Name>> {
+        self.serve.as_ref()?.get(project)
     }
 }
 
-/// A change of what a caller may do.
+/// A change of what a caller may do, or of how a project is governed.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum AccessChange {
     /// The caller gets an additional role.
@@ -67,7 +231,7 @@ pub enum AccessChange {
         #[n(0)]
         caller: Hash,
     },
-    /// The caller loses the role that it was granted for one project. It keeps its other roles and its token. Since level 8.
+    /// The caller loses the roles that it was granted for one project. It keeps its other roles and its token. Since level 8.
     #[n(2)]
     RevokeRole {
         /// The agent of the caller.
@@ -77,9 +241,32 @@ pub enum AccessChange {
         #[n(1)]
         project: Name,
     },
+    /// The caller gets an additional role of any kind. Since level 12.
+    #[n(3)]
+    GrantRole {
+        /// The agent of the caller.
+        #[n(0)]
+        caller: Hash,
+        /// Whether it is a user or group of an identity provider.
+        #[n(1)]
+        signed_in: bool,
+        /// The role.
+        #[n(2)]
+        grant: RoleGrant,
+    },
+    /// A project is governed from now on, or no longer. Since level 12.
+    #[n(4)]
+    Govern {
+        /// The project. It need not be defined yet.
+        #[n(0)]
+        project: Name,
+        /// How long its reads are kept. `None` ends the governing.
+        #[n(1)]
+        keep_us: Option<i64>,
+    },
 }
 
-/// A role to grant.
+/// An ordered role to grant.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Grant {
     /// The agent of the caller.
@@ -100,4 +287,80 @@ pub struct Grant {
     /// When all access of the caller ends. None changes nothing, and means never for a new caller.
     #[n(5)]
     pub expires: Option<TimestampUs>,
+}
+
+/// A role of any kind to grant.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct RoleGrant {
+    /// The role.
+    #[n(0)]
+    pub role: GrantedRole,
+    /// The projects. None means all, also those that are defined later. The role `serve` needs one.
+    #[n(1)]
+    pub projects: BTreeSet<Name>,
+    /// The services in these projects, for the role `serve` only.
+    #[n(2)]
+    pub services: BTreeSet<Name>,
+    /// As [`Grant::token`].
+    #[n(3)]
+    pub token: Option<Hash>,
+    /// As [`Grant::replaces_token`].
+    #[n(4)]
+    pub replaces_token: bool,
+    /// As [`Grant::expires`].
+    #[n(5)]
+    pub expires: Option<TimestampUs>,
+}
+
+impl RoleGrant {
+    /// Checks what does not depend on the state. `signed_in` says whether the caller is a user or group of an identity provider.
+    ///
+    /// # Errors
+    /// The services do not fit the role, there are too many, or such a caller would get a token.
+    pub fn check(&self, signed_in: bool) -> Result<()> {
+        let serves = self.role == GrantedRole::Serve;
+        if serves && (self.projects.is_empty() || self.services.is_empty()) {
+            return Err(Error::Invalid(
+                "the role `serve` is for some services of a project; name them with `--project` and `--service`".into(),
+            ));
+        }
+        if !serves && !self.services.is_empty() {
+            return Err(Error::Invalid(format!(
+                "the role `{}` is for whole projects; only `--role serve` takes `--service`",
+                self.role
+            )));
+        }
+        if signed_in && (self.token.is_some() || self.replaces_token) {
+            return Err(Error::Invalid(
+                "a user or group of an identity provider signs in there, and cannot get a token from the store".into(),
+            ));
+        }
+        check_services(self.projects.len().saturating_mul(self.services.len()))
+    }
+
+    /// A caller that has only this role.
+    pub(crate) fn alone(&self, granted_by: Hash, granted_at: TimestampUs) -> CallerAccess {
+        let mut access = CallerAccess::without_roles(granted_by, granted_at);
+        let (everywhere, projects) = (self.projects.is_empty(), self.projects.iter().cloned());
+        match self.role {
+            GrantedRole::Ordered(role) => {
+                access.everywhere = everywhere.then_some(role);
+                access.projects = projects.map(|project| (project, role)).collect();
+            }
+            GrantedRole::Audit => access.audit = Some(Audits { everywhere, projects: projects.collect() }),
+            GrantedRole::Serve => {
+                access.serve = Some(projects.map(|project| (project, self.services.clone())).collect());
+            }
+        }
+        access
+    }
+}
+
+/// Checks the number of services for which a caller has the role `serve`.
+pub(crate) fn check_services(services: usize) -> Result<()> {
+    let most = limits::CALLER_SERVICES;
+    match services <= most {
+        true => Ok(()),
+        false => Err(Error::ResourceExhausted(format!("a caller can have the role `serve` for {most} services"))),
+    }
 }

@@ -187,7 +187,7 @@ pub enum Command {
     /// Removes all rows of a history that are older than the retention of its view, and records it.
     #[n(22)]
     RemoveOldRows(#[n(0)] RemoveOldRows),
-    /// Changes what a caller may do.
+    /// Changes what a caller may do, or how a project is governed. Since level 12, this is recorded.
     #[n(23)]
     ChangeAccess(#[n(0)] AccessChange),
     /// Changes nothing. Every node hashes its state after it, to be compared with those of the others.

@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
-use minicbor::{Decode, Encode};
+use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
 /// What a caller may do in a project. Each role includes those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
@@ -16,6 +16,17 @@ pub enum AccessRole {
     /// Erase and remove. For all projects, also change who may do what, and run the server and its cluster.
     #[n(2)]
     Operate,
+}
+
+/// Any role that a caller can be granted. It is encoded as its name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GrantedRole {
+    /// One of the roles that include each other.
+    Ordered(AccessRole),
+    /// Read, approve and evaluate, and see who was granted what and who read what.
+    Audit,
+    /// Look up the present features of some services, pull their models, and log their predictions.
+    Serve,
 }
 
 impl AccessRole {
@@ -45,6 +56,59 @@ impl FromStr for AccessRole {
         let role = Self::ALL.into_iter().find(|role| role.as_str() == text);
         role.ok_or_else(|| format!("`{text}` is not a role; expected read, write or operate"))
     }
+}
+
+impl GrantedRole {
+    /// Its name.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Ordered(role) => role.as_str(),
+            Self::Audit => "audit",
+            Self::Serve => "serve",
+        }
+    }
+
+    /// The role, unless it is `audit` or `serve`.
+    pub const fn ordered(self) -> Option<AccessRole> {
+        match self {
+            Self::Ordered(role) => Some(role),
+            Self::Audit | Self::Serve => None,
+        }
+    }
+}
+
+impl fmt::Display for GrantedRole {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+impl FromStr for GrantedRole {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let mut roles = AccessRole::ALL.into_iter().map(Self::Ordered).chain([Self::Audit, Self::Serve]);
+        let role = roles.find(|role| role.as_str() == text);
+        role.ok_or_else(|| format!("`{text}` is not a role; expected read, write, operate, audit or serve"))
+    }
+}
+
+impl<C> Encode<C> for GrantedRole {
+    fn encode<W: encode::Write>(&self, e: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
+        e.str(self.as_str())?.ok()
+    }
+}
+
+impl<'b, C> Decode<'b, C> for GrantedRole {
+    fn decode(d: &mut Decoder<'b>, _: &mut C) -> Result<Self, decode::Error> {
+        d.str()?.parse::<Self>().map_err(decode::Error::message)
+    }
+}
+
+/// Whether a name begins like that of a user or group of an identity provider: `user:PROVIDER:SUB` or `group:PROVIDER:GROUP`. Internal.
+#[doc(hidden)]
+pub fn is_signed_in_name(name: &str) -> bool {
+    name.starts_with("user:") || name.starts_with("group:")
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ mod time;
 pub mod watch;
 mod withdrawals;
 
-pub use access_role::AccessRole;
+pub use access_role::{AccessRole, GrantedRole, is_signed_in_name};
 pub use clock_corrections::{ClockCorrection, ClockCorrections};
 pub use computed::{
     Aggregate, AggregateFunction, Aggregates, BucketValue, Computation, EventCopy, EventExpression,

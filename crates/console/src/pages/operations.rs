@@ -1,7 +1,7 @@
 //! The server and its cluster: is it healthy, and who has access?
 
 use lineate_node::RunningWork;
-use lineate_proto::v1::{Caller, StatusReply, status_reply::Member};
+use lineate_proto::v1::{Caller, CallerRole, StatusReply, status_reply::Member};
 use lineate_service::{
     App,
     admin::{self, grants},
@@ -119,10 +119,18 @@ async fn access(app: &App) -> Result<Section> {
         ));
     };
     let row = |caller: &Caller| {
-        let everywhere = (!caller.role.is_empty()).then(|| format!("{} in all projects", caller.role));
-        let roles = everywhere
-            .into_iter()
-            .chain(caller.projects.iter().map(|(project, role)| format!("{role} in {project}")));
+        let roles = caller.roles.iter().map(|CallerRole { role, project, services }| {
+            let place = if project.is_empty() { "all projects" } else { project.as_str() };
+            match services.is_empty() {
+                true => format!("{role} in {place}"),
+                false => format!("{role} {} in {place}", services.join(" and ")),
+            }
+        });
+        let known_by = match (caller.signed_in, caller.has_token) {
+            (true, _) => "sign-in",
+            (false, true) => "token",
+            (false, false) => "certificate",
+        };
         let ends = caller.expires_us.map(|at| match TimestampUs(at) {
             at if at <= app.now() => Cell::badge("expired", Tone::Warning).hint(&at.to_string()),
             at => Cell::time(at),
@@ -130,7 +138,7 @@ async fn access(app: &App) -> Result<Section> {
         vec![
             Cell::from(caller.name.as_str()).or("(erased)"),
             roles.collect::<Vec<_>>().join(", ").into(),
-            if caller.has_token { "token" } else { "certificate" }.into(),
+            known_by.into(),
             ends.into(),
             Cell::time(TimestampUs(caller.granted_at_us)).below(&format!("by {}", caller.granted_by)),
         ]

@@ -4,6 +4,7 @@
 //! - a record is added after everything that it refers to. So the edges of records form no cycles, and the first `n`
 //!   entries are a complete graph for every `n`. Only edges that were learned later can form cycles;
 //! - agents are nodes without a record. They exist from the first record that refers to them;
+//! - records of access have no edges in either direction. Their agents are nodes all the same, so that their names can be erased;
 //! - a query about a prefix of the log depends on that prefix only, and not on later entries;
 //! - commit times are kept as they are in the log, and corrected when they are read.
 //!
@@ -150,7 +151,7 @@ impl Graph {
     ///
     /// # Errors
     /// [`Error::NotNextEntry`], [`Error::CommitTimeRegressed`], [`Error::DuplicateRecord`], [`Error::DuplicateName`],
-    /// [`Error::MissingInput`], [`Error::WrongInput`] or [`Error::GraphFull`]. The graph does not change then.
+    /// [`Error::MissingInput`], [`Error::WrongInput`], [`Error::InvalidRecord`] or [`Error::GraphFull`]. The graph does not change then.
     pub fn add(&mut self, seq: u64, commit_time: TimestampUs, record: &Record) -> Result<Hash> {
         let id = record.id();
         self.add_identified(seq, commit_time, record, id)?;
@@ -174,13 +175,20 @@ impl Graph {
         }
         let edges = record.edges();
         let full = |count: usize| count >= NONE as usize;
+        let unconnected = if record.kind() == Kind::Access { record.commitments() } else { Vec::new() };
         // Each edge can add an agent.
-        if full(self.edges.len() + edges.len()) || full(self.nodes.len() + edges.len() + 1) {
+        let agents = edges.len() + unconnected.len();
+        if full(self.edges.len() + edges.len()) || full(self.nodes.len() + agents + 1) {
             return Err(Error::GraphFull);
         }
         edges.iter().try_for_each(|edge| self.check_input(record.kind(), id, *edge))?;
         let node = self.describe(seq, commit_time, record, id)?;
         self.commit_times.push(commit_time);
+        for agent in unconnected {
+            if !self.contains(agent.0) {
+                self.add_node(&Node::agent(agent.0, seq, commit_time));
+            }
+        }
         let mut inputs = Vec::with_capacity(edges.len());
         for Edge { role, target } in edges {
             let known = self.slot(&target);
@@ -247,6 +255,16 @@ impl Graph {
         self.slot(&id).is_some()
     }
 
+    /// Returns true for a record of access, and for an agent that only such records name. Internal.
+    #[doc(hidden)]
+    pub fn is_about_access(&self, id: Hash) -> bool {
+        let Some(slot) = self.slot(&id) else { return false };
+        match self.kind_at(slot) {
+            Some(kind) => kind == Kind::Access,
+            None => !self.edges_of(slot, Direction::Down, self.size()).any(|(role, _)| role.is_agency()),
+        }
+    }
+
     /// Returns all nodes in log order. An agent comes before the first record that refers to it.
     pub fn nodes(&self) -> impl Iterator<Item = Node> {
         self.nodes_from(0)
@@ -285,6 +303,10 @@ impl Graph {
             return Ok(());
         }
         let input = self.slot(&target).ok_or(Error::MissingInput { record, target, role })?;
+        if self.kind_at(input) == Some(Kind::Access) {
+            let why = format!("{target} is a change of access, to which no record can refer");
+            return Err(Error::InvalidRecord { record: kind.as_str(), why });
+        }
         match allowed(kind, role) {
             Some(expected) if !self.kind_at(input).is_some_and(|kind| expected.contains(&kind)) => {
                 let actual = self.node_at(input).word();

@@ -41,11 +41,13 @@ pub enum Kind {
     Link,
     /// The key that signs checkpoints.
     SigningKey,
+    /// A change of access. Since level 12.
+    Access,
 }
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Genesis,
         Self::Source,
         Self::View,
@@ -63,6 +65,7 @@ impl Kind {
         Self::Erasure,
         Self::Link,
         Self::SigningKey,
+        Self::Access,
     ];
 
     /// Returns the name, as encoded in records and entries.
@@ -85,6 +88,7 @@ impl Kind {
             Self::Erasure => "erasure",
             Self::Link => "link",
             Self::SigningKey => "signing_key",
+            Self::Access => "access",
         }
     }
 
@@ -108,6 +112,7 @@ impl Kind {
             Self::Erasure => "lineate 2026 record erasure v2",
             Self::Link => "lineate 2026 record link v2",
             Self::SigningKey => "lineate 2026 record signing_key v2",
+            Self::Access => "lineate 2026 record access v2",
         }
     }
 
@@ -130,6 +135,7 @@ impl Kind {
             | Self::Collection
             | Self::Erasure
             | Self::Link
+            | Self::Access
             | Self::SigningKey => None,
         }
     }

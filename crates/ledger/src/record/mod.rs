@@ -7,6 +7,7 @@
 //! Deliberately absent: personal data, free text, and plain hashes of data, from which a value could be guessed.
 //! Records only contain [`Commitment`]s to them.
 
+mod access;
 mod assertion;
 mod check;
 mod collection;
@@ -23,6 +24,7 @@ mod model;
 mod rows;
 mod signing_key;
 
+pub use access::{Access, AccessAction, ScopedRole};
 pub use assertion::Assertion;
 pub use collection::Collection;
 pub use dataset::{Column, Dataset, File, Spine, Target};
@@ -68,6 +70,7 @@ pub enum Record {
     Erasure(Erasure),
     Link(Link),
     SigningKey(SigningKey),
+    Access(Access),
 }
 
 /// Evaluates an expression with the fields of a record of any kind.
@@ -91,6 +94,7 @@ macro_rules! with_fields {
             $crate::record::Record::Erasure($fields) => $body,
             $crate::record::Record::Link($fields) => $body,
             $crate::record::Record::SigningKey($fields) => $body,
+            $crate::record::Record::Access($fields) => $body,
         }
     };
 }
@@ -141,6 +145,7 @@ impl Record {
             Self::Erasure(_) => Kind::Erasure,
             Self::Link(_) => Kind::Link,
             Self::SigningKey(_) => Kind::SigningKey,
+            Self::Access(_) => Kind::Access,
         }
     }
 
@@ -149,10 +154,10 @@ impl Record {
         self.kind().node_kind()
     }
 
-    /// Returns the project, which determines permissions and quota. Records about the whole log have none.
+    /// Returns the project, which determines permissions and quota. Records about the whole log and about access have none.
     pub const fn project(&self) -> Option<&Name> {
         match self {
-            Self::Genesis(_) | Self::SigningKey(_) => None,
+            Self::Access(_) | Self::Genesis(_) | Self::SigningKey(_) => None,
             Self::Source(Source { project, .. })
             | Self::View(View { project, .. })
             | Self::Service(Service { project, .. })
@@ -195,6 +200,7 @@ impl Record {
             | Self::Assertion(Assertion { principal, .. })
             | Self::Erasure(Erasure { principal, .. })
             | Self::Link(Link { principal, .. })
+            | Self::Access(Access { principal, .. })
             | Self::SigningKey(SigningKey { principal, .. }) => Some(*principal),
             Self::Genesis(_)
             | Self::Source(_)
@@ -224,6 +230,7 @@ impl Record {
             | Self::Dataset(_)
             | Self::Collection(_)
             | Self::Erasure(_)
+            | Self::Access(_)
             | Self::SigningKey(_) => None,
         }
     }
@@ -254,6 +261,7 @@ impl Record {
             Self::Assertion(Assertion { value, .. }) => value.iter().copied().collect(),
             // The erased texts belong to other records.
             Self::Erasure(Erasure { order, .. }) => order.iter().copied().collect(),
+            Self::Access(Access { caller, .. }) => caller.iter().copied().collect(),
             Self::View(_)
             | Self::Service(_)
             | Self::Load(_)
@@ -344,6 +352,7 @@ impl<'b, C> Decode<'b, C> for Record {
             Kind::Erasure => Self::Erasure(d.decode_with(ctx)?),
             Kind::Link => Self::Link(d.decode_with(ctx)?),
             Kind::SigningKey => Self::SigningKey(d.decode_with(ctx)?),
+            Kind::Access => Self::Access(d.decode_with(ctx)?),
         })
     }
 }

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lineate_types::{Hash, Name};
+use lineate_types::{DurationUs, Hash, Name};
 use serde_json::{Map, Value, json};
 
 use crate::{
     Commitment,
     document::{ArtifactManifest, ContentHashes},
     record::{
-        Assertion, Collection, Dataset, Erasure, Evaluation, Foreign, Genesis, Input, Link, Load,
+        Access, Assertion, Collection, Dataset, Erasure, Evaluation, Foreign, Genesis, Input, Link, Load,
         MetricValue, Model, Promotion, Record, Run, RunEvent, Seal, Service, SigningKey, Source, View,
     },
 };
@@ -59,6 +59,7 @@ pub fn record(record: &Record, context: RecordContext<'_>) -> Map<String, Value>
             }),
             "signing_key": signing_key.map(|key| hex::encode(*key)),
         }),
+        Record::Access(access) => access_fields(access, context),
         Record::Source(source) => source_fields(source, context),
         Record::View(View { definition_hash, entity, previous, inputs, .. }) => {
             let mut fields = json!({
@@ -140,6 +141,26 @@ pub fn record(record: &Record, context: RecordContext<'_>) -> Map<String, Value>
         document.insert("principal".to_owned(), text(&principal));
     }
     document
+}
+
+fn access_fields(access: &Access, context: RecordContext<'_>) -> Value {
+    let roles = access.roles.iter().map(|scoped| {
+        json!({
+            "role": scoped.role.as_str(),
+            "project": scoped.project.as_ref().map(Name::as_str),
+            "services": scoped.services.iter().map(Name::as_str).collect::<Vec<_>>(),
+        })
+    });
+    json!({
+        "action": access.action.as_str(),
+        "commit_time": access.commit_time.to_string(),
+        "caller": access.caller.map(context.text),
+        "roles": roles.collect::<Vec<_>>(),
+        "expires": access.expires.map(|time| time.to_string()),
+        "granted_at": access.granted_at.map(|time| time.to_string()),
+        "governed": access.governed.as_ref().map(Name::as_str),
+        "keep": access.keep_us.map(|keep_us| DurationUs(keep_us).to_string()),
+    })
 }
 
 fn foreign_fields(foreign: &Foreign, context: RecordContext<'_>) -> Value {

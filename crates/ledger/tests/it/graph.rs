@@ -397,6 +397,22 @@ fn a_graph_is_restored_from_its_sections() {
     );
 }
 
+#[test]
+fn no_edge_leads_to_or_from_a_change_of_access() {
+    let mut ledger = told();
+    let [grant, _] = samples::changes_of_access();
+    let id = ledger.add(&grant);
+    assert_eq!(ledger.graph.edges(id, Direction::Up, At::Newest).count(), 0);
+    let refused = ledger.try_add(&samples::run(7, &[id])).expect_err("it is no input");
+    assert_eq!(refused.kind(), ErrorKind::Invalid);
+
+    // Grace has caused other records, which all readers see.
+    let section = ledger.graph.section(0..ledger.graph.size());
+    let restored = Graph::restore([Ok::<_, Error>(section)]).expect("is intact");
+    let nodes = [id, samples::sealed("linus").0, samples::sealed("grace").0];
+    assert_eq!(nodes.map(|node| restored.is_about_access(node)), [true, true, false]);
+}
+
 /// `docs/formats/ledger-files.md`
 #[test]
 fn golden_hash_of_a_section() {

@@ -61,6 +61,7 @@ fn bytes_ids_and_roots_match_the_published_vectors() {
             genesis.signing_key = Some([0xed; 32].into());
         }
     }));
+    records.extend(samples::changes_of_access());
     for (seq, record) in (0_u64..).zip(records) {
         text += &format!("record {} {} {}\n", record.kind(), record.id(), hex(&record.encode()));
         let time = TimestampUs(1_370_088_000_000_020 + i64::try_from(seq).expect("small"));
@@ -74,9 +75,11 @@ fn bytes_ids_and_roots_match_the_published_vectors() {
 
 #[test]
 fn samples_of_every_kind_survive_a_round_trip() {
-    let kinds: BTreeSet<Kind> = story().iter().map(|(_, record)| record.kind()).collect();
+    let mut records: Vec<Record> = story().into_iter().map(|(_, record)| record).collect();
+    records.extend(samples::changes_of_access());
+    let kinds: BTreeSet<Kind> = records.iter().map(Record::kind).collect();
     assert_eq!(kinds, BTreeSet::from(Kind::ALL));
-    for (_, record) in story() {
+    for record in records {
         assert_eq!(Record::decode(&record.encode()), Ok(record));
     }
 }

@@ -192,6 +192,56 @@ fn a_role_is_for_its_project_and_for_what_it_includes() {
 }
 
 #[test]
+fn only_auditors_learn_who_was_granted_what() {
+    let guarded = Guarded::new();
+    let by_operator = |line: &str| guarded.run(&guarded.operator, line);
+    guarded.grant("scorer --role serve --project flights --service delay_model");
+    let renewed = by_operator("access grant scorer --new-token").json();
+    let serve = json!([{"role": "serve", "project": "flights", "services": ["delay_model"]}]);
+    assert_eq!((&renewed["role"], &renewed["roles"]), (&Value::Null, &serve));
+    let group = by_operator("access grant group:corp:analysts --project lab").json();
+    assert_eq!((&group["token"], &group["has_token"]), (&Value::Null, &json!(false)));
+    let (auditor, reader) = (guarded.grant("ann --role audit --project flights"), guarded.grant("bob"));
+    by_operator("access govern flights --keep 400d").json();
+    assert_eq!(by_operator("access list").json()["governed"][0]["keep"], "400d");
+    by_operator("access revoke scorer").json();
+
+    let values = |token: &str, query: &str| -> Vec<String> {
+        let address = guarded.server.address.to_string();
+        let arguments = ["sql", query, "--format", "json", "--addr", address.as_str(), "--token", token];
+        let rows = run_in(guarded.place.path(), &arguments, "").stdout;
+        let rows = rows.lines().map(|row| serde_json::from_str::<Value>(row).expect("a row"));
+        rows.map(|row| row["x"].as_str().expect("a text").to_owned()).collect()
+    };
+    let changes = "SELECT concat_ws(' ', action, caller, role, project, services, keep) AS x FROM system.grants ORDER BY time";
+    let expected = [
+        "grant operator operate",
+        "grant scorer serve flights delay_model",
+        "grant scorer serve flights delay_model",
+        "grant ann audit flights",
+        "grant bob read",
+        "govern flights 400d",
+        "revoke scorer serve flights delay_model",
+    ];
+    assert_eq!(values(&auditor, changes), expected);
+    assert!(values(&reader, changes).is_empty());
+
+    let records = values(&reader, "SELECT id AS x FROM system.lineage_nodes WHERE kind = 'access' ORDER BY entry");
+    assert_eq!(records.len(), expected.len() + 1);
+    let last = records.last().expect("a record");
+    assert!(by_operator(&format!("show {last}")).json().to_string().contains("scorer"));
+    let agent = by_operator("show agent:scorer").json()["id"].as_str().expect("an id").to_owned();
+    for line in [format!("show {last}"), format!("show {agent}"), format!("trace {agent}")] {
+        refused(&guarded.run(&reader, &line), "permission_denied");
+    }
+    refused(&guarded.run(&reader, "show agent:scorer"), "not_found");
+
+    by_operator("erase agent:scorer --what principal --yes").json();
+    assert_eq!(values(&auditor, changes)[1], "grant (erased) serve flights delay_model");
+    assert_eq!(by_operator("verify").json()["verified"], true);
+}
+
+#[test]
 fn texts_of_other_projects_are_closed_and_their_nodes_get_no_new_lineage() {
     let guarded = Guarded::new();
     guarded.place.write("lab.yaml", LAB);

@@ -5,11 +5,13 @@ use std::collections::BTreeSet;
 use lineate_ledger::Commitment;
 use lineate_replica::{Replica, system};
 use lineate_state::{
-    access::{AccessChange, Grant},
+    access::{AccessChange, Grant, RoleGrant},
     command::{Command, Reply},
     level::Level,
 };
-use lineate_types::{AccessRole, Hash, Name, Principal, Requester, TimestampUs, limits};
+use lineate_types::{
+    AccessRole, GrantedRole, Hash, Name, Principal, Requester, TimestampUs, is_signed_in_name, limits,
+};
 use uuid::Uuid;
 
 use crate::{Error, Result};
@@ -32,7 +34,7 @@ pub struct AccessGrant {
 }
 
 impl AccessGrant {
-    /// Whether a caller can have this name: letters, digits and `.`, `_`, `-`, `@`. Other principals have other names.
+    /// Whether a caller with a token or a certificate can have this name: letters, digits and `.`, `_`, `-`, `@`. Other principals have other names.
     pub fn is_name(text: &str) -> bool {
         let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-@".contains(letter);
         let is_reserved = text == system().0 || text == "anonymous";
@@ -46,22 +48,57 @@ impl AccessGrant {
 /// The name cannot be that of a caller, or the first grant is not that of an operator.
 pub(crate) async fn grant(replica: &Replica, requester: &Requester, grant: AccessGrant) -> Result<()> {
     let AccessGrant { caller, role, projects, token, replaces_token, expires } = grant;
-    if !AccessGrant::is_name(&caller.0) {
-        return Err(Error::Invalid(format!(
-            "`{caller}` cannot be the name of a caller; use up to {} letters, digits and . _ - @",
-            limits::CALLER_NAME_BYTES
-        )));
+    let (role, services) = (GrantedRole::Ordered(role), BTreeSet::new());
+    let grant = RoleGrant { role, projects, services, token, replaces_token, expires };
+    grant_role(replica, requester, &caller, grant).await
+}
+
+/// Grants an additional role of any kind to a caller, which can be a user or group of an identity provider.
+///
+/// # Errors
+/// Those of [`grant`], or a node runs a release that does not know such a role or caller.
+pub(crate) async fn grant_role(
+    replica: &Replica,
+    requester: &Requester,
+    caller: &Principal,
+    grant: RoleGrant,
+) -> Result<()> {
+    let signed_in = is_signed_in_name(&caller.0);
+    check_name(&caller.0)?;
+    grant.check(signed_in)?;
+    let known_to_all_levels = grant.role.ordered().filter(|_| !signed_in);
+    if known_to_all_levels.is_none() {
+        replica.require_level(Level::GOVERNANCE).await?;
     }
     if is_repeated(replica, requester).await? {
         return Ok(());
     }
-    let caller = replica.commands.agent(&caller).await?;
-    change(
-        replica,
-        requester,
-        AccessChange::Grant(Grant { caller, role, projects, token, replaces_token, expires }),
-    )
-    .await
+    let caller = replica.commands.agent(caller).await?;
+    let granted = match known_to_all_levels {
+        Some(role) => {
+            let RoleGrant { projects, token, replaces_token, expires, .. } = grant;
+            AccessChange::Grant(Grant { caller, role, projects, token, replaces_token, expires })
+        }
+        None => AccessChange::GrantRole { caller, signed_in, grant },
+    };
+    change(replica, requester, granted).await
+}
+
+/// Governs a project and keeps its reads for some time. `None` ends that.
+///
+/// # Errors
+/// The time is out of range, there is nothing to end, or a node runs a release that cannot do this.
+pub(crate) async fn govern(
+    replica: &Replica,
+    requester: &Requester,
+    project: Name,
+    keep_us: Option<i64>,
+) -> Result<()> {
+    replica.require_level(Level::GOVERNANCE).await?;
+    if is_repeated(replica, requester).await? {
+        return Ok(());
+    }
+    change(replica, requester, AccessChange::Govern { project, keep_us }).await
 }
 
 /// Revokes all roles and the token of a caller.
@@ -77,7 +114,7 @@ pub(crate) async fn revoke(replica: &Replica, requester: &Requester, caller: &Pr
     change(replica, requester, AccessChange::Revoke { caller: found }).await
 }
 
-/// Revokes the role of a caller for one project.
+/// Revokes the roles of a caller for one project.
 ///
 /// # Errors
 /// It has none, or a node runs a release that cannot do this.
@@ -122,6 +159,29 @@ pub(super) async fn revoke_erased(replica: &Replica, erased: Hash) -> Result<()>
     change(replica, &requester, AccessChange::Revoke { caller: erased }).await
 }
 
+/// Checks that access can be granted to a name.
+fn check_name(name: &str) -> Result<()> {
+    if AccessGrant::is_name(name) {
+        return Ok(());
+    }
+    if !is_signed_in_name(name) {
+        return Err(Error::Invalid(format!(
+            "`{name}` cannot be the name of a caller; use up to {} letters, digits and . _ - @",
+            limits::CALLER_NAME_BYTES
+        )));
+    }
+    // The provider chooses the last part. It can have colons, spaces and any letters.
+    let has_parts = name.splitn(3, ':').filter(|part| !part.is_empty()).count() == 3;
+    let most = limits::SIGNED_IN_NAME_BYTES;
+    match has_parts && name.len() <= most && !name.chars().any(char::is_control) {
+        true => Ok(()),
+        false => Err(Error::Invalid(format!(
+            "this cannot be the name of a user or group; write `user:PROVIDER:SUB` or `group:PROVIDER:GROUP`, with at most {most} bytes \
+             and no control characters"
+        ))),
+    }
+}
+
 async fn is_repeated(replica: &Replica, requester: &Requester) -> Result<bool> {
     Ok(replica.answer_if_repeated(requester, |reply| *reply == Reply::Done).await?.is_some())
 }
@@ -157,6 +217,16 @@ mod tests {
         }
         for bad in ["", "system", "anonymous", "local:ann", "a b", "é", "*.example.com", &"a".repeat(129)] {
             assert!(!AccessGrant::is_name(bad), "{bad}");
+        }
+    }
+
+    #[test]
+    fn users_and_groups_name_their_provider_and_no_certificate_has_their_names() {
+        for good in ["user:corp:auth0|17", "user:jobs:system:serviceaccount:a:b", "group:corp:/Prüfer Süd"] {
+            assert!(check_name(good).is_ok() && !AccessGrant::is_name(good), "{good}");
+        }
+        for bad in ["user:ann", "user::ann", "group:corp:", "group:corp:a\nb", "team:corp:a"] {
+            assert!(check_name(bad).is_err(), "{bad}");
         }
     }
 }

@@ -11,7 +11,7 @@ use lineate_proto::v1::{
     ErasedParts, Erasure, EvaluateModelEvent, EvaluateModelRequest, EvidencePart, ExtendRequest,
     ExtensionProof, FileOptions, FillEvent, FillRequest, FillValuesEvent, FillValuesRequest,
     FoundClusterReply, FoundClusterRequest, GetBatchEvent, GetBatchRequest, GetFeaturesReply,
-    GetFeaturesRequest, GrantAccessReply, GrantAccessRequest, HealthReply, HealthRequest, HoldUploadsRequest,
+    GetFeaturesRequest, GovernReply, GovernRequest, GrantAccessReply, GrantAccessRequest, HealthReply, HealthRequest, HoldUploadsRequest,
     InclusionProof, IngestEvent, IngestPlanEvent, IngestRequest, Link, LinkDeltaTableRequest, LinkRequest,
     LinkedDeltaTable, ListCallersRequest, ListCatalogRequest, ListChecksRequest, ListDatasetsRequest,
     ListErasedRequest, ListModelsRequest, ListRunsRequest, Model, ModelListing, NodeDetail,
@@ -26,7 +26,7 @@ use lineate_proto::v1::{
     TraceRequest, UploadHold, UploadReply, UploadRequest, VerifyDatasetEvent, VerifyDatasetRequest,
     VerifyEvent, VerifyRequest, WithdrawEvent, WithdrawRequest, Writer, access_server::Access,
     admin_server::Admin, backups_server::Backups, catalog_server::Catalog, checks_server::Checks,
-    datasets_server::Datasets, derived_views_server::DerivedViews, ledger_server::Ledger,
+    datasets_server::Datasets, derived_views_server::DerivedViews, governance_server::Governance, ledger_server::Ledger,
     lineage_server::Lineage, models_server::Models, online_server::Online, roles_server::Roles,
     runs_server::Runs, store_server::Store,
 };
@@ -274,6 +274,12 @@ grpc_service! {
 grpc_service! {
     impl Roles for Service, |Service(app), request| {
         fn revoke(RevokeRoleRequest) -> RevokeRoleReply = grants::revoke_role(app, request.into_inner()).await?;
+    }
+}
+
+grpc_service! {
+    impl Governance for Service, |Service(app), request| {
+        fn govern(GovernRequest) -> GovernReply = grants::govern(app, request.into_inner()).await?;
     }
 }
 

@@ -1,53 +1,57 @@
-//! Who may do what.
+//! Who may do what, and which projects are governed.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_ledger::Commitment;
-use lineate_node::AccessGrant;
 use lineate_proto::v1::{
-    Caller, CallerListing, GrantAccessReply, GrantAccessRequest, RevokeAccessReply, RevokeAccessRequest,
-    RevokeRoleReply, RevokeRoleRequest,
+    Caller, CallerListing, CallerRole, GovernReply, GovernRequest, GovernedProject, GrantAccessReply,
+    GrantAccessRequest, RevokeAccessReply, RevokeAccessRequest, RevokeRoleReply, RevokeRoleRequest,
 };
-use lineate_state::access::CallerAccess;
-use lineate_types::{AccessRole, Hash, Name, Principal};
+use lineate_state::access::{CallerAccess, Governed, RoleGrant};
+use lineate_types::{GrantedRole, Hash, Name, Principal};
 
 use crate::{App, Error, Result, blocking, messages::parse};
 
 /// Gives a caller a role.
 ///
 /// # Errors
-/// The role, a project or the hash of the token is invalid.
+/// The role, a project, a service or the hash of the token is invalid.
 pub async fn grant(app: &App, request: GrantAccessRequest) -> Result<GrantAccessReply> {
     let requester = parse::requester(app.principal(), request.position)?;
-    let role: AccessRole = request.role.parse().map_err(Error::Invalid)?;
+    let role: GrantedRole = request.role.parse().map_err(Error::Invalid)?;
     let token = match &request.token_hash[..] {
         [] => None,
         bytes => Some(Hash::from_bytes(bytes.try_into().map_err(|_| {
             Error::Invalid(format!("the hash of a token must have 32 bytes, not {}", bytes.len()))
         })?)),
     };
-    let grant = AccessGrant {
-        caller: Principal(request.caller.clone()),
+    let grant = RoleGrant {
         role,
         projects: request.projects.iter().map(|name| project(name)).collect::<Result<_>>()?,
+        services: request.services.iter().map(|name| service(name)).collect::<Result<_>>()?,
         token,
         replaces_token: request.replace_token,
         expires: parse::time(request.expires_us),
     };
-    app.node().access().grant_access(requester, grant).await?;
+    app.node().access().grant_role(requester, Principal(request.caller.clone()), grant.clone()).await?;
+    let undefined_services = undefined_services(app, &grant.projects, &grant.services);
     let has_new_token =
         token.is_some() && app.node().access().callers().values().any(|access| access.token == token);
     let app = app.clone();
     let callers = blocking(move || Ok(listed(&app))).await?;
     let caller = callers.into_iter().find(|caller| caller.name == request.caller);
-    Ok(GrantAccessReply { caller, has_new_token })
+    Ok(GrantAccessReply { caller, has_new_token, undefined_services })
 }
 
-/// All callers that were granted access.
+/// All callers that were granted access, and the governed projects.
 ///
 /// # Errors
 /// The process cannot start a thread.
 pub async fn list(app: App) -> Result<CallerListing> {
+    let governed = app.node().access().governed();
+    let governed = governed.iter().map(|(project, governed)| governed_message(project, *governed)).collect();
     let callers = blocking(move || Ok(listed(&app))).await?;
-    Ok(CallerListing { callers })
+    Ok(CallerListing { callers, governed })
 }
 
 /// Takes all roles from a caller.
@@ -61,7 +65,7 @@ pub async fn revoke(app: &App, request: RevokeAccessRequest) -> Result<RevokeAcc
     Ok(RevokeAccessReply {})
 }
 
-/// Takes the role for one project from a caller. Internal.
+/// Takes the roles for one project from a caller. Internal.
 ///
 /// # Errors
 /// It has none, or a node runs a release that cannot do this.
@@ -72,6 +76,44 @@ pub async fn revoke_role(app: &App, request: RevokeRoleRequest) -> Result<Revoke
     app.node().access().revoke_role(requester, caller, project).await?;
     let callers = list(app.clone()).await?.callers;
     Ok(RevokeRoleReply { caller: callers.into_iter().find(|caller| caller.name == request.caller) })
+}
+
+/// Governs a project, or ends that. Internal.
+///
+/// # Errors
+/// The request is invalid, there is nothing to end, or a node runs a release that cannot do this.
+#[doc(hidden)]
+pub async fn govern(app: &App, request: GovernRequest) -> Result<GovernReply> {
+    let GovernRequest { project: name, keep_us, stop, position } = request;
+    let (requester, project) = (parse::requester(app.principal(), position)?, project(&name)?);
+    if stop == keep_us.is_some() {
+        return Err(Error::Invalid("say either how long reads are kept (`--keep`), or `--stop`".into()));
+    }
+    app.node().access().govern(requester, project.clone(), keep_us).await?;
+    let meta = app.node().meta().read();
+    Ok(GovernReply {
+        governed: meta.governed().get(&project).map(|governed| governed_message(&project, *governed)),
+        is_defined: meta.catalog().projects().contains(&&project),
+    })
+}
+
+fn service(name: &str) -> Result<Name> {
+    Name::new(name).map_err(|cause| {
+        Error::Invalid(format!("service {cause}; name it without its project and version"))
+    })
+}
+
+/// Those of some services in some projects that have no version, as `project/name`.
+fn undefined_services(app: &App, projects: &BTreeSet<Name>, services: &BTreeSet<Name>) -> Vec<String> {
+    let meta = app.node().meta().read();
+    let all = projects.iter().flat_map(|project| services.iter().map(move |service| (project, service)));
+    all.filter(|(project, service)| meta.catalog().service_versions(project, service).is_empty())
+        .map(|(project, service)| format!("{project}/{service}"))
+        .collect()
+}
+
+fn governed_message(project: &Name, governed: Governed) -> GovernedProject {
+    GovernedProject { project: project.to_string(), keep_us: governed.keep_us, since_us: governed.since.0 }
 }
 
 fn project(name: &str) -> Result<Name> {
@@ -88,14 +130,29 @@ fn listed(app: &App) -> Vec<Caller> {
 }
 
 fn message(app: &App, agent: Hash, access: &CallerAccess) -> Caller {
-    let CallerAccess { everywhere, projects, token, expires, granted_by, granted_at } = access;
+    let roles = access.roles().into_iter().map(|scoped| CallerRole {
+        role: scoped.role.to_string(),
+        project: scoped.project.map(|project| project.to_string()).unwrap_or_default(),
+        services: scoped.services.iter().map(Name::to_string).collect(),
+    });
+    let roles: Vec<CallerRole> = roles.collect();
+    // Older clients read one role for each place. Without `audit` and `serve` there, they would show a caller without roles, and
+    // `access grant NAME --new-token` would grant it `read` for all projects.
+    let mut projects = BTreeMap::new();
+    for CallerRole { role, project, .. } in &roles {
+        projects.entry(project.clone()).or_insert_with(|| role.clone());
+    }
+    let role = projects.remove("").unwrap_or_default();
     Caller {
         name: app.node().texts().text(Commitment(agent)).unwrap_or_default(),
-        role: everywhere.map(|role| role.to_string()).unwrap_or_default(),
-        projects: projects.iter().map(|(project, role)| (project.to_string(), role.to_string())).collect(),
-        has_token: token.is_some(),
-        expires_us: expires.map(|time| time.0),
-        granted_by: app.node().texts().shown_text(Commitment(*granted_by)),
-        granted_at_us: granted_at.0,
+        role,
+        projects,
+        // Older clients say that a caller without a token is known by a certificate.
+        has_token: access.token.is_some() || access.is_signed_in(),
+        expires_us: access.expires.map(|time| time.0),
+        granted_by: app.node().texts().shown_text(Commitment(access.granted_by)),
+        granted_at_us: access.granted_at.0,
+        roles,
+        signed_in: access.is_signed_in(),
     }
 }

@@ -39,6 +39,8 @@ pub(super) const IMPORT: u8 = b'f';
 pub(super) const FORMER_ID: u8 = b'F';
 /// `u` agent → what a caller may do.
 pub(super) const CALLER: u8 = b'u';
+/// `G` project → how it is governed.
+pub(super) const GOVERNED: u8 = b'G';
 /// `o` term, id → an object in an object store.
 pub(super) const OBJECT: u8 = b'o';
 /// `O` term → the last name of an object that was announced in it.
@@ -169,6 +171,10 @@ pub(super) fn import(tag: &Hash, place: u32) -> Vec<u8> {
 
 pub(super) fn caller(agent: &Hash) -> Vec<u8> {
     number(CALLER, agent.as_bytes())
+}
+
+pub(super) fn governed(project: &Name) -> Vec<u8> {
+    text(GOVERNED, project.as_str())
 }
 
 pub(super) fn object(ObjectName { term, id }: &ObjectName) -> Vec<u8> {

@@ -87,6 +87,9 @@ impl Meta {
         if level > self.level() {
             let stored = StoredLevel { level, release };
             stored.check(self.levels.supported)?;
+            if level >= Level::GOVERNANCE && self.level() < Level::GOVERNANCE {
+                self.record_existing_access(at, batch)?;
+            }
             batch.put(layout::level(), codec::encode(&stored));
             if level >= Level::REVISIONS && self.level() < Level::REVISIONS {
                 batch.put(vec![layout::REVISIONS_SINCE], codec::encode(&at.commit_time));

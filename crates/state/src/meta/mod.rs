@@ -30,7 +30,7 @@ use lineate_types::{ClockCorrections, Hash, HistoryId, Name, NodeRef, TimestampU
 
 use crate::{
     Error, LoadId, Result,
-    access::Callers,
+    access::{Callers, GovernedProjects},
     catalog::Catalog,
     command::{FilledFrom, RunKey},
 };
@@ -86,6 +86,7 @@ pub struct Meta {
     /// Imported records by the [tags](import_tag) of their names in other systems, and numbers in the order of the ledger.
     imports: BTreeMap<(Hash, u32), Hash>,
     callers: Arc<Callers>,
+    governed: Arc<GovernedProjects>,
     objects: Arc<Objects>,
     levels: Levels,
     /// The log index of the last erasure or removal.

@@ -83,6 +83,11 @@ impl Meta {
             Arc::make_mut(&mut meta.callers).insert(layout::read_hash(key)?, access);
             Ok(())
         })?;
+        scan_kind(kv, tree, layout::GOVERNED, |_, value| {
+            let (project, governed) = codec::decode("governed project", value)?;
+            Arc::make_mut(&mut meta.governed).insert(project, governed);
+            Ok(())
+        })?;
         let objects = Arc::make_mut(&mut meta.objects);
         scan_kind(kv, tree, layout::OBJECT, |key, value| {
             objects.insert(layout::read_object(key)?, codec::decode("object", value)?);

@@ -1,12 +1,13 @@
 //! Tests of what callers may do.
 
+use lineate_ledger::Record;
 use lineate_state::{
-    access::{AccessChange, CallerAccess, Grant},
+    access::{AccessChange, CallerAccess, Grant, RoleGrant},
     codec,
-    command::{Command, Reply},
+    command::{Command, Erase, Reply},
     level::{Level, RaiseLevel},
 };
-use lineate_types::{AccessRole, ErrorKind, HasKind, Hash, TimestampUs};
+use lineate_types::{AccessRole, ErrorKind, GrantedRole, HasKind, Hash, TimestampUs};
 
 use crate::host::{Host, STEP, hash, name, refusal};
 
@@ -43,6 +44,135 @@ fn with_operator() -> Host {
     host
 }
 
+fn raise(host: &mut Host, level: Level) {
+    host.apply(Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() }));
+}
+
+/// A role in the project `p`, without a token.
+fn in_p(role: GrantedRole, services: &[&str]) -> RoleGrant {
+    let services = services.iter().copied().map(name).collect();
+    RoleGrant { role, projects: [name("p")].into(), services, token: None, replaces_token: false, expires: None }
+}
+
+fn grant_role(host: &mut Host, caller: u8, signed_in: bool, grant: RoleGrant) -> Reply {
+    host.apply(Command::ChangeAccess(AccessChange::GrantRole { caller: hash(caller), signed_in, grant }))
+}
+
+fn govern(host: &mut Host, keep_us: Option<i64>) -> Reply {
+    host.apply(Command::ChangeAccess(AccessChange::Govern { project: name("p"), keep_us }))
+}
+
+/// One line for each record of access: its action, its caller, and its roles or its project.
+fn recorded(host: &Host) -> Vec<String> {
+    let records = host.store.meta.ledger().records().map(|record| record.expect("is intact"));
+    let lines = records.filter_map(|record| {
+        let Record::Access(access) = record else { return None };
+        let mut words = vec![access.action.to_string()];
+        words.extend(access.caller.map(|caller| caller.0.as_bytes()[0].to_string()));
+        for scoped in &access.roles {
+            words.push(format!("{}:{}", scoped.role, scoped.project.as_ref().map_or("*", |name| name.as_str())));
+            words.extend(scoped.services.iter().map(ToString::to_string));
+        }
+        words.extend(access.governed.map(|project| project.to_string()));
+        words.extend(access.keep_us.map(|keep_us| keep_us.to_string()));
+        Some(words.join(" "))
+    });
+    lines.collect()
+}
+
+#[test]
+fn every_change_is_recorded_from_level_12_on() {
+    let mut host = with_operator();
+    raise(&mut host, Level::RANKING_FEATURES);
+    apply(&mut host, Grant { projects: [name("q")].into(), ..grant(TRAINER, AccessRole::Write) });
+    for reply in [grant_role(&mut host, TRAINER, false, in_p(GrantedRole::Audit, &[])), govern(&mut host, Some(5))] {
+        assert!(refusal(reply).to_string().contains("needs level 12"));
+    }
+    assert!(recorded(&host).is_empty());
+
+    raise(&mut host, Level::GOVERNANCE);
+    raise(&mut host, Level::GOVERNANCE);
+    let before = access(&host, TRAINER).expect("granted");
+    grant_role(&mut host, TRAINER, false, in_p(GrantedRole::Serve, &["both"]));
+    grant_role(&mut host, TRAINER, false, in_p(GrantedRole::Audit, &[]));
+    host.restart();
+    let (trainer, [p, q]) = (access(&host, TRAINER).expect("granted"), ["p", "q"].map(name));
+    assert_eq!((trainer.role_in(&p), trainer.audits_in(&p), trainer.audits_in(&q)), (None, true, false));
+    assert_eq!(["both", "other"].map(|service| trainer.serves(&p, &name(service))), [true, false]);
+    assert!(trainer.includes(&before) && !before.includes(&trainer));
+
+    let new_token = RoleGrant { token: Some(hash(9)), replaces_token: true, ..in_p(GrantedRole::Audit, &[]) };
+    grant_role(&mut host, TRAINER, false, new_token);
+    host.apply(Command::ChangeAccess(AccessChange::RevokeRole { caller: hash(TRAINER), project: p }));
+    let left = access(&host, TRAINER).expect("is kept");
+    assert_eq!((left.roles(), left.audit, left.serve), (before.roles(), None, None));
+    assert_eq!(refusal(revoke(&mut host, OPERATOR)).kind(), ErrorKind::Conflict);
+    revoke(&mut host, TRAINER);
+    host.restart();
+    let expected = [
+        "existing 1 operate:*",
+        "existing 2 write:q",
+        "grant 2 serve:p both",
+        "grant 2 audit:p",
+        "grant 2 audit:p serve:p both write:q",
+        "revoke 2 audit:p serve:p both",
+        "revoke 2 write:q",
+    ];
+    assert_eq!(recorded(&host), expected);
+
+    // It has caused no record, and its name can be erased all the same.
+    let erase = Erase { about: hash(TRAINER), texts: [hash(TRAINER)].into(), rewritten: Vec::new(), order: None };
+    assert!(matches!(host.apply(Command::Erase(erase)), Reply::Erased { record: Some(_) }));
+}
+
+#[test]
+fn a_user_of_a_provider_has_no_token_and_is_never_the_only_operator() {
+    let mut host = Host::new();
+    raise(&mut host, Level::GOVERNANCE);
+    let operator = RoleGrant { projects: [].into(), ..in_p(GrantedRole::Ordered(AccessRole::Operate), &[]) };
+    assert_eq!(refusal(grant_role(&mut host, 3, true, operator.clone())).kind(), ErrorKind::Invalid);
+    apply(&mut host, grant(OPERATOR, AccessRole::Operate));
+    let with_token = RoleGrant { token: Some(hash(9)), ..operator.clone() };
+    for wrong in [with_token, in_p(GrantedRole::Serve, &[]), in_p(GrantedRole::Audit, &["both"])] {
+        assert_eq!(refusal(grant_role(&mut host, 3, true, wrong)).kind(), ErrorKind::Invalid);
+    }
+    assert_eq!(refusal(grant_role(&mut host, OPERATOR, true, operator.clone())).kind(), ErrorKind::Conflict);
+    assert_eq!(grant_role(&mut host, 3, true, operator), Reply::Done);
+    host.restart();
+    assert!(access(&host, 3).expect("granted").is_signed_in());
+    assert_eq!(refusal(revoke(&mut host, OPERATOR)).kind(), ErrorKind::Conflict);
+}
+
+#[test]
+fn a_project_is_governed_until_that_is_stopped() {
+    let mut host = Host::new();
+    raise(&mut host, Level::GOVERNANCE);
+    assert_eq!(refusal(govern(&mut host, None)).kind(), ErrorKind::NotFound);
+    for wrong in [0, -1, i64::MAX] {
+        assert_eq!(refusal(govern(&mut host, Some(wrong))).kind(), ErrorKind::Invalid);
+    }
+    govern(&mut host, Some(5));
+    let since = host.now();
+    govern(&mut host, Some(7));
+    govern(&mut host, Some(7));
+    host.restart();
+    let governed = host.store.meta.governed().get(&name("p")).copied().expect("is governed");
+    assert_eq!((governed.keep_us, governed.since), (7, since));
+    govern(&mut host, None);
+    host.restart();
+    assert!(host.store.meta.governed().is_empty());
+    assert_eq!(recorded(&host), ["govern p 5", "govern p 7", "govern p"]);
+}
+
+#[test]
+fn golden_bytes_of_the_changes_of_level_12() {
+    let bytes = |change| hex::encode(codec::encode(&Command::ChangeAccess(change)));
+    let grant = in_p(GrantedRole::Serve, &["s"]);
+    let expected = format!("048217818203835820{}f585657365727665816170816173f6f4", "27".repeat(32));
+    assert_eq!(bytes(AccessChange::GrantRole { caller: hash(0x27), signed_in: true, grant }), expected);
+    assert_eq!(bytes(AccessChange::Govern { project: name("p"), keep_us: Some(5) }), "04821781820482617005");
+}
+
 #[test]
 fn one_caller_can_always_grant() {
     let mut host = Host::new();
@@ -71,13 +201,6 @@ fn the_role_for_one_project_is_revoked_from_level_8_on() {
             caller: hash(caller),
             project: name(project),
         }))
-    };
-    let raise = |host: &mut Host, level| {
-        host.apply(Command::RaiseLevel(RaiseLevel {
-            level,
-            release: "test".into(),
-            nodes: [(1, level)].into(),
-        }));
     };
     let before = access(&host, TRAINER).expect("granted");
     raise(&mut host, Level::REVISIONS);

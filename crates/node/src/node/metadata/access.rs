@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use lineate_state::access::Callers;
+use lineate_state::access::{Callers, GovernedProjects, RoleGrant};
 use lineate_types::{Hash, Name, Principal, Requester};
 
 use crate::{
@@ -26,6 +26,28 @@ impl AccessHandle<'_> {
         let requester = requester.into();
         self.node
             .change(|node| async move { meta::grant_access(&node.inner.replica, &requester, grant).await })
+            .await
+    }
+
+    /// Grants an additional role of any kind to a caller, which can be a user or group of an identity provider. Internal.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::grant_access`], or an error if a node runs a release that does not know such a role or caller.
+    #[doc(hidden)]
+    pub async fn grant_role(self, requester: Requester, caller: Principal, grant: RoleGrant) -> Result<()> {
+        self.node
+            .change(|node| async move { meta::grant_role(&node.inner.replica, &requester, &caller, grant).await })
+            .await
+    }
+
+    /// Governs a project and keeps its reads for some time. `None` ends that. Internal.
+    ///
+    /// # Errors
+    /// Returns an error if the time is out of range, if there is nothing to end, or if a node runs a release that cannot do this.
+    #[doc(hidden)]
+    pub async fn govern(self, requester: Requester, project: Name, keep_us: Option<i64>) -> Result<()> {
+        self.node
+            .change(|node| async move { meta::govern(&node.inner.replica, &requester, project, keep_us).await })
             .await
     }
 
@@ -57,6 +79,12 @@ impl AccessHandle<'_> {
     #[inline]
     pub fn callers(self) -> Arc<Callers> {
         self.node.inner.callers.get()
+    }
+
+    /// The governed projects. Never waits.
+    #[inline]
+    pub fn governed(self) -> Arc<GovernedProjects> {
+        self.node.inner.callers.governed()
     }
 
     /// Returns the agent of a principal. `None` if it never caused a record, or if its name was erased. Reads from disk.

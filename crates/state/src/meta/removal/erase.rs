@@ -81,7 +81,8 @@ impl Meta {
                 }));
             }
         }
-        if let Some(commitment) = record.principal() {
+        // No erasure can be about a record of access. Its names are erased as those of agents.
+        if let Some(commitment) = record.principal().filter(|_| record.kind() != Kind::Access) {
             texts.push(Text { what: "principal".into(), of: None, commitment, record: *node });
         }
         Ok(texts)
