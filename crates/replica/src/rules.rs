@@ -343,6 +343,26 @@ impl Rules {
     }
 }
 
+/// Converts canonical rows of a version to those of `held`, which get `reason` in `broken_rules`. Internal.
+///
+/// # Errors
+/// `held` lacks one of their columns.
+#[doc(hidden)]
+pub fn hold_in(
+    held: &ViewDefinition,
+    view: &ViewDefinition,
+    rows: &RecordBatch,
+    reason: &str,
+) -> Result<RecordBatch> {
+    let holding = Holding::of(held.clone(), view, &named_columns(view, view)).ok_or_else(|| {
+        Error::Invalid(format!(
+            "some rows must be held, but {held} lacks a column of {view}; write to `{}` without a version",
+            view.name
+        ))
+    })?;
+    holding.rows(rows, Arc::new(StringArray::from(vec![reason; rows.num_rows()])))
+}
+
 /// The rows that are not marked.
 ///
 /// # Errors

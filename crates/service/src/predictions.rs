@@ -1,6 +1,7 @@
 //! Logs predictions, and finds one in the logs.
 //!
 //! A caller can write a row with the same id again, delete it or withdraw it. The row that was committed first is the prediction.
+//! In a governed project, the log only gets that row, and its view with held rows gets the later ones (`writes::governed`).
 
 mod definition;
 mod requests;
@@ -11,9 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::TimestampMicrosecondType;
 use lineate_intake::values;
-use lineate_node::PredictionLog;
+use lineate_node::{LATER_ROW, PredictionLog};
 use lineate_proto::v1::{Service, definition::Definition};
 use lineate_segment::schema::{COMMIT_TIME_COLUMN, DELETED_COLUMN, ORDINAL_COLUMN};
+use lineate_state::catalog::watches::{BROKEN_RULES, holds_rows_of};
 use lineate_types::{Name, TimestampUs, ViewDefinition};
 use serde_json::Value;
 
@@ -59,21 +61,32 @@ pub struct LoggedRow {
     pub is_deletion: bool,
     /// Whether it was withdrawn.
     pub is_withdrawn: bool,
+    /// Whether it is the prediction. That is the first row that is no tombstone.
+    pub counts: bool,
     /// Its values, by their names in the log.
     pub values: BTreeMap<String, Value>,
 }
 
-/// The logs of predictions in a project.
+impl LoggedRows {
+    /// How many rows and tombstones were written after the one that counts.
+    pub fn later_rows(&self) -> u64 {
+        self.rows.iter().skip_while(|row| !row.counts).skip(1).count() as u64 + self.left_out
+    }
+}
+
+/// The logs of predictions in a project. The views with their held rows are left out.
 pub fn logs(app: &App, project: &Name) -> Vec<ViewDefinition> {
     let catalog = app.catalog();
-    let is_log = |view: &&ViewDefinition| view.project == *project && PredictionLog::of(view).is_some();
+    let is_log = |view: &&ViewDefinition| {
+        view.project == *project && PredictionLog::of(view).is_some() && holds_rows_of(view).is_none()
+    };
     let names: BTreeSet<&Name> = catalog.views().filter(is_log).map(|view| &view.name).collect();
     let newest = names.into_iter().filter_map(|name| catalog.view_versions(project, name).pop());
     newest.filter(|view| app.may_use(&view.project)).cloned().collect()
 }
 
 /// Finds a prediction in the logs of a project. Several models can log the same id. Then that of `near` is returned, which is the name of
-/// a model or service.
+/// a model or service, or else the one that was logged first.
 ///
 /// # Errors
 /// None of them has it, the caller lacks the role in the project, or its service was removed.
@@ -93,13 +106,15 @@ pub async fn find_with_rows(
     near: &str,
 ) -> Result<(Prediction, LoggedRows)> {
     app.check_project(project)?;
-    let mut other = None;
+    let mut candidates = Vec::new();
     for log in logs(app, project) {
-        let (committed, left_out) = key_rows::as_committed(app, &log, &[id.to_owned()]).await?;
-        let rows: Vec<LoggedRow> = committed.iter().map(logged_row).collect();
-        let first = rows.iter().position(|row| !row.is_deletion);
-        let Some(first) = first.and_then(|first| committed.into_iter().nth(first)) else { continue };
-        let (app, rows) = (app.clone(), LoggedRows { rows, left_out });
+        candidates.extend(rows_in(app, &log, id).await?.map(|(first, rows)| (first, rows, log)));
+    }
+    // Otherwise a writer could define another log, and replace a prediction through it.
+    candidates.sort_by_key(|(first, ..)| first.committed);
+    let mut other = None;
+    for (first, rows, log) in candidates {
+        let app = app.clone();
         match blocking(move || read(&app, &log, &first.values)).await {
             Ok(logged) if logged.service.name == near || logged.model.contains(&format!("/{near}@")) => {
                 return Ok((logged, rows));
@@ -113,6 +128,31 @@ pub async fn find_with_rows(
     other.unwrap_or_else(|| Err(lineate_node::Error::NotFound(why).into()))
 }
 
+/// Returns the row of an id that counts in a log, and all its rows. `None` if it has none but tombstones.
+async fn rows_in(app: &App, log: &ViewDefinition, id: &str) -> Result<Option<(CommittedRow, LoggedRows)>> {
+    let key = [id.to_owned()];
+    let (committed, mut left_out) = key_rows::as_committed(app, log, &key).await?;
+    let mut rows: Vec<LoggedRow> = committed.iter().map(logged_row).collect();
+    let Some((row, first)) = rows.iter_mut().zip(committed).find(|(row, _)| !row.is_deletion) else {
+        return Ok(None);
+    };
+    row.counts = true;
+    let held = app.catalog().held_versions(log).pop().cloned();
+    if let Some(held) = held {
+        let (committed, more) = key_rows::as_committed(app, &held, &key).await?;
+        // Earlier ones followed a first row that was erased, or removed by the retention.
+        for mut row in committed.iter().filter(|row| row.committed >= first.committed).map(logged_row) {
+            if row.values.remove(BROKEN_RULES).is_some_and(|why| why == LATER_ROW) {
+                rows.push(row);
+            }
+        }
+        left_out += more;
+        // Stable, so the row that counts stays before those of its own batch.
+        rows.sort_by_key(|row| row.written);
+    }
+    Ok(Some((first, LoggedRows { rows, left_out })))
+}
+
 fn logged_row(row: &CommittedRow) -> LoggedRow {
     let cells = row.values.schema_ref().fields().iter().zip(row.values.columns());
     let mut values: BTreeMap<String, Value> = cells
@@ -120,7 +160,7 @@ fn logged_row(row: &CommittedRow) -> LoggedRow {
         .map(|(field, array)| (field.name().clone(), values::json(field, array, 0)))
         .collect();
     let is_deletion = values.remove(DELETED_COLUMN) == Some(Value::Bool(true));
-    LoggedRow { written: row.committed, is_deletion, is_withdrawn: row.is_withdrawn, values }
+    LoggedRow { written: row.committed, is_deletion, is_withdrawn: row.is_withdrawn, counts: false, values }
 }
 
 /// Reads the prediction in a batch of one row.

@@ -1,7 +1,7 @@
 //! The receipt of a lookup: a copy of its keys and values, which the caller sends back with its predictions.
 //!
 //! So the log has exactly what the model got, whatever the caller's language does to numbers, and no node has to remember the lookup or
-//! read it again. A receipt is not signed, since a caller that may log can also push any row to the log.
+//! read it again. A receipt is not signed, since a caller that may log can also send any values without one.
 //!
 //! It is one frame of Zstandard with a size and a checksum, around a message of protobuf. Nodes of other releases read it, so fields are
 //! only added.

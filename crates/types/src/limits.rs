@@ -263,7 +263,7 @@ pub const SQL_TERMS: usize = 8_192;
 pub const SQL_TEXT_BYTES: usize = 32 * 1024;
 /// Tables of one SQL statement. A query in its `WITH` clause counts wherever it is named.
 pub const SQL_TABLES: usize = 64;
-/// SQL queries of one server that run at the same time. Others wait.
+/// SQL queries of one project that run on a server at the same time. Others wait. All projects together get a quarter more.
 pub const SQL_QUERIES: usize = 16;
 /// Threads that compute for one SQL query.
 pub const SQL_THREADS: usize = 16;
@@ -326,9 +326,9 @@ pub const HEADER_BYTES: u32 = 32 * 1024;
 pub const REQUESTS_IN_FLIGHT: usize = 2_048;
 /// Responses of one server that are being sent, including streams.
 pub const RESPONSES_IN_FLIGHT: usize = 8_192;
-/// Concurrent loads, joins and verifications.
+/// Concurrent loads, joins and verifications of one project. All projects together get a quarter more.
 pub const HEAVY_REQUESTS: usize = 8;
-/// Parts of training sets that are streamed concurrently. Each occupies a thread.
+/// Parts of training sets that one project streams concurrently. Each occupies a thread. All projects together get a quarter more.
 pub const DATASET_STREAMS: usize = 64;
 /// How long an unused upload is kept, in microseconds.
 pub const UPLOAD_US: i64 = 3_600_000_000;

@@ -1,7 +1,13 @@
 //! What applying definitions changes.
 
-use lineate_state::catalog::{Change, ChangedAnswers};
+use std::sync::Arc;
+
+use lineate_state::catalog::{Catalog, Change, ChangedAnswers, Plan};
 use lineate_types::{DurationUs, Name};
+
+/// Decides whether a plan may be applied to the catalog that it was made for. It is asked for each attempt, on a blocking thread. Internal.
+#[doc(hidden)]
+pub type PlanGuard = Arc<dyn Fn(&Catalog, &Plan) -> lineate_replica::Result<()> + Send + Sync>;
 
 /// What to do with a plan. Internal.
 #[doc(hidden)]

@@ -2,6 +2,8 @@
 //!
 //! Batches are prepared concurrently, and then queued in the log when the [fair queue](FairQueue) admits them.
 
+mod first_rows;
+
 use std::{sync::Arc, time::Duration};
 
 use arrow::array::{BooleanBufferBuilder, RecordBatch};
@@ -31,6 +33,9 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
+use self::first_rows::Claim;
+pub(crate) use self::first_rows::KeyClaims;
+pub use self::first_rows::LATER_ROW;
 use super::{
     FairQueue,
     earlier_version::{EarlierVersion, Receiver, calendar_of},
@@ -96,6 +101,8 @@ pub struct Push {
     notices: Vec<Notice>,
     /// Counts the command and its rows until they are queued. `None` if they are small.
     memory: Option<RequestMemory>,
+    /// Its keys, if no other batch may write them before it is answered.
+    claim: Option<Claim>,
 }
 
 impl Push {
@@ -206,6 +213,7 @@ impl Pusher {
                 command: command.into(),
                 write: PreparedWrite { agent, position, erasures, parts },
                 step: None,
+                claim: None,
                 notices,
             })
         };
@@ -251,6 +259,7 @@ impl Pusher {
                 command: command.into(),
                 write: PreparedWrite { agent, position: None, erasures, parts },
                 step: Some((view, step)),
+                claim: None,
                 notices,
             }))
         };
@@ -289,17 +298,17 @@ impl Pusher {
     /// Returns an error if the disk is nearly full, or if rows arrive faster than they can be sealed. Then nothing was
     /// queued. The future returns an error if the rows are rejected, or if it is unknown whether they are committed.
     pub async fn write(&self, push: Push) -> Result<impl Future<Output = Result<Written>> + Send + use<>> {
-        let Push { command, write, step, notices, memory: _memory } = push;
+        let Push { command, write, step, notices, memory: _memory, claim } = push;
         let answered = if FairQueue::is_needed(command.len()) {
             // Spawned so that a stalled client cannot hold the permit.
             let queuing =
-                tokio::spawn(self.clone().queue_with_permit(command, write, step).in_current_span());
+                tokio::spawn(self.clone().queue_with_permit(command, write, step, claim).in_current_span());
             let answering = AbortOnDropHandle::new(queuing).await??;
             async move { answering.await? }.right_future()
         } else {
             self.wait_for_sealing().await?;
             self.wait_while_paused(Instant::now()).await;
-            self.submit(command, write, step)?.left_future()
+            self.submit(command, write, step, claim)?.left_future()
         };
         Ok(async move {
             let answered = answered.await?;
@@ -318,6 +327,7 @@ impl Pusher {
         command: Bytes,
         write: PreparedWrite,
         step: Option<(ViewId, SourceStep)>,
+        claim: Option<Claim>,
     ) -> Result<JoinHandle<Result<Answered>>> {
         let since = Instant::now();
         let permit = loop {
@@ -329,7 +339,7 @@ impl Pusher {
                 break permit;
             }
         };
-        Ok(tokio::spawn(self.submit(command, write, step)?.inspect(move |_| drop(permit))))
+        Ok(tokio::spawn(self.submit(command, write, step, claim)?.inspect(move |_| drop(permit))))
     }
 
     fn submit(
@@ -337,12 +347,19 @@ impl Pusher {
         command: Bytes,
         write: PreparedWrite,
         step: Option<(ViewId, SourceStep)>,
+        claim: Option<Claim>,
     ) -> Result<impl Future<Output = Result<Answered>> + Send + use<>> {
         let commands = &self.replica.commands;
         commands.check_space()?;
-        Ok(match step {
-            None => Either::Left(commands.submit_write(command, write)?),
-            Some((view, step)) => {
+        Ok(match (step, claim) {
+            (None, None) => Either::Left(commands.submit_write(command, write)?.left_future()),
+            (None, Some(claim)) => {
+                // Spawned so that the keys stay claimed if the caller disconnects.
+                let answered = commands.submit_write_in(claim.term, command, write)?;
+                let answering = tokio::spawn(answered.inspect(move |_| drop(claim)));
+                Either::Left(async move { answering.await? }.right_future())
+            }
+            (Some((view, step)), _) => {
                 Either::Right(commands.submit_step(command, PreparedStep { view, step, write })?)
             }
         })

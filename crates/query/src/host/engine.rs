@@ -1,6 +1,6 @@
 //! Runs statements. Their time is bounded, and how many run at once.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use futures::{
@@ -9,16 +9,13 @@ use futures::{
     stream,
 };
 use lineate_node::{
-    Error as NodeError, Listed, Node,
+    Error as NodeError, Listed, Node, Slots,
     api::Progress,
     sql::{MayRead, PlannedQuery, Query, QueryRows, SchemaInfo, SqlEngine, SqlTimeouts},
 };
-use lineate_types::limits;
+use lineate_types::{Name, limits};
 use tokio::{
-    sync::{
-        Semaphore,
-        mpsc::{self, error::SendTimeoutError},
-    },
+    sync::mpsc::{self, error::SendTimeoutError},
     task::{JoinHandle, spawn_blocking},
     time::{Instant, timeout_at},
 };
@@ -43,7 +40,7 @@ const SHOWN_CHARACTERS: usize = 1_000;
 pub(super) struct Engine {
     served: ServedNode,
     executors: Arc<Executors>,
-    places: Arc<Semaphore>,
+    slots: Slots,
     timeouts: SqlTimeouts,
 }
 
@@ -97,8 +94,7 @@ impl SqlEngine for Engine {
 impl Engine {
     pub(super) fn start(node: Node, timeouts: SqlTimeouts, resources: Resources) -> Result<Self> {
         let executors = Executors::start(node.clone(), resources)?;
-        let places = Arc::new(Semaphore::new(limits::SQL_QUERIES));
-        Ok(Self { served: ServedNode::new(node), executors, places, timeouts })
+        Ok(Self { served: ServedNode::new(node), executors, slots: Slots::new(limits::SQL_QUERIES), timeouts })
     }
 
     async fn planned(&self, query: Query) -> Result<PlannedQuery> {
@@ -138,22 +134,39 @@ impl Engine {
         Ok(spawn_blocking(move || tables::list(&session, with_columns)).await.map_err(NodeError::from)?)
     }
 
-    /// Waits for a place, and begins to answer a statement.
+    /// Waits for a slot, and begins to answer a statement.
     async fn answering(&self, query: Query, purpose: Purpose) -> Result<Answering> {
-        let place =
-            self.places.clone().acquire_owned().await.expect("invariant: the semaphore is never closed");
+        let slot = self.slots.acquire(self.project_of(&query)).await;
         let session = Session::begin(&self.served, &query).await?;
         let ((sender, output), gone) = (mpsc::channel(1), CancellationToken::new());
         let caller = Caller { output: sender, gone: gone.clone() };
         let (executors, shared) = (self.executors.clone(), session.clone());
         let thread = spawn_blocking(move || {
-            let _place = place;
+            let _slot = slot;
             match ByKey::of(&session, &query)? {
                 Some(by_key) => by_key.answer(&session, purpose, &caller),
                 None => exchange::answer(&executors, &session, query, purpose, &caller),
             }
         });
         Ok(Answering { output, thread: Some(thread), session: shared, _wanted: gone.drop_guard() })
+    }
+
+    /// The project whose slot a statement takes. Its tables are only known when it has one. So this is a project that stands before a dot
+    /// in its text, or else the one of tables without a project. It is always one that the caller may read, which therefore cannot take
+    /// the slots of others.
+    fn project_of(&self, query: &Query) -> Option<Name> {
+        let (projects, default) = {
+            let meta = self.served.node.meta().read();
+            let projects: BTreeSet<Name> = meta.catalog().projects().into_iter().cloned().collect();
+            (projects, meta.catalog().default_project().cloned())
+        };
+        if projects.len() < 2 {
+            return default;
+        }
+        let named = qualifiers(&query.statement);
+        let named = projects.iter().filter(|project| named.contains(project.as_str()));
+        let unnamed = query.project.iter().chain(&default).filter(|project| projects.contains(*project));
+        named.chain(unnamed).chain(&projects).find(|project| (query.may_read)(Some(*project)).is_ok()).cloned()
     }
 
     /// Ends a request when the time of a query is over.
@@ -194,7 +207,7 @@ struct Running {
     cancelled: CancellationToken,
 }
 
-/// Sends the rows of a query, until it ends, is cancelled, its time is over, or its client takes none for too long. Then others get its place.
+/// Sends the rows of a query, until it ends, is cancelled, its time is over, or its client takes none for too long. Then others get its slot.
 async fn forward(
     running: Running,
     sender: mpsc::Sender<lineate_node::Result<RecordBatch>>,
@@ -224,6 +237,13 @@ async fn forward(
         // The query has ended. Only this remains until it is taken.
         let _ = sender.send(Err(error.into())).await;
     }
+}
+
+/// The words of a statement that stand before a dot.
+fn qualifiers(statement: &str) -> BTreeSet<&str> {
+    let is_separator = |character: char| !character.is_ascii_alphanumeric() && character != '_';
+    let before_dots = statement.rsplit('.').skip(1);
+    before_dots.filter_map(|text| text.trim_end_matches('"').rsplit(is_separator).next()).collect()
 }
 
 fn out_of_order() -> Error {

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use futures::{StreamExt, TryStreamExt};
+use futures::{FutureExt, StreamExt, TryStreamExt};
 use lineate_harness::DEADLINE;
 use lineate_node::sql::{Query, SqlTimeouts};
-use lineate_types::{ErrorKind, HasKind, limits};
+use lineate_types::{ErrorKind, HasKind, Name, limits};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -37,13 +37,18 @@ async fn a_join_without_results_ends_with_its_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cancelled_query_ends_while_nothing_reads_it() {
+async fn unread_queries_leave_room_for_other_projects_and_can_be_cancelled() {
     let store = Store::with_timeouts(NO_TIMEOUTS).await;
     let (cancelled, mut unread) = (CancellationToken::new(), Vec::new());
     for _ in 0..limits::SQL_QUERIES {
         let endless = Query { cancelled: cancelled.clone(), ..query(ENDLESS) };
         unread.push(store.engine.run(endless).await.expect("begins"));
     }
+    let mut waiting = store.engine.run(query("SELECT 1 AS x"));
+    assert!((&mut waiting).now_or_never().is_none());
+    let of_hotels = Query { project: Name::new("hotels").ok(), ..query("SELECT 2 AS x") };
+    assert_eq!(timeout(DEADLINE, store.ask(of_hotels)).await.expect("gets a slot").expect("runs"), "x\n2\n");
+    assert!(waiting.now_or_never().is_none(), "the first project has its limit");
     cancelled.cancel();
     // It needs the place of another.
     assert_eq!(timeout(DEADLINE, store.sql("SELECT 1 AS x")).await.expect("gets a place"), "x\n1\n");

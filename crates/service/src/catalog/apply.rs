@@ -16,7 +16,7 @@ use lineate_types::{Name, Requester};
 
 use super::{
     first_project::{self, SecondProject},
-    results, sources, watches, yaml,
+    governed, results, sources, watches, yaml,
 };
 use crate::{
     App, Result, blocking,
@@ -38,7 +38,9 @@ pub async fn apply(app: &App, request: ApplyRequest) -> Result<Plan> {
 /// They are invalid, or the caller lacks the role in their project.
 pub async fn apply_definitions(app: &App, definitions: &authored::Definitions) -> Result<()> {
     app.for_writing()?.check_project(&definitions.project)?;
-    app.node().definitions().apply(app.principal(), definitions, false).await?;
+    let (handle, guard) = (app.node().definitions(), governed::guard(app, definitions));
+    let (requester, revising) = (Requester::from(app.principal()), handle.revising(false).await?);
+    handle.apply_guarded(requester, definitions.clone(), Intent::Apply, revising, Arc::new(|_| ()), guard).await?;
     Ok(())
 }
 
@@ -106,12 +108,13 @@ impl Prepared {
     async fn run(self, progress: OnProgress) -> Result<Plan> {
         let Self { app, requester, definitions, intent, revising, query_warnings } = self;
         let second = SecondProject::of(&app, &definitions.project);
-        let applying = app.node().definitions().apply_revising(
+        let applying = app.node().definitions().apply_guarded(
             requester,
             definitions.clone(),
             intent,
             revising,
             progress,
+            governed::guard(&app, &definitions),
         );
         let mut plan = watches::warn(&app, &definitions, plan_message(applying.await?, revising)).await;
         for change in plan.changes.iter_mut().filter(|change| change.what == "view") {

@@ -4,6 +4,8 @@ mod any_case;
 mod apply;
 mod events;
 mod first_project;
+pub(crate) mod governed;
+pub(crate) mod logs;
 mod resolve;
 pub(crate) mod results;
 pub mod search;

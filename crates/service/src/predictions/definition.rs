@@ -4,21 +4,18 @@
 
 use std::sync::Arc;
 
-use lineate_node::{Annotations, Error as NodeError, LogLayout, api::Intent};
-use lineate_state::{
-    Refusal,
+use lineate_node::{Error as NodeError, LogLayout};
+use lineate_state::catalog::{Catalog, authored};
+use lineate_types::{DataType, DurationUs, ErrorKind, Name, ViewDefinition};
+
+use crate::{
+    App, Error, Result, blocking,
     catalog::{
-        Catalog,
-        authored::{self, CreatedTime, Identity, NaiveTimes},
-        watches::Watch,
+        governed,
+        logs::{self, ATTEMPTS, as_authored, feature},
     },
 };
-use lineate_types::{DataType, DurationUs, ErrorKind, Name, NodeKind, ViewDefinition};
 
-use crate::{App, Error, Result, blocking};
-
-/// How often columns are added anew because other definitions changed meanwhile.
-const ATTEMPTS: usize = 10;
 const ENTITY: &str = "prediction";
 
 /// The log of a model.
@@ -34,7 +31,7 @@ impl Log {
     /// Makes sure that the log has the columns that `place` chooses, given its TTL. Returns what `place` returned.
     ///
     /// # Errors
-    /// Another view has the name of the log, or the retention would remove rows at once.
+    /// Another view has the name of the log, the retention would remove rows at once, or the caller may not change it.
     pub(super) async fn define<T: Send + 'static>(
         &self,
         app: &App,
@@ -54,14 +51,12 @@ impl Log {
             };
             let (layout, placed, file, version) = blocking(plan).await?;
             let Some(file) = file else { return Ok((layout, placed)) };
-            match apply(app, file, version).await {
-                Ok(()) => return Ok((layout, placed)),
-                Err(NodeError::PlanOutdated | NodeError::Refused(Refusal::CatalogChanged)) => {}
-                Err(error) => return Err(error.into()),
+            let guard = governed::guard(app, &file);
+            if logs::apply(app, file, version, guard).await? {
+                return Ok((layout, placed));
             }
         }
-        let why = "the definitions of the store changed again and again; retry".to_owned();
-        Err(NodeError::Query { kind: ErrorKind::Unavailable, why }.into())
+        Err(logs::changing())
     }
 
     fn taken(&self) -> Error {
@@ -85,11 +80,13 @@ impl Log {
         if layout.added.is_empty() && present.is_some_and(has_retention) {
             return Ok(None);
         }
+        if !present.is_none_or(has_retention) {
+            let why = format!("`retention` differs from that of `{}`; leave it out, or change it with another role", self.name);
+            let allowed = app.for_writing().and_then(|writer| writer.check_project(&self.project));
+            allowed.map_err(|error| Error::Forbidden(format!("{why}: {error}")))?;
+        }
         let (entities, mut view) = match present {
-            Some(present) => {
-                let said = app.node().definitions().annotations(NodeKind::View, &self.project, &self.name);
-                (Vec::new(), as_authored(catalog, present, said))
-            }
+            Some(present) => (Vec::new(), as_authored(app, catalog, present)),
             None => {
                 let (name, data_type) = (fixed(LogLayout::KEY), DataType::String.to_string());
                 let keys = vec![authored::TypedName { name, data_type, description: None }];
@@ -116,22 +113,6 @@ impl Log {
     }
 }
 
-/// Applies definitions that were made from one version of the catalog. In a later one, they could lack a column that another request added.
-async fn apply(app: &App, file: authored::Definitions, version: u64) -> lineate_node::Result<()> {
-    let definitions = app.node().definitions();
-    let revising = definitions.revising(false).await?;
-    let run = |intent| {
-        definitions.apply_revising(app.principal().into(), file.clone(), intent, revising, Arc::new(|_| ()))
-    };
-    let plan = run(Intent::Plan).await?;
-    if plan.catalog_version != version {
-        return Err(NodeError::PlanOutdated);
-    }
-    // Without a confirmation, removing rows is refused with their number.
-    let intent = if plan.old_rows.is_empty() { Intent::ApplyConfirmed(version) } else { Intent::Apply };
-    run(intent).await.map(drop)
-}
-
 /// A log without features.
 fn empty(name: Name) -> authored::View {
     authored::View {
@@ -154,59 +135,6 @@ fn empty(name: Name) -> authored::View {
         fresh: None,
         source: None,
     }
-}
-
-/// The definition that leaves a log as it is, with everything that its owner has added.
-fn as_authored(catalog: &Catalog, view: &ViewDefinition, said: Annotations) -> authored::View {
-    let Annotations { owner, description, tags, columns } = said;
-    let mut from = view.sources.clone().unwrap_or_default();
-    let features = view.features.iter().map(|stored| authored::Feature {
-        from: from.remove(&stored.name),
-        description: columns.get(stored.name.as_str()).cloned(),
-        ..feature(stored.name.clone(), &stored.data_type)
-    });
-    let features = features.collect();
-    let created_time = view.created_time.as_ref().map(|column| match view.known_after() {
-        Some(known_after) => {
-            from.remove(column);
-            CreatedTime::After(view.event_time.clone(), known_after)
-        }
-        None => CreatedTime::Column(column.clone()),
-    });
-    let identity = view.identity.as_ref().map(|_| match view.id_features() {
-        Some(names) => Identity::Features(names.into_iter().cloned().collect()),
-        None => Identity::Row,
-    });
-    let watch = catalog.watch(&view.project, &format!("view:{}", view.name));
-    let (rules, fresh) = match watch.map(|defined| &defined.watch) {
-        Some(Watch::View(watch)) => (watch.rules.clone(), watch.fresh),
-        _ => (Vec::new(), None),
-    };
-    let text = |duration: Option<DurationUs>| duration.map(|duration| duration.to_string());
-    authored::View {
-        name: view.name.clone(),
-        entity: Some(view.entity.clone()),
-        event_time: view.event_time.clone(),
-        created_time,
-        ttl: text(view.ttl),
-        retention: text(view.retention),
-        naive_times: view.naive_times_are_utc.then_some(NaiveTimes::Utc),
-        from,
-        features,
-        owner,
-        description,
-        tags,
-        identity,
-        computation: None,
-        files: view.files.clone(),
-        rules,
-        fresh: text(fresh),
-        source: catalog.source(&view.project, &view.name).map(Into::into),
-    }
-}
-
-fn feature(name: Name, data_type: &DataType) -> authored::Feature {
-    authored::Feature { name, data_type: data_type.to_string(), was: None, from: None, description: None }
 }
 
 pub(super) fn fixed(name: &'static str) -> Name {

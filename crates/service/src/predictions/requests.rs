@@ -15,7 +15,7 @@ use lineate_segment::{
     ipc::{IpcLimits, decode_ipc_stream},
     run::batch_bytes,
 };
-use lineate_types::{DataType, Fingerprint, Hash, NodeRef, SessionPosition, TimestampUs, limits};
+use lineate_types::{AccessRole, DataType, Fingerprint, Hash, NodeRef, SessionPosition, TimestampUs, limits};
 use prost::Message;
 
 use super::rows::{
@@ -49,7 +49,7 @@ struct Unpacked {
 /// Logs the predictions for the entities of a lookup. The same caller can send the same request again, and it takes effect once.
 ///
 /// # Errors
-/// The receipt is damaged, the outputs do not fit its entities, or the caller may not write in the project of the model.
+/// The receipt is damaged, the outputs do not fit its entities, or the caller may not log for the model and its service.
 pub async fn log_receipt(app: &App, request: LogPredictionsRequest) -> Result<LogPredictionsReply> {
     let memory = RequestMemory::current();
     Receipt::reserve(&request.receipt, &memory).await?;
@@ -70,14 +70,16 @@ pub async fn log_receipt(app: &App, request: LogPredictionsRequest) -> Result<Lo
 /// Logs predictions with their values. Without any, it defines the log.
 ///
 /// # Errors
-/// There is no such model or service, a column is missing or wrong, or the caller may not write in the project of the model.
+/// There is no such model or service, a column is missing or wrong, or the caller may not log for the model and its service.
 pub async fn log_rows(app: &App, request: LogPredictionRowsRequest) -> Result<LogPredictionsReply> {
     let LogPredictionRowsRequest { model, service, predictions, values, output_type, retention, position } =
         request;
-    app.for_writing()?.check_node(&parse_model(&model)?)?;
+    check_project_of(app, &parse_model(&model)?)?;
     let output = parse_type(&output_type)?;
     if predictions.is_empty() && values.is_empty() {
-        return Destination::of(app, &model, &retention)?.define(app, output).await;
+        let reader = app.clone();
+        let destination = blocking(move || Destination::of(&reader, &model, &retention)).await?;
+        return destination.define(app, output).await;
     }
     let position = position.as_ref().map(parse::position).transpose()?;
     // The batches may be compressed.
@@ -159,6 +161,12 @@ fn model_of_lookup(app: &App, model: &str, receipt: &Receipt) -> Result<String> 
     model_at(app, model, [receipt.as_of_us])
 }
 
+/// Checks that the caller may log for some models in the project of this one. [`Destination::of`] checks the model itself.
+fn check_project_of(app: &App, model: &NodeRef) -> Result<()> {
+    let writer = app.with_role(AccessRole::Write);
+    if writer.project_served_for(model).is_some() { Ok(()) } else { writer.check_node(model) }
+}
+
 fn parse_model(model: &str) -> Result<NodeRef> {
     parse::node(&format!("model:{}", model.strip_prefix("model:").unwrap_or(model)))
 }
@@ -167,13 +175,13 @@ fn parse_model(model: &str) -> Result<NodeRef> {
 /// does not give them to another version. A name that meant nothing yet is returned as it is.
 ///
 /// # Errors
-/// It meant several versions, or the caller may not write in the project of the model.
+/// It meant several versions, or the caller may not log for the model.
 fn model_at(app: &App, model: &str, read_times_us: impl IntoIterator<Item = i64>) -> Result<String> {
     let wanted = parse_model(model)?;
     if matches!(&wanted, NodeRef::Named { name, .. } if name.version.is_some()) {
         return Ok(model.to_owned());
     }
-    app.for_writing()?.check_node(&wanted)?;
+    check_project_of(app, &wanted)?;
     let sizes: BTreeSet<u64> = {
         let meta = app.node().meta().read();
         let size_at = |time| meta.ledger().graph().size_at(At::Time(TimestampUs(time)));
@@ -187,9 +195,13 @@ fn model_at(app: &App, model: &str, read_times_us: impl IntoIterator<Item = i64>
     };
     let mut versions: BTreeSet<String> = sizes.into_iter().filter_map(version_at).collect();
     match (versions.pop_first(), versions.pop_first()) {
-        (Some(one), Some(other)) => Err(Error::Invalid(format!(
-            "`{model}` meant {one} at one lookup and {other} at another; name the version that predicted"
-        ))),
+        (Some(one), Some(other)) => {
+            // The error would name the versions of a model that the caller may not know.
+            Destination::of(app, &one, "")?;
+            Err(Error::Invalid(format!(
+                "`{model}` meant {one} at one lookup and {other} at another; name the version that predicted"
+            )))
+        }
         (only, _) => Ok(only.unwrap_or_else(|| model.to_owned())),
     }
 }

@@ -37,6 +37,8 @@ pub(super) struct Destination {
 pub(super) struct Predictions {
     /// The version of the service, with its project if the caller named it.
     service: String,
+    /// The project and the name of that service.
+    asked: (Name, Name),
     /// What the log has of the service.
     columns: Vec<(String, DataType)>,
     /// One for each of these columns.
@@ -52,14 +54,15 @@ impl Predictions {
     /// `own` and `values` are the `predictions` and `values` of a `LogPredictionRowsRequest`. Blocks.
     ///
     /// # Errors
-    /// There is no such service, the caller may not read it, or a column is missing or wrong.
+    /// There is no such service, the caller may not look it up, or a column is missing or wrong.
     pub(super) fn new(app: &App, service: &str, own: &RecordBatch, values: &RecordBatch) -> Result<Self> {
         let reference = parse::reference("service", service)?;
         if reference.name.version.is_none() {
             let advice = format!("write the one that the lookup named, such as `{service}@v1`");
             return Err(Error::Invalid(format!("`{service}` has no version; {advice}")));
         }
-        let project = app.with_role(AccessRole::Read).project(reference.project)?;
+        let reader = app.with_role(AccessRole::Read);
+        let project = reader.project_of_lookup(reference.project, &reference.name.name, false)?;
         let plan = app.node().definitions().service_plan(project.as_ref(), &reference.name)?;
         let columns = LogLayout::columns_of(&app.catalog(), &plan.service)
             .ok_or_else(|| lineate_node::Error::NotFound(format!("a view of `{service}` was removed")))?;
@@ -95,6 +98,7 @@ impl Predictions {
         }
         Ok(Self {
             service: service.to_owned(),
+            asked: (plan.service.project.clone(), plan.service.name.clone()),
             values: of_service(&plan, &columns, values)?,
             columns,
             ids: column(own, LogLayout::KEY)?,
@@ -141,13 +145,15 @@ impl Predictions {
 }
 
 impl Destination {
+    /// Blocks.
+    ///
     /// # Errors
-    /// There is no such model, the caller lacks the role in its project, or the retention is no duration.
+    /// There is no such model, the caller neither writes in its project nor serves what it was trained on, or the retention is no duration.
     pub(super) fn of(app: &App, model: &str, retention: &str) -> Result<Self> {
         let retention = Some(retention).filter(|text| !text.is_empty()).map(str::parse::<DurationUs>);
         let retention =
             retention.transpose().map_err(|cause| Error::Invalid(format!("retention: {cause}")))?;
-        let found = app.for_writing()?.model(model.strip_prefix("model:").unwrap_or(model))?;
+        let found = app.with_role(AccessRole::Write).served_model(model.strip_prefix("model:").unwrap_or(model))?;
         let (project, name) = (found.draft.project, found.draft.name);
         let model = format!("{project}/{name}@v{}", found.version);
         Ok(Self { model, log: Log { project, name: LogLayout::view_of(&name), retention } })
@@ -171,13 +177,15 @@ impl Destination {
         output: DataType,
         position: Option<SessionPosition>,
     ) -> Result<LogPredictionsReply> {
+        self.check_service(app, &predictions)?;
         let rows = predictions.times.len();
         let place = move |layout: &mut LogLayout, ttl| predictions.place(layout, &output, ttl);
         let (layout, mut columns) = self.log.define(app, place).await?;
         columns.push(repeated(LogLayout::MODEL, &self.model, rows));
         let view = VersionedName { name: self.log.name.clone(), version: None };
         // A strict reading would refuse outputs whose fields have capitals.
-        let pusher = push::open_view(app, Some(self.log.project.clone()), &view, &Reading::default())?;
+        let (project, reading) = (Some(&self.log.project), Reading::default());
+        let pusher = app.node().writes().pusher_named(app.principal(), project, &view, &reading)?;
         // They belong to other services, or to outputs of other types.
         let features = pusher.view().into_iter().flat_map(|view| &view.features);
         let mut absent: BTreeSet<&str> = features.map(|feature| feature.name.as_str()).collect();
@@ -190,6 +198,15 @@ impl Destination {
         reply.notices.extend(ack.notices.into_iter().filter(is_news));
         let (rows, duplicate, commit_time_us) = (ack.rows, ack.duplicate, ack.commit_time_us);
         Ok(LogPredictionsReply { rows, duplicate, commit_time_us, ..reply })
+    }
+
+    /// Checks that the caller writes in the project of the log, or serves the service that the predictions have asked.
+    fn check_service(&self, app: &App, predictions: &Predictions) -> Result<()> {
+        let (project, service) = &predictions.asked;
+        match *project == self.log.project || app.serves(project, service) {
+            true => app.require_logging(project, service),
+            false => app.for_writing()?.check_project(&self.log.project),
+        }
     }
 
     fn reply(&self, layout: &LogLayout) -> LogPredictionsReply {

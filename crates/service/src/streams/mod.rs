@@ -10,9 +10,8 @@ use std::pin::Pin;
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use futures::{Stream, StreamExt, stream};
-use lineate_node::Error as NodeError;
+use lineate_node::{Error as NodeError, Slot};
 use lineate_types::ErrorKind;
-use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 
 use crate::{App, Error, Result, access::CLOSED_MEANWHILE};
@@ -53,7 +52,7 @@ pub fn unavailable(status: &Status) -> Error {
 /// Streams the batches that `read` hands over, as [`read_ahead`] does.
 pub(crate) fn read_rows(
     app: &App,
-    permit: OwnedSemaphorePermit,
+    permit: Slot,
     schema: SchemaRef,
     read: impl FnOnce(&mut dyn FnMut(RecordBatch) -> Result<(), NodeError>) -> Result<()> + Send + 'static,
 ) -> RowStream {

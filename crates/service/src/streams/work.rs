@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use futures::StreamExt;
-use lineate_node::api::OnProgress;
+use lineate_node::{Slot, api::OnProgress};
 use lineate_proto::v1;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use lineate_types::Name;
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::Instrument;
@@ -30,12 +31,29 @@ where
     Work: FnOnce(OnProgress) -> Working,
     Working: Future<Output = Result<Output>> + Send + 'static,
 {
-    Ok(stream(Some(app.heavy_permit()?), work, on_progress, on_end))
+    run_for(app, None, work, on_progress, on_end)
+}
+
+/// Like [`run`], for a request that may name its project.
+pub(crate) fn run_for<Event, Output, Work, Working>(
+    app: &App,
+    project: Option<Name>,
+    work: Work,
+    on_progress: fn(v1::Progress) -> Event,
+    on_end: fn(Output) -> Event,
+) -> Result<Events<Event>>
+where
+    Event: Send + 'static,
+    Output: Send + 'static,
+    Work: FnOnce(OnProgress) -> Working,
+    Working: Future<Output = Result<Output>> + Send + 'static,
+{
+    Ok(stream(Some(app.heavy_permit_for(project)?), work, on_progress, on_end))
 }
 
 /// Like [`run`], with the permit of the work if it needs one.
 pub(crate) fn stream<Event, Output, Work, Working>(
-    permit: Option<OwnedSemaphorePermit>,
+    permit: Option<Slot>,
     work: Work,
     on_progress: fn(v1::Progress) -> Event,
     on_end: fn(Output) -> Event,

@@ -9,6 +9,7 @@ use lineate_proto::v1::{
 use lineate_types::{NameError, VersionedName};
 
 use super::{
+    governed,
     live_models::{self, Readers, Written},
     sourced, withdrawals,
 };
@@ -53,8 +54,9 @@ pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> 
     let request = LoadRequest { again, ..load_request(app, &view, &files, &run, reading)? };
     let (request, named) = (request.with_options(parse::file_options(file_options)?).once(once), view);
     let worker = app.clone();
-    work::run(
+    work::run_for(
         app,
+        request.project.clone(),
         |progress| async move {
             let (project, view) = (request.project.clone(), request.view.clone());
             let replaced = match replace.as_str() {
@@ -108,8 +110,9 @@ pub fn plan(app: &App, request: IngestRequest) -> Result<Events<IngestPlanEvent>
     let request =
         request.with_options(parse::file_options(file_options)?).once(name_of_load(once, again, &replace)?);
     let worker = app.clone();
-    work::run(
+    work::run_for(
         app,
+        request.project.clone(),
         |progress| async move {
             let (project, view) = (request.project.clone(), request.view.clone());
             let planned = worker.node().writes().plan_ingest(worker.principal(), request, progress).await?;
@@ -132,8 +135,9 @@ pub fn fill_values(app: &App, request: FillValuesRequest) -> Result<Events<FillV
     let request = load_request(app, &view, &files, &run, Reading { columns, is_strict: strict })?;
     let request = request.with_options(parse::file_options(file_options)?);
     let worker = app.clone();
-    work::run(
+    work::run_for(
         app,
+        request.project.clone(),
         |progress| async move {
             let (project, name) = (request.project.clone(), request.view.name.clone());
             let filled = worker.node().writes().fill_values(worker.principal(), request, progress).await?;
@@ -169,6 +173,7 @@ pub fn fill(app: &App, request: FillRequest) -> Result<Events<FillEvent>> {
     trace::about("view", &view);
     let (project, view) = (app.project(reference.project)?, reference.name);
     results::check_write(app, project.as_ref(), &view.name)?;
+    governed::check_load(app, project.as_ref(), &view.name)?;
     let from: Option<VersionedName> = match from_view.as_str() {
         "" => {
             (from_version > 0).then(|| VersionedName { name: view.name.clone(), version: Some(from_version) })
@@ -179,8 +184,9 @@ pub fn fill(app: &App, request: FillRequest) -> Result<Events<FillEvent>> {
         sourced::check_fill(app, project.as_ref(), &view.name, &from.name)?;
     }
     let worker = app.clone();
-    work::run(
+    work::run_for(
         app,
+        project.clone(),
         |progress| async move {
             let (node, principal) = (worker.node(), worker.principal());
             let filled =
@@ -217,6 +223,7 @@ fn load_request(
     let files = files.iter().map(load_file).collect::<Result<Vec<_>>>()?;
     let (project, view, run) = (app.project(reference.project)?, reference.name, app.checked_run(run)?);
     results::check_write(app, project.as_ref(), &view.name)?;
+    governed::check_load(app, project.as_ref(), &view.name)?;
     sourced::check_load(app, project.as_ref(), &view.name)?;
     Ok(LoadRequest { project, view, files, again: false, run, reading })
 }

@@ -14,7 +14,7 @@ use lineate_types::{
     FileOptions, Fingerprint, HasKind, Hash, Name, SessionPosition, VersionedName, ViewDefinition, limits,
 };
 
-use super::{sessions::AckLayout, sourced};
+use super::{governed, sessions::AckLayout, sourced};
 use crate::{
     App, Error, Result, blocking, catalog,
     messages::{self, parse},
@@ -88,7 +88,7 @@ where
     });
     let in_flight = if is_session { IN_FLIGHT } else { 1 };
     let (mut sent, mut sent_warnings) = (SentNotices(BTreeSet::new()), SentNotices(BTreeSet::new()));
-    let acks = in_order(preparing.buffered(READY_AHEAD), pusher, in_flight).map(move |written| {
+    let acks = in_order(preparing.buffered(READY_AHEAD), app.clone(), pusher, in_flight).map(move |written| {
         let ((sequence, layout, warnings), Written { commit_time, rows, repeated, notices }) = written?;
         app.metrics().rows_written(if repeated { 0 } else { rows });
         let (commit_time_us, notices) = (
@@ -107,7 +107,7 @@ where
 pub async fn write_batch(app: &App, pusher: &Pusher, rows: InputRows, before: u64) -> Result<u64> {
     let push = pusher.prepare(rows, before, None).await?;
     check_sourced(app, pusher, &push)?;
-    let written = pusher.write(push).await?.await?;
+    let written = pusher.write(govern(app, pusher, push).await?).await?.await?;
     app.metrics().rows_written(written.rows);
     Ok(written.rows)
 }
@@ -171,10 +171,18 @@ pub(crate) async fn write_once(
     })?;
     check_sourced(app, pusher, &push)?;
     let warnings = redefined(app, pusher, &push).await?;
+    let push = govern(app, pusher, push).await?;
     let Written { commit_time, rows, repeated, notices } = pusher.write(push).await?.await?;
     app.metrics().rows_written(if repeated { 0 } else { rows });
     let (commit_time_us, notices) = (app.time_us(commit_time), all_notices(notices, warnings));
     Ok(PushAck { sequence: 1, rows, duplicate: repeated, commit_time_us, notices })
+}
+
+/// Applies the rules of governed projects to a batch. It must be written next, because batches with one of its ids wait for it.
+async fn govern(app: &App, pusher: &Pusher, push: Push) -> Result<Push> {
+    let Some(log) = governed::check_batch(app, pusher, &push)? else { return Ok(push) };
+    // Boxed, so that other pushes do not carry its state.
+    Box::pin(app.node().writes().hold_later_rows(pusher, push, catalog::logs::held_view(app, &log))).await
 }
 
 /// Refuses rows that only a source may write.
@@ -225,14 +233,15 @@ async fn write(app: &App, pusher: &Pusher, incoming: &mut Incoming, written: &mu
 /// that is rejected; later ones are not sent. Each result has the label of its batch.
 fn in_order<Label: Send>(
     ready: impl Stream<Item = Result<(Label, Push)>> + Send,
+    app: App,
     writer: Pusher,
     in_flight: usize,
 ) -> impl Stream<Item = Result<(Label, Written)>> + Send {
     let queued = ready.then(move |ready| {
-        let writer = writer.clone();
+        let (app, writer) = (app.clone(), writer.clone());
         async move {
             let (label, push) = ready?;
-            let writing = writer.write(push).await?;
+            let writing = writer.write(govern(&app, &writer, push).await?).await?;
             Ok::<_, Error>(async move { Ok((label, writing.await?)) })
         }
     });

@@ -33,8 +33,9 @@ pub fn refresh(app: &App, request: RefreshRequest) -> Result<Events<RefreshEvent
         }
     };
     let worker = app.clone();
-    work::run(
+    work::run_for(
         app,
+        Some(view.project.clone()),
         |progress| async move {
             let (node, principal) = (worker.node().clone(), worker.principal().clone());
             let engine = worker.sql_engine().await?.clone();
@@ -66,8 +67,9 @@ pub fn refresh_outdated(app: &App, request: &RefreshOutdatedRequest) -> Result<E
         view => catalog::view_named(app, view).map(|view| (view.project, Some(view.name)))?,
     };
     let worker = app.clone();
-    work::run(
+    work::run_for(
         app,
+        Some(project.clone()),
         |progress| async move {
             let (node, principal) = (worker.node().clone(), worker.principal().clone());
             let context =

@@ -387,6 +387,11 @@ impl Catalog {
         self.default_project = Some(project);
     }
 
+    /// Makes the plans that were made so far outdated.
+    pub(crate) fn outdate_plans(&mut self) {
+        self.version += 1;
+    }
+
     /// Returns what this catalog would be after a plan that was made for it. Internal.
     #[doc(hidden)]
     #[must_use]

@@ -29,7 +29,7 @@ use lineate_types::{HistoryId, Name, Requester, ServiceDefinition};
 use self::annotations::{AnnotationUpdate, add_to_plan, annotation_updates, assertions};
 use crate::{
     Error, Result,
-    api::{Answered, DefinitionChanges, Intent, OldRows, OnProgress},
+    api::{Answered, DefinitionChanges, Intent, OldRows, OnProgress, PlanGuard},
     work::copy_fills::CopyFills,
 };
 
@@ -58,6 +58,7 @@ pub(crate) struct Applying {
     pub(crate) intent: Intent,
     pub(crate) revising: Revising,
     pub(crate) progress: OnProgress,
+    pub(crate) guard: PlanGuard,
 }
 
 /// What a request has applied before its services, which wait for copies of events.
@@ -138,8 +139,9 @@ impl Applying {
         }
         let (replica, file, progress) = (self.replica.clone(), self.file.clone(), self.progress.clone());
         let (intent, revising, cache_bytes) = (self.intent, self.revising, self.cache_bytes);
+        let guard = self.guard.clone();
         tokio::task::spawn_blocking(move || {
-            planned(&replica, &file, intent, revising, cache_bytes, &progress)
+            planned(&replica, &file, intent, revising, cache_bytes, &progress, &guard)
         })
         .await?
     }
@@ -296,11 +298,15 @@ fn planned(
     revising: Revising,
     cache_bytes: u64,
     progress: &OnProgress,
+    guard: &PlanGuard,
 ) -> Result<Planned> {
     // A copy, because planning a large file takes long, and no command could be applied meanwhile.
     let catalog = replica.meta().catalog().clone();
     let level = replica.meta().level();
     let mut plan = catalog.plan_revising(file, &engine::Engine(replica.expressions), revising)?;
+    if intent != Intent::Plan {
+        guard(&catalog, &plan)?;
+    }
     let of_views = plan.changes.iter_mut().filter(|change| change.what == "view");
     let mut of_views: BTreeMap<String, &mut Change> =
         of_views.map(|change| (change.name.clone(), change)).collect();

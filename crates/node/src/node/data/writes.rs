@@ -18,7 +18,7 @@ use crate::{
     api::{Filled, FilledValues, LoadReport, LoadRequest, LoadWithOptions, OnProgress, PlannedLoad, Reading},
     node::{Inner, Node},
     write::{
-        self, CopyGuard, Pusher, Receiver, RecentNotices, UploadSink, Uploads, ValueFill, Versions,
+        self, CopyGuard, Push, Pusher, Receiver, RecentNotices, UploadSink, Uploads, ValueFill, Versions,
         WithdrawRequest,
     },
 };
@@ -282,6 +282,21 @@ impl<'a> WritesHandle<'a> {
             Reply::Session { session, epoch } => Ok((session, epoch)),
             other => Err(Error::Internal(format!("unexpected reply {other:?}"))),
         }
+    }
+
+    /// Changes a batch so that only the first row of each key gets into the view, and later ones are held. Other batches with one of its
+    /// keys wait here until it is written or dropped. `held_view` is only awaited if there are later rows. Internal.
+    ///
+    /// # Errors
+    /// This node does not lead, a segment is damaged, or `held_view` fails or lacks a column.
+    #[doc(hidden)]
+    pub async fn hold_later_rows<E: From<Error>>(
+        self,
+        pusher: &Pusher,
+        push: Push,
+        held_view: impl Future<Output = std::result::Result<ViewDefinition, E>>,
+    ) -> std::result::Result<Push, E> {
+        pusher.hold_later_rows(&self.node.inner.key_claims, push, held_view).await
     }
 
     /// Writes rows of a view version.

@@ -11,7 +11,7 @@ use lineate_types::{Name, NodeKind, NodeRef, Requester, VersionedName};
 
 use crate::{
     Error, Result,
-    api::{DefinitionChanges, Intent, OnProgress, Progress},
+    api::{DefinitionChanges, Intent, OnProgress, PlanGuard, Progress},
     meta::{self, Annotations, Applying, Removable, RemovedNodes, RetiredServices, Scope},
     node::Node,
 };
@@ -324,7 +324,23 @@ impl DefinitionsHandle<'_> {
         revising: Revising,
         progress: OnProgress,
     ) -> Result<DefinitionChanges> {
+        let allow_all: PlanGuard = Arc::new(|_, _| Ok(()));
+        self.apply_guarded(requester, file, intent, revising, progress, allow_all).await
+    }
+
+    /// Like [`Self::apply_revising`], but applies nothing if `guard` refuses the plan. Internal.
+    #[doc(hidden)]
+    pub async fn apply_guarded(
+        self,
+        requester: Requester,
+        file: authored::Definitions,
+        intent: Intent,
+        revising: Revising,
+        progress: OnProgress,
+        guard: PlanGuard,
+    ) -> Result<DefinitionChanges> {
         let applying = Applying {
+            guard,
             revising,
             replica: self.node.inner.replica.clone(),
             fills: self.node.inner.background.copy_filler.fills.clone(),

@@ -281,6 +281,20 @@ impl Commands {
         Ok(answered(self.submit(None, command, Some(Box::new(write)))?))
     }
 
+    /// Like [`Self::submit_write`], but only if this node leads in a term. Internal.
+    ///
+    /// # Errors
+    /// Returns an error if too many commands are in flight. Then nothing is queued.
+    #[doc(hidden)]
+    pub fn submit_write_in(
+        &self,
+        term: u64,
+        command: Bytes,
+        write: PreparedWrite,
+    ) -> Result<impl Future<Output = Result<Answered>> + Send + use<>> {
+        Ok(answered(self.submit(Some(term), command, Some(Box::new(write)))?))
+    }
+
     /// Like [`Self::submit_write`], for the write of a source. Internal.
     ///
     /// # Errors
@@ -354,7 +368,8 @@ impl Commands {
     ///
     /// # Errors
     /// Returns the errors of [`Self::read`].
-    pub(crate) async fn read_now(&self) -> Result<TimestampUs> {
+    #[doc(hidden)]
+    pub async fn read_now(&self) -> Result<TimestampUs> {
         if self.consensus.is_disk_full() {
             return self.read().await;
         }

@@ -13,6 +13,7 @@ use lineate_state::{
 };
 use lineate_types::{TimestampUs, VersionedName, ViewDefinition, Withdrawals, WithdrawnSpan, limits};
 
+use super::governed;
 use crate::{
     App, Error, Result, blocking, catalog, lineage, lookup,
     messages::parse,
@@ -20,18 +21,21 @@ use crate::{
     trace,
 };
 
-/// Withdraws rows, or only says what that would do. Streams the report.
+/// Withdraws rows, or only says what that would do. Streams the report. Auditors may ask for such a plan.
 ///
 /// # Errors
 /// The request does not name a load, or a view and a time. Or too much work is running.
 pub fn withdraw(app: &App, request: v1::WithdrawRequest) -> Result<Events<WithdrawEvent>> {
     trace::about("node", &request.node);
-    let worker = app.clone();
+    let worker = app.open_to_auditors(request.plan);
     work::run(
         app,
         |_| async move {
             let now = lookup::time(&worker, None, Freshness::default()).await?.read_point();
             let rows = wanted_rows(&worker, &request, now).await?;
+            if !request.plan {
+                governed::check_withdrawal(&worker, &rows)?;
+            }
             let wanted = WithdrawRequest { rows, reason: request.reason };
             carry_out(&worker, &wanted, request.plan).await
         },
@@ -47,6 +51,7 @@ pub fn withdraw(app: &App, request: v1::WithdrawRequest) -> Result<Events<Withdr
 pub(super) async fn replaced(app: &App, node: &str, view: &str, reason: String) -> Result<WithdrawRequest> {
     let version = parse::reference("view", view)?.name.version;
     let (load, view) = (load_named(app, node).await?, catalog::view_named(app, view)?);
+    governed::check_withdrawal(app, &WithdrawnRows::Load(load))?;
     let meta = app.node().meta().read();
     let of_load =
         meta.load(load).and_then(|load| meta.catalog().every_view().find(|view| view.id == load.view));
@@ -113,6 +118,8 @@ pub(super) async fn carry_out(
         return Err(no_rows());
     }
     if is_new && !is_plan {
+        // The project can have become governed while the rows were counted.
+        governed::check_withdrawal(app, &wanted.rows)?;
         let outcome = app.refreshes().refresher.withdraw(app.node(), app.principal(), wanted).await;
         // Also after an error: a copy of this request may have been faster.
         withdrawal = match (committed(app, &wanted.rows), outcome) {
