@@ -15,7 +15,7 @@ from .errors import InvalidError
 _PLAIN = re.compile(r"[A-Za-z_][A-Za-z0-9_./@-]*( [A-Za-z0-9_./@-]+)*|[0-9]+(w|d|h|m|s|ms|us)+")
 _RESERVED = {"true", "false", "yes", "no", "on", "off", "null", "y", "n"}
 _WIDTH = 118
-_ON_ONE_LINE = {"identity", "over", "offset", "nulls", "time_formats", "expect", "slices", "ignore"}
+_ON_ONE_LINE = {"identity", "over", "offset", "nulls", "time_formats", "expect", "slices", "ignore", "approvers"}
 
 
 def read_yaml(path: Path) -> str:

@@ -272,6 +272,7 @@ class AsyncStore(_Async[Store]):
     plan_ingest = _awaited(Store.plan_ingest)
     preview = _made(AsyncPreview, Store.preview)
     profile = _awaited(Store.profile)
+    approve = _awaited(Store.approve)
     promote = _awaited(Store.promote)
     push = _awaited(Store.push)
     refresh = _awaited(Store.refresh)

@@ -153,6 +153,18 @@ def promote(client: Client, model: str, alias: str, despite: str | None) -> None
         warn((), [f"{moved.model} was {mark}"] if mark else [])
 
 
+def approve(client: Client, node: str, alias: str | None, note: str) -> str:
+    """Records an approval, and returns the id of its record."""
+    if alias is None:
+        given = client.change("Lineage.Approve", _wire.ApproveRequest(node=client.node(node), note=note))
+    else:
+        # A method of its own, which an older server refuses instead of dropping the alias.
+        request = _wire.ApproveForRequest(node=client.node(node), alias=alias, note=note)
+        given = client.change("Approvals.Approve", request)
+    warn((), [given.warning] if given.warning else [])
+    return str(given.record)
+
+
 def result_of(message: Any) -> CheckResult:
     """The result in a message."""
     return CheckResult(

@@ -529,6 +529,8 @@ class Gate:
     """Columns for each of whose values the conditions must hold, too."""
     uses: int | None = None
     """How many versions may be evaluated on the same labels."""
+    approvers: str | Sequence[str] | None = None
+    """Callers, users or groups of which one must evaluate and approve a version, such as `"group:corp:model-risk"`."""
 
     def __post_init__(self) -> None:
         self._tested()
@@ -551,7 +553,9 @@ class Gate:
         _, test, split = self._tested()
         fields = {"test": test, "split": split, "label": self.label, "group": self.group}
         rest = {"slices": _texts(self.slices), "uses": self.uses}
-        return _without_empty(fields) | {"expect": _texts(self.expect)} | _without_empty(rest)
+        # An empty list is sent and refused. Without it, the gate would silently need no approval.
+        approvers = {} if self.approvers is None else {"approvers": _texts(self.approvers)}
+        return _without_empty(fields) | {"expect": _texts(self.expect)} | _without_empty(rest) | approvers
 
 
 @dataclass(frozen=True)

@@ -191,6 +191,7 @@ _IN_PYTHON = [
         r'`store.evaluate("\1", "\2", outputs, label="\3")`',
     ),
     (re.compile(r"`lineate model promote ([^` ]+@vN) ([^` ]+)`"), r'`store.promote("\1", "\2")`'),
+    (re.compile(r"`lineate approve ([^` ]+) --for ([^` ]+)`"), r'`store.approve("\1", alias="\2")`'),
     (re.compile(r"`lineate check ([^` -][^` ]*)`"), r'`store.check("\1")`'),
     (re.compile(r"`lineate check`"), "`store.check`"),
     (re.compile(r"`lineate source status`"), "`store.sources()`"),

@@ -269,7 +269,7 @@ def test_the_page_opens_with_the_four_answers(collected, tmp_path):
     assert model.startswith("late@v1 project shop")
     assert inputs.startswith("spring@v1 training set, 2 rows")
     assert all(text in inputs for text in ["stock@v1", "sales@v1", "2 loads, 3 sources"]), inputs
-    assert re.fullmatch(r"local:\S+ approved .* UTC note zq-approval", approval), approval
+    assert re.fullmatch(r"local:\S+ self-approved .* UTC note zq-approval", approval), approval
     # Not every browser knows Ed25519.
     assert (proofs.startswith("Intact and signed") and verifier in proofs) or proofs.startswith("Signature not checked")
 

@@ -1,7 +1,7 @@
 //! The lineage graph.
 
 use lineate_proto::v1::{
-    Approval, ApproveRequest, CheckRowHashesRequest, Checkpoint, DiffReply, DiffRequest, EraseRequest,
+    Approval, ApproveForRequest, ApproveRequest, CheckRowHashesRequest, Checkpoint, DiffReply, DiffRequest, EraseRequest,
     EraseRowsRequest, Erasure, HashedRows, Link, LinkRequest, NodeDetail, Progress, RecallReply,
     RecallRequest, RecordRowHashesRequest, Removal, RemoveRequest, RetireRequest, Retirement, RowErasure,
     ShowNodeRequest, TraceReply, TraceRequest, VerifyReport, VerifyRequest,
@@ -202,6 +202,24 @@ impl Client {
                 let mut lineage = service!(attempt, lineage_client::LineageClient);
                 let request = ApproveRequest { position, ..request.clone() };
                 async move { lineage.approve(request).await }
+            })
+            .await
+    }
+
+    /// Records the caller's approval of a model version for an alias, whose gate may ask for it. The answer has a warning if it does not
+    /// count for that gate.
+    ///
+    /// # Errors
+    /// The node is no model version with its number, or the server is unavailable or too old.
+    pub async fn approve_for(&self, node: &str, alias: &str, note: &str) -> Result<Approval> {
+        let (node, alias, note) = (self.node(node), alias.to_owned(), note.to_owned());
+        let request = ApproveForRequest { node, alias, note, position: None };
+        let change = Change::new(self, "approve for", &request)?;
+        change
+            .send(|attempt, position| {
+                let mut approvals = service!(attempt, approvals_client::ApprovalsClient);
+                let request = ApproveForRequest { position, ..request.clone() };
+                async move { approvals.approve(request).await }
             })
             .await
     }

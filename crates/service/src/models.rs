@@ -1,6 +1,6 @@
 //! The model registry.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_ledger::{
     Commitment, Record,
@@ -43,6 +43,8 @@ pub struct Summary {
     name: Name,
     /// The number of its approvals.
     pub approvals: usize,
+    /// How many of them are by its authors.
+    pub self_approvals: usize,
     /// Says that it was made from withdrawn rows.
     pub withdrawal: Option<String>,
 }
@@ -57,6 +59,12 @@ pub fn summaries(app: &App, is_wanted: impl Fn(&ModelState) -> bool) -> Result<V
     let graph = meta.ledger().graph();
     let summary = |model: &ModelState| {
         let assertions = graph.assertions_about(&model.record).filter_map(|entry| graph.node(entry.record));
+        let approvals: Vec<Hash> = assertions
+            .filter(|node| node.detail.as_deref() == Some(Assertion::APPROVAL))
+            .map(|node| node.id)
+            .collect();
+        let authors = if approvals.is_empty() { BTreeSet::new() } else { meta.authors(&model.record) };
+        let is_by_author = |approval: &&Hash| !meta.authors(approval).is_disjoint(&authors);
         Summary {
             title: format!("model:{}/{}@v{}", model.draft.project, model.draft.name, model.version),
             record: model.record,
@@ -65,7 +73,8 @@ pub fn summaries(app: &App, is_wanted: impl Fn(&ModelState) -> bool) -> Result<V
             version: model.version,
             project: model.draft.project.clone(),
             name: model.draft.name.clone(),
-            approvals: assertions.filter(|node| node.detail.as_deref() == Some(Assertion::APPROVAL)).count(),
+            approvals: approvals.len(),
+            self_approvals: approvals.iter().filter(is_by_author).count(),
             withdrawal: marks.of(&model.record),
         }
     };

@@ -106,7 +106,7 @@ def _development(facts: Facts) -> Iterator[_Statement]:
         if move := next(own, None):
             yield f"It got the alias {alias} without a gate, which was defined later.", _record(move.record)
     for approval in facts.approvals:
-        who = f"{approval.principal or 'Someone'} approved {approval.subject} at {shown_time(approval.time)}"
+        who = approval.statement(shown_time(approval.time))
         yield f"{who}: {approval.note}" if approval.note else f"{who}.", _record(approval.record)
 
 

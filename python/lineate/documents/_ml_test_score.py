@@ -62,7 +62,7 @@ def write(facts: Facts) -> Document:
     earned: dict[str, tuple[float, str, str]] = {}
     for approval in facts.approvals:
         if found := _NOTE.match(approval.note):
-            who = f"{approval.principal or 'Someone'} approved {approval.subject} at {shown_time(approval.time)}"
+            who = approval.statement(shown_time(approval.time))
             statement = f"{who}: {approval.note[found.end() :]}"
             earned[f"{found[1].lower()}-{found[2]}"] = (0.5, statement, f"record {approval.record}")
     for test, statement, watched in _passed(facts, now - _RECENT):

@@ -29,6 +29,14 @@ class Approval:
     principal: str
     time: Time
     record: str
+    alias: str = ""
+    is_by_author: bool = False
+
+    def statement(self, time: str) -> str:
+        """Who approved what, at a time as the document writes it."""
+        verb = "self-approved" if self.is_by_author else "approved"
+        purpose = f" for {self.alias}" if self.alias else ""
+        return f"{self.principal or 'Someone'} {verb} {self.subject}{purpose} at {time}"
 
 
 class Shown:
@@ -47,11 +55,14 @@ class Shown:
         """The approvals of the node that still hold."""
         assertions = list(self._related("assertion"))
         replaced = {_id(fields[_REPLACED]) for _, fields in assertions if _REPLACED in fields}
+        described = {one.record: (one.alias, one.self_approved) for one in self.detail.approvals}
         for node, fields in assertions:
             is_withdrawal = _REPLACED in fields and _VALUE not in fields
             if fields[_PREDICATE] == "approval" and node.id not in replaced and not is_withdrawal:
                 note, principal = self.text(fields.get(_VALUE)), self.text(fields[_PRINCIPAL])
-                yield Approval(self.detail.node.title, note, principal, from_us(node.commit_time_us), node.id)
+                alias, is_by_author = described.get(node.id, ("", False))
+                time = from_us(node.commit_time_us)
+                yield Approval(self.detail.node.title, note, principal, time, node.id, alias, is_by_author)
 
     def erasures(self) -> Iterator[tuple[int, Any]]:
         """The erasures of entities that have changed a training set: how many rows each took, and its node."""

@@ -231,16 +231,26 @@ fn version(app: &Scope, state: &ModelState) -> Result<Option<Version>> {
     let event = foreign.as_ref().and_then(|foreign| foreign.event).and_then(read);
     let fields: Value = event.and_then(|event| serde_json::from_str(&event).ok()).unwrap_or_default();
     let created_ms = app.time_us(state.created) / 1_000;
-    let aliases = state.aliases.iter().filter_map(|name| Alias::read(app, state, name).transpose());
+    let model = title.unwrap_or_else(|| state.draft.name.to_string());
+    let mut aliases = Vec::new();
+    for name in &state.aliases {
+        aliases.extend(Alias::read(app, state, name)?);
+    }
+    // Any writer can register a version under the title of another model, and promote it here.
+    let (project, named) = (&state.draft.project, name_like(&model));
+    aliases.retain(|alias| {
+        let evades = |name: &Name| gates::evades_approvers(app, project, &named, &state.draft.name, name);
+        !evades(&alias.name) && !evades(&name_like(alias.shown()))
+    });
     Ok(Some(Version {
-        model: title.unwrap_or_else(|| state.draft.name.to_string()),
+        model,
         name: state.draft.name.clone(),
         number: state.version,
         shown: state.version,
         record: state.record,
         seq: app.records().entry(&state.record).map_or(0, |entry| entry.seq),
         stage: Stage::None,
-        aliases: aliases.collect::<Result<_>>()?,
+        aliases,
         run_id: past::run_id(app, &run)?,
         created_ms,
         changed_ms: created_ms,
@@ -528,9 +538,15 @@ fn check_leaving_stage(app: &Scope, project: &Name, leaving: &Version, versions:
 
 /// Checks that a registered model does not have the name of another model here, whose gate its clients would rely on.
 fn check_own_gate(app: &Scope, version: &Version, alias: &Name) -> Result<()> {
-    let Some((project, named)) = app.existing_project()?.zip(Name::new(version.model.as_str()).ok()) else {
-        return Ok(());
-    };
+    let Some(project) = app.existing_project()? else { return Ok(()) };
+    let close = name_like(&version.model);
+    if gates::evades_approvers(app, &project, &close, &version.name, alias) {
+        return Err(Error::Gate(format!(
+            "{close}@{alias} has approvers, but this version belongs to the model `{0}` here; define the same gate for {0}@{alias}",
+            version.name
+        )));
+    }
+    let Ok(named) = Name::new(version.model.as_str()) else { return Ok(()) };
     let has_gate = |model: &Name| gates::is_protected(app, &project, model, alias);
     match has_gate(&named) && !has_gate(&version.name) {
         true => Err(Error::Gate(format!(
@@ -646,8 +662,15 @@ pub(super) async fn search_versions(request: &Request) -> MlflowReply {
 }
 
 pub(super) async fn download_uri(request: &Request) -> MlflowReply {
-    let origin = find_version(request).await?.origin()?;
-    Ok(json!({"artifact_uri": artifacts::uri_of_version(&request.app, origin).await?}))
+    let (app, version) = (&request.app, find_version(request).await?);
+    let origin = version.origin()?;
+    // Its source can gain files after an approval.
+    let is_reviewed = app.existing_project()?.is_some_and(|project| gates::has_approvers(app, &project, &version.name));
+    let uri = match origin.own.clone().filter(|_| is_reviewed) {
+        Some(own) => own,
+        None => artifacts::uri_of_version(app, origin).await?,
+    };
+    Ok(json!({"artifact_uri": uri}))
 }
 
 /// Records a tag or a description of a version, or that it is deleted.

@@ -24,8 +24,9 @@ use crate::{
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(240);
 
 pub(crate) async fn approve(visit: Visit) -> Result<Reply> {
-    let [node, note, key] = ["name", "note", "key"].map(|name| visit.field(name));
-    let approved = lineage::links::approve_once(&visit.app, node, note, key).await?.node.unwrap_or_default();
+    let [node, alias, note, key] = ["name", "for", "note", "key"].map(|name| visit.field(name));
+    let approval = lineage::links::approve_once(&visit.app, node, alias.trim(), note, key).await?;
+    let approved = approval.node.unwrap_or_default();
     let has_title =
         matches!(approved.kind.as_str(), "view" | "service" | "dataset" | "model" | "load" | "run");
     Ok(Reply::Changed(links::node(if has_title { &approved.title } else { &approved.id })))

@@ -156,6 +156,7 @@ pub(super) fn standing(model: &Summary) -> Cell {
     let approved = match model.approvals {
         0 if model.aliases.is_empty() => Cell::quiet("not approved"),
         0 => Cell::badge("not approved", Tone::Warning),
+        all if all == model.self_approvals => Cell::badge("self-approved", Tone::Warning),
         _ => Cell::badge("approved", Tone::Good),
     };
     approved.and(model.withdrawal.as_deref().map(|why| Cell::badge("withdrawn rows", Tone::Bad).hint(why)))

@@ -1,5 +1,7 @@
 //! Assertions about existing records.
 
+use std::collections::BTreeSet;
+
 use lineate_types::{Hash, Name};
 use minicbor::{Decode, Encode};
 
@@ -31,6 +33,22 @@ pub struct Assertion {
     /// Metadata of another system, if the assertion was imported.
     #[n(6)]
     pub foreign: Option<Foreign>,
+    /// Only in an approval for an alias, and in the change of a monitor whose gate has approvers. Since level 12.
+    #[n(7)]
+    pub review: Option<Review>,
+}
+
+/// An alias of a model, and approvers of its gate.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Review {
+    /// The alias.
+    #[n(0)]
+    pub alias: Name,
+    /// The agents of callers and groups. A change of a monitor has all approvers; an approval has those that its principal was or
+    /// belonged to, which can be none.
+    #[n(1)]
+    pub approvers: BTreeSet<Commitment>,
 }
 
 impl Assertion {
@@ -54,6 +72,11 @@ impl Assertion {
     pub const UNVERIFIED_ROWS: &str = "unverified_rows";
     /// The predicate of an assertion that the rows of a load or seal did not match their hash, when an erasure was about to replace it.
     pub const CHANGED_ROWS: &str = "changed_rows";
+
+    /// The alias, if this is an approval for one.
+    pub fn approved_alias(&self) -> Option<&Name> {
+        self.review.as_ref().filter(|_| self.predicate.as_str() == Self::APPROVAL).map(|review| &review.alias)
+    }
 
     /// Whether its value is the hash of the rows that are left of a load or seal.
     pub fn is_hash_of_rows(&self) -> bool {

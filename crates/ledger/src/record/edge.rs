@@ -184,9 +184,12 @@ pub(super) fn of(record: &Record) -> Vec<Edge> {
             add(Role::Used, *model);
             previous.iter().for_each(|previous| add(Role::Invalidated, *previous));
         }
-        Record::Assertion(Assertion { about, replaces, .. }) => {
+        Record::Assertion(Assertion { about, replaces, review, .. }) => {
             add(Role::About, *about);
             replaces.iter().for_each(|replaced| add(Role::WasRevisionOf, *replaced));
+            // An agent that is not in the graph could not be found to erase its name.
+            let approvers = review.iter().flat_map(|review| &review.approvers);
+            approvers.for_each(|approver| add(Role::WasAttributedTo, approver.0));
         }
         Record::Erasure(Erasure { about, .. }) => add(Role::About, *about),
         Record::Link(Link { from, to, .. }) => {

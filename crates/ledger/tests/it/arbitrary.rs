@@ -264,9 +264,11 @@ fn promotion() -> impl Strategy<Value = Record> {
 fn assertion() -> impl Strategy<Value = Record> {
     let said =
         prop_oneof![(sealed().prop_map(Some), option::of(hash())), (Just(None), hash().prop_map(Some)),];
-    (name(), hash(), name(), said, sealed(), foreign()).prop_map(
-        |(project, about, predicate, (value, replaces), principal, foreign)| {
-            Record::Assertion(Assertion { project, about, predicate, value, replaces, principal, foreign })
+    let review = (name(), proptest::collection::btree_set(sealed(), 0..3))
+        .prop_map(|(alias, approvers)| lineate_ledger::record::Review { alias, approvers });
+    (name(), hash(), name(), said, sealed(), foreign(), option::of(review)).prop_map(
+        |(project, about, predicate, (value, replaces), principal, foreign, review)| {
+            Record::Assertion(Assertion { project, about, predicate, value, replaces, principal, foreign, review })
         },
     )
 }

@@ -219,6 +219,7 @@ pub(crate) fn assertion(about: Hash, predicate: &str, value: &str) -> Record {
         replaces: None,
         principal: sealed("grace"),
         foreign: None,
+        review: None,
     })
 }
 

@@ -1,16 +1,16 @@
 //! Evaluations on test sets, and the gates that promotions pass.
 
-use lineate_ledger::record::Assertion;
+use lineate_ledger::{Commitment, record::Assertion};
 use lineate_node::api::{PromotionRequest, TriedGate};
 use lineate_proto::v1::{
     CheckReport, CheckResult, EvaluateModelEvent, EvaluateModelRequest, Evaluation,
     evaluate_model_event::Event,
 };
 use lineate_state::{
-    catalog::watches::{Gate, Watch},
+    catalog::watches::{ApprovalCheck, DefinedWatch, Gate, Watch, name_approver},
     meta::{EvaluationState, ModelState},
 };
-use lineate_types::{Hash, Name};
+use lineate_types::{AccessRole, Hash, Name};
 use lineate_watch::{
     State,
     gate::{self, EvaluationOptions, EvaluationRequest, OnWithdrawnRows, Trial},
@@ -19,22 +19,28 @@ use lineate_watch::{
 use super::message;
 use crate::{
     App, Error, Result, blocking, datasets,
+    lineage::approvals::approving_groups,
     messages::parse::upload_id,
     streams::{Events, work},
     trace,
 };
 
+/// The most approvers that a refusal names.
+const NAMED_APPROVERS: usize = 3;
+
 /// Stores the outputs of a version on a test set, and records their metrics. Streams progress, then the evaluation.
 ///
 /// # Errors
-/// The version or the test set does not exist, or the caller lacks the role in their project.
+/// The version or the test set does not exist, or the caller has neither the role `write` nor `audit` in their project.
 pub fn evaluate(app: &App, request: EvaluateModelRequest) -> Result<Events<EvaluateModelEvent>> {
     trace::about("model", &request.model);
     let upload = app.node().writes().uploads().take(upload_id(&request.outputs_upload_id)?)?;
-    let model = app.model(&request.model)?;
+    let reader = app.with_role(AccessRole::Read);
+    let model = reader.model(&request.model)?;
     let project = &model.draft.project;
+    app.require_write_or_audit(project)?;
     let test = if request.test.contains('/') { request.test } else { format!("{project}/{}", request.test) };
-    let test = datasets::find(app, &test)?;
+    let test = datasets::find(&reader, &test)?;
     if test.draft.project != *project {
         return Err(Error::Invalid(format!("the test set must be in the project of the model, `{project}`")));
     }
@@ -48,6 +54,9 @@ pub fn evaluate(app: &App, request: EvaluateModelRequest) -> Result<Events<Evalu
     work::run(
         app,
         |progress| async move {
+            let (caller, draft) = (worker.clone(), &request.model.draft);
+            let (project, name) = (draft.project.clone(), draft.name.clone());
+            options.approving_groups = blocking(move || approving_groups(&caller, &project, &name)).await?;
             Ok(evaluation(
                 &worker,
                 &gate::evaluate_with(worker.node(), worker.principal(), request, options, progress).await?,
@@ -67,8 +76,9 @@ pub(super) async fn try_all(app: &App, model: &str) -> Result<CheckReport> {
     {
         let Watch::Monitor(monitor) = &defined.watch else { continue };
         if let Some(gate) = monitor.gate.as_ref().filter(|_| monitor.model == model.draft.name) {
-            let trial = try_one(app, model.clone(), monitor.alias.clone(), gate.clone()).await?;
-            results.push(super::with_definition(message(trial.result), defined));
+            let trial = try_one(app, model.clone(), monitor.alias.clone(), gate.clone(), None).await?;
+            let result = super::with_definition(message(trial.result), defined);
+            results.push(with_approvers(app, result, defined).await?);
         }
     }
     if results.is_empty() {
@@ -81,17 +91,59 @@ pub(super) async fn try_all(app: &App, model: &str) -> Result<CheckReport> {
     Ok(CheckReport { results })
 }
 
-async fn try_one(app: &App, model: ModelState, alias: Name, gate: Gate) -> Result<Trial> {
+/// Puts the names of a gate's approvers into the definition of a result.
+pub(super) async fn with_approvers(
+    app: &App,
+    mut result: CheckResult,
+    defined: &DefinedWatch,
+) -> Result<CheckResult> {
+    let Watch::Monitor(monitor) = &defined.watch else { return Ok(result) };
+    if monitor.gate.as_ref().is_none_or(|gate| gate.approvers.is_none()) {
+        return Ok(result);
+    }
+    let node = app.node().clone();
+    blocking(move || {
+        for line in &mut result.definition {
+            name_approver(line, |agent| node.texts().shown_text(Commitment(agent)));
+        }
+        Ok(result)
+    })
+    .await
+}
+
+async fn try_one(
+    app: &App,
+    model: ModelState,
+    alias: Name,
+    gate: Gate,
+    promoter: Option<Hash>,
+) -> Result<Trial> {
     let node = app.node().clone();
     let on_withdrawn = if app.protects_records() { OnWithdrawnRows::Refuse } else { OnWithdrawnRows::Warn };
-    blocking(move || Ok(gate::try_gate_with(&node, &model, &alias, &gate, on_withdrawn)?)).await
+    blocking(move || Ok(gate::try_gate_with(&node, &model, &alias, &gate, on_withdrawn, promoter)?)).await
 }
 
 /// Whether an alias has a gate that also covers its other spellings, and the deletion of its version, in the protocols of other tools.
 #[doc(hidden)]
 pub fn is_protected(app: &App, project: &Name, model: &Name, alias: &Name) -> bool {
-    app.protects_records()
-        && app.catalog().monitor(project, model, alias).is_some_and(|monitor| monitor.gate.is_some())
+    let catalog = app.catalog();
+    let gate = catalog.monitor(project, model, alias).and_then(|monitor| monitor.gate.as_ref());
+    gate.is_some_and(|gate| app.protects_records() || gate.approvers.is_some())
+}
+
+/// Whether a gate of a model has approvers.
+#[doc(hidden)]
+pub fn has_approvers(app: &App, project: &Name, model: &Name) -> bool {
+    !app.catalog().aliases_with_approvers(project, model).is_empty()
+}
+
+/// Whether clients that ask for an alias of the model `named` rely on approvers, and the model `actual` does not have the same gate.
+#[doc(hidden)]
+pub fn evades_approvers(app: &App, project: &Name, named: &Name, actual: &Name, alias: &Name) -> bool {
+    let catalog = app.catalog();
+    let [expected, own] = [named, actual]
+        .map(|model| catalog.monitor(project, model, alias).and_then(|monitor| monitor.gate.as_ref()));
+    expected.is_some_and(|gate| gate.approvers.is_some()) && expected != own
 }
 
 /// Checks that the caller may take away the version that clients of a gated alias get.
@@ -105,30 +157,47 @@ pub fn check_removal(app: &App, project: &Name, model: &Name, alias: &Name) -> R
     app.check_operator(project, &why)
 }
 
-/// Tries the gate that a promotion must pass, if there is one. An operator can overrule it with a reason.
+/// Tries the gate that a promotion must pass, if there is one. An operator can overrule it with a reason, unless an approval is missing.
 pub(crate) async fn pass(
     app: &App,
     promotion: &PromotionRequest,
     despite: Option<&str>,
 ) -> Result<Option<TriedGate>> {
     let PromotionRequest { project, model, alias, .. } = promotion;
-    let found = {
+    let (gate, state, has_approvers) = {
         let meta = app.node().meta().read();
         let (project, version) = (meta.catalog().project(project.as_ref())?, model.version.unwrap_or(0));
         let state = meta.model_versions(&project, &model.name).iter().find(|state| state.version == version);
-        meta.gate_before(&project, &model.name, version, alias)?.cloned().zip(state.cloned())
+        let has_approvers = !meta.catalog().approvers(&project, &model.name, alias).is_empty();
+        (meta.gate_before(&project, &model.name, version, alias)?.cloned(), state.cloned(), has_approvers)
     };
-    let Some((gate, state)) = found else { return Ok(None) };
+    let Some(state) = state else { return Ok(None) };
     let project = state.draft.project.clone();
-    if despite.is_some() {
+    if despite.is_some() && gate.is_some() {
         app.for_operating()?.check_project(&project)?;
     }
+    let (mut promoter, mut advice) = (None, String::new());
+    if has_approvers {
+        let (caller, version, wanted) = (app.clone(), state.clone(), alias.clone());
+        let (agent, missing) = blocking(move || missing_approval(&caller, &version, &wanted)).await?;
+        promoter = agent;
+        if let Some(MissingApproval { why, remedy }) = missing {
+            // Otherwise the trial finds it, too, together with all other reasons.
+            if gate.is_none() || despite.is_some() {
+                let firm = if despite.is_some() { ", and `--despite` does not overrule that" } else { "" };
+                let refusal = format!("{model} does not pass the gate of `{alias}`: {why}{firm}; {remedy}");
+                return Err(Error::Gate(refusal));
+            }
+            advice = format!("; {remedy}");
+        }
+    }
+    let Some(gate) = gate else { return Ok(None) };
     let _permit = app.heavy_permit()?;
-    let trial = try_one(app, state, alias.clone(), gate.clone()).await?;
+    let trial = try_one(app, state, alias.clone(), gate.clone(), promoter).await?;
     let has_passed = trial.result.summary.state == State::Passed;
     if !has_passed && despite.is_none() {
         return Err(Error::Gate(format!(
-            "{model} does not pass the gate of `{alias}`: {}; `lineate check model:{project}/{model}` shows the report",
+            "{model} does not pass the gate of `{alias}`: {}{advice}; `lineate check model:{project}/{model}` shows the report",
             trial.refusal()
         )));
     }
@@ -137,6 +206,30 @@ pub(crate) async fn pass(
         current: trial.current,
         report: trial.report(despite.filter(|_| !has_passed)),
     }))
+}
+
+/// Why a promotion lacks its approval, and who can give one.
+struct MissingApproval {
+    why: String,
+    remedy: String,
+}
+
+/// Returns the agent of the caller, and the approval that its promotion lacks. The state machine checks the same. Blocks.
+fn missing_approval(app: &App, model: &ModelState, alias: &Name) -> Result<(Option<Hash>, Option<MissingApproval>)> {
+    let promoter = app.node().access().agent(app.principal())?;
+    let check = app.node().meta().read().check_approval(model, alias, promoter)?;
+    let ApprovalCheck::Missing(why) = check else { return Ok((promoter, None)) };
+    let (catalog, project, name) = (app.catalog(), &model.draft.project, &model.draft.name);
+    let approvers = catalog.approvers(project, name, alias);
+    let shown = |agent: &Hash| format!("`{}`", app.node().texts().shown_text(Commitment(*agent)));
+    let mut names: Vec<String> = approvers.iter().take(NAMED_APPROVERS).map(shown).collect();
+    names.extend((approvers.len() > NAMED_APPROVERS).then(|| "another approver".to_owned()));
+    let remedy = format!(
+        "ask {} to run `lineate approve model:{project}/{name}@v{} --for {alias}`",
+        names.join(" or "),
+        model.version
+    );
+    Ok((promoter, Some(MissingApproval { why, remedy })))
 }
 
 /// The evaluations of a version, oldest first.

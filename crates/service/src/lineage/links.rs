@@ -5,11 +5,11 @@ use lineate_ledger::{
     record::{self, Certainty, Role},
 };
 use lineate_node::{Approved, api};
-use lineate_proto::v1::{Approval, ApproveRequest, Link, LinkRequest};
+use lineate_proto::v1::{Approval, ApproveForRequest, ApproveRequest, Link, LinkRequest};
 use lineate_state::level::Level;
-use lineate_types::{Fingerprint, Hash, NodeRef, Requester, SessionPosition};
+use lineate_types::{AccessRole, Fingerprint, Hash, Name, NodeRef, Requester, SessionPosition};
 
-use super::{message, note};
+use super::{approvals, message, note};
 use crate::{
     App, Error, Result, blocking,
     messages::{self, parse},
@@ -76,9 +76,18 @@ pub async fn link(app: &App, request: LinkRequest) -> Result<Link> {
 /// It does not exist, or the caller lacks the role in its project.
 pub async fn approve(app: &App, request: ApproveRequest) -> Result<Approval> {
     let ApproveRequest { node, note, position } = request;
-    let (requester, node) =
-        (parse::requester(app.principal(), position)?, app.own_node(&parse::node(&node)?)?);
-    record_approval(app, requester, &node, &note).await
+    let (requester, node) = (parse::requester(app.principal(), position)?, approvable(app, &node)?);
+    answer(app, app.node().records().approve(requester, &node, &note).await?).await
+}
+
+/// Records that the caller approves a model version for an alias.
+///
+/// # Errors
+/// There is no such version, or the caller has neither the role `write` nor `audit` in its project.
+pub async fn approve_for(app: &App, request: ApproveForRequest) -> Result<Approval> {
+    let ApproveForRequest { node, alias, note, position } = request;
+    let (requester, node) = (parse::requester(app.principal(), position)?, approvable(app, &node)?);
+    record_for_alias(app, requester, &node, &alias, &note).await
 }
 
 /// A random idempotency key for [`approve_once`].
@@ -87,32 +96,82 @@ pub fn new_approval_key() -> String {
     uuid::Uuid::new_v4().to_string()
 }
 
-/// Like [`approve`], for a form, which has no session. A repetition with the same key, node and note returns the first approval.
+/// Like [`approve`], for a form, which has no session. With an `alias`, like [`approve_for`]. A repetition with the same key and
+/// fields returns the first approval.
 ///
 /// # Errors
 /// Those of [`approve`].
 #[doc(hidden)]
-pub async fn approve_once(app: &App, node: &str, note: &str, key: &str) -> Result<Approval> {
-    let wanted = app.own_node(&parse::node(node)?)?;
+pub async fn approve_once(app: &App, node: &str, alias: &str, note: &str, key: &str) -> Result<Approval> {
+    let wanted = approvable(app, node)?;
     let mut requester = Requester::from(app.principal());
     let has_keyed_sessions = app.node().meta().read().level() >= Level::KEYED_SESSIONS;
     if has_keyed_sessions && !key.is_empty() {
         // The key is not stored, so the fingerprint says nothing about the note.
-        let secret = Hash::of(format!("approval {node}\n{key}").as_bytes());
+        let secret = Hash::of(format!("approval {node} {alias}\n{key}").as_bytes());
         let fingerprint = Fingerprint::of(secret.as_bytes(), note.as_bytes());
         let (session, epoch) = app.node().writes().keyed_session(app.principal(), fingerprint).await?;
         requester.position = Some(SessionPosition { session, epoch, sequence: 1, fingerprint });
     }
-    record_approval(app, requester, &wanted, note).await
+    match alias {
+        "" => answer(app, app.node().records().approve(requester, &wanted, note).await?).await,
+        _ => record_for_alias(app, requester, &wanted, alias, note).await,
+    }
 }
 
-async fn record_approval(app: &App, requester: Requester, node: &NodeRef, note: &str) -> Result<Approval> {
-    let Approved { node, record } = app.node().records().approve(requester, node, note).await?;
+/// The node that a text means, if the caller may write or audit in its project.
+fn approvable(app: &App, text: &str) -> Result<NodeRef> {
+    let wanted = parse::node(text)?;
+    // Several projects can have a file. Those in which the caller writes come first.
+    let refusal = match app.with_role(AccessRole::Write).own_node(&wanted) {
+        Ok(own) => return Ok(own),
+        Err(refusal) => refusal,
+    };
+    let Ok(readable) = app.with_role(AccessRole::Read).own_node(&wanted) else { return Err(refusal) };
+    let project = app.node().meta().read().resolve(&readable)?.project;
+    let Some(project) = project else { return Err(refusal) };
+    app.require_write_or_audit(&project)?;
+    // The default project can change until the name is resolved again.
+    Ok(match readable {
+        NodeRef::Named { kind, name, .. } => NodeRef::Named { kind, project: Some(project), name },
+        NodeRef::Alias { model, alias, .. } => NodeRef::Alias { project: Some(project), model, alias },
+        other => other,
+    })
+}
+
+async fn record_for_alias(
+    app: &App,
+    requester: Requester,
+    wanted: &NodeRef,
+    alias: &str,
+    note: &str,
+) -> Result<Approval> {
+    let alias = Name::new(alias).map_err(|cause| Error::Invalid(format!("alias {cause}")))?;
+    // The newest version, or that of an alias, can become one that the approver has not seen.
+    let can_move = match wanted {
+        NodeRef::Named { name, .. } => name.version.is_none(),
+        other => matches!(other, NodeRef::Alias { .. }),
+    };
+    let node = app.node().meta().read().resolve(wanted)?;
+    let is_version = node.kind == Some(record::Kind::Model) && !can_move;
+    let Some((project, model)) = node.project.zip(node.name).filter(|_| is_version) else {
+        let why = "only a model version can be approved for an alias; name it with its number, such as model:risk@v2";
+        return Err(Error::Invalid(why.to_owned()));
+    };
+    let reader = app.clone();
+    let groups = blocking(move || approvals::approving_groups(&reader, &project, &model)).await?;
+    answer(app, app.node().records().approve_for(requester, node.id, alias, note, groups).await?).await
+}
+
+async fn answer(app: &App, Approved { node, record }: Approved) -> Result<Approval> {
     let app = app.clone();
     let approved = move || {
         let note = super::note(&app, node);
+        let (recorded, warning) = approvals::with_warning(&app, &record)?;
         let meta = app.node().meta().read();
         Ok(Approval {
+            recorded: Some(recorded),
+            warning: warning.unwrap_or_default(),
             node: meta.ledger().graph().node(node).map(|node| message(&node, note)),
             record: record.to_string(),
             checkpoint: Some(messages::newest_checkpoint(meta.ledger())),

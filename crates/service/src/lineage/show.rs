@@ -54,6 +54,7 @@ pub fn node(app: &App, name: &str) -> Result<NodeDetail> {
     let (run, run_state) = run_of(&app.node().meta().read(), found.node.id, found.record.as_ref())?.unzip();
     let marks = lineage::withdrawn::WithdrawalMarks::at(app, u64::MAX);
     Ok(NodeDetail {
+        approvals: lineage::approvals::as_of(app, &found.node.id, None)?,
         withdrawal: marks.of(&found.node.id).unwrap_or_default(),
         run: run.as_ref().map(message),
         run_state: run_state.map(|state| state.to_string()).unwrap_or_default(),

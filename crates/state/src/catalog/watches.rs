@@ -21,6 +21,8 @@ pub const BROKEN_RULES: &str = "broken_rules";
 pub(super) const FROM_RULES: &str = "lineate:rules";
 /// The view with the results of a project's checks.
 pub const RESULTS: &str = "check_results";
+/// What comes before an approver in the [lines](Watch::lines) of a monitor.
+const APPROVER: &str = "gate approver: ";
 
 /// Something that watches.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -131,6 +133,21 @@ pub struct Gate {
     /// The part of the test set's split that counts. `None` for all rows. Since level 11.
     #[n(7)]
     pub split: Option<String>,
+    /// The agents of the callers and groups of which one must approve a version, at least one. Since level 12.
+    #[n(8)]
+    pub approvers: Option<Vec<Hash>>,
+}
+
+/// Whether a version has the approval that it needs to get an alias. Internal.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ApprovalCheck {
+    /// The gate has no approvers, or the alias goes back to a version that had it under them.
+    NotNeeded,
+    /// The record of the newest approval that counts.
+    Given(Hash),
+    /// Why none counts.
+    Missing(String),
 }
 
 /// A watch that is added, replaced or removed. Since level 6.
@@ -189,7 +206,13 @@ impl Watch {
             || gate.as_ref().is_some_and(|gate| gate.group.is_some() || gate.split.is_some())
     }
 
-    /// What it says, a line for each setting.
+    /// The alias and the approvers of a monitor whose gate has some.
+    pub(crate) fn approvers(&self) -> Option<(&Name, &[Hash])> {
+        let Self::Monitor(Monitor { alias, gate: Some(gate), .. }) = self else { return None };
+        Some((alias, gate.approvers.as_deref()?))
+    }
+
+    /// What it says, a line for each setting. An approver is its agent here, since these lines are recorded.
     pub fn lines(&self) -> Vec<String> {
         let list = |key: &str, items: Vec<String>| {
             (!items.is_empty()).then(|| format!("{key}: {}", items.join(", ")))
@@ -221,7 +244,7 @@ impl Watch {
                     list("limits", monitor.limits.iter().map(limit).collect()),
                     list("ignore", monitor.ignore.clone()),
                 ];
-                if let Some(Gate { test, test_version, label, expect, slices, uses, group, split }) =
+                if let Some(Gate { test, test_version, label, expect, slices, uses, group, split, approvers }) =
                     &monitor.gate
                 {
                     lines.extend([
@@ -232,6 +255,7 @@ impl Watch {
                         list("gate slices", slices.clone()),
                         uses.map(|uses| format!("gate uses: {uses}")),
                     ]);
+                    lines.extend(approvers.iter().flatten().map(|agent| Some(format!("{APPROVER}{agent}"))));
                 }
                 lines.into_iter().flatten().collect()
             }
@@ -246,6 +270,16 @@ impl WatchChange {
             Some(watch) => format!("{}: {}", self.name, watch.lines().join("; ")),
             None => format!("{} is not watched any more", self.name),
         }
+    }
+}
+
+/// If one of the [lines](Watch::lines) of a monitor has an approver, replaces its agent by its name. Internal.
+#[doc(hidden)]
+pub fn name_approver(line: &mut String, name_of: impl FnOnce(Hash) -> String) {
+    let Some((before, agent)) = line.split_once(APPROVER) else { return };
+    // A plan marks the lines that differ.
+    if let ("" | "+ " | "- ", Ok(agent)) = (before, agent.parse::<Hash>()) {
+        *line = format!("{before}{APPROVER}{}", name_of(agent));
     }
 }
 
@@ -289,6 +323,21 @@ impl Catalog {
             Watch::Monitor(monitor) => Some(monitor),
             _ => None,
         }
+    }
+
+    /// The agents of the approvers of an alias of a model; none if it has no gate, or that has none. Internal.
+    #[doc(hidden)]
+    pub fn approvers(&self, project: &Name, model: &Name, alias: &Name) -> &[Hash] {
+        let gate = self.monitor(project, model, alias).and_then(|monitor| monitor.gate.as_ref());
+        gate.and_then(|gate| gate.approvers.as_deref()).unwrap_or_default()
+    }
+
+    /// The aliases of a model whose gates have approvers. Internal.
+    #[doc(hidden)]
+    pub fn aliases_with_approvers(&self, project: &Name, model: &Name) -> Vec<&Name> {
+        let here = self.watches().filter(|defined| defined.project == *project).map(|defined| &defined.watch);
+        let own = here.filter(|watch| matches!(watch, Watch::Monitor(monitor) if monitor.model == *model));
+        own.filter_map(Watch::approvers).map(|(alias, _)| alias).collect()
     }
 
     /// The versions of the view that holds the rows of another one, oldest first.

@@ -1,12 +1,14 @@
-//! Evaluations that a server has computed, and promotions that have passed a gate. Since level 6.
+//! Evaluations that a server has computed, approvals for an alias, and promotions that have passed a gate.
 
-use lineate_types::Hash;
+use std::collections::BTreeSet;
+
+use lineate_types::{Hash, Name};
 use minicbor::{Decode, Encode};
 
 use super::Promote;
 use crate::catalog::watches::Gate;
 
-/// The metrics of a model version on a test set.
+/// The metrics of a model version on a test set. Since level 6.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Evaluate {
     /// The record of the model version.
@@ -30,9 +32,30 @@ pub struct Evaluate {
     /// The column whose values make the groups of the metrics of rankings, if there are any. Since level 11.
     #[n(6)]
     pub group: Option<String>,
+    /// The agents of the sender's groups that are approvers of a gate of the model. `None` if there is none. Since level 12.
+    #[n(7)]
+    pub groups: Option<BTreeSet<Hash>>,
 }
 
-/// A promotion with the report of its gate. It is refused if the gate or the version with the alias has changed since.
+/// An approval of a model version for an alias. Since level 12.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct ApproveFor {
+    /// The record of the version.
+    #[n(0)]
+    pub model: Hash,
+    /// The alias.
+    #[n(1)]
+    pub alias: Name,
+    /// The commitment to the note.
+    #[n(2)]
+    pub note: Hash,
+    /// The agents of the sender's groups that are approvers of a gate of the model.
+    #[n(3)]
+    pub groups: BTreeSet<Hash>,
+}
+
+/// A promotion with the report of its gate. It is refused if the gate or the version with the alias has changed since, or if it
+/// lacks an approval. Since level 6.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct PromoteThroughGate {
     /// The promotion.

@@ -110,6 +110,7 @@ impl Meta {
             replaces: None,
             principal: erasable(agent),
             foreign: None,
+            review: None,
         });
         self.ledger.append(&assertion, at.commit_time, batch).map(drop)
     }

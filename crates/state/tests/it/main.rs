@@ -1,6 +1,7 @@
 //! Integration tests of the state machine.
 
 mod access;
+mod approvals;
 mod contracts;
 mod derived;
 mod events;

@@ -199,6 +199,7 @@ impl Meta {
             replaces: draft.replaces,
             principal: commit.principal,
             foreign: None,
+            review: None,
         };
         self.ledger.append(Record::Assertion(record), commit.time);
         Some(())

@@ -25,7 +25,7 @@ use lineate_state::{
     meta::{DatasetState, EvaluationState, ModelState},
 };
 use lineate_training::DatasetRequest;
-use lineate_types::{Name, NodeRef, Principal, VersionedName, limits};
+use lineate_types::{Hash, Name, NodeRef, Principal, VersionedName, limits};
 
 use super::{
     groups::check_uncut,
@@ -62,6 +62,9 @@ pub struct EvaluationOptions {
     pub group: Option<String>,
     /// The values of `k`. Empty means 10.
     pub k: Vec<u32>,
+    /// The agents of the caller's groups that are approvers of a gate of the model.
+    #[doc(hidden)]
+    pub approving_groups: BTreeSet<Hash>,
 }
 
 impl EvaluationOptions {
@@ -116,7 +119,7 @@ pub async fn evaluate_with(
         Ok((rows, outputs))
     })
     .await?;
-    let EvaluationOptions { split, group, .. } = options;
+    let EvaluationOptions { split, group, approving_groups, .. } = options;
     let draft = &test.draft;
     let stem: String = model.draft.name.as_str().chars().take(50).collect();
     let name = Name::new(format!("{}_evaluation", stem.trim_end_matches('_')))
@@ -152,7 +155,9 @@ pub async fn evaluate_with(
         metrics(&scored, &rankings)
     })
     .await?;
-    let evaluate = Evaluate { model: model.record, test: test.record, outputs, label, metrics, split, group };
+    let groups = Some(approving_groups).filter(|groups| !groups.is_empty());
+    let evaluate =
+        Evaluate { model: model.record, test: test.record, outputs, label, metrics, split, group, groups };
     node.records().of_watch(&principal.into(), &[], |_| Command::Evaluate(evaluate)).await?;
     let recorded = node.meta().read().evaluations().iter().rfind(|one| one.draft.outputs == outputs).cloned();
     Ok(recorded.ok_or_else(|| {

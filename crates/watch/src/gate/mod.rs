@@ -13,7 +13,7 @@ use lineate_node::{
     impact::{WithdrawnInput, upstream, withdrawals_behind},
 };
 use lineate_state::{
-    catalog::watches::{Expectation, Gate, Metric},
+    catalog::watches::{ApprovalCheck, Expectation, Gate, Metric},
     meta::{DatasetState, EvaluationState, ModelState},
 };
 use lineate_statistics::metrics::tolerance;
@@ -34,6 +34,7 @@ const FINDINGS: usize = 200;
 const REFUSAL_BYTES: usize = 1_800;
 /// The most warnings in a summary.
 const WARNINGS: usize = 5;
+const APPROVAL: &str = "(approval)";
 const USES: &str = "(uses)";
 const WITHDRAWN: &str = "(withdrawn rows)";
 
@@ -85,10 +86,10 @@ struct Recorded {
 /// # Errors
 /// A record is damaged. Any other error makes the result unknown.
 pub fn try_gate(node: &Node, model: &ModelState, alias: &Name, gate: &Gate) -> Result<Trial> {
-    try_gate_with(node, model, alias, gate, OnWithdrawnRows::Refuse)
+    try_gate_with(node, model, alias, gate, OnWithdrawnRows::Refuse, None)
 }
 
-/// Like [`try_gate`], with a choice about withdrawn rows.
+/// Like [`try_gate`], with a choice about withdrawn rows. `promoter` is the agent that is about to promote the version.
 ///
 /// # Errors
 /// Those of [`try_gate`].
@@ -99,11 +100,20 @@ pub fn try_gate_with(
     alias: &Name,
     gate: &Gate,
     on_withdrawn: OnWithdrawnRows,
+    promoter: Option<Hash>,
 ) -> Result<Trial> {
     let (project, name) = (&model.draft.project, &model.draft.name);
     let holders = node.meta().read().holders(project, name, alias).map_err(lineate_node::Error::from)?;
     let current = holders.first().copied();
     let mut judgement = Judgement::default();
+    let approval =
+        node.meta().read().check_approval(model, alias, promoter).map_err(lineate_node::Error::from)?;
+    let lacks_approval = matches!(approval, ApprovalCheck::Missing(_));
+    judgement.findings.extend(match approval {
+        ApprovalCheck::NotNeeded => None,
+        ApprovalCheck::Given(record) => Some(Finding::new(APPROVAL, State::Passed, format!("record {record}"))),
+        ApprovalCheck::Missing(why) => Some(Finding::new(APPROVAL, State::Failed, why)),
+    });
     judge_lineage(node, model, on_withdrawn, &mut judgement);
     let rival = current.filter(|current| *current != model.record);
     if let Err(error) = judge_outputs(node, model, rival, gate, &mut judgement) {
@@ -112,7 +122,10 @@ pub fn try_gate_with(
     let (mut summary, reasons) = (judgement.summary(), judgement.reasons());
     let mut findings = judgement.findings;
     if let Some(detail) = summary.detail.as_mut().filter(|_| holders.contains(&model.record)) {
-        *detail += "; it has had the alias, so it may always get it again";
+        *detail += match lacks_approval {
+            true => "; it had the alias before the gate had approvers, so it only needs the approval",
+            false => "; it has had the alias, so it may always get it again",
+        };
     }
     findings.sort_by_key(|finding| (!finding.column.starts_with('('), std::cmp::Reverse(finding.state)));
     if let Some(detail) = summary.detail.as_mut().filter(|_| findings.len() > FINDINGS) {
@@ -195,19 +208,18 @@ fn judge_outputs(
     let withdrawn = withdrawals_behind(node.meta(), test.record);
     warnings.extend(withdrawn.iter().map(|input| format!("the test set was {}", made_from(input))));
     let evaluations = node.meta().read().evaluations().to_vec();
+    // A trainer can send the labels for the candidate, or noise for its rival.
+    let candidate = model.record;
+    let by = if gate.approvers.is_some() { " by an approver who is no author of the candidate" } else { "" };
     let scored = |model: &ModelState| {
         let is_it = |one: &&EvaluationState| one.draft.model == model.record && is_of_gate(one, &test, gate);
-        let outputs = evaluations
-            .iter()
-            .rev()
-            .filter(is_it)
-            .find_map(|one| models::dataset(&node.meta().read(), &one.draft.outputs).cloned());
+        let outputs = newest_outputs(node, evaluations.iter().filter(is_it), &candidate, gate)?;
         let outputs = outputs.ok_or_else(|| {
             let (title, label) = (models::title(model), &gate.label);
             let label = Name::new(label).map_or_else(|_| format!("'{}'", label.replace('\'', r"'\''")), |name| name.to_string());
             let split = gate.split.as_ref().map(|part| format!(" --split {part}")).unwrap_or_default();
             crate::invalid(format!(
-                "{title} was not evaluated on {tested}; run `lineate model evaluate {title} --test {wanted}{split} --label {label} --outputs FILE`"
+                "{title} was not evaluated on {tested}{by}; run `lineate model evaluate {title} --test {wanted}{split} --label {label} --outputs FILE`"
             ))
         })?;
         Scored::read(node, &outputs, gate)
@@ -276,6 +288,28 @@ fn judge_outputs(
         }
     }
     Ok(())
+}
+
+/// The outputs of the newest of some evaluations that counts when a gate judges a candidate, and whose outputs were not removed.
+fn newest_outputs<'e>(
+    node: &Node,
+    evaluations: impl DoubleEndedIterator<Item = &'e EvaluationState>,
+    candidate: &Hash,
+    gate: &Gate,
+) -> Result<Option<DatasetState>> {
+    let meta = node.meta().read();
+    for one in evaluations.rev() {
+        let counts = match &gate.approvers {
+            Some(approvers) => {
+                meta.is_independent_evaluation(one, candidate, approvers).map_err(lineate_node::Error::from)?
+            }
+            None => true,
+        };
+        if let Some(outputs) = models::dataset(&meta, &one.draft.outputs).filter(|_| counts) {
+            return Ok(Some(outputs.clone()));
+        }
+    }
+    Ok(None)
 }
 
 fn finding(expectation: &Expectation, slice: &str, own: &Scored, current: Option<&Scored>) -> Finding {
@@ -389,7 +423,7 @@ impl Judgement {
         let reason = |finding: &Finding| {
             let detail = finding.detail.as_deref().unwrap_or_default();
             match finding.column.as_str() {
-                ALL_ROWS | USES | WITHDRAWN => detail.to_owned(),
+                ALL_ROWS | APPROVAL | USES | WITHDRAWN => detail.to_owned(),
                 slice => format!("in {slice}, {detail}"),
             }
         };

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::{
     failure::Result,
-    html::{Block, Cell, Form, Notice, Section, Table},
+    html::{Block, Cell, Form, Notice, Section, Table, Tone},
 };
 
 /// A node with its related records.
@@ -19,6 +19,8 @@ pub(super) struct Detail {
     pub(super) shown: NodeDetail,
     pub(super) related: Vec<(v1::Node, Record)>,
     id: String,
+    /// Whether the caller has the role `audit` in its project.
+    audits: bool,
 }
 
 impl Detail {
@@ -30,7 +32,8 @@ impl Detail {
             .related
             .iter()
             .filter_map(|one| Some((one.node.clone()?, Record::decode(&one.record).ok()?)));
-        Ok(Self { related: related.collect(), shown, id })
+        let audits = node.project.as_ref().is_some_and(|project| app.audits(project));
+        Ok(Self { related: related.collect(), shown, id, audits })
     }
 
     pub(super) fn removed(&self) -> Option<TimestampUs> {
@@ -65,15 +68,16 @@ impl Detail {
         (!mark.is_empty()).then(|| Notice::bad(format!("This was {mark}.")))
     }
 
-    /// The approvals, and a form for one more if the caller may.
+    /// The approvals, and a form for one more if the caller may write or audit.
     pub(super) fn approvals(&self, may_write: bool) -> Section {
         let rows = self.related.iter().filter_map(|(node, record)| match record {
             Record::Assertion(Assertion { predicate, principal, value, about, .. })
                 if predicate.as_str() == Assertion::APPROVAL && about.to_string() == self.id =>
             {
                 let note = value.map(|note| self.words(note)).unwrap_or_default();
+                let approval = self.shown.approvals.iter().find(|approval| approval.record == node.id);
                 Some(vec![
-                    Cell::from(self.words(*principal)).below(&note),
+                    Cell::from(self.words(*principal)).and(approval.map(remarks)).below(&note),
                     Cell::time(TimestampUs(node.commit_time_us)),
                 ])
             }
@@ -83,9 +87,13 @@ impl Detail {
             .hidden("name", &self.id)
             .hidden("key", &new_approval_key())
             .line("note", "Note", "", "what you checked");
+        let form = match self.shown.node.as_ref().is_some_and(|node| node.kind == "model") {
+            true => form.line("for", "For", "", "an alias whose gate asks for it"),
+            false => form,
+        };
         let table =
             Table::new(&["By", "When"]).or("none yet; an approval stays in the ledger for good").at_most(50);
-        Section::new("Approvals", table.rows(rows)).and_all(may_write.then(|| form.into()))
+        Section::new("Approvals", table.rows(rows)).and_all((may_write || self.audits).then(|| form.into()))
     }
 
     /// The form that verifies the node.
@@ -95,7 +103,18 @@ impl Detail {
     }
 }
 
-/// Whether the caller may approve and promote a node.
+/// Whether an author gave an approval, which alias it is for, and the approvers of its gate that it matched.
+fn remarks(approval: &v1::RecordedApproval) -> Cell {
+    let purpose = match (approval.alias.as_str(), approval.approvers.join(", ")) {
+        ("", _) => None,
+        (alias, names) if names.is_empty() => Some(format!("for {alias}")),
+        (alias, names) => Some(format!("for {alias}, as approver {names}")),
+    };
+    Cell::from(approval.self_approved.then(|| Cell::badge("self-approved", Tone::Warning)))
+        .and(purpose.as_deref().map(Cell::quiet))
+}
+
+/// Whether the caller may write in the project of a node, and so approve and promote it.
 pub(super) fn may_write(app: &App, node: &graph::Node) -> bool {
     app.for_writing().is_ok_and(|writer| node.project.as_ref().is_some_and(|project| writer.may_use(project)))
 }

@@ -41,7 +41,7 @@ pub(super) fn facts(fields: &Map<String, Value>) -> Vec<(String, String)> {
                     self::facts(inner).into_iter().map(|(name, value)| (format!("{label} {name}"), value)),
                 );
             }
-            Value::Array(nodes) if nodes.iter().all(is_node) => facts.push((label, named(nodes))),
+            Value::Array(nodes) if nodes.iter().all(is_title_or_text) => facts.push((label, named(nodes))),
             // The name and the version are in the title.
             _ if matches!(name.as_str(), "project" | "name" | "version") => {}
             Value::Number(_) | Value::String(_) | Value::Bool(_) => {
@@ -62,7 +62,7 @@ pub(super) fn facts(fields: &Map<String, Value>) -> Vec<(String, String)> {
 pub(super) fn tables(page: &mut Page, fields: &Map<String, Value>) {
     for (name, value) in fields {
         let Value::Array(rows) = value else { continue };
-        let Some(Value::Object(first)) = rows.first().filter(|row| !is_node(row)) else { continue };
+        let Some(Value::Object(first)) = rows.first().filter(|row| !is_title_or_text(row)) else { continue };
         page.gap();
         let side = |value: &Value| if value.is_number() { Side::Right } else { Side::Left };
         let mut table = Table::new(first.iter().map(|(key, value)| (title(name, key), side(value))));
@@ -147,6 +147,10 @@ fn first(all: &[Value], part: impl Fn(&Value) -> String) -> String {
         parts.push(format!("and {} more", number::count(hidden as u64)));
     }
     parts.join(", ")
+}
+
+fn is_title_or_text(value: &Value) -> bool {
+    is_node(value) || is_text(value)
 }
 
 fn is_text(value: &Value) -> bool {

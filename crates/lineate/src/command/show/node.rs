@@ -14,7 +14,7 @@ use lineate_types::Hash;
 use serde_json::{Map, Value, json};
 
 use super::{
-    super::{check, diff},
+    super::{approve, check, diff},
     fields, format_2, run,
 };
 use crate::{
@@ -131,7 +131,9 @@ impl Report for Shown {
         own.iter().for_each(|all| fields::tables(page, all));
         for (other, all) in &related {
             page.gap();
-            page.title(&fields::label(&other.title, &other.id), "");
+            let approval = detail.approvals.iter().find(|approval| approval.record == other.id);
+            let remark = approval.filter(|approval| approval.self_approved).map(approve::verb);
+            page.title(&fields::label(&other.title, &other.id), remark.unwrap_or_default());
             if let Some(gate) = self.gates.iter().find(|gate| gate.record == other.id) {
                 check::show_result(page, gate, true);
                 continue;
@@ -182,6 +184,9 @@ impl Report for Shown {
         }
         if !self.gates.is_empty() {
             document["gates"] = self.gates.iter().map(check::result_document).collect();
+        }
+        if !detail.approvals.is_empty() {
+            document["approvals"] = detail.approvals.iter().map(approve::document).collect();
         }
         document["aliases"] = json!(detail.aliases);
         document["promotions"] = moves.collect();

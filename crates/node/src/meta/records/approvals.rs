@@ -1,8 +1,13 @@
 //! Approvals of nodes of the lineage graph.
 
+use std::collections::BTreeSet;
+
 use lineate_replica::Replica;
-use lineate_state::command::{Command, Reply};
-use lineate_types::{Hash, NodeRef, Requester};
+use lineate_state::{
+    command::{ApproveFor, Command, Reply},
+    level::Level,
+};
+use lineate_types::{Hash, Name, NodeRef, Requester};
 
 use crate::{Error, Result};
 
@@ -15,16 +20,21 @@ pub struct Approved {
     pub record: Hash,
 }
 
-/// Records that a principal approves a node, with a note.
+/// Records that a principal approves a node, with a note. `for_alias` is the alias that a model version is approved for, with the agents of
+/// the principal's groups.
 ///
 /// # Errors
-/// Returns an error if the node does not exist or is an agent.
+/// Returns an error if the node does not exist or is an agent, or if there is an alias and the node is no model version.
 pub(crate) async fn approve(
     replica: &Replica,
     requester: &Requester,
     wanted: &NodeRef,
     note: &str,
+    for_alias: Option<(Name, BTreeSet<Hash>)>,
 ) -> Result<Approved> {
+    if for_alias.is_some() {
+        replica.require_level(Level::GOVERNANCE).await?;
+    }
     let node = replica.meta().resolve(wanted)?.id;
     let answered =
         match replica.answer_if_repeated(requester, |reply| matches!(reply, Reply::Recorded { .. })).await? {
@@ -34,7 +44,10 @@ pub(crate) async fn approve(
                 let [note] = *texts.commitments() else {
                     return Err(Error::Internal("a text has no commitment".into()));
                 };
-                let approve = Command::Approve { about: node, note };
+                let approve = match for_alias {
+                    Some((alias, groups)) => Command::ApproveFor(ApproveFor { model: node, alias, note, groups }),
+                    None => Command::Approve { about: node, note },
+                };
                 replica.commands.propose_with_texts(texts, requester.position, approve).await?
             }
         };

@@ -1,8 +1,8 @@
 //! Checks and monitors, as they are written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use lineate_types::Name;
+use lineate_types::{Hash, Name};
 use serde::Deserialize;
 
 use super::{Definitions, Entity, Feature, TypedName, View};
@@ -54,6 +54,10 @@ pub struct Monitor {
     pub ignore: Vec<String>,
     /// What a version must achieve to get the alias.
     pub gate: Option<Gate>,
+    /// Why the caller may not change or remove the gate that the alias has. The plan checks this, because the gate can change until then.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub gate_refusal: Option<String>,
 }
 
 /// A promotion gate: the test that a version of a model must pass to get an alias.
@@ -78,6 +82,27 @@ pub struct Gate {
     pub slices: Vec<String>,
     /// How many versions may be evaluated on the same labels. Default: any number.
     pub uses: Option<u32>,
+    /// Callers, users or groups of which one must evaluate and approve a version, such as `[validator, "group:corp:model-risk"]`.
+    /// Default: no approval is needed.
+    pub approvers: Option<Vec<String>>,
+    /// The agents of those approvers that have one, by name.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub agents: BTreeMap<String, Hash>,
+}
+
+impl Gate {
+    /// The distinct names of its approvers. Internal.
+    #[doc(hidden)]
+    pub fn approver_names(&self) -> BTreeSet<&str> {
+        self.approvers.iter().flatten().map(String::as_str).collect()
+    }
+
+    /// The agent of an approver. If it has none yet, a stand-in, which must be replaced before a plan is applied. Internal.
+    #[doc(hidden)]
+    pub fn agent_of(&self, name: &str) -> Hash {
+        self.agents.get(name).copied().unwrap_or_else(|| Hash::of(name.as_bytes()))
+    }
 }
 
 /// The limit of a column's drift, in millionths.

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use lineate_types::{DataType, DurationUs, Name, Revision, VersionedName, ViewDefinition, limits};
+use lineate_types::{DataType, DurationUs, ErrorKind, Hash, Name, Revision, VersionedName, ViewDefinition, limits};
 
 use super::{ChangeKind, Planner, check_limit, check_unique, view::duration};
 use crate::{
-    Error,
+    Error, Refusal,
     catalog::{
         authored::{self, Definitions},
         watches::{
@@ -20,6 +20,9 @@ use crate::{
 const RULES: usize = 64;
 const EXPECTATIONS: usize = 16;
 const SLICES: usize = 8;
+/// The most approvers of a gate, and the most bytes of the name of a user or group among them.
+const APPROVERS: usize = 32;
+const APPROVER_BYTES: usize = 512;
 const SECOND: DurationUs = DurationUs(1_000_000);
 const HOUR: DurationUs = DurationUs(3_600 * SECOND.0);
 const DAY: DurationUs = DurationUs(24 * HOUR.0);
@@ -47,6 +50,13 @@ impl Planner<'_> {
             if !seen.insert(name.clone()) {
                 return Err(within(Error::Invalid("it occurs twice; an alias has one monitor".into())));
             }
+            let present = self.before.monitor(&self.project, &monitor.model, &monitor.alias);
+            if let Some(message) = &authored.gate_refusal
+                && present.is_some_and(|present| present.gate.is_some() && present.gate != monitor.gate)
+            {
+                let (kind, message) = (ErrorKind::PermissionDenied.as_str().to_owned(), message.clone());
+                return Err(Refusal::Other { kind, message }.into());
+            }
             self.add_watch("monitor", name, Watch::Monitor(monitor));
         }
         let has_results = !checks.is_empty()
@@ -64,10 +74,13 @@ impl Planner<'_> {
 
     fn add_watch(&mut self, what: &'static str, shown: String, watch: Watch) {
         let has_gate = |watch: &Watch| matches!(watch, Watch::Monitor(Monitor { gate: Some(_), .. }));
-        let had_gate =
-            self.before.watch(&self.project, &watch.name()).is_some_and(|present| has_gate(&present.watch));
-        let opens = (had_gate && !has_gate(&watch))
-            .then(|| "its gate is removed, so any version can get the alias".to_owned());
+        let present = self.before.watch(&self.project, &watch.name()).map(|present| &present.watch);
+        let opens = if present.is_some_and(has_gate) && !has_gate(&watch) {
+            Some("its gate is removed, so any version can get the alias".to_owned())
+        } else {
+            (present.and_then(Watch::approvers).is_some() && watch.approvers().is_none())
+                .then(|| "its gate loses its approvers, so a promotion needs no approval".to_owned())
+        };
         let (kind, details) = self.set_watch(watch.name(), Some(watch));
         self.push_change(kind, what, shown, details, opens.into_iter().collect());
     }
@@ -298,7 +311,7 @@ fn monitor(authored: &authored::Monitor) -> Result<Monitor, Error> {
 }
 
 fn gate(authored: &authored::Gate) -> Result<Gate, Error> {
-    let authored::Gate { test, split, label, group, expect, slices, uses } = authored.clone();
+    let authored::Gate { test, split, label, group, expect, slices, uses, .. } = authored.clone();
     // Without a version, everyone who can make a training set could change the gate.
     let Ok(VersionedName { name: test, version: Some(test_version) }) = test.parse() else {
         return Err(Error::Invalid(
@@ -312,6 +325,7 @@ fn gate(authored: &authored::Gate) -> Result<Gate, Error> {
     }
     check_expectations(&expect)?;
     check_limit("slices", slices.len(), SLICES)?;
+    let approvers = authored.approvers.is_some().then(|| approvers(authored)).transpose()?;
     let part = split.map(|part| part.to_ascii_lowercase());
     if part.as_deref().is_some_and(|part| !["test", "validation"].contains(&part)) {
         return Err(Error::Invalid("`split` is `test` or `validation`; leave it out to use all rows".into()));
@@ -324,7 +338,39 @@ fn gate(authored: &authored::Gate) -> Result<Gate, Error> {
             "`group` is only for `ndcg@k` and `recall@k`; expect one of them, or name the column in `slices`"
                 .into(),
         )),
-        _ => Ok(Gate { test, test_version, label, expect, slices, uses, group, split: part }),
+        _ => Ok(Gate { test, test_version, label, expect, slices, uses, group, split: part, approvers }),
+    }
+}
+
+/// The agents of the approvers of a gate, in the order of their names.
+fn approvers(gate: &authored::Gate) -> Result<Vec<Hash>, Error> {
+    let names = gate.approver_names();
+    if names.is_empty() {
+        return Err(Error::Invalid("`approvers` is empty; name one, or leave it out to need no approval".into()));
+    }
+    check_limit("approvers", names.len(), APPROVERS)?;
+    match names.iter().find(|name| !is_approver(name)) {
+        Some(name) => Err(Error::Invalid(format!(
+            "`{name}` cannot be an approver; name a caller as in `lineate access grant`, `user:PROVIDER:SUB` or `group:PROVIDER:GROUP`"
+        ))),
+        None => Ok(names.into_iter().map(|name| gate.agent_of(name)).collect()),
+    }
+}
+
+/// Whether a caller has to prove that it has a name. Any caller can be `anonymous`, or `local:USER` of an embedded store.
+fn is_approver(name: &str) -> bool {
+    match name.split_once(':') {
+        Some(("user" | "group", rest)) => {
+            rest.split_once(':').is_some_and(|(provider, own)| !provider.is_empty() && !own.is_empty())
+                && name.len() <= APPROVER_BYTES
+                && !name.contains(char::is_control)
+        }
+        Some(_) => false,
+        None => {
+            (1..=limits::CALLER_NAME_BYTES).contains(&name.len())
+                && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-@".contains(letter))
+                && !["system", "anonymous"].contains(&name)
+        }
     }
 }
 

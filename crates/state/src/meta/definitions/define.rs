@@ -202,6 +202,7 @@ impl Meta {
             replaces: None,
             principal: erasable(agent),
             foreign: None,
+            review: None,
         });
         Ok(Reply::Recorded { record: self.ledger.append(&record, at.commit_time, batch)? })
     }
@@ -229,6 +230,7 @@ impl Meta {
             replaces: draft.replaces,
             principal: erasable(agent),
             foreign: None,
+            review: None,
         });
         self.ledger.append(&record, at.commit_time, batch)?;
         Ok(())

@@ -1,6 +1,9 @@
 //! Stores rules, checks and monitors, and records each change.
 
-use lineate_ledger::{Record, record::Assertion};
+use lineate_ledger::{
+    Record,
+    record::{Assertion, Review},
+};
 use lineate_storage::kv::{KvBatch, OrderedKv};
 use lineate_types::{Hash, Name};
 
@@ -24,6 +27,15 @@ impl Meta {
             if watch.as_ref().is_some_and(Watch::needs_level_11) {
                 self.check_level(Level::RANKING_FEATURES, "a monitor with these metrics or this gate")?;
             }
+            if let Some((_, approvers)) = watch.as_ref().and_then(Watch::approvers) {
+                self.check_level(Level::GOVERNANCE, "a gate with approvers")?;
+                let is_agent = |approver: &Hash| self.agents.values().any(|agent| agent == approver);
+                if approvers.is_empty() || !approvers.iter().all(is_agent) {
+                    return Err(Error::Conflict(format!(
+                        "an approver of `{name}` is unknown, or its name was just erased; apply the file again"
+                    )));
+                }
+            }
             if note.is_none() || watch.as_ref().is_some_and(|watch| watch.name() != *name) {
                 return Err(Error::Invalid(format!(
                     "the change of `{name}` lacks its description, or is of another watch"
@@ -42,6 +54,10 @@ impl Meta {
         batch: &mut KvBatch,
     ) -> Result<()> {
         for WatchChange { project, name, watch, note } in changes {
+            let review = watch.as_ref().and_then(Watch::approvers).map(|(alias, approvers)| Review {
+                alias: alias.clone(),
+                approvers: approvers.iter().copied().map(erasable).collect(),
+            });
             let assertion = Record::Assertion(Assertion {
                 project: project.clone(),
                 about: self.ledger.entry_at(0).ok_or_else(|| unrecorded("the store".to_owned()))?.record,
@@ -50,6 +66,7 @@ impl Meta {
                 replaces: self.catalog.watch(&project, &name).map(|present| present.record),
                 principal: erasable(agent),
                 foreign: None,
+                review,
             });
             let record = self.ledger.append(&assertion, at.commit_time, batch)?;
             let watch = watch.map(|watch| DefinedWatch { project: project.clone(), watch, record });

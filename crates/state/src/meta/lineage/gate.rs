@@ -52,6 +52,9 @@ impl Meta {
         if draft.split.is_some() || draft.group.is_some() {
             self.check_level(Level::RANKING_FEATURES, "an evaluation of a part or of groups")?;
         }
+        if draft.groups.is_some() {
+            self.check_level(Level::GOVERNANCE, "an evaluation by a member of a group")?;
+        }
         self.record_of_kind(&draft.model, Kind::Model, "model")?;
         [&draft.test, &draft.outputs]
             .into_iter()
@@ -92,7 +95,8 @@ impl Meta {
         Ok(holders)
     }
 
-    /// The gate that a version must pass to get an alias. There is none for a version that has had the alias.
+    /// The gate that a version must pass to get an alias. There is none for a version that has had the alias, though it can
+    /// need an approval.
     ///
     /// # Errors
     /// A record is damaged.
@@ -117,6 +121,7 @@ impl Meta {
         promote: Promote,
         batch: &mut KvBatch,
     ) -> Result<Reply> {
+        self.require_approval(agent, &promote)?;
         let Promote { project, model, version, alias, .. } = &promote;
         if self.gate_before(project, model, *version, alias)?.is_some() {
             return Err(Error::Conflict(format!(
@@ -144,12 +149,20 @@ impl Meta {
                 "{model}@{alias} or its gate changed while v{version} was tried; promote it again"
             )));
         }
+        self.require_approval(agent, &promote)?;
         let reply = self.promote(at, agent, promote, batch)?;
         if let Reply::Promoted { record: about, .. } = reply {
             let predicate = Name::new(Assertion::GATE).expect("invariant: lowercase letters are a name");
-            let (value, principal) = (Some(erasable(report)), erasable(agent));
-            let assertion =
-                Assertion { project, about, predicate, value, replaces: None, principal, foreign: None };
+            let assertion = Assertion {
+                project,
+                about,
+                predicate,
+                value: Some(erasable(report)),
+                replaces: None,
+                principal: erasable(agent),
+                foreign: None,
+                review: None,
+            };
             self.ledger.append(&Record::Assertion(assertion), at.commit_time, batch)?;
         }
         Ok(reply)

@@ -1,5 +1,6 @@
 //! Records what is made from what: loads, training sets, models, runs and imports.
 
+mod approvals;
 pub(super) mod gate;
 pub(super) mod imports;
 mod inputs;

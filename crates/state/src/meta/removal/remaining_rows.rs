@@ -159,6 +159,7 @@ impl Meta {
                 replaces: self.last_about_rows(&one.record)?.map(|(id, _)| id),
                 principal: erasable(agent),
                 foreign: None,
+                review: None,
             }))
         };
         remaining.iter().map(assertion).collect()

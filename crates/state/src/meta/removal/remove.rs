@@ -495,6 +495,7 @@ pub(super) fn removal(project: &Name, about: Hash, predicate: &str, note: Hash, 
         replaces: None,
         principal: erasable(agent),
         foreign: None,
+        review: None,
     })
 }
 

@@ -48,6 +48,7 @@ impl Meta {
             replaces: None,
             principal: erasable(agent),
             foreign: None,
+            review: None,
         });
         Ok(Reply::Recorded { record: self.ledger.append(&record, at.commit_time, batch)? })
     }

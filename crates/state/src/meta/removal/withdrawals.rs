@@ -219,6 +219,7 @@ impl Meta {
                 replaces: None,
                 principal: erasable(agent),
                 foreign: None,
+                review: None,
             }));
         }
         // Refused and not ignored, so that the text of the reason is not kept without a record.
