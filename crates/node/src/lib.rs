@@ -8,6 +8,7 @@
 //! - `work`: the tasks and threads of long requests;
 //! - `write`: pushes and bulk loads;
 //! - `meta`: definitions and records;
+//! - `read_log`: the record of the reads of governed projects;
 //! - `background`: sealing, compaction, removing old rows, erasing rows, truncating the log, Delta tables;
 //! - `node`: the facade and its handles;
 //! - `sql`, `refresh`: the interface to the query engine, and the derived views that need it;
@@ -27,6 +28,8 @@ mod deprecated;
 pub mod impact;
 mod meta;
 mod node;
+#[doc(hidden)]
+pub mod read_log;
 pub mod refresh;
 #[cfg(test)]
 mod small_store;

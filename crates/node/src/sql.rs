@@ -15,7 +15,7 @@ use std::{
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use futures::{future::BoxFuture, stream::BoxStream};
 use lineate_replica::expressions::CompileExpression;
-use lineate_types::{Name, Revision, TimestampUs, ViewDefinition, ViewId};
+use lineate_types::{Name, Principal, Revision, TimestampUs, ViewDefinition, ViewId};
 use tokio_util::sync::CancellationToken;
 
 use crate::{Node, Result, api::Progress};
@@ -53,6 +53,22 @@ pub struct Query {
     pub scanned: Arc<ScannedRows>,
     /// Set if it is the query of a derived view.
     pub derivation: Option<Arc<Derivation>>,
+    /// Who gets its rows. `None` if they stay in the store. Then nothing is recorded, and the tables for auditors are refused. Internal.
+    #[doc(hidden)]
+    pub caller: Option<Arc<dyn QueryCaller>>,
+}
+
+/// Who gets the rows of a query. Internal.
+#[doc(hidden)]
+pub trait QueryCaller: Send + Sync {
+    /// The name under which its reads of governed projects are recorded.
+    fn principal(&self) -> &Principal;
+
+    /// Whether it audits a project, or all projects if none is named.
+    fn audits(&self, project: Option<&Name>) -> bool;
+
+    /// Says why it may not read the tables for auditors. Returns `Ok` if it audits some project.
+    fn check_auditor(&self) -> std::result::Result<(), String>;
 }
 
 /// Restricts a query to what a derived view may read: some views, as they were visible at one time. `now()` is that time, and volatile
@@ -199,6 +215,7 @@ impl Query {
             cancelled,
             scanned,
             derivation: None,
+            caller: None,
         }
     }
 

@@ -11,7 +11,7 @@ use lineate_replica::{Error, Result};
 use lineate_segment::schema::EntityKeys;
 use lineate_types::{EntityKey, KeyValue, Name};
 
-use crate::{hashed_keys::HashedKeys, plan::LookupPlan};
+use crate::{hashed_keys::HashedKeys, plan::{LookedUp, LookupPlan}};
 
 /// The encoded keys of the entities of a lookup.
 #[derive(Debug)]
@@ -33,6 +33,15 @@ impl LookupKeys {
     /// What the caller should know about the values that it sent.
     pub fn notices(&self) -> &[Notice] {
         &self.notices
+    }
+
+    /// The encoded keys that were sent for an object of their plan, by entity. One with a null is empty. Internal.
+    #[doc(hidden)]
+    pub fn by_entity<'k>(
+        &'k self,
+        object: &'k LookedUp,
+    ) -> impl Iterator<Item = (&'k Name, impl Iterator<Item = &'k [u8]>)> {
+        object.entities.iter().map(move |(entity, maker)| (entity, self.built(*maker).iter().map(|(key, _)| key)))
     }
 
     /// The first key of the only entity.

@@ -37,5 +37,7 @@ pub use found_rows::{EncodedFeatures, FeatureValue, FoundRows};
 pub use keys::LookupKeys;
 pub use lookup::{LookupCaches, Online};
 pub use moment::Moment;
+#[doc(hidden)]
+pub use plan::LookedUp;
 pub use plan::LookupPlan;
 pub use table::{bytes_per_event, bytes_per_key};

@@ -20,7 +20,7 @@ use lineate_segment::ipc::encode_schema;
 use lineate_state::{catalog::Catalog, meta::Meta};
 use lineate_types::{
     DataType, Hash, KeyMapping, KeyType, Name, ServiceDefinition, ServiceFeature, VersionedName,
-    ViewDefinition, limits,
+    ViewDefinition, ViewId, limits,
 };
 
 use crate::{
@@ -66,6 +66,42 @@ pub struct LookupPlan {
     schema_id: u64,
     /// The approximate size of the reply for one entity.
     pub(crate) reply_bytes: usize,
+    objects: Vec<LookedUp>,
+}
+
+/// What a lookup reads, for the record of reads: its service, or a view if it names features. Internal.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct LookedUp {
+    /// Such as `service:credit/scoring@v1`.
+    pub title: String,
+    /// Its views.
+    pub views: Vec<ViewId>,
+    /// Whether it also reads by keys that come from features.
+    pub has_other_keys: bool,
+    /// The entities whose keys callers send, each with the position of a way to build them.
+    pub(crate) entities: BTreeSet<(Name, usize)>,
+}
+
+impl LookedUp {
+    /// `planned` has one element per view of the service.
+    fn all(service: &ServicePlan, planned: &[PlannedView]) -> Vec<Self> {
+        let of_views = |title: String, views: &[(&ViewPlan, &PlannedView)]| {
+            let sent = views.iter().filter(|(view, _)| view.key_features.is_empty() && !view.view.keys.is_empty());
+            Self {
+                title,
+                views: views.iter().map(|(view, _)| view.view.id).collect(),
+                has_other_keys: views.iter().any(|(view, _)| !view.key_features.is_empty()),
+                entities: sent.map(|(view, planned)| (view.view.entity.clone(), planned.keys)).collect(),
+            }
+        };
+        let (views, project): (Vec<_>, _) = (service.views.iter().zip(planned).collect(), &service.service.project);
+        match service.service.version {
+            // No service has this version.
+            0 => views.iter().map(|one| of_views(format!("view:{project}/{}", one.0.view), &[*one])).collect(),
+            _ => vec![of_views(format!("service:{project}/{}", service.service), &views)],
+        }
+    }
 }
 
 /// A view of a service.
@@ -181,6 +217,7 @@ impl LookupPlan {
         Ok(Self {
             name: service.service.to_string(),
             catalog_version,
+            objects: LookedUp::all(&service, &views),
             reply_bytes: views.len() * ROW_BYTES
                 + columns.iter().chain(&hidden).map(|column| column.cell.kind.reply_bytes()).sum::<usize>()
                 + service.service.on_demand_features().len() * COMPUTED_BYTES,
@@ -205,6 +242,12 @@ impl LookupPlan {
     /// The service version: `name@vN`.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// What its lookups are recorded as. Internal.
+    #[doc(hidden)]
+    pub fn objects(&self) -> &[LookedUp] {
+        &self.objects
     }
 
     /// The service version with all its views.

@@ -66,6 +66,14 @@ pub trait Peers: Send + Sync {
         Box::pin(std::future::ready(Err(Error::Peer { node: leader.node(), why })))
     }
 
+    /// Asks the leader to commit some recorded reads (`docs/formats/read-log.md`). Internal.
+    #[doc(hidden)]
+    fn record_reads(&self, leader: PeerId, rows: Bytes) -> PeerFuture<()> {
+        let _ = rows;
+        let why = "it cannot be asked to record reads".to_owned();
+        Box::pin(std::future::ready(Err(Error::Peer { node: leader.node(), why })))
+    }
+
     /// When other nodes match labels for the training sets of this one.
     fn remote_joins(&self) -> RemoteJoins;
 

@@ -75,7 +75,7 @@ pub async fn rows_of_any_type(app: &App, statement: SqlTicket) -> Result<RowStre
 /// # Errors
 /// The statement is invalid, or the caller may not read its tables.
 pub async fn run(app: &App, project: Name, statement: String) -> Result<QueryRows> {
-    let query = Query { project: Some(project), ..Query::new(statement, app.may_read()) };
+    let query = Query { project: Some(project), ..app.query(statement) };
     Ok(app.sql_engine().await?.run(query).await?)
 }
 
@@ -107,7 +107,7 @@ fn query(app: &App, statement: &SqlTicket) -> Result<Query> {
         project: project.map_err(|cause| Error::Invalid(cause.to_string()))?,
         parameters,
         up_to: up_to_us.map(TimestampUs),
-        ..Query::new(statement.clone(), app.may_read())
+        ..app.query(statement.clone())
     })
 }
 

@@ -23,6 +23,7 @@ pub mod files;
 mod id;
 pub mod level;
 pub mod meta;
+mod read_log;
 mod refusal;
 mod row_erasure;
 pub mod rows;

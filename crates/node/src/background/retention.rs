@@ -106,12 +106,15 @@ impl OldRowRemover {
 
     /// Removes old rows from all histories where this is due. Continues after a failure, and returns the first error.
     async fn remove_due(&self, stop: &CancellationToken) -> Result<()> {
-        let kept: Vec<(HistoryId, DurationUs)> = {
+        let mut kept: Vec<(HistoryId, DurationUs)> = {
             let meta = self.replica.meta();
             let catalog = meta.catalog();
             let histories = catalog.histories().into_iter();
             histories.filter_map(|history| Some((history, catalog.kept_for(history)?))).collect()
         };
+        for log in self.replica.rows().read_logs().values() {
+            kept.extend([log.reads.history, log.keys.history].map(|history| (history, log.keep)));
+        }
         if kept.is_empty() || self.replica.commands.clock_status().fault.is_some() {
             return Ok(());
         }

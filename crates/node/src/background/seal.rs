@@ -14,7 +14,7 @@ use lineate_segment::{
 use lineate_state::{
     Refusal,
     command::{Command, RunKey, Seal, StreamedFrom},
-    rows::StreamRun,
+    rows::{ReadLog, StreamRun},
 };
 use lineate_types::{Hash, HistoryId, TimestampUs};
 use tokio::sync::Mutex;
@@ -128,16 +128,16 @@ impl Sealer {
         let Replica { blobs, commands, .. } = &self.replica;
         let RunKey { history, run: number } = key;
         let schema = self.replica.rows().schema(run.summary.view)?.clone();
-        // A copy of events has no records. So no erasure would find the hash of its rows, which must not be stored.
-        let is_copy = self.replica.meta().catalog().every_copy().any(|copy| copy.history == history);
+        // A copy of events and a log of reads have no records. So no erasure would find the hash of their rows, which must not be stored.
+        let is_unrecorded = ReadLog::owns(history) || self.replica.meta().catalog().every_copy().any(|copy| copy.history == history);
         let lease = blobs.lease();
         let writer = lease.clone();
-        let streamed = run.summary.streamed.iter().flatten().filter(|_| !is_copy);
+        let streamed = run.summary.streamed.iter().flatten().filter(|_| !is_unrecorded);
         let streamed: Vec<String> = streamed.map(StreamedFrom::description).collect();
         let (segment, hash) = spawn_low_priority(move || {
             let mut hasher = TableHasher::new(&schema.stored(true))?;
             let rows = run.rows.freeze()?;
-            let hashing = (!is_copy).then_some(&mut hasher);
+            let hashing = (!is_unrecorded).then_some(&mut hasher);
             let segment = write_run(&writer, history, schema, &rows, CommitSource::Column, hashing)?;
             Ok::<_, Error>((segment, hasher.finish()))
         })
@@ -146,13 +146,13 @@ impl Sealer {
         let span = tracing::Span::current();
         span.record("rows", segment.rows.cast_signed()).record("bytes", segment.segment_bytes.cast_signed());
         tracing::debug!(%history, %number, rows = segment.rows, "run sealed");
-        let text = (!is_copy).then(|| ContentHashes::new([hash]).encode());
+        let text = (!is_unrecorded).then(|| ContentHashes::new([hash]).encode());
         let texts: Vec<&[u8]> =
             text.as_deref().into_iter().chain(streamed.iter().map(String::as_bytes)).collect();
         let texts = commands.store_texts(&system(), &texts).await?;
         let (hashes, sources) = match texts.commitments() {
             [hashes, sources @ ..] => (*hashes, (!sources.is_empty()).then(|| sources.to_vec())),
-            [] if is_copy => (UNRECORDED, None),
+            [] if is_unrecorded => (UNRECORDED, None),
             _ => return Err(Error::Internal("a text has no commitment".into())),
         };
         let seal = Command::Seal(Seal { run: key, segment, hashes, sources });

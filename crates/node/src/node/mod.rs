@@ -28,6 +28,7 @@ use uuid::Uuid;
 use crate::{
     Result,
     background::{Background, Compactor, OldRowRemover, Sealer},
+    read_log::ReadRecorder,
     work::{Work, running::WorkList, sources::Observations},
     write::{FairQueue, Pauses, RecentNotices, Uploads},
 };
@@ -60,6 +61,7 @@ struct Inner {
     tasks: Mutex<Vec<JoinHandle<()>>>,
     membership: Membership,
     callers: Arc<CurrentCallers>,
+    read_recorder: ReadRecorder,
     /// The blobs that the stored state named, before it was rebuilt and the log was applied. Empty unless this is a member of a cluster.
     named_at_start: BTreeSet<Hash>,
 }
@@ -112,6 +114,13 @@ impl Node {
     #[inline]
     pub fn access(&self) -> AccessHandle<'_> {
         AccessHandle { node: self }
+    }
+
+    /// Records who reads governed projects. Internal.
+    #[doc(hidden)]
+    #[inline]
+    pub fn read_recorder(&self) -> &ReadRecorder {
+        &self.inner.read_recorder
     }
 
     /// Records training sets, models, runs, links, approvals and keys, and finds them.

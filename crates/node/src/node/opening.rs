@@ -18,6 +18,7 @@ use crate::{
     api::{Options, Progress},
     background::{Background, DeltaTables, SegmentPlace},
     meta,
+    read_log::ReadRecorder,
     work::{Work, running::WorkList},
     write::{FairQueue, Pauses, RecentNotices, Uploads},
 };
@@ -108,6 +109,7 @@ impl Node {
         let (stop, commands) = (work.stop(), replica.commands.clone());
         let running = [
             tokio::spawn(background.clone().run(stop.clone())),
+            tokio::spawn(self.inner.read_recorder.clone().run(stop.clone())),
             tokio::spawn(online.clone().run_fills(stop.clone())),
             tokio::spawn(uploads.clone().run_expiry(move || commands.now(), stop.clone())),
         ];
@@ -144,7 +146,7 @@ impl Node {
         Ok(())
     }
 
-    /// Cancels long requests, stops the background work and the log, and releases the directory lock.
+    /// Cancels long requests, records the last reads, stops the background work and the log, and releases the directory lock.
     ///
     /// # Errors
     /// Returns an error if a thread or task panicked.
@@ -235,6 +237,7 @@ impl Inner {
             driver: Mutex::new(Some(driver)),
             tasks: Mutex::default(),
             membership,
+            read_recorder: ReadRecorder::new(replica.clone(), callers.clone()),
             callers,
             named_at_start,
             replica,

@@ -192,6 +192,16 @@ impl Peers for Wire {
         })
     }
 
+    /// Sends them twice, as after a lost answer.
+    fn record_reads(&self, leader: PeerId, rows: Bytes) -> PeerFuture<()> {
+        let node = self.reachable.nodes.lock().expect("locks").get(&leader).cloned();
+        Box::pin(async move {
+            let node = node.ok_or_else(|| gone(leader))?;
+            node.read_recorder().write_for_follower(&rows).await?;
+            node.read_recorder().write_for_follower(&rows).await
+        })
+    }
+
     fn look_up(&self, on: PeerId, part: LookupPart) -> PeerFuture<Vec<Bytes>> {
         let node = self.reachable.nodes.lock().expect("locks").get(&on).cloned().ok_or_else(|| gone(on));
         Box::pin(async move { node?.lookups().look_up_part(part).await })

@@ -22,6 +22,7 @@ mod membership;
 mod next_backup;
 mod objects;
 mod placement;
+mod read_log;
 mod remote_joins;
 mod removal;
 mod reserve;

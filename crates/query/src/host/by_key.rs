@@ -78,6 +78,7 @@ impl ByKey {
             caller.send(Output::Parameters(Arc::new(Schema::new(fields))))?;
             return Ok(caller.send(Output::Columns(self.schema))?);
         }
+        session.note_key(self.table.view(), &self.key);
         caller.send(Output::Columns(self.schema))?;
         self.table.read_key(self.key, self.columns, &mut |batch| caller.send(Output::Rows(batch)))
     }

@@ -144,7 +144,7 @@ impl Exchange<'_> {
                 return Err(Error::Invalid(format!("the query reads tables in more than {SCANS} places")));
             }
             Call::Plan(request) => {
-                let (source, size) = required(self.tables.get(request.table))?.scan(request)?;
+                let (source, size) = tables::scan(self.session, required(self.tables.get(request.table))?.as_ref(), request)?;
                 let (shown, counts_reads) = (source.to_string(), source.reads().is_some());
                 let info = ScanInfo { number: self.scans.len(), shown, size, counts_reads };
                 self.scans.push(source);

@@ -8,10 +8,11 @@ use std::{
 use lineate_node::{
     Node,
     api::Freshness,
-    sql::{Derivation, MayRead, Query, QueryInput, SYSTEM, ScannedRows},
+    read_log::{Action, Read},
+    sql::{Derivation, MayRead, Query, QueryCaller, QueryInput, SYSTEM, ScannedRows},
 };
 use lineate_state::catalog::Catalog;
-use lineate_types::{ClockCorrections, Name, TimestampUs};
+use lineate_types::{ClockCorrections, EntityKey, Name, NodeRef, TimestampUs, ViewDefinition};
 use tokio::{runtime::Handle, task::spawn_blocking};
 
 use crate::{Error, Result, protocol::Qualified, statement::INFORMATION_SCHEMA};
@@ -38,7 +39,17 @@ pub(crate) struct Session {
     /// Set if it is the query of a derived view.
     pub(crate) derivation: Option<Arc<Derivation>>,
     may_read: MayRead,
+    caller: Option<Arc<dyn QueryCaller>>,
     inputs: Mutex<BTreeSet<QueryInput>>,
+    recorded: Mutex<BTreeSet<Recorded>>,
+}
+
+/// What was recorded of a query. It counts once, however often the query names a table.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Recorded {
+    Scan(String),
+    Key(String, EntityKey),
+    Refusal(Name),
 }
 
 impl ServedNode {
@@ -112,7 +123,9 @@ impl Session {
             scanned: query.scanned.clone(),
             derivation: query.derivation.clone(),
             may_read: query.may_read.clone(),
+            caller: query.caller.clone(),
             inputs: Mutex::default(),
+            recorded: Mutex::default(),
         }))
     }
 
@@ -126,14 +139,75 @@ impl Session {
         (self.may_read)(project).is_ok()
     }
 
+    /// Whether the caller audits a project, or all projects if none is named.
+    pub(crate) fn may_audit(&self, project: Option<&Name>) -> bool {
+        self.caller.as_ref().is_some_and(|caller| caller.audits(project))
+    }
+
+    /// # Errors
+    /// The caller audits no project.
+    pub(crate) fn check_auditor(&self) -> Result<()> {
+        let without_caller = || Err("checks and derived views cannot read the tables for auditors".to_owned());
+        self.caller.as_ref().map_or_else(without_caller, |caller| caller.check_auditor()).map_err(Error::Forbidden)
+    }
+
+    /// Records that the query is about to read an input, if its project is governed. Blocks until that is committed.
+    ///
+    /// # Errors
+    /// It cannot be committed.
+    pub(crate) fn record_scan(&self, input: &QueryInput) -> Result<()> {
+        let Ok(NodeRef::Named { project: Some(project), .. }) = input.node.parse::<NodeRef>() else {
+            return Err(Error::internal("an input of a query has no project"));
+        };
+        let recorder = self.served.node.read_recorder();
+        let Some(caller) = self.caller.clone().filter(|_| recorder.records(&project)) else { return Ok(()) };
+        let recorded = Recorded::Scan(input.node.clone());
+        if self.recorded().contains(&recorded) {
+            return Ok(());
+        }
+        let (recorder, object) = (recorder.clone(), input.node.clone());
+        self.served.wait(async move {
+            let read = Read { caller: caller.principal(), action: Action::Query, project: &project, object: &object };
+            recorder.record_scan(read).await
+        })??;
+        self.recorded().insert(recorded);
+        Ok(())
+    }
+
+    /// Notes that the query reads the rows of one key, if their project is governed.
+    pub(crate) fn note_key(&self, view: &ViewDefinition, key: &EntityKey) {
+        let recorder = self.served.node.read_recorder();
+        if let Some(caller) = &self.caller
+            && recorder.records(&view.project)
+            && self.recorded().insert(Recorded::Key(format!("{}/{view}", view.project), key.clone()))
+        {
+            recorder.note_key(caller.principal(), Action::Query, view, key);
+        }
+    }
+
     /// The project of a table, a training set or a service.
     ///
     /// # Errors
     /// The caller may not read it.
     pub(crate) fn project_of(&self, named: &Qualified) -> Result<Name> {
         let project = named.project()?;
-        (self.may_read)(Some(&project)).map_err(Error::Forbidden)?;
+        (self.may_read)(Some(&project)).inspect_err(|_| self.note_refusal(&project)).map_err(Error::Forbidden)?;
         Ok(project)
+    }
+
+    /// The name of the table is not recorded: it was not looked up, and can be any text.
+    fn note_refusal(&self, project: &Name) {
+        if let Some(caller) = &self.caller
+            && self.recorded().insert(Recorded::Refusal(project.clone()))
+        {
+            let object = format!("project:{project}");
+            let read = Read { caller: caller.principal(), action: Action::Query, project, object: &object };
+            self.served.node.read_recorder().note_refusal(read);
+        }
+    }
+
+    fn recorded(&self) -> MutexGuard<'_, BTreeSet<Recorded>> {
+        self.recorded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The commit time up to which rows are read that show a time of day.

@@ -10,6 +10,7 @@ mod joins;
 mod limits;
 mod on_demand;
 mod random;
+mod reads;
 mod spilling;
 mod statements;
 mod store;

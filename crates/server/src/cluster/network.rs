@@ -19,7 +19,7 @@ use lineate_node::{
 };
 use lineate_proto::peer::{
     CancelQueryRequest, FetchRequest, FindUsesReply, FindUsesRequest, FindVoidRequest, HistoryKeys,
-    KeepRequest, LookUpRequest, NoteBackupRequest, PromiseRequest, ReadReply, ReadRequest, ReportReply,
+    KeepRequest, LookUpRequest, NoteBackupRequest, PromiseRequest, ReadReply, ReadRequest, RecordReadsRequest, ReportReply,
     ReportRequest, peers_client::PeersClient,
 };
 use lineate_service::{Error, Result, access::node_name};
@@ -408,6 +408,15 @@ impl Peers for Network {
         Box::pin(async move { asking.await? })
     }
 
+    fn record_reads(&self, leader: PeerId, rows: Bytes) -> PeerFuture<()> {
+        let network = self.clone();
+        let sending = self.shared.runtime.handle().spawn(async move {
+            let recorded = answered(record_reads(&network, leader, rows)).await;
+            recorded.map_err(|status| unreachable(leader, &status))
+        });
+        Box::pin(async move { sending.await? })
+    }
+
     fn look_up(&self, on: PeerId, part: LookupPart) -> PeerFuture<Vec<Bytes>> {
         let network = self.clone();
         let asking = self.shared.runtime.handle().spawn(async move {
@@ -534,6 +543,11 @@ async fn note_backup(network: &Network, to: PeerId, step: BackupStep) -> std::re
         BackupStep::Finished { end } => Some(end),
     };
     client.note_backup(addressed(&envelope, NoteBackupRequest { end_index })).await.map(drop)
+}
+
+async fn record_reads(network: &Network, leader: PeerId, rows: Bytes) -> std::result::Result<(), Status> {
+    let (mut client, envelope) = network.shared.reach(leader)?;
+    client.record_reads(addressed(&envelope, RecordReadsRequest { rows })).await.map(drop)
 }
 
 async fn cancel_query(

@@ -25,7 +25,7 @@ use lineate_proto::peer::{
     CancelQueryReply, CancelQueryRequest, FetchRequest, FindUsesReply, FindUsesRequest, FindVoidReply,
     FindVoidRequest, FoundReply, Founding, Frame, IdentifyRequest, Identity, KeepReply, KeepRequest,
     LookUpReply, LookUpRequest, NoteBackupReply, NoteBackupRequest, Piece, PromiseReply, PromiseRequest,
-    ReadReply, ReadRequest, ReplicateReply, ReportReply, ReportRequest,
+    ReadReply, ReadRequest, RecordReadsReply, RecordReadsRequest, ReplicateReply, ReportReply, ReportRequest,
     peers_server::{Peers, PeersServer},
 };
 use lineate_service::{Bounds, Error, Result, RunningQueries, admin::members};
@@ -286,6 +286,7 @@ grpc_service! {
         fn read(ReadRequest) -> ReadReply = served.read(request).await?;
         fn fetch(FetchRequest) -> Replies<Piece> = served.fetch(request).await?;
         fn look_up(LookUpRequest) -> LookUpReply = served.look_up(request).await?;
+        fn record_reads(RecordReadsRequest) -> RecordReadsReply = served.record_reads(request).await?;
         fn cancel_query(CancelQueryRequest) -> CancelQueryReply = served.cancel_query(request)?;
         fn report(ReportRequest) -> ReportReply = served.report(request).await?;
     }
@@ -436,6 +437,17 @@ impl Served {
         // On this thread, unless rows must be read: a lookup in memory is faster than a handoff to another thread.
         let rows = node.lookups().look_up_part(part).await.map_err(Error::from)?;
         Ok(LookUpReply { rows })
+    }
+
+    async fn record_reads(&self, request: Request<RecordReadsRequest>) -> Result<RecordReadsReply, Status> {
+        self.check(request.metadata())?;
+        let Open { node, runtime, .. } = self.open().ok_or_else(|| Status::unavailable("it is starting"))?;
+        let RecordReadsRequest { rows } = request.into_inner();
+        let writing = runtime.spawn(async move { node.read_recorder().write_for_follower(&rows).await });
+        let written = writing.await.map_err(|_| Status::unavailable("this node is stopping"))?;
+        // The sender repeats the request, whatever the cause is.
+        written.map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(RecordReadsReply {})
     }
 
     fn cancel_query(&self, request: Request<CancelQueryRequest>) -> Result<CancelQueryReply, Status> {

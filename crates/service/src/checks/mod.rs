@@ -15,9 +15,13 @@ use lineate_watch::{CheckResult, Distributions, Finding, State, Store, views_rea
 use crate::{
     App, Error, Result, catalog,
     messages::parse,
+    reads::Action,
     streams::{Events, work},
     trace,
 };
+
+const FULL_BUFFER: &str = "in the last hour, a node had more reads than it could record with their keys; give services the role \
+                           `serve`, and look up many entities as a batch";
 
 /// Runs checks. Streams progress, then the report.
 ///
@@ -54,6 +58,8 @@ async fn run_selected(app: &App, request: RunChecksRequest, progress: OnProgress
             unit: "checks",
             rows: 0,
         });
+        // Its findings, and the cause of an error, can quote values.
+        app.record_scan(Action::Query, &defined.project, &title(defined)).await?;
         let mut result = app.watcher().run(&store, defined, at).await?;
         if at.is_none() && app.for_writing().is_ok_and(|writer| writer.may_use(&defined.project)) {
             // The caller gets its result even if the disk is full.
@@ -66,7 +72,35 @@ async fn run_selected(app: &App, request: RunChecksRequest, progress: OnProgress
         }
         results.push(with_definition(message(result), defined));
     }
+    if request.node.is_empty() && at.is_none() {
+        results.extend(full_buffers(app, &request.project).await?);
+    }
     Ok(CheckReport { results })
+}
+
+/// What the record of reads calls a watch.
+fn title(defined: &DefinedWatch) -> String {
+    format!("check:{}/{}", defined.project, defined.watch.name())
+}
+
+/// A failed check for each governed project whose reads did not fit into the buffer of a node. An empty project means all that the caller
+/// may see.
+async fn full_buffers(app: &App, wanted: &str) -> Result<Vec<v1::CheckResult>> {
+    let (governed, mut results) = (app.node().access().governed(), Vec::new());
+    for project in governed.keys() {
+        let is_wanted = (wanted.is_empty() || project.as_str() == wanted) && app.may_use(project);
+        if is_wanted && app.node().read_recorder().was_recently_full(project).await? {
+            let (state, detail) = (State::Failed.as_str().to_owned(), FULL_BUFFER.to_owned());
+            results.push(v1::CheckResult {
+                project: project.to_string(),
+                check: "system.reads".to_owned(),
+                summary: Some(CheckFinding { state, detail, ..CheckFinding::default() }),
+                checked_at_us: Some(app.now().0),
+                ..v1::CheckResult::default()
+            });
+        }
+    }
+    Ok(results)
 }
 
 /// The watches with results of a project, or of all that the caller may see.
@@ -142,6 +176,7 @@ pub async fn list(app: &App, request: &ListChecksRequest) -> Result<CheckReport>
         }
         results.extend(last.into_iter().map(message));
     }
+    results.extend(full_buffers(app, &request.project).await?);
     Ok(CheckReport { results })
 }
 
@@ -180,6 +215,7 @@ pub async fn distributions(
     app.check_project(&project)?;
     let Some(defined) = app.catalog().watch(&project, check).cloned() else { return Ok(None) };
     let (permit, reader, column) = (app.stream_permit()?, app.clone(), column.to_owned());
+    app.record_scan(Action::Query, &project, &title(&defined)).await?;
     // The permit is held until the reading ends, also if the caller leaves.
     let reading = tokio::spawn(async move {
         let _permit = permit;

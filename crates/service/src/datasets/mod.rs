@@ -30,6 +30,7 @@ use crate::{
         self,
         parse::{self, upload_id},
     },
+    reads::{Action, title_of_dataset},
     streams::{Events, read_ahead, work},
     trace,
 };
@@ -69,6 +70,7 @@ pub fn verify_with(app: &App, request: &VerifyDatasetRequest) -> Result<Events<V
             let node = worker.node();
             let found =
                 lineate_training::verify(node, project.as_ref(), &name, Arc::clone(&progress)).await?;
+            worker.note_summary(&found.dataset.draft.project, &title_of_dataset(&found.dataset));
             let equal_without_corrections = match without_corrections && found.verified {
                 true => {
                     lineate_training::equal_without_corrections(node, found.dataset.clone(), progress).await?
@@ -103,6 +105,7 @@ pub fn create(app: &App, mut request: CreateDatasetRequest) -> Result<Events<Cre
     let events = work::run(
         app,
         |progress| async move {
+            record_join(&worker, &request).await?;
             let made =
                 lineate_training::create_with(worker.node(), requester, request, labels, progress).await?;
             let version = Some(made.versioned.version);
@@ -131,6 +134,7 @@ pub async fn create_from_upload(app: &App, request: DatasetRequest) -> Result<Da
         .and_then(|writer| writer.project(request.project.clone()))
         .and_then(|_| app.heavy_permit());
     let permit = admitted.inspect_err(|_| drop(app.node().writes().uploads().take(request.spine)))?;
+    record_join(app, &request).await?;
     // The work may go on for a moment after the caller disconnected.
     let progress: OnProgress = Arc::new(move |_| {
         let _permit = &permit;
@@ -138,6 +142,17 @@ pub async fn create_from_upload(app: &App, request: DatasetRequest) -> Result<Da
     let created = lineate_training::create(app.node(), app.principal(), request, progress).await?.versioned;
     let version = VersionedName { name: created.name, version: Some(created.version) };
     Ok(app.node().records().dataset(&created.project, &version)?)
+}
+
+/// Records that the features of a service are read for labels. If that fails, the labels are dropped, as after any other failure.
+async fn record_join(app: &App, request: &DatasetRequest) -> Result<()> {
+    // If the service does not exist, creating the training set reports it.
+    let Ok(plan) = app.node().definitions().service_plan(request.project.as_ref(), &request.service) else {
+        return Ok(());
+    };
+    let (service, project) = (&plan.service, &plan.service.project);
+    let recorded = app.record_scan(Action::Query, project, &format!("service:{project}/{service}")).await;
+    recorded.inspect_err(|_| drop(app.node().writes().uploads().take(request.spine)))
 }
 
 /// All versions of the training sets with a name, in the projects that the caller may use.
@@ -193,13 +208,15 @@ pub async fn download(app: &App, named: String) -> Result<Events<DownloadDataset
     trace::about("dataset", &named);
     let permit = app.stream_permit()?;
     let opener = app.clone();
-    let (rows, dataset, file) = blocking(move || {
+    let (state, file) = blocking(move || {
         let state = find(&opener, &named)?;
-        let DatasetState { draft, version, .. } = &state;
-        let dataset = format!("{}/{}@v{version}", draft.project, draft.name);
-        Ok((draft.rows, dataset, lineate_training::DatasetFile::open(opener.node(), &state)?))
+        let file = lineate_training::DatasetFile::open(opener.node(), &state)?;
+        Ok((state, file))
     })
     .await?;
+    app.record_scan_of_dataset(Action::Download, &state).await?;
+    let DatasetState { draft, version, .. } = state;
+    let (rows, dataset) = (draft.rows, format!("{}/{}@v{version}", draft.project, draft.name));
     let sizes =
         DownloadDatasetEvent { rows, bytes: file.bytes(), dataset, ..DownloadDatasetEvent::default() };
     let reader = app.clone();

@@ -8,6 +8,7 @@ use lineate_training::DatasetRows;
 
 use crate::{
     App, Result, blocking,
+    reads::Action,
     streams::{RowStream, read_rows},
     trace,
 };
@@ -40,6 +41,7 @@ pub async fn read(
         Ok((state, batches))
     })
     .await?;
+    app.record_scan_of_dataset(Action::Download, &state).await?;
     trace::about("dataset", &format!("{}/{}@v{}", state.draft.project, state.draft.name, state.version));
     Ok(read_rows(app, permit, batches.schema().clone(), move |send| {
         for batch in batches {

@@ -26,6 +26,7 @@ use lineate_types::{Hash, TimestampUs, VersionedName};
 use crate::{
     App, Error, Result, blocking, lineage,
     messages::{self, parse},
+    reads::Action,
     streams::{Events, work},
 };
 
@@ -63,6 +64,7 @@ async fn compare(app: &App, request: RecallRequest, progress: OnProgress) -> Res
     })
     .await?;
     let view = format!("{}/{}", corrections.project, corrections.view);
+    app.record_scan(Action::Query, &corrections.project, &format!("view:{view}")).await?;
     let recall = lineate_training::recall(app.node(), corrections.clone(), datasets, progress).await?;
     let changed = recall.changed.iter().map(|changed| changed.dataset.record).collect();
     let uncompared =

@@ -14,6 +14,7 @@ use lineate_types::{Name, ViewDefinition, limits};
 
 use crate::{
     App, Error, Result, blocking, datasets, lookup,
+    reads::Action,
     views::{activity, rows::check_readable},
 };
 use column::Profiler;
@@ -49,6 +50,7 @@ pub async fn of_feature(app: &App, view: &ViewDefinition, feature: &Name) -> Res
     let share = VIEW_ROWS as f64 / activity::extent(app, view)?.rows.max(VIEW_ROWS) as f64;
     let buckets = (f64::from(limits::BUCKETS) * share).ceil() as u16;
     let up_to = lookup::time(app, None, Freshness::default()).await?.read_point();
+    app.record_scan_of_view(Action::Query, view).await?;
     let reads = app.node().reads();
     let rows = reads.open_rows(Arc::new(view.clone()), up_to, WantedRows::EVERYTHING, Arc::default()).await?;
     blocking(move || {
@@ -68,6 +70,7 @@ pub async fn of_feature(app: &App, view: &ViewDefinition, feature: &Name) -> Res
 /// It does not exist, the caller lacks the role in its project, too much is being read, or a file is damaged.
 pub async fn of_dataset(app: &App, dataset: &str, columns: Vec<String>) -> Result<Profiles> {
     let (permit, state, app) = (app.stream_permit()?, datasets::find(app, dataset)?, app.clone());
+    app.record_scan_of_dataset(Action::Query, &state).await?;
     blocking(move || {
         let _permit = permit;
         let rows = DatasetRows::new(app.node(), &state)?;

@@ -59,6 +59,7 @@ pub(super) async fn node(app: &App, wanted: &NodeRef, progress: OnProgress) -> R
     for (record, project, name) in datasets {
         let verified = lineate_training::verify(app.node(), Some(&project), &name, progress.clone()).await;
         let subject = format!("dataset:{project}/{name}");
+        app.note_summary(&project, &subject);
         match verified {
             Ok(found) => {
                 let report = datasets::report(found);

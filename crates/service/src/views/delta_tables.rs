@@ -4,7 +4,7 @@ use std::path::{self, Path};
 
 use lineate_proto::v1::{LinkDeltaTableRequest, LinkedDeltaTable};
 
-use crate::{App, Result, catalog::view_named, messages::parse, trace};
+use crate::{App, Result, catalog::view_named, messages::parse, reads::Action, trace};
 
 /// Creates, updates or deletes the table of a view. If no version is named, the tables of all versions are deleted.
 ///
@@ -22,6 +22,8 @@ pub async fn link(app: &App, request: LinkDeltaTableRequest) -> Result<LinkedDel
         };
         return Ok(LinkedDeltaTable { directory: shown(&directory), ..LinkedDeltaTable::default() });
     }
+    // Other programs read the files of the table without the store, so only this is recorded.
+    app.record_scan_of_view(Action::Download, &view).await?;
     let (table, up_to) = app.node().exports().link_delta_table(view).await?;
     Ok(LinkedDeltaTable {
         directory: shown(&table.directory),

@@ -20,7 +20,7 @@ use lineate_types::{
 };
 
 use super::activity::{LoadedFile, file_of};
-use crate::{App, Error, Result, blocking, lookup};
+use crate::{App, Error, Result, blocking, lookup, reads::Action};
 
 /// The rows that are returned.
 pub const MOST_ROWS: usize = 100;
@@ -88,7 +88,9 @@ pub async fn read(
     app.check_project(&view.project)?;
     let permit = app.stream_permit()?;
     let up_to = lookup::time(app, None, Freshness::default()).await?.read_point();
-    let (stored, keys) = (Arc::new(stored_view(app, view)?), Some(vec![encode(view, key)?]));
+    let (stored, key) = (Arc::new(stored_view(app, view)?), encode(view, key)?);
+    app.node().read_recorder().note_key(app.principal(), Action::Lookup, &stored, &key);
+    let keys = Some(vec![key]);
     let window = window(view, feature);
     let order = if window.is_some() { RowOrder::Events } else { RowOrder::of(view) };
     let event_times = match window {
@@ -156,7 +158,9 @@ pub(crate) async fn as_committed(
     app.check_project(&view.project)?;
     let permit = app.stream_permit()?;
     let up_to = lookup::time(app, None, Freshness::default()).await?.read_point();
-    let wanted = WantedRows { keys: Some(vec![encode(view, key)?]), ..WantedRows::EVERYTHING };
+    let key = encode(view, key)?;
+    app.node().read_recorder().note_key(app.principal(), Action::Lookup, view, &key);
+    let wanted = WantedRows { keys: Some(vec![key]), ..WantedRows::EVERYTHING };
     let present = app.node().reads().open_rows(Arc::new(view.clone()), up_to, wanted, Arc::default()).await?;
     let columns: Vec<usize> = (0..ranked_history_schema(view).fields().len()).collect();
     blocking(move || {

@@ -12,6 +12,7 @@ use lineate_types::{HistoryId, TimestampUs, ViewDefinition, ViewId};
 
 use crate::{
     App, Result,
+    reads::Action,
     streams::{RowStream, read_rows},
 };
 
@@ -88,6 +89,7 @@ pub async fn converted(
     check_readable(app, &view)?;
     let permit = app.stream_permit()?;
     let up_to = app.node().lookups().lookup_time(None, Freshness::default()).await?.read_point();
+    app.record_scan_of_view(Action::Download, &view).await?;
     let opened = app.node().reads().open_rows(Arc::new(view), up_to, wanted, Arc::default()).await?;
     Ok(read_rows(app, permit, schema, move |send| convert(opened, send)))
 }
@@ -107,6 +109,8 @@ pub async fn still_held(
     let permit = app.stream_permit()?;
     let schema = Arc::new(history_schema(&held).project(&[column]).map_err(NodeError::from)?);
     let up_to = app.node().lookups().lookup_time(None, Freshness::default()).await?.read_point();
+    // Pages only count by the rules that the rows have broken.
+    app.note_summary(&held.project, &format!("view:{}/{held}", held.project));
     let opened = app.node().reads().open_held(held, view, up_to).await?;
     Ok(read_rows(app, permit, schema, move |send| Ok(opened.read_waiting(&[column], send)?)))
 }
@@ -150,6 +154,7 @@ impl ViewPart {
             .lookups()
             .lookup_time(None, Freshness { seen: range.up_to, ..Freshness::default() })
             .await?;
+        app.record_scan_of_view(Action::Download, &view).await?;
         let (schema, loads) = (columns.schema(&view), loads(app, view.history));
         let upgraded_until = app.node().meta().read().ledger().upgraded_until();
         let withdrawn = app.node().meta().read().withdrawn(view.history);

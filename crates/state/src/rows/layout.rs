@@ -19,6 +19,8 @@ pub(super) const REMOVAL: u8 = b'b';
 pub(super) const ERASED: u8 = b'y';
 /// `z` number → an erasure of rows.
 pub(super) const ROW_ERASURE: u8 = b'z';
+/// `j` number → the project of a log of reads, and how long it keeps them.
+pub(super) const READ_LOG: u8 = b'j';
 
 pub(super) fn open_run(history: HistoryId) -> Vec<u8> {
     key(OPEN_RUN, &[&history.0.to_be_bytes()])
@@ -46,6 +48,10 @@ pub(super) fn erased(history: HistoryId) -> Vec<u8> {
 
 pub(super) fn row_erasure(number: u64) -> Vec<u8> {
     key(ROW_ERASURE, &[&number.to_be_bytes()])
+}
+
+pub(super) fn read_log(number: u32) -> Vec<u8> {
+    key(READ_LOG, &[&number.to_be_bytes()])
 }
 
 /// Reads the numbers of a key, one by one.

@@ -7,6 +7,7 @@
 mod copies;
 mod history;
 pub(crate) mod layout;
+mod read_logs;
 mod row_erasures;
 mod run_hash;
 mod stored;
@@ -19,11 +20,13 @@ use std::{
 
 use lineate_segment::{run::OpenRun, schema::ViewSchema, segment::SegmentInfo};
 use lineate_storage::kv::KvBatch;
-use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition, ViewId};
+use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewDefinition, ViewId};
 
 pub(crate) use copies::copy_part;
 pub use copies::copy_rows;
 pub use history::{History, OldRowsRemoval, RunSummary, SealedRun, StreamRun};
+#[doc(hidden)]
+pub use read_logs::ReadLog;
 pub(crate) use row_erasures::no_erasure;
 pub use row_erasures::{ErasedKey, ErasedRows, KeyTags, RowErasure, RowErasures};
 pub(crate) use run_hash::{RunHasher, run_of_part};
@@ -50,6 +53,7 @@ pub struct Rows {
     generation: u64,
     stored: StoredRuns,
     erasures: Arc<RowErasures>,
+    read_logs: BTreeMap<Name, ReadLog>,
 }
 
 /// A view version and its canonical columns.

@@ -13,7 +13,7 @@ use lineate_storage::kv::{KvBatch, OrderedKv};
 use lineate_types::{Hash, Hasher, HistoryId, Name, TimestampUs, limits};
 use minicbor::{Decode, Encode};
 
-use super::{Rows, SealedRun, layout, layout::Numbers};
+use super::{ReadLog, Rows, SealedRun, layout, layout::Numbers};
 use crate::{
     Error, Position, PreparedWrite, Refusal, Result, codec,
     command::{ErasedSegment, HistoryErasure},
@@ -251,8 +251,8 @@ impl Rows {
         let before = before.ok_or(Refusal::SegmentsReplaced { history: *id })?;
         let (after, erased): (u64, u64) =
             (outputs.iter().map(|output| output.rows).sum(), records.values().sum());
-        // A copy of events has no records: those of its original name the rows.
-        let fits = match self.copies.contains_key(id) {
+        // A copy of events has no records: those of its original name the rows. Nor has a log of reads.
+        let fits = match self.copies.contains_key(id) || ReadLog::owns(*id) {
             true => records.is_empty() && after < before,
             false => erased > 0 && after + erased == before,
         };

@@ -120,6 +120,7 @@ impl Rows {
         let views =
             catalog.every_view().chain(catalog.every_copy()).filter(|view| read.contains(&view.history));
         views.for_each(|view| rows.define(view.clone()));
+        rows.restore_read_logs(kv, tree)?;
         scan_kind(kv, tree, layout::OPEN_RUN, |key, value| {
             let history = Numbers(key).history()?;
             rows.histories.entry(history).or_default().open_number = codec::decode("run number", value)?;

@@ -6,7 +6,8 @@
 //! - then the files of the training sets are replaced, which `lineate-training` writes;
 //! - after the last step, the log is truncated like after every erasure.
 //!
-//! A row is erased if it has one of the keys as the key of its view, or in a [`ForeignKey`].
+//! A row is erased if it has one of the keys as the key of its view, or in a [`ForeignKey`]. A log of reads loses the rows with
+//! their tags.
 //!
 //! If the work is interrupted, another task finds the erasure in the state, and continues.
 //!
@@ -34,6 +35,7 @@ use lineate_state::{
         SpineDraft,
     },
     meta::DatasetState,
+    rows::ReadLog,
 };
 use lineate_storage::blob::Lease;
 use lineate_types::{Hash, HistoryId, Requester, TimestampUs, ViewDefinition, limits};
@@ -272,8 +274,17 @@ impl RowEraser {
         let has_keys = unfinished.keys.keys().any(|tag| *tag != NO_KEY);
         let to_search = if has_keys { views(&self.replica) } else { Vec::new() };
         let keys = WantedKeys::of_erasure(erased.clone(), erasure, keys);
+        let with_tags: BTreeSet<HistoryId> =
+            self.replica.rows().read_logs().values().map(|log| log.keys.history).collect();
         for view in to_search {
-            let Some(wanted) = WantedInView::of(&self.replica, &view, &keys) else { continue };
+            let wanted = match ReadLog::owns(view.history) {
+                false => WantedInView::of(&self.replica, &view, &keys),
+                true if with_tags.contains(&view.history) => {
+                    WantedInView::of(&self.replica, &view, &WantedKeys::of_tags(&view, unfinished))
+                }
+                true => None,
+            };
+            let Some(wanted) = wanted else { continue };
             let lost =
                 self.erase_from_history(erasure, view.history, &wanted, progress, cancellation).await?;
             outcome.lost.extend(lost.into_iter().map(|info| {

@@ -3,10 +3,11 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use lineate_replica::ErasedKeys;
-use lineate_types::Name;
+use lineate_state::rows::RowErasure;
+use lineate_types::{Name, ViewDefinition};
 
 use super::rows_of_keys::RowsToErase;
-use crate::api::EntityKeys;
+use crate::{api::EntityKeys, read_log::key_of_tag};
 
 /// Keys of any entities. Cheap to clone.
 #[derive(Clone)]
@@ -39,6 +40,14 @@ impl WantedKeys {
             (entity.clone(), RowsToErase::of_erasure(&erased, erasure, keys))
         });
         Self(Source::Listed(Arc::new(listed.collect())))
+    }
+
+    /// The rows of an erasure in the view of a log of reads whose keys are tags.
+    pub(super) fn of_tags(view: &ViewDefinition, erasure: &RowErasure) -> Self {
+        let tags = erasure.keys.keys();
+        let keys = tags.filter_map(|tag| Some((key_of_tag(tag).as_bytes().to_vec(), erasure.key(tag)?)));
+        let rows = RowsToErase::Listed(Arc::new(keys.collect()));
+        Self(Source::Listed(Arc::new([((view.project.clone(), view.entity.clone()), rows)].into())))
     }
 
     /// Returns the keys of an entity. `None` if it is known to have none.

@@ -46,8 +46,8 @@ impl HealthHandle<'_> {
         let copies: BTreeSet<HistoryId> =
             self.node.meta().read().catalog().every_copy().map(|copy| copy.history).collect();
         for (id, history) in self.node.rows().read().histories() {
-            // A copy of events is an index: it takes space, but adds no rows.
-            if !copies.contains(&id) {
+            // A copy of events is an index: it takes space, but adds no rows. Nor does a log of reads.
+            if !copies.contains(&id) && !lineate_state::rows::ReadLog::owns(id) {
                 status.open_rows += history.unsealed().map(|(_, run)| run.rows.rows() as u64).sum::<u64>();
                 status.sealed_rows += history.sealed.values().map(|run| run.segment.rows).sum::<u64>();
             }

@@ -88,13 +88,27 @@ pub(super) fn open(
         inputs::check(wanted, &session.schema)?;
     }
     Ok(match wanted {
-        TableRef::Named(table) if table.schema == SYSTEM => Box::new(system::open(session, &table.name)?),
+        TableRef::Named(table) if table.schema == SYSTEM => system::open(session, &table.name)?,
         TableRef::Named(table) => open_stored(session, table)?,
         TableRef::Earlier { table, time } => Box::new(ViewTable::open(session, table)?.at(time)?),
         TableRef::Joined { service, time_column } => {
             Box::new(JoinedLabels::open(session, service, &required(labels)?, time_column)?)
         }
     })
+}
+
+/// Plans to read a table, and records the read first. An executor gets neither rows, statistics nor the names of segments without this.
+///
+/// # Errors
+/// The read cannot be recorded, or as [`Table::scan`].
+pub(super) fn scan(session: &Session, table: &dyn Table, request: ScanRequest) -> Result<(Arc<dyn Source>, ScanSize)> {
+    let keys = request.narrowed.as_ref().and_then(|narrowed| narrowed.keys.as_deref());
+    match (table.kind(), keys, table.input()) {
+        (TableKind::View(view), Some([key]), _) => session.note_key(&view, key),
+        (_, _, Some(input)) => session.record_scan(&input)?,
+        (_, _, None) => {}
+    }
+    table.scan(request)
 }
 
 /// The projects that the caller may read, and `system`.

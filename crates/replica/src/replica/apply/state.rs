@@ -40,6 +40,11 @@ impl<P> Shared<P> {
         }
     }
 
+    /// Reads the part, unless that would have to wait. The thread may have locked it already.
+    pub(crate) fn try_read<T>(&self, read: impl FnOnce(&P) -> T) -> Option<T> {
+        self.0.try_read().map(|part| read(&part))
+    }
+
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, P> {
         self.0.write()
     }

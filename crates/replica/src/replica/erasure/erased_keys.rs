@@ -85,6 +85,16 @@ impl Replica {
         Ok(ErasedKeys { erasures, secret })
     }
 
+    /// Returns a function from a project and an entity to the tags of its keys, on any node. May read from disk. Internal.
+    ///
+    /// # Errors
+    /// The secret of the store cannot be read at the moment.
+    #[doc(hidden)]
+    pub fn key_tagger(&self) -> Result<impl Fn(&Name, &Name) -> KeyTags + use<>> {
+        let secret = self.known_secret()?;
+        Ok(move |project: &Name, entity: &Name| KeyTags::of_entity(&secret, project, entity))
+    }
+
     /// The tags of an entity's keys, to erase some.
     ///
     /// # Errors

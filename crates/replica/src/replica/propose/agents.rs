@@ -161,6 +161,14 @@ impl Replica {
         Ok(self.meta().agents().get(&tag).copied())
     }
 
+    /// Like [`Self::agent`], but never waits. Also returns `None` if it would have to. Internal.
+    #[doc(hidden)]
+    pub fn agent_at_hand(&self, principal: &Principal) -> Option<Hash> {
+        let secret = (*self.commands.agents.secret.borrow())?;
+        let tag = agent_tag(&secret, &principal.0);
+        self.state.meta.try_read(|meta| meta.agents().get(&tag).copied())?
+    }
+
     /// Returns the secret of the store. May read from disk.
     ///
     /// # Errors

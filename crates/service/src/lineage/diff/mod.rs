@@ -32,6 +32,7 @@ use crate::{
     App, Result, blocking,
     lineage::{self, withdrawn::WithdrawalMarks},
     messages::{self, parse},
+    reads::title_of_dataset,
     streams::{Events, work},
 };
 
@@ -302,11 +303,12 @@ fn run_facts(app: &App, at: Hash) -> Facts {
 /// The labels that only one of two versions of a training set has. Says nothing if their columns differ. `most` is the number of labels
 /// that may still be read.
 fn labels(app: &App, versions: [Hash; 2], most: &mut u64, progress: &dyn Fn(Progress)) -> Option<Difference> {
-    let spine = |id: Hash| {
+    let dataset = |id: Hash| {
         let meta = app.node().meta().read();
-        meta.datasets().find(|state| state.record == id).map(|state| state.draft.spine.clone())
+        meta.datasets().find(|state| state.record == id).cloned()
     };
-    let (left, right) = (spine(versions[0])?, spine(versions[1])?);
+    let datasets = [dataset(versions[0])?, dataset(versions[1])?];
+    let [left, right] = datasets.each_ref().map(|dataset| &dataset.draft.spine);
     if left.physical == right.physical {
         return None;
     }
@@ -321,6 +323,9 @@ fn labels(app: &App, versions: [Hash; 2], most: &mut u64, progress: &dyn Fn(Prog
         return Some(difference(["too many to count".to_owned(), "too many to count".to_owned()]));
     };
     *most = rest;
+    for dataset in &datasets {
+        app.note_summary(&dataset.draft.project, &title_of_dataset(dataset));
+    }
     let on_read = |labels: usize| {
         done += labels as u64;
         progress(Progress { phase: "comparing labels", done, total: Some(total), unit: "rows", rows: 0 });

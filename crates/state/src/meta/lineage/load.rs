@@ -15,7 +15,7 @@ use crate::{
     command::{FilledFrom, Load, RefreshChange, SourceDraft, ViewPosition},
     level::Level,
     meta::{Meta, layout, ledger::ledger_state::erasable},
-    rows::{RunSummary, RunToSeal},
+    rows::{ReadLog, RunSummary, RunToSeal},
 };
 
 /// A bulk load.
@@ -281,7 +281,7 @@ impl Meta {
         Ok((definition.project.clone(), self.recorded_view(view)?))
     }
 
-    /// Records a run before it is sealed, unless it is of a copy.
+    /// Records a run before it is sealed, unless it is of a copy or of a log of reads.
     pub(crate) fn record_seal(
         &mut self,
         at: Position,
@@ -290,7 +290,7 @@ impl Meta {
     ) -> Result<()> {
         let RunToSeal { run, summary, rows, hashes, sources } = run_to_seal;
         let RunSummary { view, earlier_views, first_commit, last_commit, agents, .. } = summary;
-        if self.catalog.view_by_id(view).is_some_and(|view| view.copy().is_some()) {
+        if ReadLog::owns(run.history) || self.catalog.view_by_id(view).is_some_and(|view| view.copy().is_some()) {
             return Ok(());
         }
         let (project, view) = self.project_and_record(view)?;

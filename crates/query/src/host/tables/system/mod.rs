@@ -1,16 +1,19 @@
 //! Tables about the store itself: its definitions, sources, loads, segments, training sets, models, lineage, nodes and running work.
 //! Each has a module of its name.
 //!
-//! They show the newest state, and only the projects that the caller may read.
+//! They show the newest state, and only the projects that the caller may read. `grants` and `reads` show those that it audits.
 
 mod datasets;
 mod features;
+mod grants;
 mod lineage_edges;
 mod lineage_nodes;
 mod loads;
+mod model_columns;
 mod model_metrics;
 mod models;
 mod nodes;
+mod reads;
 mod segments;
 mod services;
 mod sources;
@@ -34,12 +37,14 @@ use crate::{
     protocol::{Part, ScanRequest, ScanSize},
 };
 
-const TABLES: [&SystemTable; 13] = [
+const TABLES: [&SystemTable; 15] = [
     &datasets::DATASETS,
     &features::FEATURES,
+    &grants::GRANTS,
     &lineage_edges::LINEAGE_EDGES,
     &lineage_nodes::LINEAGE_NODES,
     &loads::LOADS,
+    &model_columns::MODEL_COLUMNS,
     &model_metrics::MODEL_METRICS,
     &models::MODELS,
     &nodes::NODES,
@@ -98,7 +103,7 @@ impl SystemTable {
 }
 
 /// A table about the store, as one query reads it.
-pub(super) struct ReadSystemTable {
+struct ReadSystemTable {
     session: Arc<Session>,
     table: &'static SystemTable,
 }
@@ -111,17 +116,23 @@ struct SystemSource {
 }
 
 pub(super) fn names() -> Vec<String> {
-    TABLES.iter().map(|table| table.name.to_owned()).collect()
+    let mut names: Vec<String> = TABLES.iter().map(|table| table.name.to_owned()).collect();
+    names.push(reads::NAME.to_owned());
+    names.sort();
+    names
 }
 
 /// # Errors
 /// There is no such table.
-pub(super) fn open(session: &Arc<Session>, name: &str) -> Result<ReadSystemTable> {
+pub(super) fn open(session: &Arc<Session>, name: &str) -> Result<Box<dyn Table>> {
+    if name == reads::NAME {
+        return Ok(Box::new(reads::ReadsTable(session.clone())));
+    }
     let Some(table) = TABLES.into_iter().find(|table| table.name == name) else {
         let hint = "tables of projects are named `project.table`; `SHOW TABLES` lists them";
         return Err(Error::NotFound(format!("there is no table `{SYSTEM}.{name}`; {hint}")));
     };
-    Ok(ReadSystemTable { session: session.clone(), table })
+    Ok(Box::new(ReadSystemTable { session: session.clone(), table }))
 }
 
 impl Table for ReadSystemTable {
