@@ -10,7 +10,7 @@ import pyarrow as pa
 from . import _wire
 from ._client import Client
 from ._times import from_us
-from .errors import InvalidError, NotFoundError
+from .errors import InvalidError, NotFoundError, PermissionDeniedError
 
 _MODEL = "model:"
 
@@ -47,6 +47,14 @@ def served(client: Client, node: str, at_us: int | None) -> tuple[str, str]:
     if len(services) > 1:
         raise InvalidError(f"{shown.node.title} was trained with {', '.join(services)}; name one of them instead")
     return shown.node.title.removeprefix(_MODEL), services[0]
+
+
+def served_after(refusal: InvalidError, client: Client, node: str, at_us: int | None) -> tuple[str, str]:
+    """Like `served`, after a lookup by the model was refused. The role `serve` sees no records: it gets the refusal."""
+    try:
+        return served(client, node, at_us)
+    except PermissionDeniedError:
+        raise refusal from None
 
 
 def trained_services(client: Client, shown: Any) -> list[str]:

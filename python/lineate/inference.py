@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import contextlib
 import json
 import logging
 import math
@@ -24,6 +25,7 @@ from .errors import (
     InvalidError,
     LineateError,
     NotFoundError,
+    PermissionDeniedError,
     ResourceExhaustedError,
     TooManyEntitiesError,
     UnavailableError,
@@ -160,6 +162,15 @@ class Transformer:
         except OSError as error:
             raise UnavailableError(f"the model at {self._predictor} does not answer: {error}") from error
 
+    def _check_store(self) -> None:
+        """Raises unless the store answers this caller."""
+        try:
+            self._store.views()
+        except PermissionDeniedError:
+            # The role `serve` lists nothing. A lookup checks access before it misses its keys.
+            with contextlib.suppress(InvalidError):
+                self._store.get(self._service)
+
     def _answer(self, method: str, path: str, body: bytes) -> tuple[int, Message]:
         """The status and the answer for a request."""
         model = f"/v2/models/{self._name}"
@@ -170,7 +181,7 @@ class Transformer:
                 return next((code for kind, code in _STATUSES if isinstance(error, kind)), 500), {"error": str(error)}
         if method == "GET" and path in ("/v2/health/ready", f"{model}/ready"):
             try:
-                self._store.views()
+                self._check_store()
             except LineateError as error:
                 return 503, {"name": self._name, "ready": False, "error": str(error)}
             return 200, {"name": self._name, "ready": True}

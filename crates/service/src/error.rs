@@ -67,6 +67,9 @@ pub enum Error {
     /// The caller lacks a role.
     #[error("{0}")]
     Forbidden(String),
+    /// The path of a request is not in the table of routes.
+    #[error("there is no such method; /openapi.json lists them")]
+    NoRoute,
     /// The request was checked against callers that are outdated, or may be. A retry is checked anew.
     #[error("{0}")]
     OutdatedCallers(String),
@@ -125,6 +128,7 @@ impl HasKind for Error {
             Self::Evidence(error) => error.kind(),
             Self::Unauthenticated(_) => ErrorKind::Unauthenticated,
             Self::Forbidden(_) => ErrorKind::PermissionDenied,
+            Self::NoRoute => ErrorKind::NotFound,
             Self::Gate(_) => ErrorKind::Conflict,
             Self::Busy(_) => ErrorKind::ResourceExhausted,
             Self::Overloaded

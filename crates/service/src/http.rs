@@ -64,6 +64,10 @@ pub fn refuse(is_grpc: bool, error: &Error) -> Response {
         }
         return response;
     }
+    if matches!(error, Error::NoRoute) {
+        // By the empty message, clients recognize a server that is too old for a method.
+        return tonic::Status::unimplemented("").into_http();
+    }
     let detail = error.detail();
     let retry_after_us = detail.retry_after_us;
     let mut response: Response = status::from_detail(detail).into_http();

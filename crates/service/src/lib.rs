@@ -8,8 +8,8 @@
 //! - [`checks`]: what watches data and models;
 //! - [`admin`], [`upkeep`]: the server and its cluster.
 //!
-//! The other modules are what operations and protocols share: access, errors and their responses ([`http`]), the names of [`methods`],
-//! messages, streams and metrics.
+//! The other modules are what operations and protocols share: access, errors and their responses ([`http`]), the table of routes, the names of
+//! [`methods`], messages, streams and metrics.
 //!
 //! Invariants:
 //! - an app does not hand out its node, so no protocol takes the lock of the state;
@@ -30,6 +30,8 @@ pub mod checks;
 pub mod datasets;
 pub mod erasure;
 mod error;
+#[doc(hidden)]
+pub mod explain;
 pub mod health;
 pub mod http;
 #[doc(hidden)]
@@ -46,8 +48,14 @@ pub mod network;
 pub mod predictions;
 pub mod preview;
 pub mod profile;
+#[doc(hidden)]
+pub mod reads;
 mod receipt;
 pub mod records;
+#[doc(hidden)]
+pub mod report;
+#[doc(hidden)]
+pub mod routes;
 pub mod runs;
 pub mod settings;
 pub mod sources;
@@ -60,7 +68,8 @@ pub mod verify;
 pub mod views;
 pub mod writes;
 
-pub use app::{AccessWatch, App, Login, RunningQueries, WeakApp, token_in};
+pub use access::token::token_in;
+pub use app::{AccessWatch, App, Login, RunningQueries, WeakApp};
 pub use blocking::blocking;
 pub use error::{Error, Result};
 pub use lineate_watch::alerts::Webhook;

@@ -1,4 +1,4 @@
-//! Reads the files of models.
+//! Reads the files of models. The role `serve` may read those of the models that were trained on its services.
 //!
 //! Invariant: the last bytes of a file are only sent if the whole file has the hash that its model records.
 
@@ -10,10 +10,12 @@ use lineate_ledger::{
 };
 use lineate_node::{Error as NodeError, OpenedText};
 use lineate_proto::v1::{DownloadModelFileEvent, DownloadModelFileRequest};
+use lineate_state::meta::ModelState;
 use lineate_types::{Hash, Hasher, limits};
 
 use crate::{
     App, Result, blocking,
+    reads::Action,
     streams::{Events, read_ahead},
 };
 
@@ -22,8 +24,15 @@ use crate::{
 /// # Errors
 /// There is no such model, the store has no files of it, or the caller lacks the role in its project.
 pub fn list(app: &App, model: &str) -> Result<Vec<ArtifactFile>> {
-    let state = app.model(model)?;
-    let title = format!("{}/{}@v{}", state.draft.project, state.draft.name, state.version);
+    files_of(app, &app.served_model(model)?)
+}
+
+fn title_of(state: &ModelState) -> String {
+    format!("{}/{}@v{}", state.draft.project, state.draft.name, state.version)
+}
+
+fn files_of(app: &App, state: &ModelState) -> Result<Vec<ArtifactFile>> {
+    let title = title_of(state);
     let missing = |why: &str| NodeError::NotFound(format!("the store has no files of model {title}: {why}"));
     let Some(artifact) = &state.draft.artifact else {
         return Err(missing(match state.draft.foreign {
@@ -45,15 +54,17 @@ pub fn list(app: &App, model: &str) -> Result<Vec<ArtifactFile>> {
 pub async fn read(app: &App, model: String, path: String) -> Result<Events<Bytes>> {
     let permit = app.stream_permit()?;
     let opener = app.clone();
-    let (listed, file) = blocking(move || {
-        let listed = list(&opener, &model)?.into_iter().find(|file| file.path == path);
+    let (state, listed, file) = blocking(move || {
+        let state = opener.served_model(&model)?;
+        let listed = files_of(&opener, &state)?.into_iter().find(|file| file.path == path);
         let listed =
             listed.ok_or_else(|| NodeError::NotFound(format!("model {model} has no file `{path}`")))?;
         opener.node().files().prefer_intact(&listed.blake3);
         let file = opener.node().files().blobs().open(&listed.blake3).map_err(NodeError::from)?;
-        Ok((listed, file))
+        Ok((state, listed, file))
     })
     .await?;
+    app.record_scan(Action::Download, &state.draft.project, &format!("model:{}", title_of(&state))).await?;
     Ok(read_ahead(app, permit, move |send| {
         let (mut hasher, mut offset) = (Hasher::new(), 0);
         loop {
@@ -80,6 +91,17 @@ pub async fn download(
 ) -> Result<Events<DownloadModelFileEvent>> {
     let content = read(app, request.model, request.path).await?;
     Ok(content.map_ok(|data| DownloadModelFileEvent { data }).boxed())
+}
+
+/// In a governed project, commits that the caller downloads a file which another tool has stored with a record. Internal.
+///
+/// # Errors
+/// That cannot be committed.
+#[doc(hidden)]
+pub async fn record_download(app: &App, record: Hash) -> Result<()> {
+    let Some(project) = app.records().node(record).and_then(|node| node.project) else { return Ok(()) };
+    // Its path is an erasable text.
+    app.record_scan(Action::Download, &project, &record.to_string()).await
 }
 
 fn check(listed: &ArtifactFile, found: Hash) -> Result<(), NodeError> {

@@ -103,7 +103,6 @@ pub(super) async fn answer(
 
 async fn look_up(app: &App, project: Option<Name>, request: OnlineRequest) -> Result<JsonDocument> {
     let time = lookup::time(app, None, Freshness::default()).await?;
-    let project = app.project(project)?;
     let (plan, shown) = request.plan(app, project)?;
     trace::about("service", plan.name());
     let (rows, columns) = (request.entities.values().map(Vec::len).max().unwrap_or(1), shown.len());
@@ -134,7 +133,7 @@ impl OnlineRequest {
     /// The plan of the lookup, and the name of each feature in the answer.
     ///
     /// # Errors
-    /// There is no such service or feature, or two features have the same name.
+    /// The caller may not look it up, there is no such service or feature, or two features have the same name.
     fn plan(&self, app: &App, project: Option<Name>) -> Result<(Arc<LookupPlan>, Vec<String>)> {
         let Some(service) = self.feature_service.as_deref().filter(|service| !service.is_empty()) else {
             let (wanted, shown) = features(&self.features, self.full_feature_names)?;

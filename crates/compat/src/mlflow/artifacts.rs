@@ -22,7 +22,7 @@ use axum::{
 };
 use futures::{StreamExt, TryStreamExt, stream};
 use lineate_node::api::{ForeignMetadata, Imported, SourceRequest};
-use lineate_service::{App, Error, Result, writes::uploads};
+use lineate_service::{App, Error, Result, model_files, writes::uploads};
 use lineate_types::{Hash, Name, RunRef};
 use serde_json::{Value, json};
 
@@ -151,7 +151,8 @@ pub(super) async fn read(
     let body = match VersionPath::of(&path) {
         Some(of_version) => Body::from_stream(of_version.read(&app).await?),
         None => {
-            let of_file = newest(&app, &path).await?.ok_or_else(|| unknown("artifact", &path))?;
+            let (record, of_file) = newest(&app, &path).await?.ok_or_else(|| unknown("artifact", &path))?;
+            model_files::record_download(&app, record).await?;
             Body::from_stream(stream::iter(of_file.texts(&app).await?).then(move |part| {
                 let read = parts::read(app.clone(), part);
                 async move { read.await.map_err(|error| io::Error::other(error.to_string())) }
@@ -167,10 +168,11 @@ pub(super) async fn read(
     Ok((headers, body).into_response())
 }
 
-/// The parts of a file as it was written last, if there is such a file.
-async fn newest(app: &Scope, path: &str) -> Result<Option<Parts>> {
+/// The record and the parts of a file as it was written last, if there is such a file.
+async fn newest(app: &Scope, path: &str) -> Result<Option<(Hash, Parts)>> {
     let Some(last) = past::read_one(app, file_named(path)).await?.pop() else { return Ok(None) };
-    Ok(if marks::is_hidden(app, last.record).await? { None } else { Parts::of(&last.fields) })
+    let parts = if marks::is_hidden(app, last.record).await? { None } else { Parts::of(&last.fields) };
+    Ok(parts.map(|parts| (last.record, parts)))
 }
 
 /// The files in and below a directory, each as it was written last.
@@ -343,7 +345,7 @@ pub(super) async fn upload(app: &Scope, uri: &str) -> Result<Vec<(String, u64)>>
     let mut files: Vec<(String, Parts)> = below.map(|file| (file.path, file.parts)).collect();
     if files.is_empty() {
         // The source can be a single file.
-        files.extend(newest(app, directory).await?.map(|parts| (file_name(directory).to_owned(), parts)));
+        files.extend(newest(app, directory).await?.map(|(_, parts)| (file_name(directory).to_owned(), parts)));
     }
     let mut uploads = Vec::new();
     for (path, of_file) in files {

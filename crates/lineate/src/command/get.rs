@@ -9,7 +9,7 @@ use lineate_client::{
     v1::{EntityColumns, FeatureStatus, definition::Definition},
 };
 use lineate_intake::values;
-use lineate_types::{DurationUs, MatchMode, PastTime, TimestampUs};
+use lineate_types::{DurationUs, ErrorKind, HasKind, MatchMode, PastTime, TimestampUs};
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -137,11 +137,12 @@ async fn look_up(
 
 /// Checks that a service needs no entity.
 async fn check_without_keys(client: &Client, service: &str) -> Result<(), Error> {
-    let Some(Definition::Service(described)) =
-        client.describe(&format!("service:{service}")).await?.definition
-    else {
-        return Ok(());
+    let definition = match client.describe(&format!("service:{service}")).await {
+        // The role `serve` sees no definitions. The lookup says what is missing.
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => None,
+        described => described?.definition,
     };
+    let Some(Definition::Service(described)) = definition else { return Ok(()) };
     let needed = described.keys.iter().chain(&described.request);
     match needed.map(|column| format!("{}=VALUE", column.name)).collect::<Vec<_>>().join(",").as_str() {
         "" => Ok(()),

@@ -43,7 +43,11 @@ pub(super) async fn after(
 ) -> Result<ServedModel, Error> {
     match refusal.kind() {
         ErrorKind::Invalid | ErrorKind::NotFound if is_model(wanted) => {
-            find(client, wanted, at.map(|at| at.time)).await
+            match find(client, wanted, at.map(|at| at.time)).await {
+                // The role `serve` sees no records.
+                Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(refusal),
+                found => found,
+            }
         }
         _ => Err(refusal),
     }

@@ -1,4 +1,4 @@
-//! Decides which node answers a request, so that a client can use any of them.
+//! Brings a request to the node that the table of routes names, so that a client can use any of them.
 //!
 //! - Lookups, previews, stored training sets, exports, backups and verifications are answered where they arrive. So they spread over the nodes.
 //!   The same holds for definitions and records if the answer may be old.
@@ -17,7 +17,11 @@ use axum::{body::Body, extract::Request, http::HeaderMap, response::Response};
 use futures::Stream;
 use lineate_node::{Node, api::Freshness};
 use lineate_proto::MAX_STALENESS;
-use lineate_service::{Error, health::removed};
+use lineate_service::{
+    Error,
+    health::removed,
+    routes::{self, AnsweredBy},
+};
 use lineate_types::{PeerId, limits};
 use tokio::time::{Instant, sleep};
 use tonic::{Status, Streaming, metadata::MetadataMap};
@@ -32,51 +36,6 @@ const ELECTION_PAUSE: Duration = Duration::from_millis(10);
 const NO_LEADER: &str =
     "the cluster has no leader yet; `lineate cluster status` says what is wrong with its nodes";
 const LEADER_CHANGED: &str = "the leader of the cluster has changed; retry";
-/// Reads that obtain their own read point. Lookups may allow an older one.
-const LOOKUPS: [&str; 7] = [
-    "/arrow.flight.protocol.FlightService/DoExchange",
-    "/lineate.v1.Datasets/Preview",
-    "/lineate.v1.Online/GetBatch",
-    "/lineate.v1.Online/GetFeatures",
-    "/lineate.v1.Online/GetFeaturesInPieces",
-    "/lineate.v1.Serving/Lookup",
-    "/lineate.v1.Store/CountRows",
-];
-/// The path suffix of Feast lookups.
-const FEAST_LOOKUP: &str = "/get-online-features";
-/// The path prefix of lookups in JSON.
-const JSON_LOOKUP: &str = "/v1/lookup/";
-/// Reads of data that does not change any more, and checks of the files of the node that is asked.
-const STORED: [&str; 6] = [
-    "/arrow.flight.protocol.FlightService/DoGet",
-    "/lineate.v1.Backups/Copy",
-    "/lineate.v1.Datasets/Download",
-    "/lineate.v1.Datasets/Verify",
-    "/lineate.v1.Lineage/Verify",
-    "/lineate.v1.Models/DownloadFile",
-];
-/// Reads of definitions and records. Their answers may be old if the request says so.
-const RECORDS: [&str; 12] = [
-    "/lineate.v1.Catalog/Describe",
-    "/lineate.v1.Catalog/List",
-    "/lineate.v1.Catalog/Search",
-    "/lineate.v1.Datasets/List",
-    "/lineate.v1.Datasets/Show",
-    "/lineate.v1.Lineage/Diff",
-    "/lineate.v1.Lineage/DiffWithProgress",
-    "/lineate.v1.Lineage/Show",
-    "/lineate.v1.Lineage/Trace",
-    "/lineate.v1.Models/List",
-    "/lineate.v1.Models/Show",
-    "/lineate.v1.Runs/List",
-];
-/// What every node answers for itself.
-const LOCAL: [&str; 4] = [
-    "/lineate.v1.Admin/Status",
-    "/lineate.v1.Admin/Health",
-    "/lineate.v1.Admin/AcceptClock",
-    "/lineate.v1.Admin/FoundCluster",
-];
 
 /// Forwards requests to the leader. Clones share their state.
 #[derive(Clone)]
@@ -92,28 +51,30 @@ impl Forwarder {
 
     /// Passes a request on to the leader and returns its answer. Returns the request if it is to be answered here.
     pub(crate) async fn pass_on(&self, request: Request) -> Result<Response, Request> {
-        let path = request.uri().path();
-        if LOCAL.contains(&path) {
+        let answered_by = routes::at(request.uri().path()).answered_by;
+        if answered_by == AnsweredBy::Asked {
             return Err(request);
         }
         if self.node.cluster().is_removed() {
             return Ok(Status::unavailable(removed(self.node.cluster().peer().node())).into_http());
         }
-        let max_staleness = max_staleness(request.headers()).filter(|_| RECORDS.contains(&path));
-        let is_for_any = is_lookup(path) || STORED.contains(&path) || max_staleness.is_some();
+        let max_staleness =
+            max_staleness(request.headers()).filter(|_| answered_by == AnsweredBy::LeaderUnlessStale);
+        let is_for_any =
+            matches!(answered_by, AnsweredBy::AtReadPoint | AnsweredBy::UpToDate) || max_staleness.is_some();
         if is_for_any && self.node.cluster().keeps_up() {
-            return self.answer_here(request, max_staleness.unwrap_or_default()).await;
+            return self.answer_here(request, answered_by, max_staleness.unwrap_or_default()).await;
         }
         if let Some(Forwarded { from }) = request.extensions().get::<Forwarded>() {
             if self.node.health().log().leads {
-                return self.answer_here(request, Duration::ZERO).await;
+                return self.answer_here(request, answered_by, Duration::ZERO).await;
             }
             tracing::debug!(from = from.node(), "another node mistook this one for the leader");
             return Ok(Status::unavailable(LEADER_CHANGED).into_http());
         }
         match self.leader().await {
             Ok(leader) if leader == self.node.cluster().peer() => {
-                self.answer_here(request, Duration::ZERO).await
+                self.answer_here(request, answered_by, Duration::ZERO).await
             }
             Ok(leader) => Ok(self.send(leader, request).await.unwrap_or_else(Status::into_http)),
             Err(status) => Ok(status.into_http()),
@@ -121,8 +82,13 @@ impl Forwarder {
     }
 
     /// Returns a request when this node may answer it, or the reason why it cannot.
-    async fn answer_here(&self, request: Request, max_staleness: Duration) -> Result<Response, Request> {
-        if is_lookup(request.uri().path()) {
+    async fn answer_here(
+        &self,
+        request: Request,
+        answered_by: AnsweredBy,
+        max_staleness: Duration,
+    ) -> Result<Response, Request> {
+        if answered_by == AnsweredBy::AtReadPoint {
             return Err(request);
         }
         let freshness = Freshness { max_staleness, ..Freshness::default() };
@@ -194,12 +160,7 @@ impl Forwarder {
 
 /// Whether only the leader answers a request.
 pub(crate) fn is_for_leader(path: &str) -> bool {
-    !(is_lookup(path) || STORED.contains(&path) || RECORDS.contains(&path) || LOCAL.contains(&path))
-}
-
-/// Whether a request obtains its own read point.
-fn is_lookup(path: &str) -> bool {
-    LOOKUPS.contains(&path) || path.ends_with(FEAST_LOOKUP) || path.starts_with(JSON_LOOKUP)
+    routes::at(path).answered_by == AnsweredBy::Leader
 }
 
 /// How old the answer to a request may be, if the request says so.

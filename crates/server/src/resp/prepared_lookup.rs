@@ -17,6 +17,8 @@ use super::{
 
 /// A command without its key.
 pub(super) struct PreparedLookup {
+    /// Has the caller that may look it up.
+    app: App,
     /// The service as the client writes it.
     service: String,
     plan: Arc<LookupPlan>,
@@ -69,7 +71,11 @@ impl PreparedLookup {
         let features = described(wanted.fields(), plan.service().output.fields().len());
         let views = features.iter().filter_map(|feature| plan.view_of(*feature)).collect();
         let counts = app.metrics().lookup_counts().of(plan.name());
-        Ok(Self { service: service.to_owned(), plan, wanted, features, views, counts })
+        Ok(Self { app: app.clone(), service: service.to_owned(), plan, wanted, features, views, counts })
+    }
+
+    pub(super) fn app(&self) -> &App {
+        &self.app
     }
 
     pub(super) fn service(&self) -> &str {

@@ -223,7 +223,7 @@ impl Session {
             }
             (answers, answered)
         };
-        let (answers, answered) = lookup::read(&self.app, prepared.plan(), keys, time, answer).await?;
+        let (answers, answered) = lookup::read(prepared.app(), prepared.plan(), keys, time, answer).await?;
         self.app.metrics().looked_up(answered as u64);
         match out.is_empty() {
             true => *out = answers,

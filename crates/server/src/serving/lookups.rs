@@ -76,11 +76,8 @@ impl Lookups {
     }
 
     async fn look_up(&self, request: Request, sender: Sender) -> Response {
-        let (token, callers) = match self.app.credentials(request.headers()) {
-            Ok(credentials) => credentials,
-            Err(refusal) => return refuse(true, &refusal),
-        };
-        match self.app.admit_lookups(token, sender, callers).await {
+        let headers = request.headers();
+        match self.app.admit_lookup(headers, sender).await {
             Ok(app) => grpc::look_up(app, request).await,
             Err(refusal) => refuse(true, &refusal),
         }

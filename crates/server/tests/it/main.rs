@@ -17,6 +17,7 @@ mod lost_answers;
 mod open_ended;
 mod progress;
 mod resp;
+mod roles;
 mod served;
 mod sql;
 mod uploads;

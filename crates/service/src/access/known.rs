@@ -10,14 +10,17 @@ use std::{
 
 use lineate_ledger::Commitment;
 use lineate_node::{Node, OpenedText};
+use lineate_signin::Identity;
 use lineate_state::access::{CallerAccess, Callers};
-use lineate_types::{Hash, Principal};
+use lineate_types::{Hash, Principal, TimestampUs};
 
 use super::Caller;
 use crate::{Result, blocking};
 
 /// How long a name that cannot be read is left out.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The most signed tokens whose roles are remembered.
+const SIGNED_CALLERS: usize = 16_384;
 
 /// The callers that a store knows.
 #[derive(Default)]
@@ -31,6 +34,10 @@ pub(crate) struct Index {
     names: BTreeMap<Hash, String>,
     by_token: BTreeMap<Hash, Arc<Caller>>,
     by_name: BTreeMap<String, Arc<Caller>>,
+    /// The agents of users and groups of identity providers.
+    signed_in: BTreeMap<String, Hash>,
+    /// The callers of signed tokens that were sent lately, by the hashes of these. A change of access begins a new index without them.
+    by_signed_token: RwLock<BTreeMap<Hash, Arc<Caller>>>,
     /// Set if a name could not be read.
     retry_at: Option<Instant>,
 }
@@ -77,12 +84,16 @@ impl Index {
     }
 
     fn add(&mut self, agent: Hash, name: String, access: &CallerAccess) {
+        self.names.insert(agent, name.clone());
+        if access.is_signed_in() {
+            self.signed_in.insert(name, agent);
+            return;
+        }
         let caller = |access| Arc::new(Caller::granted(Principal(name.clone()), agent, access));
         if let Some(token) = access.token {
             self.by_token.insert(token, caller(access.clone()));
         }
         self.by_name.insert(name.clone(), caller(CallerAccess { token: None, ..access.clone() }));
-        self.names.insert(agent, name);
     }
 
     /// The caller with a token, given by its hash.
@@ -93,5 +104,28 @@ impl Index {
     /// The caller with a certificate for this name.
     pub(crate) fn with_name(&self, name: &str) -> Option<&Arc<Caller>> {
         self.by_name.get(name)
+    }
+
+    /// The caller with a signed token, given by its hash and by what its verification found. It has no roles if nothing was granted to it.
+    pub(crate) fn with_identity(&self, token: Hash, identity: &Identity, now: TimestampUs) -> Arc<Caller> {
+        let known = self.by_signed_token.read().unwrap_or_else(PoisonError::into_inner).get(&token).cloned();
+        if let Some(caller) = known.filter(|caller| !caller.has_expired(now)) {
+            return caller;
+        }
+        let agent_of = |name: &str| self.signed_in.get(name).copied();
+        let caller = Arc::new(Caller::signed_in(identity, &self.callers, agent_of, now));
+        let mut remembered = self.by_signed_token.write().unwrap_or_else(PoisonError::into_inner);
+        // Most of them have expired by then, and finding the others again is cheap.
+        if remembered.len() >= SIGNED_CALLERS {
+            remembered.clear();
+        }
+        remembered.insert(token, caller.clone());
+        caller
+    }
+
+    /// Whether a user or group of an identity provider has a grant that has not expired.
+    pub(crate) fn has_grant(&self, name: &str, now: TimestampUs) -> bool {
+        let access = self.signed_in.get(name).and_then(|agent| self.callers.get(agent));
+        access.is_some_and(|access| !access.has_expired(now))
     }
 }

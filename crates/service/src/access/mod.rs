@@ -1,12 +1,12 @@
 //! Authentication and authorization.
 //!
 //! Every request that a server answers passes [`App::admit`](crate::App::admit). It finds the caller by its token or certificate, compares
-//! its roles with the rule of the method, and returns an `App` for the request, with the caller and the role that is needed. Operations
+//! its roles with the table of routes, and returns an `App` for the request, with the caller and the role that is needed. Operations
 //! check that role in the project that the request is about. Those that write and are reached by a method for reading ask for the role to
 //! write. A [`Login`](crate::Login) does the same for clients of other protocols, which authenticate only once per connection.
 //!
 //! Invariants:
-//! - a method without a rule cannot be added: a test compares the table with the services;
+//! - a route that is not in the table is denied, and a test compares the table with the services;
 //! - a request that comes without an `App` of its own has no roles;
 //! - a change of access applies to the next request, and to the next message of a stream.
 //!
@@ -17,13 +17,15 @@
 mod caller;
 mod catch_up;
 mod known;
+mod need;
 pub(crate) mod principal;
-pub(crate) mod rules;
 mod sender;
+pub(crate) mod token;
 
 pub use caller::Caller;
 pub(crate) use catch_up::CatchUp;
-pub(crate) use known::KnownCallers;
+pub(crate) use known::{Index, KnownCallers};
+pub(crate) use need::Need;
 pub use sender::{Admission, Sender, is_node_name, node_name};
 
 /// The refusal of a caller that was admitted before the first grant, or with a role that it has lost.

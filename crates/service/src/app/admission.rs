@@ -1,19 +1,16 @@
 //! Authenticates the sender of a request.
 
-use std::{borrow::Cow, sync::Arc, time::Instant};
+use std::{sync::Arc, time::Instant};
 
-use axum::http::{HeaderMap, header::AUTHORIZATION};
-use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
+use axum::http::HeaderMap;
+use lineate_signin::Identity;
 use lineate_state::access::Callers;
-use lineate_types::{Hash, Principal};
+use lineate_types::{Hash, Principal, TimestampUs};
 
 use crate::{
     App, Error, Result,
-    access::{
-        Admission, Caller, Sender, is_node_name,
-        rules::{self, Rule},
-    },
-    methods,
+    access::{Admission, Caller, Index, Sender, is_node_name, token::Token},
+    routes::{self, Route, Rule},
 };
 
 /// Changes who may do what.
@@ -24,16 +21,40 @@ const HOW_TO_GET_IN: &str = "send a token (--token or LINEATE_TOKEN; in HTTP, `a
 
 impl App {
     /// Checks that a request may be sent, and returns an app with its caller; none if the method is open to everyone. `path` is the
-    /// [label](methods::known) of the method.
+    /// [label](crate::methods::known) of the method.
     ///
     /// # Errors
     /// The caller is unknown, or lacks the role.
     pub async fn admit(&self, path: &str, headers: &HeaderMap, sender: Sender) -> Result<Option<Self>> {
-        if rules::of(path) == Rule::Open {
+        self.admit_route(routes::labelled(path), headers, sender).await
+    }
+
+    /// Like [`Self::admit`], for a route. Internal.
+    ///
+    /// # Errors
+    /// The caller is unknown or lacks the role, or the route is not in the table.
+    #[doc(hidden)]
+    pub async fn admit_route(
+        &self,
+        route: &'static Route,
+        headers: &HeaderMap,
+        sender: Sender,
+    ) -> Result<Option<Self>> {
+        if route.rule == Rule::Open {
             return Ok(None);
         }
-        let (token, callers) = self.credentials(headers)?;
-        self.admit_to(path, token, sender, callers).await.map(Some)
+        let (token, callers) = self.sent_token(headers)?;
+        self.admit_to(route, token.as_ref(), sender, callers).await.map(Some)
+    }
+
+    /// Like [`Self::admit`], for a lookup over gRPC. Internal.
+    ///
+    /// # Errors
+    /// The caller is unknown, or lacks the role.
+    #[doc(hidden)]
+    pub async fn admit_lookup(&self, headers: &HeaderMap, sender: Sender) -> Result<Self> {
+        let (token, callers) = self.sent_token(headers)?;
+        self.admit_to(&routes::LOOKUP, token.as_ref(), sender, callers).await
     }
 
     /// The hash of the token of a request, and the callers that were granted access.
@@ -41,17 +62,12 @@ impl App {
     /// # Errors
     /// The header with the token has another form, and access was granted.
     pub fn credentials(&self, headers: &HeaderMap) -> Result<(Option<Hash>, Arc<Callers>)> {
-        let callers = self.node().access().callers();
-        let token = match self.admission() {
-            Admission::Embedded(_) => None,
-            // The token counts if this node learns of a grant before it refuses the request.
-            Admission::Network { .. } if callers.is_empty() => token(headers).ok().flatten(),
-            Admission::Network { .. } => token(headers)?,
-        };
-        Ok((token, callers))
+        let (token, callers) = self.sent_token(headers)?;
+        Ok((token.map(|token| token.hash), callers))
     }
 
-    /// Checks that a sender may look features up, and returns an app with its caller. `token` is the hash of its token.
+    /// Checks that a sender may look features up, and returns an app with its caller. `token` is the hash of its token. A
+    /// signed token cannot be verified by its hash; [`Self::admit`] does that.
     ///
     /// # Errors
     /// The caller is unknown, or lacks the role.
@@ -61,7 +77,26 @@ impl App {
         sender: Sender,
         callers: Arc<Callers>,
     ) -> Result<Self> {
-        self.admit_to(methods::LOOKUP, token, sender, callers).await
+        let token = token.map(Token::of_hash);
+        self.admit_to(&routes::LOOKUP, token.as_ref(), sender, callers).await
+    }
+
+    /// Those of some groups of an identity provider that have a grant, by their full names. Internal.
+    ///
+    /// # Errors
+    /// This node cannot catch up with its cluster soon.
+    #[doc(hidden)]
+    pub async fn granted_groups(&self, groups: &[String]) -> Result<Vec<String>> {
+        let callers = self.newest_callers("there may be newer grants to groups").await?;
+        let (known, now) = (self.known_callers().newest(self.node(), callers).await?, self.now());
+        Ok(groups.iter().filter(|group| known.has_grant(group, now)).cloned().collect())
+    }
+
+    /// Whether a person can get access by signing in at `/signin`. Before the first grant, that gives none. Internal.
+    #[doc(hidden)]
+    pub fn offers_sign_in(&self) -> bool {
+        self.providers().is_some_and(|providers| providers.has_console())
+            && !self.node().access().callers().is_empty()
     }
 
     /// The callers with every grant that was acknowledged before this call. `refusal` is the answer by the callers known so far.
@@ -78,32 +113,56 @@ impl App {
         Ok(self.node().access().callers())
     }
 
-    /// Returns an app with the caller of a method. A node of a cluster catches up before it refuses a token or a certificate.
-    async fn admit_to(
-        &self,
-        path: &str,
-        token: Option<Hash>,
-        sender: Sender,
-        callers: Arc<Callers>,
-    ) -> Result<Self> {
-        let may_be_new = self.network().is_some() && (token.is_some() || sender.name.is_some());
-        let ask = |caller: Arc<Caller>| self.called_by(caller).asking(rules::of(path));
-        let refusal = match self.identify(path, token, &sender, callers).await.and_then(ask) {
-            Err(refusal @ (Error::Unauthenticated(_) | Error::Forbidden(_))) if may_be_new => {
-                refusal.to_string()
-            }
-            decided => return decided,
+    /// The token of a request, and the callers that were granted access. The header `authorization` takes precedence over the cookie.
+    fn sent_token<'a>(&self, headers: &'a HeaderMap) -> Result<(Option<Token<'a>>, Arc<Callers>)> {
+        let callers = self.node().access().callers();
+        let token = match self.admission() {
+            Admission::Embedded(_) => return Ok((None, callers)),
+            // The token counts if this node learns of a grant before it refuses the request.
+            Admission::Network { .. } if callers.is_empty() => Token::of_header(headers).ok().flatten(),
+            Admission::Network { .. } => Token::of_header(headers)?,
         };
-        // Boxed, so that the future of each lookup stays small.
-        let newest = Box::pin(self.newest_callers(&refusal)).await?;
-        self.identify(path, token, &sender, newest).await.and_then(ask)
+        Ok((token.or_else(|| self.providers().and_then(|_| Token::of_cookie(headers))), callers))
+    }
+
+    /// Returns an app with the caller of a route. A node of a cluster catches up before it refuses a token or a certificate.
+    pub(super) async fn admit_to(
+        &self,
+        route: &'static Route,
+        token: Option<&Token<'_>>,
+        sender: Sender,
+        mut callers: Arc<Callers>,
+    ) -> Result<Self> {
+        let mut may_be_new = self.network().is_some() && (token.is_some() || sender.name.is_some());
+        // At most twice.
+        loop {
+            let (refusal, refused) = match self.identify(route.path, token, &sender, callers).await {
+                Ok(caller) => {
+                    let app = self.called_by(caller, route);
+                    match app.check_route() {
+                        Ok(()) => return Ok(app),
+                        Err(refusal) => (refusal, Some(app)),
+                    }
+                }
+                Err(refusal) => (refusal, None),
+            };
+            if !(may_be_new && matches!(refusal, Error::Unauthenticated(_) | Error::Forbidden(_))) {
+                refused.iter().for_each(Self::count_refused_route);
+                return Err(refusal);
+            }
+            let known = refusal.to_string();
+            // The error is dropped and the wait is boxed, so that the future of each lookup stays small.
+            drop((refusal, refused));
+            callers = Box::pin(self.newest_callers(&known)).await?;
+            may_be_new = false;
+        }
     }
 
     /// Finds the caller of a method. `callers` are those that were granted access.
     async fn identify(
         &self,
         path: &str,
-        token: Option<Hash>,
+        token: Option<&Token<'_>>,
         sender: &Sender,
         callers: Arc<Callers>,
     ) -> Result<Arc<Caller>> {
@@ -125,15 +184,16 @@ impl App {
     /// Finds the caller among those that were granted access.
     async fn identify_granted(
         &self,
-        token: Option<Hash>,
+        token: Option<&Token<'_>>,
         sender: &Sender,
         callers: Arc<Callers>,
     ) -> Result<Arc<Caller>> {
         let known = self.known_callers().newest(self.node(), callers).await?;
         let caller = match (token, sender.name.as_deref()) {
-            (Some(token), _) => known.with_token(token).cloned().ok_or_else(|| {
-                Error::Unauthenticated("this store does not know the token, or it was revoked".to_owned())
-            })?,
+            (Some(token), _) => match known.with_token(token.hash) {
+                Some(caller) => caller.clone(),
+                None => return self.identify_signed(token, &known).await,
+            },
             // Nodes are trusted with everything: they pass on the requests of others.
             (None, Some(name)) if self.network().is_some() && is_node_name(name) => {
                 Arc::new(Caller::with_all_roles(Principal(name.to_owned())))
@@ -154,6 +214,29 @@ impl App {
             )));
         }
         Ok(caller)
+    }
+
+    /// Finds the caller of a token that was not granted. Its signature is only verified when it is first sent.
+    async fn identify_signed(&self, token: &Token<'_>, known: &Index) -> Result<Arc<Caller>> {
+        let now = self.now();
+        let identity = match self.providers().and_then(|providers| providers.cached(token.hash, now)) {
+            Some(identity) => identity,
+            None => Box::pin(self.verify_token(token, now)).await?,
+        };
+        Ok(known.with_identity(token.hash, &identity, now))
+    }
+
+    async fn verify_token(&self, token: &Token<'_>, now: TimestampUs) -> Result<Arc<Identity>> {
+        let unknown = |why: &str| Error::Unauthenticated(why.to_owned());
+        let signed =
+            token.signed().ok_or_else(|| unknown("this store does not know the token, or it was revoked"))?;
+        let providers = self.providers().ok_or_else(|| {
+            unknown("the token is signed, and this server has no identity provider; see the setting `oidc`")
+        })?;
+        providers.verify(signed, now).await.map_err(|refusal| match refusal.is_unavailable() {
+            true => Error::OutdatedCallers(refusal.to_string()),
+            false => Error::Unauthenticated(refusal.to_string()),
+        })
     }
 }
 
@@ -179,29 +262,6 @@ fn identify_before_grants(
     }
 }
 
-/// The hash of the token of a request. Browsers send the token as the password of any user.
-///
-/// # Errors
-/// The header has another form.
-fn token(headers: &HeaderMap) -> Result<Option<Hash>> {
-    let Some(header) = headers.get(AUTHORIZATION) else { return Ok(None) };
-    let wrong = || Error::Unauthenticated("send the token as `authorization: Bearer TOKEN`".to_owned());
-    header.to_str().ok().and_then(token_in).map(|token| Some(Hash::of(token.as_bytes()))).ok_or_else(wrong)
-}
-
-/// The token in the value of a header `authorization`: that of a bearer, or the password of any user.
-pub fn token_in(header: &str) -> Option<Cow<'_, str>> {
-    let (scheme, sent) = header.split_once(' ')?;
-    if scheme.eq_ignore_ascii_case("bearer") {
-        return Some(sent.trim().into());
-    }
-    // The driver for ADBC leaves out the padding.
-    let unpadded = sent.trim().trim_end_matches('=');
-    let decoded = scheme.eq_ignore_ascii_case("basic").then(|| STANDARD_NO_PAD.decode(unpadded).ok())??;
-    let (_, password) = std::str::from_utf8(&decoded).ok()?.split_once(':')?;
-    Some(password.to_owned().into())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -224,21 +284,5 @@ mod tests {
         }
         assert_eq!(identify(PUSH, &stranger, true).expect("is admitted"), anyone);
         assert!(matches!(identify(GRANT, &stranger, true), Err(Error::Forbidden(_))));
-    }
-
-    #[test]
-    fn a_token_comes_from_a_program_or_a_browser() {
-        let read = |text: &str| {
-            let mut headers = HeaderMap::new();
-            headers.insert(AUTHORIZATION, text.parse().expect("a header"));
-            token(&headers).ok().flatten()
-        };
-        for text in ["Bearer secret", "bearer secret", "Basic YW5uOnNlY3JldA==", "Basic YW5uOnNlY3JldA"] {
-            assert_eq!(read(text), Some(Hash::of(b"secret")), "{text}");
-        }
-        for text in ["secret", "Digest secret", "Basic !", "Basic YW5u"] {
-            assert_eq!(read(text), None, "{text}");
-        }
-        assert!(matches!(token(&HeaderMap::new()), Ok(None)));
     }
 }

@@ -1,27 +1,18 @@
 //! Authorization checks that operations run on the caller of their request.
 
+use std::sync::Arc;
+
 use lineate_ledger::graph::Node;
 use lineate_state::meta::ModelState;
 use lineate_types::{AccessRole, Name, NodeRef, RunRef};
 
+use super::refusals::Place;
 use crate::{
     App, Error, Result,
-    access::{
-        CLOSED_MEANWHILE,
-        rules::{self, Rule},
-    },
+    access::{CLOSED_MEANWHILE, Caller, Need},
     messages::parse,
+    routes::{self, Route, Rule},
 };
-
-/// Where a caller lacks a role.
-enum Place<'a> {
-    /// In this project.
-    Project(&'a Name),
-    /// In a project that is not known yet.
-    SomeProject,
-    /// In the whole store.
-    Store,
-}
 
 impl App {
     /// The project of a name, if the caller has the required role there. If it has the role in all projects, the name stays as it is.
@@ -29,34 +20,51 @@ impl App {
     /// # Errors
     /// It may not, or nothing is defined yet.
     pub fn project(&self, named: Option<Name>) -> Result<Option<Name>> {
-        if self.caller().has_everywhere(self.role()) {
+        if self.may_use_all() {
             return Ok(named);
         }
-        if let Some(project) = &named {
-            return self.check_project(project).map(|()| named);
-        }
         // Resolved once, so that the default project cannot change between the check and the use.
-        let project = self.node().meta().read().catalog().project(None)?;
+        let project = self.named_or_default(named)?;
         self.check_project(&project)?;
         Ok(Some(project))
     }
 
-    /// Whether the caller has the required role in a project.
-    pub fn may_use(&self, project: &Name) -> bool {
-        self.caller().has_in(self.role(), project)
+    /// # Errors
+    /// No project is named, and nothing is defined yet.
+    pub(super) fn named_or_default(&self, named: Option<Name>) -> Result<Name> {
+        match named {
+            Some(project) => Ok(project),
+            None => Ok(self.node().meta().read().catalog().project(None)?),
+        }
     }
 
+    /// Whether the caller has the required role in a project.
+    pub fn may_use(&self, project: &Name) -> bool {
+        self.caller().meets_in(self.need, project)
+    }
+
+    /// Whether the caller has the required role in all projects.
+    pub(super) fn may_use_all(&self) -> bool {
+        self.caller().meets_everywhere(self.need)
+    }
+
+    /// A governed project counts the refusal of a read, so [`Self::may_use`] is the way to only ask.
+    ///
     /// # Errors
     /// The caller lacks the required role in a project.
     pub(crate) fn check_project(&self, project: &Name) -> Result<()> {
-        if self.may_use(project) { Ok(()) } else { Err(self.missing_role(Place::Project(project))) }
+        if self.may_use(project) {
+            return Ok(());
+        }
+        self.count_refusal(project, None);
+        Err(self.missing_role(Place::Project(project)))
     }
 
     /// # Errors
     /// The caller lacks the required role in the project of a node, or there is no record with the id of the node. Agents belong to all
     /// projects.
     pub fn check_node(&self, wanted: &NodeRef) -> Result<()> {
-        if self.caller().has_everywhere(self.role()) {
+        if self.may_use_all() {
             return Ok(());
         }
         // A name is not looked up here. The error would tell which names there are in the project.
@@ -73,7 +81,7 @@ impl App {
     /// # Errors
     /// As [`Self::check_node`]. A file that only other projects have is unknown.
     pub(crate) fn own_node(&self, wanted: &NodeRef) -> Result<NodeRef> {
-        if self.caller().has_everywhere(self.role()) {
+        if self.may_use_all() {
             return Ok(wanted.clone());
         }
         let sources = self.node().meta().read().ledger().graph().sources_of_file(wanted);
@@ -94,17 +102,19 @@ impl App {
     pub(crate) fn model(&self, text: &str) -> Result<ModelState> {
         let wanted = parse::node(&format!("model:{text}"))?;
         self.check_node(&wanted)?;
-        let found = {
-            let meta = self.node().meta().read();
-            let node = meta.resolve(&wanted)?;
-            let versions =
-                node.project.zip(node.name).map(|(project, name)| meta.model_versions(&project, &name));
-            versions.into_iter().flatten().find(|state| state.record == node.id).cloned()
-        };
+        let found = self.find_model(&wanted)?;
         let found =
             found.ok_or_else(|| lineate_node::Error::NotFound(format!("model `{text}` was removed")))?;
         // The default project can have changed since the first check.
         self.check_project(&found.draft.project).map(|()| found)
+    }
+
+    /// Finds a version of a model without any check. `None` if it was removed.
+    pub(super) fn find_model(&self, wanted: &NodeRef) -> Result<Option<ModelState>> {
+        let meta = self.node().meta().read();
+        let node = meta.resolve(wanted)?;
+        let versions = node.project.zip(node.name).map(|(project, name)| meta.model_versions(&project, &name));
+        Ok(versions.into_iter().flatten().find(|state| state.record == node.id).cloned())
     }
 
     /// Whether the caller has the required role in the project of a node. Agents belong to all projects.
@@ -117,7 +127,7 @@ impl App {
     pub fn check_run(&self, wanted: &RunRef) -> Result<()> {
         match wanted {
             RunRef::Node(node) => self.own_node(node).map(drop),
-            RunRef::Uuid(_) if self.caller().has_everywhere(self.role()) => Ok(()),
+            RunRef::Uuid(_) if self.may_use_all() => Ok(()),
             RunRef::Uuid(_) => self.check_node(&NodeRef::Id(self.node().records().run(wanted)?)),
         }
     }
@@ -169,15 +179,16 @@ impl App {
     /// # Errors
     /// The caller does not have the required role in every project.
     pub fn check_everywhere(&self) -> Result<()> {
-        if self.caller().has_everywhere(self.role()) { Ok(()) } else { Err(self.missing_role(Place::Store)) }
+        if self.may_use_all() { Ok(()) } else { Err(self.missing_role(Place::Store)) }
     }
 
     /// The same caller, asking for a Flight action.
     ///
     /// # Errors
-    /// It may not do that in any project.
+    /// It may not do that in any project, or there is no such action.
     pub fn for_action(&self, action: &str) -> Result<Self> {
-        self.asking(rules::of(action))
+        let app = self.called_by(self.caller.clone(), routes::labelled(action));
+        app.check_route().map(|()| app)
     }
 
     /// The same caller, asking to read what a change refers to, such as the inputs of a run.
@@ -211,45 +222,48 @@ impl App {
         allowed.map_err(|error| Error::Forbidden(format!("{why}: {error}")))
     }
 
+    /// The same for a request of a caller on a route. It has not been [admitted](Self::check_route) yet.
+    pub(super) fn called_by(&self, caller: Arc<Caller>, route: &'static Route) -> Self {
+        Self { shared: self.shared.clone(), caller, need: need_of(route.rule).unwrap_or(self.need), route }
+    }
+
+    /// Compares the caller with the route of its request. If only `serve` or `audit` admits it, the request still needs the role of the
+    /// rule, unless its operation asks for one of these.
+    ///
+    /// # Errors
+    /// As [`Self::asking`], or the route is not in the table.
+    pub(super) fn check_route(&self) -> Result<()> {
+        let (route, caller) = (self.route, self.caller());
+        let is_admitted_too = (route.admits_serve && caller.serves_anywhere())
+            || (route.admits_audit && caller.meets_anywhere(Need::Audit));
+        if is_admitted_too { Ok(()) } else { self.check_rule(route.rule) }
+    }
+
     /// The same caller, asking for something with this rule.
     ///
     /// # Errors
     /// It may not do that in any project, or not in all of them if the rule wants that.
-    pub(super) fn asking(&self, rule: Rule) -> Result<Self> {
-        let (role, is_allowed, place) = match rule {
-            Rule::Open => return Ok(self.clone()),
-            Rule::Project(role) => (role, self.caller().has_anywhere(role), Place::SomeProject),
-            Rule::Store(role) => (role, self.caller().has_everywhere(role), Place::Store),
-        };
-        let app = self.with_role(role);
-        if is_allowed { Ok(app) } else { Err(app.missing_role(place)) }
+    fn asking(&self, rule: Rule) -> Result<Self> {
+        let app = self.needing(need_of(rule).unwrap_or(self.need));
+        app.check_rule(rule).map(|()| app)
     }
 
-    /// The error for a caller without the role that its request needs.
-    fn missing_role(&self, place: Place<'_>) -> Error {
-        let (caller, role): (_, AccessRole) = (&self.caller().principal, self.role());
-        let (place, option) = match place {
-            Place::Project(project) => {
-                // A name without a project means the default one, which can be that of another team.
-                let own = self
-                    .caller()
-                    .first_project_with(role)
-                    .filter(|_| !self.caller().has_in(AccessRole::Read, project));
-                let advice = own.map(|own| {
-                    format!(" (if you mean project `{own}`, write `{own}/NAME`, or use `--project {own}`)")
-                });
-                (
-                    format!("in project `{project}`{}", advice.unwrap_or_default()),
-                    format!(" --project {project}"),
-                )
-            }
-            Place::SomeProject => {
-                ("in the project that this is about".to_owned(), " --project PROJECT".to_owned())
-            }
-            Place::Store => ("for all projects".to_owned(), String::new()),
-        };
-        Error::Forbidden(format!(
-            "`{caller}` needs the role `{role}` {place}; an operator can grant it: `lineate access grant {caller} --role {role}{option}`"
-        ))
+    fn check_rule(&self, rule: Rule) -> Result<()> {
+        match rule {
+            Rule::Open => Ok(()),
+            Rule::Project(_) | Rule::Audit if self.caller().meets_anywhere(self.need) => Ok(()),
+            Rule::Project(_) | Rule::Audit => Err(self.missing_role(Place::SomeProject)),
+            Rule::Store(_) => self.check_everywhere(),
+            Rule::Denied => Err(Error::NoRoute),
+        }
+    }
+}
+
+/// What a request with a rule needs in its project.
+fn need_of(rule: Rule) -> Option<Need> {
+    match rule {
+        Rule::Project(role) | Rule::Store(role) => Some(Need::Role(role)),
+        Rule::Audit => Some(Need::Audit),
+        Rule::Open | Rule::Denied => None,
     }
 }

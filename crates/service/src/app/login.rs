@@ -3,17 +3,21 @@
 use std::sync::Arc;
 
 use lineate_state::access::Callers;
-use lineate_types::Hash;
 
-use crate::{App, Error, Result, access::Sender};
+use crate::{
+    App, Error, Result,
+    access::{Sender, token::Token},
+    routes,
+};
 
-/// The credentials of a connection, and the app for its lookups. A change of access applies from the next lookup on.
+/// The credentials of a connection, and the app for its lookups. A change of access, and the end of a signed token, apply from
+/// the next lookup on.
 pub struct Login {
     /// The app of the server, whose caller may do nothing.
     server: App,
     sender: Sender,
-    /// The hash of its token, if it sent one.
-    token: Option<Hash>,
+    /// Its token, if it sent one.
+    token: Option<Token<'static>>,
     admitted: Option<Admitted>,
 }
 
@@ -42,7 +46,7 @@ impl Login {
             }
         }
         let mut next = Self::new(self.server.clone(), self.sender.clone());
-        next.token = Some(Hash::of(token));
+        next.token = Some(Token::of_password(token));
         next.app().await?;
         *self = next;
         Ok(())
@@ -75,7 +79,8 @@ impl Login {
             return Ok(app.clone());
         }
         let checked = self.server.node().access().callers();
-        let app = self.server.admit_lookups(self.token, self.sender.clone(), checked.clone()).await?;
+        let (token, sender) = (self.token.as_ref(), self.sender.clone());
+        let app = self.server.admit_to(&routes::LOOKUP, token, sender, checked.clone()).await?;
         self.admitted = Some(Admitted { app: app.clone(), checked });
         Ok(app)
     }

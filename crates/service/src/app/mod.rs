@@ -6,6 +6,8 @@ mod checks;
 mod login;
 mod queries;
 mod refreshes;
+mod refusals;
+mod roles;
 pub(crate) mod served_models;
 mod watch;
 
@@ -19,6 +21,7 @@ use std::{
 
 use lineate_evidence::Signer;
 use lineate_node::{Node, api::NodeStatus, sql::SqlPlugin};
+use lineate_signin::Providers;
 use lineate_sources::Sources;
 use lineate_state::catalog::Catalog;
 use lineate_tls::Acceptor;
@@ -32,18 +35,18 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Bounds, Error, Result,
-    access::{Admission, Caller, CatchUp, KnownCallers, principal},
+    access::{Admission, Caller, CatchUp, KnownCallers, Need, principal},
     blocking, certificates,
     health::{Health, State},
     metrics::{CommitTimes, Metrics, MetricsSnapshot},
     network::ClusterNetwork,
+    routes::{self, Route},
 };
 use catalog_cache::CatalogCache;
 use queries::Sql;
 use refreshes::Refreshes;
 use served_models::ServedModels;
 
-pub use admission::token_in;
 pub use login::Login;
 pub use queries::RunningQueries;
 pub use watch::AccessWatch;
@@ -56,21 +59,26 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 pub struct App {
     shared: Arc<Shared>,
     caller: Arc<Caller>,
-    /// The role that the request needs.
-    role: AccessRole,
+    /// What the request needs in the project that it is about.
+    need: Need,
+    /// The route on which it was admitted.
+    route: &'static Route,
 }
 
 /// An app that does not keep the node open.
 pub struct WeakApp {
     shared: Weak<Shared>,
     caller: Arc<Caller>,
-    role: AccessRole,
+    need: Need,
+    route: &'static Route,
 }
 
 struct Shared {
     node: Node,
     admission: Admission,
     known_callers: KnownCallers,
+    /// Not set if the server has no identity provider.
+    providers: OnceLock<Arc<Providers>>,
     catch_up: CatchUp,
     anyone: Arc<Caller>,
     metrics: Arc<Metrics>,
@@ -121,7 +129,7 @@ impl WeakApp {
     /// The app, unless it was dropped.
     pub fn upgrade(&self) -> Option<App> {
         let shared = self.shared.upgrade()?;
-        Some(App { shared, caller: self.caller.clone(), role: self.role })
+        Some(App { shared, caller: self.caller.clone(), need: self.need, route: self.route })
     }
 }
 
@@ -146,6 +154,7 @@ impl App {
             node,
             admission,
             known_callers,
+            providers: OnceLock::new(),
             catch_up: CatchUp::default(),
             anyone: Arc::new(Caller::before_grants(anonymous.clone())),
             metrics,
@@ -168,8 +177,8 @@ impl App {
             protects_records: AtomicBool::new(true),
             tls: OnceLock::new(),
         });
-        let app =
-            Self { shared, caller: Arc::new(Caller::without_roles(anonymous)), role: AccessRole::Operate };
+        let caller = Arc::new(Caller::without_roles(anonymous));
+        let app = Self { shared, caller, need: Need::Role(AccessRole::Operate), route: &routes::UNKNOWN };
         let exported = app.downgrade();
         app.metrics().export(move || exported.upgrade().map(|app| app.shared.metrics_snapshot()));
         app
@@ -180,6 +189,18 @@ impl App {
     pub fn set_protect_records(&self, protect: bool) {
         self.shared.protects_records.store(protect, Ordering::Relaxed);
         self.shared.watcher.trust_callers(!protect);
+    }
+
+    /// Sets the identity providers, before the server takes requests. Later calls change nothing. Internal.
+    #[doc(hidden)]
+    pub fn set_providers(&self, providers: Arc<Providers>) {
+        self.shared.providers.get_or_init(|| providers);
+    }
+
+    /// The identity providers, if the server has any. Internal.
+    #[doc(hidden)]
+    pub fn providers(&self) -> Option<&Arc<Providers>> {
+        self.shared.providers.get()
     }
 
     /// Whether gates refuse versions made from withdrawn rows and cover all of MLflow's routes, and only the store writes check results.
@@ -218,28 +239,22 @@ impl App {
 
     /// The same, without keeping the node open.
     pub fn downgrade(&self) -> WeakApp {
-        let Self { shared, caller, role } = self;
-        WeakApp { shared: Arc::downgrade(shared), caller: caller.clone(), role: *role }
-    }
-
-    /// The same for a request of this caller.
-    pub(crate) fn called_by(&self, caller: Arc<Caller>) -> Self {
-        Self { shared: self.shared.clone(), caller, role: self.role }
+        let Self { shared, caller, need, route } = self;
+        WeakApp { shared: Arc::downgrade(shared), caller: caller.clone(), need: *need, route }
     }
 
     /// The same for a request that needs this role.
     pub(crate) fn with_role(&self, role: AccessRole) -> Self {
-        Self { role, ..self.clone() }
+        self.needing(Need::Role(role))
+    }
+
+    fn needing(&self, need: Need) -> Self {
+        Self { need, ..self.clone() }
     }
 
     /// The caller of the request.
     pub fn caller(&self) -> &Caller {
         &self.caller
-    }
-
-    /// The role that the request needs in the project that it is about.
-    pub(crate) fn role(&self) -> AccessRole {
-        self.role
     }
 
     /// Which callers the server admits before the first grant.

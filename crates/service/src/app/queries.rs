@@ -12,6 +12,7 @@ use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::refusals::Place;
 use crate::{App, Error, Result};
 
 /// The queries of a server.
@@ -110,7 +111,9 @@ impl App {
         let app = self.clone();
         Arc::new(move |project| {
             let checked = app.check_access().and_then(|()| match project {
-                Some(project) => app.check_project(project),
+                // Lists ask about every project, so this does not count as a refusal.
+                Some(project) if app.may_use(project) => Ok(()),
+                Some(project) => Err(app.missing_role(Place::Project(project))),
                 None => app.check_everywhere(),
             });
             checked.map_err(|refusal| refusal.to_string())

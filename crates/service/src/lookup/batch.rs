@@ -19,6 +19,7 @@ use crate::{
         self, parse,
         pieces::{self, encode, parts},
     },
+    reads::Action,
     streams::{Events, read_ahead},
     trace,
 };
@@ -45,6 +46,8 @@ pub async fn get_batch(app: &App, request: GetBatchRequest) -> Result<Events<Get
         mode: if origin.mode == DEFAULT_MODE { None } else { match_mode("mode", &origin.mode)? },
         read_point: TimestampUs(origin.read_point_us),
     };
+    let project = &plan.service().service.project;
+    app.record_scan(Action::Lookup, project, &format!("service:{project}/{}", plan.name())).await?;
     let join = BatchJoin::open(app.node(), plan.service().clone(), time).await?;
     let all = match request.entities {
         Some(_) => None,

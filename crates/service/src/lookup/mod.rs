@@ -1,6 +1,8 @@
 //! Online lookups. Every protocol takes the same steps: it gets a [`time`], then a plan, encodes its keys, and [reads](read).
 //!
 //! The time comes first, because only then is a follower sure to know the newest callers and definitions.
+//!
+//! The role `serve` gets plans only for its services, and only for the present. A governed project notes each lookup when its keys are read.
 
 mod batch;
 mod columns;
@@ -66,7 +68,9 @@ pub async fn time_to_repeat(login: &Login, plan: &LookupPlan) -> Option<Result<M
 /// # Errors
 /// There is no such service, or the caller lacks the role in its project.
 pub fn plan(app: &App, project: Option<Name>, service: &VersionedName) -> Result<Arc<LookupPlan>> {
-    Ok(app.node().lookups().lookup_plan(app.project(project)?.as_ref(), service)?)
+    let project = app.project_of_lookup(project, &service.name, false)?;
+    let planned = app.node().lookups().lookup_plan(project.as_ref(), service);
+    planned.map_err(|error| app.without_other_services(project.as_ref(), service, error))
 }
 
 /// The plan of the version that a service had at a time, and the time at which it is evaluated.
@@ -79,7 +83,9 @@ pub fn plan_at(
     service: &VersionedName,
     time: Moment,
 ) -> Result<(Arc<LookupPlan>, Moment)> {
-    Ok(app.node().lookups().lookup_plan_at(app.project(project)?.as_ref(), service, time)?)
+    let project = app.project_of_lookup(project, &service.name, time.past().is_some())?;
+    let planned = app.node().lookups().lookup_plan_at(project.as_ref(), service, time);
+    planned.map_err(|error| app.without_other_services(project.as_ref(), service, error))
 }
 
 /// The plan for some features without a service, each given by its view and its name.
@@ -90,7 +96,8 @@ pub fn plan_of(app: &App, project: Option<Name>, features: &[(Name, Name)]) -> R
     Ok(app.node().lookups().lookup_plan_of(app.project(project)?.as_ref(), features)?)
 }
 
-/// Finds the rows of some keys, and passes them to `reply`. The caller counts the entities and values that it returns.
+/// Finds the rows of some keys, and passes them to `reply`. `app` must be that of the request. The caller counts the entities and
+/// values that it returns.
 ///
 /// # Errors
 /// A file is missing or damaged, or there are too many lookups.
@@ -101,6 +108,7 @@ pub async fn read<T: Send + 'static>(
     time: Moment,
     reply: impl FnOnce(&FoundRows<'_>) -> T + Send + 'static,
 ) -> Result<T> {
+    app.note_lookup(plan, &keys);
     Ok(app.node().lookups().look_up(plan, keys, time, reply).await?)
 }
 
@@ -115,6 +123,7 @@ pub async fn encoded<T: Send + 'static>(
     time: Moment,
     reply: impl FnOnce(&FoundRows<'_>, EncodedFeatures) -> T + Send + 'static,
 ) -> Result<T> {
+    app.note_lookup(plan, &keys);
     app.metrics().looked_up(keys.entities() as u64);
     let (planned, metrics) = (plan.clone(), app.metrics().clone());
     let encode = move |rows: &FoundRows<'_>| -> Result<T> {

@@ -3,25 +3,24 @@
 //! An alias means the version that had it at the time of the lookup. That time comes first, so a lookup after a promotion gets the new
 //! version on every node.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    sync::Arc,
-};
+use std::{collections::HashMap, sync::Arc};
 
 use arrow::datatypes::Schema;
 use bytes::Bytes;
-use lineate_ledger::{
-    Record,
-    graph::{At, Direction, Node},
-    record::Kind,
-};
+use lineate_ledger::graph::{At, Node};
 use lineate_node::{Error as NodeError, LookupPlan, Moment};
 use lineate_proto::{Reference, SCHEMA_MODEL, SCHEMA_SERVICE, v1::GetFeaturesRequest};
 use lineate_segment::ipc::encode_schema;
 use lineate_state::meta::Meta;
-use lineate_types::{Hash, Name, NodeKind, NodeRef, VersionedName};
+use lineate_types::{ErrorKind, HasKind, Name, NodeKind, NodeRef, VersionedName};
 
-use crate::{App, Error, Result, app::served_models::ServedModel, blocking, messages::parse, trace};
+use crate::{
+    App, Error, Result,
+    app::served_models::{ServedModel, trained_services},
+    blocking,
+    messages::parse,
+    trace,
+};
 
 const MODEL: &str = "model:";
 
@@ -61,13 +60,32 @@ impl Target {
             }
             Self::Model(wanted) => wanted,
         };
-        app.check_node(&wanted)?;
-        let is_alias = matches!(wanted, NodeRef::Alias { .. });
+        let served_project = app.project_served_for(&wanted);
+        match &served_project {
+            None => app.check_node(&wanted)?,
+            Some(project) if time.past().is_some() => {
+                app.count_refusal(project, None);
+                return Err(app.missing_past(project));
+            }
+            Some(_) => {}
+        }
+        let (is_alias, by_serve) = (matches!(wanted, NodeRef::Alias { .. }), served_project.is_some());
         let then = || At::Time(time.past().unwrap_or_else(|| app.time_of(time.read_point())));
-        match of_model(app, &wanted, if is_alias { then() } else { At::Newest }, time.clone()).await {
-            // The alias has moved since the read point, and the service of its former version may be retired by now.
-            Err(_) if is_alias && time.past().is_none() => of_model(app, &wanted, At::Newest, time).await,
-            planned => planned,
+        let at = if is_alias { then() } else { At::Newest };
+        let mut planned = of_model(app, &wanted, at, time.clone(), by_serve).await;
+        // The alias has moved since the read point, and the service of its former version may be retired by now.
+        if planned.is_err() && is_alias && time.past().is_none() {
+            planned = of_model(app, &wanted, At::Newest, time, by_serve).await;
+        }
+        let names_others = |error: &Error| {
+            matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Invalid | ErrorKind::PermissionDenied)
+        };
+        match (planned, served_project) {
+            (Err(error), Some(project)) if names_others(&error) => {
+                app.count_refusal(&project, None);
+                Err(app.missing_model())
+            }
+            (planned, _) => planned,
         }
     }
 }
@@ -113,10 +131,12 @@ impl Planned {
     }
 }
 
-async fn of_model(app: &App, wanted: &NodeRef, at: At, time: Moment) -> Result<Planned> {
+/// `by_serve` says that the caller only has the role `serve` in the project of the model.
+async fn of_model(app: &App, wanted: &NodeRef, at: At, time: Moment, by_serve: bool) -> Result<Planned> {
     let version = version_at(&app.node().meta().read(), wanted, at)?;
     // The default project can have changed since the first check.
-    version.project.iter().try_for_each(|project| app.check_project(project))?;
+    let is_served = |project: &&Name| by_serve && app.caller().serves_in(project);
+    version.project.iter().filter(|project| !is_served(project)).try_for_each(|other| app.check_project(other))?;
     let model = match app.served_models().get(&version.id) {
         Some(known) => known,
         None => {
@@ -126,6 +146,9 @@ async fn of_model(app: &App, wanted: &NodeRef, at: At, time: Moment) -> Result<P
             found
         }
     };
+    if by_serve && !app.serves(&model.project, &model.service.name) {
+        return Err(app.missing_model());
+    }
     let (plan, time) = super::plan_at(app, Some(model.project.clone()), &model.service, time)?;
     let alias = if let NodeRef::Alias { alias, .. } = wanted { Some(alias.clone()) } else { None };
     Ok(Planned { plan, time, model: Some(model), alias })
@@ -145,24 +168,9 @@ fn version_at(meta: &Meta, wanted: &NodeRef, at: At) -> Result<Node> {
     }
 }
 
-/// Finds the service of the training sets that the run of a model had used when it registered the model. Blocks.
+/// Finds the only service that a model was trained with. Blocks.
 fn served(meta: &Meta, model: &Node) -> Result<ServedModel> {
-    let (ledger, graph) = (meta.ledger(), meta.ledger().graph());
-    let run = match ledger.record(&model.id)? {
-        Some(Record::Model(recorded)) => meta.run_and_events(recorded.run),
-        _ => Vec::new(),
-    };
-    let inputs = run.iter().flat_map(|id| graph.edges(*id, Direction::Up, At::Newest));
-    let is_dataset = |id: &Hash| ledger.entry(id).is_some_and(|entry| entry.kind == Kind::Dataset);
-    let mut services = BTreeSet::new();
-    for id in inputs.map(|edge| edge.target).filter(is_dataset) {
-        if let Some(Record::Dataset(dataset)) = ledger.record(&id)?
-            && let Some(Node { project: Some(project), name: Some(name), version, .. }) =
-                graph.node(dataset.service)
-        {
-            services.insert((project, VersionedName { name, version }));
-        }
-    }
+    let mut services = trained_services(meta, &model.id)?;
     let title = model.title();
     if services.len() > 1 {
         let names: Vec<String> = services.iter().map(|(project, name)| format!("{project}/{name}")).collect();
