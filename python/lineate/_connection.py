@@ -28,6 +28,7 @@ from ._local import local_path
 from ._progress import Progress, shown
 from ._silence import EMPTY, KEEP_ALIVE, SilenceWatch, non_empty
 from ._spread import Holders, Spread
+from ._token import Headers
 from .errors import InvalidError, LineateError, TimedOutError, UnavailableError, closed, from_rpc, lost_connection
 
 DEFAULT_ADDRESS = "127.0.0.1:7401"
@@ -91,13 +92,6 @@ class Access:
         """`LINEATE_TOKEN`, `LINEATE_TLS_CA`, `LINEATE_TLS_CERT` and `LINEATE_TLS_KEY`, as for the program."""
         names = ("TOKEN", "TLS_CA", "TLS_CERT", "TLS_KEY")
         return cls(*(os.environ.get(f"LINEATE_{name}") or None for name in names))
-
-    def headers(self) -> list[tuple[str, str]]:
-        """What every request says about the client."""
-        if not self.token:
-            return []
-        token = _read(self.token[1:]).decode().strip() if self.token.startswith("@") else self.token
-        return [("authorization", f"Bearer {token}")]
 
     def channel(self, address: str, *, of_cluster: bool) -> grpc.Channel:
         """A channel that connects with the first request."""
@@ -279,10 +273,8 @@ class Connection:
         """Where the server is after a connection to it was lost, if that can change."""
         self._is_lost = False
         self._is_closed = False
-        self._headers = access.headers()
-        if project:
-            # That of the tables in a query. All other names are sent with theirs.
-            self._headers.append(("lineate-project", project))
+        # The project is that of the tables in a query. All other names are sent with theirs.
+        self._about_client = Headers(access.token, [("lineate-project", project)] if project else [])
         self.addresses = [_checked(part) for part in address.split(",")]
         self.current = 0
         self._numbers = [0] * len(self.addresses)
@@ -298,6 +290,10 @@ class Connection:
     def timeout_s(self) -> float:
         """How long a request with one answer may take, with all its attempts."""
         return self._timeout_s or _REQUEST_TIMEOUT_S
+
+    @property
+    def _headers(self) -> list[tuple[str, str]]:
+        return self._about_client.current()
 
     def _open(self) -> None:
         of_cluster = len(self.addresses) > 1
@@ -368,7 +364,7 @@ class Connection:
             deadline_s = time.monotonic() + timeout_s
             self._renew()
             lookups = self._lookups[self.current if node is None else node]
-            if lookups and (reply := lookups.look_up(request, timeout_s)) is not None:
+            if lookups and (reply := lookups.look_up(request, timeout_s, self._headers)) is not None:
                 return reply
             timeout_s = max(deadline_s - time.monotonic(), 0.0)
         try:

@@ -68,24 +68,26 @@ class HttpLookups:
         self._address = address
         self._silence_s = silence_s
         self._reply_bytes = reply_bytes
-        fields = [("host", "localhost" if self._path else address), ("content-type", "application/grpc"), *headers]
-        lines = [f"POST {_METHOD.path} HTTP/1.1", *(f"{name}: {value}" for name, value in fields)]
+        self._head = (headers, self._encode(headers))
+        """The headers of the last lookup, and the head with them. Threads replace both at once."""
         can_connect = not self._path or hasattr(socket, "AF_UNIX")  # Not on Windows.
-        is_valid = can_connect and all(map(_HEADER_VALUE.fullmatch, lines))
-        self._head = "\r\n".join(lines).encode() if is_valid else b""
-        self._paused_until_s = -math.inf if is_valid else math.inf
+        self._paused_until_s = -math.inf if can_connect else math.inf
         # A thread takes one out while it uses it. `pop` and `append` are atomic, so there is no lock.
         self._idle: list[_Idle] = [(None, 0.0)] * _CONNECTIONS
         self._close_idle = weakref.finalize(self, _close_all, self._idle)
 
-    def look_up(self, request: Any, timeout_s: float) -> Any:
-        """Returns the reply, or None if the lookup has to be sent over gRPC.
+    def look_up(self, request: Any, timeout_s: float, headers: Sequence[tuple[str, str]] | None = None) -> Any:
+        """Returns the reply, or None if the lookup has to be sent over gRPC. `headers` replace the earlier ones.
 
         Raises:
             LineateError: The server refused the lookup, or did not answer in time.
         """
         now_s, message = time.monotonic(), request.SerializeToString()
-        if now_s < self._paused_until_s or timeout_s <= 0 or len(message) > _REQUEST_BYTES:
+        earlier, head = self._head
+        if headers is not None and headers is not earlier:
+            head = self._encode(headers)
+            self._head = (headers, head)
+        if not head or now_s < self._paused_until_s or timeout_s <= 0 or len(message) > _REQUEST_BYTES:
             return None
         try:
             connection, used_s = self._idle.pop()
@@ -97,7 +99,7 @@ class HttpLookups:
                 _close(connection)
                 connection = self._connect(min(timeout_s, _CONNECT_TIMEOUT_S))
             exchange = _Exchange(connection, now_s + timeout_s, self._silence_s)
-            exchange.send(self._request(message, timeout_s))
+            exchange.send(self._request(head, message, timeout_s))
             answer = exchange.answer(self._reply_bytes)
             reusable = connection
         except LineateError:
@@ -124,10 +126,17 @@ class HttpLookups:
     def _pause(self) -> None:
         self._paused_until_s = time.monotonic() + _PAUSE_S
 
-    def _request(self, message: bytes, timeout_s: float) -> bytes:
+    def _encode(self, headers: Sequence[tuple[str, str]]) -> bytes:
+        """The part of the head that all lookups share. It is empty if a header cannot be sent as it is."""
+        host = "localhost" if self._path else self._address
+        fields = [("host", host), ("content-type", "application/grpc"), *headers]
+        lines = [f"POST {_METHOD.path} HTTP/1.1", *(f"{name}: {value}" for name, value in fields)]
+        return "\r\n".join(lines).encode() if all(map(_HEADER_VALUE.fullmatch, lines)) else b""
+
+    def _request(self, head: bytes, message: bytes, timeout_s: float) -> bytes:
         timeout_ms = min(math.ceil(timeout_s * 1000), _LONGEST_TIMEOUT_MS)
         body = b"\0" + len(message).to_bytes(4, "big") + message
-        return b"%b\r\ngrpc-timeout: %dm\r\ncontent-length: %d\r\n\r\n%b" % (self._head, timeout_ms, len(body), body)
+        return b"%b\r\ngrpc-timeout: %dm\r\ncontent-length: %d\r\n\r\n%b" % (head, timeout_ms, len(body), body)
 
     def _connect(self, timeout_s: float) -> socket.socket:
         if self._path is None:

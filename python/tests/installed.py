@@ -35,13 +35,18 @@ def required(program: str) -> str:
 
 def azurite() -> Path:
     """Returns Azurite's server for blobs."""
-    lists = Path(__file__).parent / "azurite"
+    return npm("azurite") / "node_modules/.bin/azurite-blob"
+
+
+def npm(name: str) -> Path:
+    """Returns a copy of a directory beside this file, with the packages of its lock file."""
+    lists = Path(__file__).parent / name
 
     def install(path: Path) -> None:
         shutil.copytree(lists, path, dirs_exist_ok=True)
         subprocess.run([required("npm"), "ci", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=path, check=True)
 
-    return directory("azurite", (lists / "package-lock.json").read_text(), install) / "node_modules/.bin/azurite-blob"
+    return directory(name, "".join(file.read_text() for file in sorted(lists.iterdir())), install)
 
 
 def crate(name: str, version: str, features: str) -> Path:

@@ -8,17 +8,16 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
+import lineate
 import pyarrow as pa
 import pytest
 import stock
-from losing import losing
-from program import serving
-
-import lineate
 from lineate import _wire
 from lineate._connection import Access, Connection
 from lineate._http import LOOKUP, HttpLookups
 from lineate._one_row import OneRowReader
+from losing import losing
+from program import serving
 
 VIEW = lineate.View("v", lineate.Entity("user", {"k": "int64"}), {"x": "int64"})
 REQUEST = _wire.GetFeaturesRequest(service="s")
@@ -87,6 +86,13 @@ def test_lookups_have_the_token(place, monkeypatch):
             known.get("s", {"k": 1})
         with lineate.connect(server.address, token="wrong") as stranger, pytest.raises(lineate.UnauthenticatedError):
             stranger.get("s", {"k": 1})
+        file = place.write("token", "wrong")
+        with lineate.connect(server.address, token=f"@{file}") as renewed:
+            # While the file is empty, the last token stays.
+            for text, is_known in [("", False), (token, True), ("", True)]:
+                file.write_text(text)
+                with pytest.raises(lineate.NotFoundError if is_known else lineate.UnauthenticatedError):
+                    renewed.get("s", {"k": 1})
 
 
 def test_no_token_is_sent_without_tls_or_as_several_headers():

@@ -97,6 +97,7 @@ const LAYERS: &[Layer] = &[
     Layer { name: "connectors", may_import: &["types", "storage", "intake", "sources"] },
     Layer { name: "proto", may_import: &["types"] },
     Layer { name: "tls", may_import: &["types", "os"] },
+    Layer { name: "signin", may_import: &["types"] },
     Layer { name: "evidence", may_import: &["types", "os", "ledger"] },
     Layer { name: "delta", may_import: &["types", "os"] },
     Layer {
@@ -134,6 +135,7 @@ const LAYERS: &[Layer] = &[
             "statistics",
             "watch",
             "sources",
+            "signin",
         ],
     },
     Layer {
@@ -150,7 +152,7 @@ const LAYERS: &[Layer] = &[
         name: "server",
         may_import: &[
             "types", "storage", "ledger", "segment", "intake", "state", "node", "training", "proto", "tls",
-            "evidence", "service", "compat", "console", "sources",
+            "evidence", "service", "compat", "console", "sources", "signin",
         ],
     },
     Layer { name: "client", may_import: &["types", "os", "proto", "tls"] },
@@ -178,6 +180,7 @@ const LAYERS: &[Layer] = &[
             "query",
             "sources",
             "connectors",
+            "signin",
             "unify",
         ],
     },
@@ -202,9 +205,10 @@ const HOMES: &[(&str, &[&str])] = &[
     ("tokio-postgres", &["connectors"]),
     ("delta_kernel", &["connectors"]),
     ("tonic", &["proto", "service", "server", "client", "query", "lineate"]),
-    ("reqwest", &["watch", "sources", "connectors", "lineate"]),
+    ("reqwest", &["watch", "sources", "connectors", "signin", "lineate"]),
     ("rustls", &["tls", "connectors"]),
-    ("ring", &["evidence"]),
+    ("ring", &["evidence", "signin"]),
+    ("jsonwebtoken", &["signin"]),
     ("rcgen", &["tls"]),
     ("clap", &["lineate"]),
 ];

@@ -195,6 +195,11 @@ impl Pipeline {
         self.push(&words.iter().map(|word| word.as_bytes()).collect::<Vec<_>>());
     }
 
+    /// The commands as they are sent.
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
+        self.bytes
+    }
+
     fn store(&mut self, view: View, keys: Keys, batch: &RecordBatch, row: usize) -> Result<()> {
         let mut words = vec!["HSET".to_owned(), key(view, keys)];
         for name in view.features() {

@@ -88,6 +88,8 @@ pub enum Workload {
     Wide,
     /// Features of some entities, now.
     Lookup,
+    /// Lookups with a signed token in a governed project, beside those with a plain token.
+    SignIn,
     /// Writes and reads of a cluster beside etcd, and lookups with more nodes.
     Replication,
     /// A production day on three nodes: lookups and pushes beside loads, a withdrawal, an erasure, an `apply` and restarts.
@@ -219,6 +221,7 @@ impl Workload {
             Self::W1 => training::run_histories(bench, "W1", &Histories::W1, 7.0).await,
             Self::Wide => lookup::run_wide(bench).await,
             Self::Lookup => lookup::run(bench).await,
+            Self::SignIn => lookup::run_signed(bench).await,
             Self::Replication => replication::run(bench).await,
             Self::Day => day::run(bench).await,
             Self::Misses => misses::run(bench).await,

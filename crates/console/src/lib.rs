@@ -15,6 +15,7 @@ mod download;
 mod failure;
 mod html;
 mod pages;
+mod sign_in;
 mod visit;
 
 use axum::{
@@ -24,6 +25,8 @@ use axum::{
 use lineate_service::App;
 
 use pages::{actions, checks, feature, home, lineage, lookup, node, operations, profile, rows, search, sql};
+#[doc(hidden)]
+pub use sign_in::SignInPage;
 use visit::handler;
 
 /// The routes of the pages that any node answers. Each request must have the [`App`] of its caller as an extension.

@@ -114,6 +114,10 @@ where
     move |Extension(app), request| {
         let answering = async move {
             let caller = app.caller().is_granted().then(|| app.principal().to_string());
+            // A browser sends a password or a certificate again and again, so only a cookie can be given up.
+            let has_session = app.providers().is_some()
+                && caller.as_ref().is_some_and(|name| name.starts_with("user:"))
+                && !request.headers().contains_key(header::AUTHORIZATION);
             let reply = async {
                 let is_current = catch_up(&app).await?;
                 Ok(match answer(Visit::read(app.clone(), request).await?).await? {
@@ -129,6 +133,10 @@ where
                 })
             };
             let reply = reply.await.unwrap_or_else(|failure| Reply::Page(Page::of_failure(&failure)));
+            let reply = match reply {
+                Reply::Page(page) if has_session => Reply::Page(page.with_session()),
+                reply => reply,
+            };
             let mut response = respond(reply, caller, app.has_sql());
             response
                 .headers_mut()

@@ -1,6 +1,6 @@
 //! How servers are reached.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 use lineate_client::{ConnectOptions, TlsFiles, Token};
 use lineate_tls::Identity;
@@ -64,12 +64,14 @@ pub(crate) fn token(global: &Global, environment: Environment<'_>) -> Result<Opt
     global.token.clone().or_else(variable).as_deref().map(read_token).transpose()
 }
 
-/// The token itself, or `@FILE`, which keeps it out of the list of processes.
+/// The token itself, or `@FILE`, which keeps it out of the list of processes and is read again when it changes.
 fn read_token(text: &str) -> Result<Token, Error> {
     let Some(path) = text.strip_prefix('@') else { return Ok(Token::new(text)?) };
     crate::local_path::check(path).map_err(Error::Usage)?;
-    let unread = |source| Error::File { action: "read", path: path.into(), source };
-    Ok(Token::new(&fs::read_to_string(path).map_err(unread)?)?)
+    match Token::from_file(path) {
+        Err(lineate_client::Error::File { path, source }) => Err(Error::File { action: "read", path, source }),
+        token => Ok(token?),
+    }
 }
 
 #[cfg(test)]

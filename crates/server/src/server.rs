@@ -14,6 +14,7 @@ use lineate_service::{
     App, Bounds, Error, ListenAddress, Result, Webhook, access::Admission, messages::progress_message,
     network::ClusterNetwork, settings::node_options, upkeep,
 };
+use lineate_signin::Providers;
 use lineate_sources::Sources;
 use lineate_tls::Acceptor;
 use lineate_types::DurationUs;
@@ -83,6 +84,7 @@ pub struct Server {
     protect_records: bool,
     alerts: Vec<Webhook>,
     sources: Sources,
+    providers: Option<Arc<Providers>>,
 }
 
 /// The sockets of a server.
@@ -169,6 +171,7 @@ impl Server {
             protect_records: true,
             alerts: Vec::new(),
             sources: Sources::default(),
+            providers: None,
         })
     }
 
@@ -214,6 +217,13 @@ impl Server {
         Self { sources, ..self }
     }
 
+    /// Sets the providers with which people and workloads sign in (`docs/sign-in.md`). Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_providers(self, providers: Option<Providers>) -> Self {
+        Self { providers: providers.map(Arc::new), ..self }
+    }
+
     /// The address it listens on.
     pub fn local_address(&self) -> &ListenAddress {
         self.listeners.main.address()
@@ -242,6 +252,7 @@ impl Server {
             protect_records,
             alerts,
             sources,
+            providers,
         } = self;
         let configure = |node: &Node| {
             if let Some(limit) = keep_for_backups {
@@ -257,6 +268,7 @@ impl Server {
                 app.set_protect_records(protect_records);
                 upkeep::send_alerts(&app, &alerts);
                 upkeep::follow_sources(&app, sources);
+                upkeep::follow_providers(&app, providers);
                 upkeep::start(&app);
                 let hosts = HostCheck::of(address, &allowed_hosts, None);
                 return serve(app, node, None, &listeners, hosts, stop).await.map(drop);
@@ -279,6 +291,7 @@ impl Server {
             app.set_protect_records(protect_records);
             upkeep::send_alerts(&app, &alerts);
             upkeep::follow_sources(&app, sources.clone());
+            upkeep::follow_providers(&app, providers.clone());
             upkeep::start(&app);
             let forwarder = Some(Forwarder::new(network.clone(), node.clone()));
             // The requests that other nodes pass on have limits of their own.

@@ -1,8 +1,12 @@
 //! The background tasks of a server. Most of it is for a node of a cluster.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use lineate_node::Error as NodeError;
+use lineate_signin::Providers;
 use lineate_sources::Sources;
 use lineate_tls::Acceptor;
 use lineate_training::{Error as TrainingError, finish_row_erasures};
@@ -34,6 +38,8 @@ const FAILED_CHECKS_PAUSE: Duration = Duration::from_secs(10);
 /// How often to look at the certificates, and how often the same warning is logged.
 const CERTIFICATES_PAUSE: Duration = Duration::from_secs(60);
 const WARNING_PAUSE: Duration = Duration::from_secs(24 * 3600);
+/// How often to check whether the keys of a provider are due to be read again.
+const PROVIDERS_PAUSE: Duration = Duration::from_secs(1);
 
 /// Starts all tasks.
 pub fn start(app: &App) {
@@ -59,6 +65,26 @@ pub fn follow_sources(app: &App, sources: Sources) {
     if app.set_sources(sources.clone()) {
         tokio::spawn(sources.run(app.node().clone(), app.stop().clone()));
     }
+}
+
+/// Accepts the tokens of some providers, and keeps their keys current. Must be called before the app takes requests. Internal.
+#[doc(hidden)]
+pub fn follow_providers(app: &App, providers: Option<Arc<Providers>>) {
+    let Some(providers) = providers else { return };
+    for console in providers.consoles().iter().filter(|console| console.has_weak_secret()) {
+        tracing::warn!(provider = console.provider(), "a client secret is so short that cookies could be forged");
+    }
+    app.set_providers(providers.clone());
+    let (app, stop) = (app.downgrade(), app.stop().clone());
+    tokio::spawn(async move {
+        let mut pause = Duration::ZERO;
+        while stop.run_until_cancelled(sleep(pause)).await.is_some() {
+            pause = PROVIDERS_PAUSE;
+            let Some(app) = app.upgrade() else { return };
+            // Not awaited, so that a provider that hangs delays no other.
+            drop(providers.refresh(app.now()));
+        }
+    });
 }
 
 /// Sends alerts to some addresses while this node leads. A slow one delays no other.

@@ -4,6 +4,8 @@
 mod cold;
 mod overload;
 mod page;
+mod prepared;
+mod signed;
 mod target;
 mod wide;
 
@@ -13,6 +15,7 @@ use cold::{Cold, sweep};
 use lineate_harness as harness;
 use target::{RedisLookup, Route};
 
+pub(super) use signed::run as run_signed;
 pub(super) use target::{Asked, Lookup, Order, entities, reply, turn};
 pub(super) use wide::run as run_wide;
 

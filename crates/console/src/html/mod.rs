@@ -46,6 +46,8 @@ pub(crate) struct Page {
     /// The entry of the navigation that it belongs to.
     place: &'static str,
     visitor: Option<String>,
+    /// Whether the visitor has signed in with a provider.
+    has_session: bool,
     has_sql: bool,
 }
 
@@ -174,7 +176,12 @@ impl Page {
     }
 
     pub(crate) fn seen_by(self, visitor: Option<String>) -> Self {
-        Self { visitor, ..self }
+        Self { visitor: visitor.as_deref().map(words::visible), ..self }
+    }
+
+    /// Names the visitor in the header, beside a button that signs out.
+    pub(crate) fn with_session(self) -> Self {
+        Self { has_session: true, ..self }
     }
 
     /// Says whether the program was built with SQL.

@@ -1,8 +1,10 @@
-//! All routes of HTTP: probes for load balancers, metrics, the ledger as files, the console, the JSON API, and the routes of other tools.
+//! All routes of HTTP: probes for load balancers, metrics, the ledger as files, the console and its sign-in, the JSON API, and the routes
+//! of other tools.
 
 mod forward;
 pub(crate) mod json;
 mod ledger;
+mod sign_in;
 mod sites;
 
 use axum::{
@@ -30,6 +32,7 @@ pub(crate) fn router(app: App, forwarder: Option<Forwarder>) -> Router {
     let for_pages = middleware::from_fn_with_state(app.clone(), admit_page);
     let changes = lineate_console::changes().layer(for_pages.clone()).layer(forwarding.clone());
     let console = lineate_console::routes()
+        .merge(sign_in::routes())
         .layer(for_pages)
         .merge(changes)
         .layer(middleware::from_fn(sites::guard_forms));

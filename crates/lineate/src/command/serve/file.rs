@@ -11,13 +11,14 @@ use serde_json::Value;
 
 use super::{
     connections::{self, Connection},
+    oidc::{self, Provider},
     size::ByteSize,
 };
 use crate::{error::Error, local_path};
 
 /// The largest configuration file, in bytes.
 const FILE_BYTES: u64 = 256 * 1024;
-const SETTINGS: [&str; 17] = [
+const SETTINGS: [&str; 18] = [
     "data_dir",
     "listen",
     "resp",
@@ -35,6 +36,7 @@ const SETTINGS: [&str; 17] = [
     "telemetry",
     "alerts",
     "connections",
+    "oidc",
 ];
 /// Settings of format 2 that have no effect any more. They are accepted, but not suggested.
 const RETIRED: [&str; 1] = ["shards"];
@@ -94,6 +96,8 @@ pub(super) struct File {
     pub(super) alerts: Vec<Alert>,
     /// The object stores, directories, clusters of Kafka and databases that the sources of views read. Use the same on all nodes.
     pub(super) connections: Vec<Connection>,
+    /// The providers of OpenID Connect with which people and workloads sign in. Use the same on all nodes.
+    pub(super) oidc: Vec<Provider>,
 }
 
 /// An item of `alerts`.
@@ -266,10 +270,10 @@ pub(super) fn read(path: &Path) -> Result<File, Error> {
     crate::yaml_text::decode(&content).and_then(|text| parse(&text)).map_err(|why| wrong(path, &why))
 }
 
-/// An error quotes the lines around it, unless they can have the secrets of connections.
+/// An error quotes the lines around it, unless they can have the secrets of connections or providers.
 fn from_yaml<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, String> {
     let mut options = serde_saphyr::Options::default();
-    options.with_snippet = !text.contains("connections");
+    options.with_snippet = !text.contains("connections") && !text.contains("client_secret");
     serde_saphyr::from_str_with_options(text, options).map_err(|cause| cause.to_string())
 }
 
@@ -293,13 +297,20 @@ fn parse(text: &str) -> Result<File, String> {
     for item in items.filter_map(Value::as_object) {
         check("connections", item.keys(), &connections::SETTINGS)?;
     }
+    let items = settings.get("oidc").and_then(Value::as_array).into_iter().flatten();
+    for item in items.filter_map(Value::as_object) {
+        check("oidc", item.keys(), &oidc::SETTINGS)?;
+        if let Some(Value::Object(console)) = item.get("console") {
+            check("oidc.console", console.keys(), &oidc::CONSOLE)?;
+        }
+    }
     let file: File = from_yaml(text)?;
     paths(&file).try_for_each(local_path::check)?;
     Ok(file)
 }
 
 /// The settings that name files or directories.
-fn paths(File { data_dir, tls, signing, alerts, connections, .. }: &File) -> impl Iterator<Item = &PathBuf> {
+fn paths(File { data_dir, tls, signing, alerts, connections, oidc, .. }: &File) -> impl Iterator<Item = &PathBuf> {
     let single = [data_dir, &tls.certificate, &tls.key, &tls.authority, &signing.last_signed];
     single
         .into_iter()
@@ -307,6 +318,7 @@ fn paths(File { data_dir, tls, signing, alerts, connections, .. }: &File) -> imp
         .chain(&signing.keys)
         .chain(alerts.iter().filter_map(|alert| alert.secret_file.as_ref()))
         .chain(connections.iter().flat_map(|connection| connection.secret_files.values()))
+        .chain(oidc.iter().flat_map(Provider::paths))
 }
 
 /// Rejects an unknown setting and suggests the nearest one.
@@ -364,6 +376,8 @@ mod tests {
                 "bounds: {idle_timout: 1s}\n",
                 "unknown setting `idle_timout` under `bounds`; did you mean `idle_timeout`?",
             ),
+            ("oidc: [{isuer: x}]\n", "unknown setting `isuer` under `oidc`; did you mean `issuer`?"),
+            ("oidc: [{console: {client_secret: x}}]\n", "unknown setting `client_secret` under `oidc.console`"),
             (
                 "telemetry: {zzzzzz: 1}\n",
                 "unknown setting `zzzzzz` under `telemetry` (valid settings: endpoint",

@@ -2,6 +2,7 @@
 
 mod connections;
 mod file;
+mod oidc;
 mod settings;
 mod size;
 
@@ -51,6 +52,7 @@ Options override the environment, which overrides the file, which overrides the 
   alerts:             a list of url, format, secret_file, projects
   connections:        a list of name, projects, url or kafka or database, registry,
                       allow, options, secret_files
+  oidc:               a list of name, issuer, audience, groups_claim, keys_file, console
   bounds:             connections, idle_timeout, send_timeout, query_timeout, drain_timeout
   telemetry:          endpoint (OTEL_EXPORTER_OTLP_ENDPOINT), such as http://host:4317,
                       log (LINEATE_LOG) info, log_format (LINEATE_LOG_FORMAT) text or json
@@ -139,6 +141,7 @@ async fn serve(
     let server = server
         .with_election_timeout(settings.election_timeout)
         .with_alerts(settings.alerts)
+        .with_providers(settings.providers)
         .with_sources(Sources::new(settings.connections, this_build::CONNECTORS))
         .with_protect_records(settings.protect_records)
         .with_keep_for_backups(settings.keep_for_backups);

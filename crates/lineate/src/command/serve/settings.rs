@@ -6,6 +6,7 @@ use lineate_server::{
     AllowedHost, Bounds, ClusterOptions, ListenAddress, Release, RemoteJoins, ServeOptions, SigningOptions,
     TlsOptions, Webhook,
 };
+use lineate_signin::Providers;
 use lineate_sources::Connections;
 use lineate_tls::Identity;
 use lineate_types::{DurationUs, Name, limits};
@@ -35,6 +36,7 @@ pub(super) struct Settings {
     pub(super) telemetry: telemetry::Settings,
     pub(super) alerts: Vec<Webhook>,
     pub(super) connections: Connections,
+    pub(super) providers: Option<Providers>,
 }
 
 /// Looks up an environment variable. An empty one counts as unset.
@@ -70,6 +72,7 @@ pub(super) fn resolve(
         telemetry,
         alerts,
         connections,
+        oidc,
     } = path.as_deref().map(file::read).transpose()?.unwrap_or_default();
 
     if global.addr.is_some() {
@@ -138,6 +141,7 @@ pub(super) fn resolve(
         allowed_hosts: hosts(arguments, variable("LINEATE_ALLOWED_HOSTS"), allowed_hosts)?,
         alerts: alerts.into_iter().zip(1..).map(webhook).collect::<Result<_, _>>()?,
         connections: super::connections::resolve(connections)?,
+        providers: super::oidc::resolve(oidc)?,
         has_shards: shards.is_some() || variable("LINEATE_SHARDS").is_some(),
         telemetry: telemetry::Settings {
             endpoint: variable("OTEL_EXPORTER_OTLP_ENDPOINT").or(telemetry.endpoint),

@@ -1,0 +1,306 @@
+//! The way of a browser through a provider: the code flow (OpenID Connect Core 1.0, section 3.1) with PKCE (RFC 7636), and its cookie.
+//!
+//! The parameter `state` carries the nonce, the verifier and the page to return to. It is sealed for a random value in a cookie, so it
+//! opens on any node, but only for the browser that began. Several tabs share that cookie, and each has its own `state`.
+
+use std::sync::Arc;
+
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use lineate_types::{DurationUs, TimestampUs};
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tokio::sync::Semaphore;
+use url::Url;
+
+use crate::{
+    COOKIE, ConsoleOptions, Identity, Refusal, SESSION_PREFIX,
+    fetch::{ClientCredentials, Endpoints, Fetcher},
+    jwt::Unverified,
+    keys,
+    options::base_url,
+    provider::Provider,
+    seal::{RANDOM_TEXT_BYTES, Seal, random_text},
+    shown,
+};
+
+/// The name of the cookie that ties a sign-in to the browser that began it.
+pub const FLOW_COOKIE: &str = "__Host-lineate-flow";
+
+/// How long a person may take at the provider.
+const FLOW_LIFETIME: DurationUs = DurationUs(15 * 60 * 1_000_000);
+/// The longest life of a cookie.
+const SESSION_LIFETIME: DurationUs = DurationUs(3_600 * 1_000_000);
+/// Browsers drop a cookie whose name and value are longer.
+const COOKIE_BYTES: usize = 4_096;
+/// The longest page to return to. Providers limit the length of `state`.
+const NEXT_BYTES: usize = 1_000;
+/// How many codes are exchanged at a time.
+const EXCHANGES: usize = 32;
+/// A shorter client secret could be guessed from a cookie.
+const STRONG_SECRET_BYTES: usize = 24;
+
+/// The console as a client of one provider.
+pub struct Console {
+    provider: Arc<Provider>,
+    fetcher: Arc<Fetcher>,
+    /// Its path ends with a slash.
+    url: Url,
+    client: ClientCredentials,
+    scope: String,
+    flows: Seal,
+    sessions: Seal,
+    exchanges: Semaphore,
+}
+
+/// The first step of a sign-in.
+pub struct Departure {
+    /// The page of the provider to send the browser to.
+    pub location: String,
+    /// The value of a header `set-cookie`.
+    pub set_cookie: String,
+}
+
+/// The query with which a provider sends a browser back.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Callback {
+    state: String,
+    code: Option<String>,
+    /// RFC 9207.
+    iss: Option<String>,
+    error: Option<String>,
+    error_description: Option<String>,
+}
+
+/// A person who has signed in at the provider.
+pub struct Login {
+    /// With all groups that the provider has named.
+    pub identity: Identity,
+    /// The page of the console to send the browser to.
+    pub location: String,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Flow {
+    nonce: String,
+    verifier: String,
+    next: String,
+    expires_us: i64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Session {
+    user: String,
+    /// Without `group:PROVIDER:`.
+    groups: Vec<String>,
+    expires_us: i64,
+}
+
+#[derive(Default, Deserialize)]
+struct TokenResponse {
+    id_token: Option<String>,
+    error: Option<String>,
+}
+
+impl Callback {
+    /// The name of the provider, as far as the browser tells the truth.
+    pub fn provider(&self) -> &str {
+        self.state.split_once('.').map_or("", |(provider, _)| provider)
+    }
+}
+
+impl Console {
+    /// The value of a header `set-cookie` that signs a browser out.
+    pub fn end_session() -> String {
+        set_cookie(COOKIE, "", DurationUs(0))
+    }
+
+    pub(crate) fn new(provider: Arc<Provider>, fetcher: Arc<Fetcher>, options: &ConsoleOptions) -> Result<Self, String> {
+        let url = base_url("console.url", &format!("{}/", options.url.trim_end_matches('/')))?;
+        let secret = String::from_utf8(keys::read(&options.client_secret_file)?).unwrap_or_default();
+        let secret = secret.trim_start_matches('\u{feff}').trim().to_owned();
+        if secret.is_empty() || secret.contains(char::is_control) {
+            return Err(format!(
+                "`console.client_secret_file` {} must have one line with the secret of the client",
+                options.client_secret_file.display()
+            ));
+        }
+        let asked = options.scopes.iter().flat_map(|scope| scope.split_whitespace());
+        let scopes: Vec<&str> = std::iter::once("openid").chain(asked.filter(|scope| *scope != "openid")).collect();
+        // None of them has a line break.
+        let material = format!("{}\n{}\n{}\n{secret}", provider.name, provider.issuer, provider.audience);
+        Ok(Self {
+            client: ClientCredentials { id: provider.audience.clone(), secret },
+            provider,
+            fetcher,
+            url,
+            scope: scopes.join(" "),
+            flows: Seal::new("lineate sign-in flow v1", material.as_bytes()),
+            sessions: Seal::new("lineate sign-in session v1", material.as_bytes()),
+            exchanges: Semaphore::new(EXCHANGES),
+        })
+    }
+
+    /// The name of its provider.
+    pub fn provider(&self) -> &str {
+        self.provider.name.as_str()
+    }
+
+    /// Whether the cookies that a browser gets from `host` reach this console. Cookies do not tell ports apart.
+    pub fn is_at(&self, host: &str) -> bool {
+        Url::parse(&format!("{}://{host}", self.url.scheme())).is_ok_and(|asked| asked.host() == self.url.host())
+    }
+
+    /// The address at which a sign-in with this provider begins, and then leads to the page `next`.
+    pub fn entrance(&self, next: &str) -> String {
+        let query = url::form_urlencoded::Serializer::new(String::new())
+            .append_pair("provider", self.provider())
+            .append_pair("next", &self.page(next))
+            .finish();
+        format!("{}signin?{query}", self.url)
+    }
+
+    /// Begins a sign-in that leads to the page `next`. `flow_cookie` is the value of [`FLOW_COOKIE`], if the browser has sent it.
+    ///
+    /// # Errors
+    /// The provider has not answered since the server started, or has no page for signing in.
+    pub async fn begin(&self, next: &str, flow_cookie: Option<&str>, now: TimestampUs) -> Result<Departure, Refusal> {
+        let mut location = self.endpoints(now).await?.authorization.clone().ok_or_else(|| {
+            Refusal::Invalid(format!("the provider `{}` names no `authorization_endpoint` with https://", self.provider()))
+        })?;
+        let is_own = |value: &&str| value.len() == RANDOM_TEXT_BYTES && URL_SAFE_NO_PAD.decode(value).is_ok();
+        let browser = flow_cookie.filter(is_own).map_or_else(random_text, |value| Ok(value.to_owned()))?;
+        let flow = Flow {
+            nonce: random_text()?,
+            verifier: random_text()?,
+            next: self.page(next),
+            expires_us: now.saturating_add(FLOW_LIFETIME).0,
+        };
+        let state = format!("{}.{}", self.provider(), self.flows.seal(&flow, &browser)?);
+        location
+            .query_pairs_mut()
+            .append_pair("response_type", "code")
+            .append_pair("client_id", &self.client.id)
+            .append_pair("redirect_uri", &self.redirect_uri())
+            .append_pair("scope", &self.scope)
+            .append_pair("state", &state)
+            .append_pair("nonce", &flow.nonce)
+            .append_pair("code_challenge", &URL_SAFE_NO_PAD.encode(digest(&SHA256, flow.verifier.as_bytes())))
+            .append_pair("code_challenge_method", "S256");
+        Ok(Departure { location: location.into(), set_cookie: set_cookie(FLOW_COOKIE, &browser, FLOW_LIFETIME) })
+    }
+
+    /// Finishes a sign-in that any node has begun.
+    ///
+    /// # Errors
+    /// Another browser began it, or too long ago; the provider refuses the person or the code; its token is invalid; or it does not answer.
+    pub async fn finish(&self, callback: &Callback, flow_cookie: Option<&str>, now: TimestampUs) -> Result<Login, Refusal> {
+        let sealed = callback.state.split_once('.').zip(flow_cookie);
+        let flow = sealed.and_then(|((_, sealed), browser)| self.flows.open::<Flow>(sealed, browser));
+        let Some(flow) = flow.filter(|flow| now.0 < flow.expires_us) else {
+            let why = "this sign-in took too long, or began in another browser, or this browser blocks cookies; sign in again";
+            return Err(Refusal::Invalid(why.to_owned()));
+        };
+        if callback.iss.as_ref().is_some_and(|issuer| *issuer != self.provider.issuer) {
+            return Err(Refusal::Invalid(format!("the answer is not from the provider `{}`", self.provider())));
+        }
+        let Some(code) = &callback.code else {
+            let why = callback.error_description.as_deref().or(callback.error.as_deref()).unwrap_or("it sent no code");
+            return Err(Refusal::Invalid(format!("the provider `{}` has refused: {}", self.provider(), shown(why))));
+        };
+        let token = self.exchange(code, &flow.verifier, now).await?;
+        let verified = self.provider.verify(&Unverified::parse(&token)?, now).await?;
+        let claim = |name: &str| verified.claims.get(name).and_then(Value::as_str);
+        if claim("nonce") != Some(flow.nonce.as_str()) || claim("azp").is_some_and(|client| client != self.client.id) {
+            return Err(Refusal::Invalid("the token of the provider is for another sign-in; sign in again".to_owned()));
+        }
+        Ok(Login { identity: verified.identity, location: format!("{}{}", self.url, flow.next) })
+    }
+
+    /// The value of a header `set-cookie` that signs a browser in, until its token expires and for an hour at most.
+    ///
+    /// # Errors
+    /// The groups do not fit into a cookie.
+    pub fn begin_session(&self, identity: &Identity, now: TimestampUs) -> Result<String, Refusal> {
+        let prefix = self.provider.group_prefix();
+        let groups = identity.groups.iter().filter_map(|group| group.strip_prefix(&prefix)).map(str::to_owned);
+        let expires_us = identity.expires.min(now.saturating_add(SESSION_LIFETIME)).0;
+        let session = Session { user: identity.user.clone(), groups: groups.collect(), expires_us };
+        let value = format!("{SESSION_PREFIX}{}", self.sessions.seal(&session, "")?);
+        if COOKIE.len() + value.len() >= COOKIE_BYTES {
+            return Err(Refusal::Invalid(format!(
+                "you are in {} groups that have grants, which is too many for a cookie; an operator can grant the roles to fewer groups",
+                session.groups.len()
+            )));
+        }
+        Ok(set_cookie(COOKIE, &value, DurationUs(expires_us.saturating_sub(now.0))))
+    }
+
+    /// Who has a cookie, if this console has sealed it. It may have expired.
+    pub(crate) fn open_session(&self, sealed: &str) -> Option<Identity> {
+        let Session { user, groups, expires_us } = self.sessions.open(sealed, "")?;
+        let prefix = self.provider.group_prefix();
+        let groups = groups.iter().map(|group| format!("{prefix}{group}")).collect();
+        Some(Identity { user, groups, expires: TimestampUs(expires_us) })
+    }
+
+    /// Whether the secret is so short that a person with a cookie could find it by trying.
+    pub fn has_weak_secret(&self) -> bool {
+        self.client.secret.len() < STRONG_SECRET_BYTES
+    }
+
+    /// Exchanges a code for an ID token.
+    async fn exchange(&self, code: &str, verifier: &str, now: TimestampUs) -> Result<String, Refusal> {
+        let Ok(_permit) = self.exchanges.try_acquire() else {
+            return Err(Refusal::Unavailable(format!("too many sign-ins at once (limit {EXCHANGES}); retry later")));
+        };
+        let (endpoints, redirect_uri) = (self.endpoints(now).await?, self.redirect_uri());
+        let form = [
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("redirect_uri", redirect_uri.as_str()),
+            ("code_verifier", verifier),
+        ];
+        let unavailable = |why: String| {
+            Refusal::Unavailable(format!("the provider `{}` is not available: {why}; retry later", self.provider()))
+        };
+        let (status, body) = self.fetcher.post(&endpoints, &self.client, &form).await.map_err(unavailable)?;
+        let response: TokenResponse = serde_json::from_slice(&body).unwrap_or_default();
+        match (response.id_token, response.error) {
+            (Some(token), _) if status.is_success() => Ok(token),
+            (_, Some(error)) if !status.is_server_error() => {
+                let advice = match error.as_str() {
+                    "invalid_client" => "an operator must check `audience` and `client_secret_file`",
+                    _ => "sign in again",
+                };
+                let provider = self.provider();
+                Err(Refusal::Invalid(format!("the provider `{provider}` refuses the code ({}); {advice}", shown(&error))))
+            }
+            _ => Err(unavailable(format!("it answers {status} without an ID token"))),
+        }
+    }
+
+    async fn endpoints(&self, now: TimestampUs) -> Result<Arc<Endpoints>, Refusal> {
+        let keys = &self.provider.keys;
+        if keys.endpoints().is_none() {
+            keys.renew(now).await?;
+        }
+        Ok(keys.endpoints().expect("invariant: a console uses discovery, which stores the endpoints before the keys"))
+    }
+
+    fn redirect_uri(&self) -> String {
+        format!("{}signin/done", self.url)
+    }
+
+    /// The part of a page's address after that of the console. It is empty, which is the home page, if `next` leads anywhere else.
+    fn page(&self, next: &str) -> String {
+        let page = self.url.join(next.strip_prefix('/').unwrap_or(next)).ok().filter(|_| !next.starts_with("//"));
+        let own = page.as_ref().and_then(|page| page.as_str().strip_prefix(self.url.as_str()));
+        own.filter(|own| own.len() <= NEXT_BYTES).unwrap_or_default().to_owned()
+    }
+}
+
+fn set_cookie(name: &str, value: &str, lifetime: DurationUs) -> String {
+    format!("{name}={value}; Path=/; Max-Age={}; Secure; HttpOnly; SameSite=Lax", lifetime.0 / 1_000_000)
+}

@@ -1,0 +1,143 @@
+//! Requests to a provider, each bounded in time and size.
+
+use std::time::Duration;
+
+use reqwest::{Client, RequestBuilder, StatusCode, header::ACCEPT, redirect::Policy};
+use serde::Deserialize;
+use url::{Url, form_urlencoded::byte_serialize};
+
+use crate::{
+    options::{is_loopback, is_protected},
+    shown,
+};
+
+/// How long a request may take, with its whole response.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The largest response, and the largest file of keys.
+pub(crate) const DOCUMENT_BYTES: usize = 1024 * 1024;
+
+/// The client for one issuer.
+pub(crate) struct Fetcher {
+    /// As in the settings.
+    issuer: String,
+    has_tls: bool,
+    client: Client,
+}
+
+/// What discovery says. A provider for workloads can have nothing but keys.
+pub(crate) struct Endpoints {
+    pub(crate) keys: Url,
+    pub(crate) authorization: Option<Url>,
+    pub(crate) token: Option<Url>,
+    /// Whether the provider takes the secret of a client only in the form, and not in a header.
+    pub(crate) wants_secret_in_form: bool,
+}
+
+#[derive(Deserialize)]
+struct Discovery {
+    issuer: String,
+    jwks_uri: String,
+    authorization_endpoint: Option<String>,
+    token_endpoint: Option<String>,
+    token_endpoint_auth_methods_supported: Option<Vec<String>>,
+}
+
+/// The id and the secret of a client.
+pub(crate) struct ClientCredentials {
+    pub(crate) id: String,
+    pub(crate) secret: String,
+}
+
+impl Fetcher {
+    pub(crate) fn new(issuer: &str, url: &Url) -> Result<Self, String> {
+        let has_tls = url.scheme() == "https";
+        // Requests are rare, and come from several runtimes, so no connection is kept.
+        let builder = Client::builder()
+            .redirect(Policy::none())
+            .timeout(TIMEOUT)
+            .user_agent("lineate")
+            .pool_max_idle_per_host(0)
+            .tls_built_in_root_certs(has_tls);
+        // A proxy would take plain text off this machine.
+        let builder = if is_loopback(url) { builder.no_proxy() } else { builder };
+        let client = builder.build().map_err(|cause| cause.to_string())?;
+        Ok(Self { issuer: issuer.to_owned(), has_tls, client })
+    }
+
+    /// Reads the discovery document (OpenID Connect Discovery 1.0, section 4).
+    pub(crate) async fn discover(&self) -> Result<Endpoints, String> {
+        let address = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
+        let document: Discovery = serde_json::from_slice(&self.get(&address).await?)
+            .map_err(|cause| format!("{address} is not a discovery document: {}", shown(&cause.to_string())))?;
+        if document.issuer != self.issuer {
+            return Err(format!(
+                "the provider calls itself `{}`; `issuer` must be exactly that",
+                shown(&document.issuer)
+            ));
+        }
+        let methods = document.token_endpoint_auth_methods_supported.unwrap_or_default();
+        let supports = |method: &str| methods.iter().any(|known| known == method);
+        Ok(Endpoints {
+            keys: self.endpoint(&document.jwks_uri).ok_or_else(|| {
+                format!("the provider has its keys at `{}`, which is not an https:// address", shown(&document.jwks_uri))
+            })?,
+            authorization: document.authorization_endpoint.and_then(|text| self.endpoint(&text)),
+            token: document.token_endpoint.and_then(|text| self.endpoint(&text)),
+            wants_secret_in_form: supports("client_secret_post") && !supports("client_secret_basic"),
+        })
+    }
+
+    pub(crate) async fn get(&self, address: &str) -> Result<Vec<u8>, String> {
+        match send(self.client.get(address)).await.map_err(|why| format!("{address} {why}"))? {
+            (StatusCode::OK, body) => Ok(body),
+            (status, _) if status.is_redirection() => Err(format!("{address} redirects, which is not followed")),
+            (status, _) => Err(format!("{address} answers {status}")),
+        }
+    }
+
+    /// Posts a form as a client (RFC 6749, section 2.3.1).
+    pub(crate) async fn post(
+        &self,
+        endpoints: &Endpoints,
+        client: &ClientCredentials,
+        form: &[(&str, &str)],
+    ) -> Result<(StatusCode, Vec<u8>), String> {
+        let address = endpoints.token.as_ref().ok_or("the provider names no `token_endpoint` with https://")?;
+        let request = self.client.post(address.clone());
+        let request = if endpoints.wants_secret_in_form {
+            let mut fields = vec![("client_id", client.id.as_str()), ("client_secret", client.secret.as_str())];
+            fields.extend_from_slice(form);
+            request.form(&fields)
+        } else {
+            let encoded = |text: &str| byte_serialize(text.as_bytes()).collect::<String>();
+            request.basic_auth(encoded(&client.id), Some(encoded(&client.secret))).form(form)
+        };
+        send(request).await.map_err(|why| format!("{address} {why}"))
+    }
+
+    /// An address from discovery, if it is as safe as that of the issuer.
+    fn endpoint(&self, text: &str) -> Option<Url> {
+        Url::parse(text).ok().filter(|url| is_protected(url) && (url.scheme() == "https") == self.has_tls)
+    }
+}
+
+async fn send(request: RequestBuilder) -> Result<(StatusCode, Vec<u8>), String> {
+    let mut response = request.header(ACCEPT, "application/json").send().await.map_err(unanswered)?;
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(unanswered)? {
+        if body.len() + chunk.len() > DOCUMENT_BYTES {
+            return Err(format!("answers with more than {DOCUMENT_BYTES} bytes"));
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Ok((response.status(), body))
+}
+
+fn unanswered(error: reqwest::Error) -> String {
+    if error.is_timeout() {
+        return format!("does not answer within {} s", TIMEOUT.as_secs());
+    }
+    let error = error.without_url();
+    let first = std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source()).last();
+    format!("cannot be reached: {}", first.unwrap_or(&error))
+}

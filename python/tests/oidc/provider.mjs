@@ -1,0 +1,69 @@
+// An OpenID provider on loopback, which accepts any name: node provider.mjs SETTINGS.json
+// The settings have its `port`, its private `keys`, of which the first signs, the `consoles` that it knows, and the `secret` of its clients.
+// It prints a line when it listens, and one for each fetch of its keys.
+import { readFileSync } from "node:fs";
+import Provider from "oidc-provider";
+
+const { port, keys, consoles, secret } = JSON.parse(readFileSync(process.argv[2], "utf8"));
+const many = Array.from({ length: 150 }, (_, number) => `00000000-0000-4000-8000-${String(number).padStart(12, "0")}`);
+const groups = { ann: [...many, "analysts"] };
+const workload = (id) => ({
+  client_id: id,
+  client_secret: secret,
+  grant_types: ["client_credentials"],
+  response_types: [],
+  redirect_uris: [],
+});
+
+function show(context, body) {
+  context.type = "html";
+  context.body = `<!doctype html><title>Provider</title><link rel="icon" href="data:,">${body}`;
+}
+
+const provider = new Provider(`http://127.0.0.1:${port}`, {
+  jwks: { keys },
+  cookies: { keys: [secret] },
+  clients: [
+    { client_id: "lineate", client_secret: secret, redirect_uris: consoles.map((url) => `${url}/signin/done`) },
+    ...["nightly", "hourly", "brief"].map(workload),
+  ],
+  pkce: { required: () => true },
+  claims: { openid: ["sub"], groups: ["groups"] },
+  conformIdTokenClaims: false,
+  ttl: {
+    IdToken: 7200,
+    AccessToken: 600,
+    Grant: 600,
+    Interaction: 600,
+    Session: 600,
+    ClientCredentials: (_context, _token, client) => (client.clientId === "brief" ? 1 : 600),
+  },
+  findAccount: (_context, sub) => ({ accountId: sub, claims: () => ({ sub, groups: groups[sub] ?? [] }) }),
+  renderError: (context, error) => show(context, error.error),
+  features: {
+    // Its pages load a font from another host.
+    devInteractions: { enabled: false },
+    clientCredentials: { enabled: true },
+    resourceIndicators: {
+      enabled: true,
+      getResourceServerInfo: (_context, resource) => ({
+        scope: "",
+        audience: resource.replace("urn:", ""),
+        accessTokenFormat: "jwt",
+      }),
+    },
+  },
+});
+
+provider.use(async (context, next) => {
+  if (context.path === "/jwks") console.log("keys fetched");
+  if (!context.path.startsWith("/interaction/")) return next();
+  const accountId = context.query.login;
+  if (!accountId) return show(context, '<form><input name="login" aria-label="Name"><button>Continue</button></form>');
+  const { params } = await provider.interactionDetails(context.req, context.res);
+  const grant = new provider.Grant({ accountId, clientId: params.client_id });
+  grant.addOIDCScope(params.scope);
+  const result = { login: { accountId }, consent: { grantId: await grant.save() } };
+  context.redirect(await provider.interactionResult(context.req, context.res, result));
+});
+provider.listen(port, "127.0.0.1", () => console.log("listening"));

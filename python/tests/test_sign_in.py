@@ -1,0 +1,294 @@
+"""People and workloads sign in with a real provider of OpenID Connect, in Chromium, in commands and in Python."""
+
+import asyncio
+import contextlib
+import http.client
+import json
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+import lineate
+import lineate.aio
+import pytest
+import redis
+import test_console
+from identity_provider import Provider, encoded, new_key, until
+from playwright.sync_api import expect
+from program import DEADLINE_S, Lineate, Server, free_port, serving
+
+browser = test_console.browser
+long = pytest.mark.long
+
+COOKIE = "__Host-lineate"
+DEFINITIONS = """
+project: credit
+entities: [{name: user, keys: [{name: k, type: int64}]}]
+views: [{name: v, entity: user, event_time: event_timestamp, features: [{name: x, type: int64}]}]
+services: [{name: s, features: ["v.*"]}]
+"""
+ROW = {"k": 1, "event_timestamp": "2024-01-01T00:00:00Z", "x": 7}
+
+
+@dataclass
+class World:
+    """A provider, and the settings of servers that trust it."""
+
+    directory: Path
+    address: str
+    provider: Provider
+
+    @property
+    def console(self) -> str:
+        return f"http://{self.address}"
+
+    def serve(self, name="store", listen=None, keys_file=None, cluster="{}"):
+        (self.directory / "oidc.secret").write_text(self.provider.secret + "\n")
+        console = {"url": self.console, "client_secret_file": "oidc.secret", "scopes": ["groups"]}
+        source = {"keys_file": keys_file} if keys_file else {"console": console}
+        corp = {"name": "corp", "issuer": self.provider.issuer, "audience": "lineate", **source}
+        (self.directory / f"{name}.yaml").write_text(f"oidc: [{json.dumps(corp)}]\ncluster: {cluster}\n")
+        variables = {"LINEATE_CONFIG": f"{name}.yaml", "LINEATE_RESP": "127.0.0.1:0"}
+        return serving(self.directory, name, listen or self.address, **variables)
+
+
+@contextlib.contextmanager
+def new_world(directory):
+    address = f"127.0.0.1:{free_port()}"
+    with Provider(directory, f"http://{address}") as provider:
+        yield World(directory, address, provider)
+
+
+def fill(server: Server) -> Lineate:
+    """Adds a row, which analysts may read and the job `nightly` may write. Returns the program as the operator."""
+    server.client.json("apply", server.client.write("credit.yaml", DEFINITIONS))
+    with lineate.connect(server.address) as store:
+        store.push("credit/v", [ROW])
+    admin = calling(server, server.client.json("access", "grant", "admin", "--role", "operate")["token"])
+    admin.json("access", "grant", "group:corp:analysts", "--role", "read", "--project", "credit")
+    admin.json("access", "grant", "user:corp:nightly", "--role", "write", "--project", "credit")
+    return admin
+
+
+def calling(server: Server, token: str) -> Lineate:
+    return Lineate(server.directory, ("--addr", server.address, "--token", token))
+
+
+def ask(server: Server, token: str) -> tuple[int, str]:
+    """The status and the text of the answer to one request, which is not repeated."""
+    with contextlib.closing(http.client.HTTPConnection(server.address, timeout=DEADLINE_S)) as connection:
+        connection.request("GET", "/openapi.json", headers={"authorization": f"Bearer {token}"})
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+
+
+def value(store) -> int:
+    return store.get("credit/s", {"k": 1})[0]["v__x"]
+
+
+def sign_in(page, address: str, name: str) -> None:
+    page.goto(address)
+    page.get_by_label("Name").fill(name)
+    page.get_by_role("button", name="Continue").click()
+
+
+@pytest.fixture(scope="module")
+def running(tmp_path_factory):
+    """A provider and a server that stay up."""
+    with new_world(tmp_path_factory.mktemp("sign_in")) as world:
+        world.provider.start(new_key("one"))
+        with world.serve() as server:
+            yield world, server, fill(server)
+
+
+@pytest.fixture
+def world(tmp_path):
+    """A provider that is not started yet."""
+    with new_world(tmp_path) as world:
+        yield world
+
+
+@pytest.fixture
+def page(browser):
+    """A tab without cookies. At the end, no page may have broken its policy or asked another host."""
+    faults = []
+    with contextlib.closing(browser.new_context()) as context:
+        context.set_default_timeout(DEADLINE_S * 1000)
+        page = context.new_page()
+        page.on("console", lambda line: "Security Policy" in line.text and faults.append(line.text))
+        page.on("request", lambda sent: sent.url.startswith("http://127.0.0.1:") or faults.append(sent.url))
+        yield page
+    assert faults == []
+
+
+def test_a_person_signs_in_gets_a_token_and_signs_out(running, page):
+    world, server, _ = running
+    # She is in 151 groups, of which one has a grant.
+    sign_in(page, f"{world.console}/search?q=v", "ann")
+    expect(page).to_have_url(f"{world.console}/search?q=v")
+    (cookie,) = (cookie for cookie in page.context.cookies() if cookie["name"] == COOKIE)
+    assert (cookie["httpOnly"], cookie["secure"], cookie["sameSite"]) == (True, True, "Lax")
+    assert cookie["expires"] <= time.time() + 3_601 and len(cookie["value"]) < 300
+
+    page.get_by_role("banner").get_by_role("link", name="user:corp:ann").click()
+    expect(page.get_by_role("main")).to_contain_text("group:corp:analysts")
+    with lineate.connect(server.address, token=page.locator("#token").inner_text()) as store:
+        assert value(store) == 7
+        with pytest.raises(lineate.PermissionDeniedError):
+            store.push("credit/v", [ROW])
+
+    page.get_by_role("link", name="Go to the console").click()
+    page.get_by_role("button", name="Sign out").click()
+    expect(page.get_by_role("heading")).to_have_text("Signed out")
+    assert COOKIE not in [cookie["name"] for cookie in page.context.cookies()]
+
+
+@long
+def test_a_person_without_a_role_learns_the_name_for_a_grant(running, page):
+    world, _, admin = running
+    sign_in(page, f"{world.console}/signin/token", "<b>bob")
+    expect(page.get_by_role("main")).to_contain_text("You are user:corp:<b>bob.")
+    assert page.goto(world.console).status == 403
+    admin.json("access", "grant", "user:corp:<b>bob", "--role", "read", "--project", "credit")
+    assert page.goto(world.console).status == 200
+    admin.json("access", "revoke", "user:corp:<b>bob")
+    assert page.goto(world.console).status == 403
+
+
+@long
+def test_a_sign_in_stays_in_the_console_and_in_its_browser(running, page):
+    world, _, _ = running
+    visited = []
+    page.on("request", lambda sent: visited.append(sent.url))
+    sign_in(page, f"{world.console}/signin?next={world.provider.issuer}/", "ann")
+    expect(page).to_have_url(f"{world.console}/")
+    (returned,) = (address for address in visited if address.startswith(f"{world.console}/signin/done"))
+    assert page.goto(returned).status == 400
+    expect(page.get_by_role("main")).to_contain_text("invalid_grant")
+    page.context.clear_cookies()
+    assert page.goto(returned).status == 400
+    expect(page.get_by_role("main")).to_contain_text("began in another browser")
+
+
+@long
+def test_a_workload_uses_its_token_in_every_client_and_renews_the_file(running, tmp_path):
+    world, server, _ = running
+    file, token, without_role = tmp_path / "token.jwt", world.provider.token(), world.provider.token("hourly")
+    file.write_text(token)
+    calling(server, f"@{file}").json("get", "credit/s", "--entity", "k=1")
+    host, port = server.resp.split(":")
+    with redis.Redis(host, int(port), password=token) as connection:
+        assert connection.hget("credit/s:1", "v__x") == b"7"
+
+    with lineate.connect(server.address, token=f"@{file}") as store, asyncio.Runner() as runner:
+        awaited = runner.run(lineate.aio.connect(server.address, token=f"@{file}"))
+        over_http_flight_and_asyncio = [
+            lambda: value(store),
+            lambda: store.history("credit/v").to_arrow()["x"][0].as_py(),
+            lambda: runner.run(awaited.get("credit/s", {"k": 1}))[0]["v__x"],
+        ]
+        for read in over_http_flight_and_asyncio:
+            assert read() == 7
+            file.write_text(without_role)
+            with pytest.raises(lineate.PermissionDeniedError):
+                read()
+            file.write_text(world.provider.token() + "\n")
+            assert read() == 7
+        runner.run(awaited.close())
+
+
+@long
+def test_expired_unsigned_and_foreign_tokens_are_refused(running, world):
+    own, server, _ = running
+    world.provider.start(new_key("one"))
+    _, claims, _ = own.provider.token().split(".")
+    unsigned = encoded(json.dumps({"alg": "none"}).encode())
+    expired = own.provider.token("brief")
+    until(lambda: ask(server, expired)[0] == 401)
+    for token, why in [
+        (expired, "has expired"),
+        (f"{unsigned}.{claims}.", "signed with RS256 or ES256"),
+        (own.provider.token(audience="other"), "another audience"),
+        (world.provider.token(), "not in the setting `oidc`"),
+    ]:
+        assert why in calling(server, token).refused("get", "credit/s", "--entity", "k=1", kind="unauthenticated")
+
+
+@long
+def test_a_provider_publishes_its_next_key_and_then_signs_with_it(world):
+    old, new = new_key("old"), new_key("new")
+    world.provider.start(old, new)
+    began_s = time.monotonic()
+    with world.serve() as server:
+        fill(server)
+        assert ask(server, world.provider.token())[0] == 200
+        world.provider.start(new, old)
+        assert ask(server, world.provider.token())[0] == 200
+
+        # Tokens with an unknown key cause one fetch a minute at most.
+        world.provider.start(new_key("unannounced"))
+        token = world.provider.token()
+        statuses = {ask(server, token)[0] for _ in range(20)}
+        assert world.provider.fetches() <= (time.monotonic() - began_s) // 60
+        assert statuses == {401} or world.provider.fetches()
+
+
+@long
+def test_a_key_that_leaves_the_file_ends_its_tokens(world):
+    file = world.directory / "corp.jwks"
+    world.provider.start(new_key("old"))
+    file.write_bytes(world.provider.public_keys())
+    with world.serve(keys_file=file.name) as server:
+        fill(server)
+        old = world.provider.token()
+        assert ask(server, old)[0] == 200
+        world.provider.start(new_key("new"))
+        new = world.provider.token()
+        assert ask(server, new)[0] == 401
+        file.write_bytes(world.provider.public_keys())
+        until(lambda: ask(server, old)[0] == 401)
+        assert ask(server, new)[0] == 200
+
+
+@long
+def test_an_outage_of_the_provider_stops_only_what_needs_it(world, page):
+    key = new_key("one")
+    world.provider.start(key)
+    with world.serve() as server:
+        admin = fill(server)
+        sign_in(page, world.console, "ann")
+        expect(page.get_by_role("banner")).to_contain_text("user:corp:ann")
+        unseen = world.provider.token()
+        world.provider.stop()
+        assert ask(server, unseen)[0] == 200
+
+    with world.serve() as server:
+        admin.json("access", "list")
+        assert page.goto(world.console).status == 200
+        assert page.goto(f"{world.console}/signin").status == 503
+        status, why = ask(server, unseen)
+        assert status == 503 and "could not be fetched yet" in why
+        world.provider.start(key)
+        until(lambda: ask(server, unseen)[0] == 200)
+
+
+@long
+def test_a_browser_comes_back_to_another_node_and_all_nodes_know_it(world, page):
+    world.provider.start(new_key("one"))
+    port = free_port(1)
+    nodes = f'{{1: "127.0.0.1:{port}", 2: "127.0.0.1:{port + 1}"}}'
+    with (
+        world.serve("one", cluster=f"{{node: 1, nodes: {nodes}, election_timeout: 4s}}") as one,
+        world.serve("two", "127.0.0.1:0", cluster=f"{{node: 2, nodes: {nodes}, election_timeout: 4s}}") as two,
+    ):
+        until(lambda: all(node.client.run("show").code == 0 for node in (one, two)))
+        fill(one)
+        until(lambda: ask(two, "unknown")[0] == 401)
+        sign_in(page, f"http://{two.address}/search", "ann")
+        expect(page).to_have_url(f"{world.console}/search")
+        for node in (one, two):
+            page.goto(f"http://{node.address}/")
+            expect(page.get_by_role("banner")).to_contain_text("user:corp:ann")
+            # One of the two passes the push on to the leader.
+            with lineate.connect(node.address, token=world.provider.token()) as store:
+                store.push("credit/v", [ROW])
