@@ -22,6 +22,7 @@ mod files;
 mod join;
 mod label_files;
 mod label_search;
+mod located_rows;
 mod lost_keys;
 mod missing_values;
 mod preview;
@@ -47,6 +48,8 @@ pub use error::{Error, Result};
 pub use join::{LabelJoin, ViewCost, joined_schema, labels_at_once, match_labels};
 pub use label_files::LabelOptions;
 #[doc(hidden)]
+pub use located_rows::LocatedInDataset;
+#[doc(hidden)]
 pub use preview::{Preview, PreviewLabels, PreviewPlan};
 #[doc(hidden)]
 pub use queries::is_query;
@@ -56,7 +59,7 @@ pub use row_erasure::{
     finish_row_erasures, plan_erasure,
 };
 #[doc(hidden)]
-pub use row_erasure::{erase_entities_with_sql, plan_erasure_with_sql};
+pub use row_erasure::{LocatedRows, erase_entities_with_sql, locate_rows, plan_erasure_with_sql};
 pub use rows::DatasetRows;
 pub use stored_file::DatasetFile;
 pub use targets::{Target, Targets};

@@ -13,7 +13,7 @@ use std::{
 
 use lineate_ledger::{Commitment, Record, record};
 use lineate_node::{
-    Cancellation, ErasedKeys, NewBlobs, Node, ServicePlan, WantedKeys,
+    Cancellation, ErasedKeys, LocatedInView, NewBlobs, Node, ServicePlan, WantedKeys,
     api::{CountedRows, EntityKeys, OnProgress, Progress, RowsOfView},
     impact::{self, Origin},
     spawn_low_priority,
@@ -29,6 +29,7 @@ use lineate_types::{Hash, HistoryId, Name, Requester, TimestampUs, VersionedName
 use crate::{
     Error, Result,
     label_search::{LabelSearch, Losses},
+    located_rows::LocatedInDataset,
     lost_keys,
     queries::{FoundQueries, find_queries, titles},
     returning_rows,
@@ -79,6 +80,24 @@ pub struct RowsOfDataset {
     pub rows: u64,
 }
 
+/// The plan of an erasure, with the rows that it counts. Internal.
+#[doc(hidden)]
+pub struct LocatedRows {
+    /// The plan.
+    pub plan: ErasureReport,
+    /// The rows of each view of the plan.
+    pub views: Vec<LocatedInView>,
+    /// Those of each of its training sets.
+    pub datasets: Vec<LocatedInDataset>,
+}
+
+/// What a search keeps of the rows that it finds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Keeping {
+    Counts,
+    Places,
+}
+
 /// Counts the rows of some entity keys.
 ///
 /// # Errors
@@ -103,10 +122,38 @@ pub async fn plan_erasure_with_sql(
     keys: EntityKeys,
     progress: OnProgress,
 ) -> Result<ErasureReport> {
+    Ok(search(node, engine, keys, progress, Keeping::Counts).await?.plan)
+}
+
+/// Like [`plan_erasure_with_sql`], and the rows can be read afterwards. Internal.
+///
+/// # Errors
+/// Those of [`plan_erasure`].
+#[doc(hidden)]
+pub async fn locate_rows(
+    node: &Node,
+    engine: Option<Arc<dyn SqlEngine>>,
+    keys: EntityKeys,
+    progress: OnProgress,
+) -> Result<LocatedRows> {
+    search(node, engine, keys, progress, Keeping::Places).await
+}
+
+async fn search(
+    node: &Node,
+    engine: Option<Arc<dyn SqlEngine>>,
+    keys: EntityKeys,
+    progress: OnProgress,
+    keeping: Keeping,
+) -> Result<LocatedRows> {
     let counter = node.clone();
     let counting = |cancellation: Cancellation| async move {
         progress(Progress { phase: "counting rows", done: 0, total: None, unit: "", rows: 0 });
-        let CountedRows { views, lost } = counter.erasures().row_eraser().count(&keys).await?;
+        let (CountedRows { views, lost }, in_views) = match keeping {
+            Keeping::Counts => (counter.erasures().row_eraser().count(&keys).await?, Vec::new()),
+            Keeping::Places => counter.erasures().locate_rows(&keys).await?,
+        };
+        let mut in_datasets = Vec::new();
         let mut found = RowsOfKeys { views, lost, ..RowsOfKeys::default() };
         let wanted = WantedKeys::all_of(&keys);
         let (mut search, mut losing) = (LabelSearch::new(&counter, wanted.clone()), BTreeSet::new());
@@ -118,13 +165,17 @@ pub async fn plan_erasure_with_sql(
             let rows = (others.len() - others.count_set_bits()) as u64;
             found.datasets.push(RowsOfDataset { dataset: title(&dataset), rows });
             losing.extend((rows > 0).then_some(dataset.record));
+            if keeping == Keeping::Places {
+                in_datasets.push(LocatedInDataset::new(dataset, &others));
+            }
         }
         let FoundQueries { texts, damaged } =
             queries(&counter, wanted, losing, &progress, &cancellation).await?;
         let (queries, unsearched) = (titles(&counter, texts.into_keys()), titles(&counter, damaged));
         let report = ErasureReport { rows: found, queries, unsearched, ..ErasureReport::default() };
         let apart = keeping_apart(&counter, engine, &keys).await;
-        tokio::task::spawn_blocking(move || with_impact(&counter, &keys, &apart, report)).await?
+        let plan = tokio::task::spawn_blocking(move || with_impact(&counter, &keys, &apart, report)).await??;
+        Ok::<_, Error>(LocatedRows { plan, views: in_views, datasets: in_datasets })
     };
     node.tasks().work(counting).await
 }

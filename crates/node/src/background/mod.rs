@@ -23,6 +23,7 @@ pub(crate) use compaction::Compactor;
 pub use compaction::{CompactionBounds, CompactionSize};
 pub use delta_tables::LinkedTable;
 pub(crate) use delta_tables::{DeltaTables, SegmentPlace};
+pub use erasure::located_rows::LocatedInView;
 pub use erasure::referring_rows::ReferringRows;
 pub use erasure::row_eraser::{RowEraser, SegmentsErased};
 pub use erasure::row_hashes::{HashedRows, RowHashes};

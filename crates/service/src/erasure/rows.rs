@@ -7,14 +7,17 @@ use std::{
 
 use arrow::array::{ArrayRef, RecordBatch, StringArray};
 use lineate_intake::convert_keys;
-use lineate_node::api::{EntityKeys as KeysByEntity, OnProgress, Progress};
+use lineate_node::{
+    api::{EntityKeys as KeysByEntity, OnProgress, Progress},
+    sql::SqlEngine,
+};
 use lineate_proto::v1::{
     EraseRowsEvent, EraseRowsRequest, RowErasure, erase_rows_event::Event,
     erase_rows_request::EntityKey as Sent, row_erasure::Count,
 };
 use lineate_segment::schema::EntityKeys;
 use lineate_training::{ErasureReport, RowsOfKeys, erase_entities_with_sql, plan_erasure_with_sql};
-use lineate_types::{EntityKey, KeyType, Name};
+use lineate_types::{AccessRole, EntityKey, KeyType, Name};
 use tokio::time::sleep;
 
 use crate::{
@@ -30,20 +33,16 @@ const PURGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The polling interval.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Erases rows, or counts them.
+/// Erases rows, or counts them. An auditor may count them, too.
 ///
 /// # Errors
 /// An entity does not exist, a value is not a key of it, or the caller may not erase in its project.
 pub fn erase(app: &App, request: EraseRowsRequest) -> Result<Events<EraseRowsEvent>> {
     let EraseRowsRequest { entities, plan, position, order } = request;
-    let mut keys = KeysByEntity::new();
-    for sent in &entities {
-        let (entity, key) = entity_key(app, sent)?;
-        keys.entry(entity).or_default().insert(key);
-    }
-    if keys.is_empty() {
-        return Err(Error::Invalid("no entity was given; name at least one".into()));
-    }
+    let keys = keys_of(app, &entities, |project| match plan {
+        true => app.require_or_audit(AccessRole::Operate, project),
+        false => app.check_project(project),
+    })?;
     if order.is_empty() && !plan {
         return Err(Error::Invalid("the order or the reason for the erasure is missing".into()));
     }
@@ -52,9 +51,7 @@ pub fn erase(app: &App, request: EraseRowsRequest) -> Result<Events<EraseRowsEve
     work::run(
         app,
         |progress| async move {
-            let node = eraser.node();
-            let has_queries = node.catalog().every_view().any(|view| view.derived().is_some());
-            let engine = if has_queries { eraser.sql_engine().await.ok().cloned() } else { None };
+            let (node, engine) = (eraser.node(), engine(&eraser).await);
             if plan {
                 let planned = plan_erasure_with_sql(node, engine, keys, progress).await?;
                 return Ok(message(&eraser, planned, Vec::new()));
@@ -69,14 +66,46 @@ pub fn erase(app: &App, request: EraseRowsRequest) -> Result<Events<EraseRowsEve
     )
 }
 
-/// Reads the key of an entity, with the project and the name of the entity.
-fn entity_key(app: &App, sent: &Sent) -> Result<((Name, Name), EntityKey)> {
-    let (project, name) = parse::unversioned("entity", &sent.entity)?;
-    let project = app.project(project)?;
-    let entity = {
-        let meta = app.node().meta().read();
-        meta.catalog().entity(&meta.catalog().project(project.as_ref())?, &name)?.clone()
-    };
+/// Reads the keys of a request. `check_access` is called with the project of each, before its entity is looked up.
+///
+/// # Errors
+/// There are none, an entity does not exist, a value is not a key of it, or `check_access` fails.
+pub(crate) fn keys_of(
+    app: &App,
+    entities: &[Sent],
+    check_access: impl Fn(&Name) -> Result<()>,
+) -> Result<KeysByEntity> {
+    let mut keys = KeysByEntity::new();
+    for sent in entities {
+        let (project, name) = entity_of(app, sent)?;
+        check_access(&project)?;
+        let key = entity_key(app, &project, &name, sent)?;
+        keys.entry((project, name)).or_default().insert(key);
+    }
+    if keys.is_empty() {
+        return Err(Error::Invalid("no entity was given; name at least one".into()));
+    }
+    Ok(keys)
+}
+
+/// The project and the name of an entity, which need not exist.
+///
+/// # Errors
+/// The text is not a name, or nothing is defined yet.
+pub(crate) fn entity_of(app: &App, sent: &Sent) -> Result<(Name, Name)> {
+    let (named, name) = parse::unversioned("entity", &sent.entity)?;
+    let project = app.node().meta().read().catalog().project(named.as_ref())?;
+    Ok((project, name))
+}
+
+/// The query engine, if there is one and a search has derived views to plan.
+pub(crate) async fn engine(app: &App) -> Option<Arc<dyn SqlEngine>> {
+    let has_queries = app.catalog().every_view().any(|view| view.derived().is_some());
+    if has_queries { app.sql_engine().await.ok().cloned() } else { None }
+}
+
+fn entity_key(app: &App, project: &Name, name: &Name, sent: &Sent) -> Result<EntityKey> {
+    let entity = app.node().meta().read().catalog().entity(project, name)?.clone();
     if entity.keys.is_empty() {
         return Err(Error::Invalid(format!(
             "entity {name} has no keys, so its rows are not about a person; withdraw them, or remove their view"
@@ -101,8 +130,7 @@ fn entity_key(app: &App, sent: &Sent) -> Result<((Name, Name), EntityKey)> {
     let columns: Vec<(&ArrayRef, KeyType)> =
         converted.columns().iter().zip(&types).map(|(column, (_, key_type))| (column, *key_type)).collect();
     let key = EntityKeys::new(&columns)?.key(0)?;
-    let key = key.ok_or_else(|| Error::Invalid(format!("a key of entity {name} is empty")))?;
-    Ok(((entity.project, entity.name), key))
+    key.ok_or_else(|| Error::Invalid(format!("a key of entity {name} is empty")))
 }
 
 /// Waits until no node that can be reached has anything left of the last erasure. Returns where something may be left.
@@ -147,7 +175,8 @@ fn place(reported: &Reported) -> String {
     if reported.node == 0 { "the store".to_owned() } else { format!("node {}", reported.node) }
 }
 
-fn message(app: &App, report: ErasureReport, mut left: Vec<String>) -> RowErasure {
+/// A report as its caller may see it. `left` are the copies that the report does not know of.
+pub(crate) fn message(app: &App, report: ErasureReport, mut left: Vec<String>) -> RowErasure {
     let ErasureReport {
         rows: RowsOfKeys { views, datasets, models, lost },
         queries,

@@ -10,13 +10,13 @@ use crate::{
     messages::{self, parse},
 };
 
-/// Erases texts, or returns which ones would be erased.
+/// Erases texts, or returns which ones would be erased. An auditor may ask for that, too.
 ///
 /// # Errors
 /// The node does not exist, has no such text, or it is the name of a caller that still has access.
 pub async fn erase(app: &App, request: EraseRequest) -> Result<Erasure> {
     let EraseRequest { node, what, plan, position, order } = request;
-    let finder = app.clone();
+    let finder = app.open_to_auditors(plan);
     let wanted = blocking(move || lineage::checked_node(&finder, &node)).await?;
     let done = match plan {
         true => None,

@@ -1,5 +1,6 @@
 //! Finds and erases the rows of entity keys.
 
+pub(super) mod located_rows;
 pub(super) mod referring_rows;
 pub(super) mod row_eraser;
 mod row_hasher;

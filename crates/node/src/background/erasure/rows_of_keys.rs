@@ -8,18 +8,21 @@ use std::{
 use lineate_replica::{ErasedEntities, ForeignKey, Replica};
 use lineate_segment::{
     Rank,
-    run::{HashedKey, KeyRef, RowSource, RunKeys},
+    run::{KeyRef, RowSource, RunKeys, SortedRun, WantedTimes},
     segment::{Segment, SegmentInfo},
 };
-use lineate_state::rows::ErasedKey;
-use lineate_types::{Bucket, EntityKey, HistoryId, TimestampUs, ViewDefinition};
+use lineate_state::rows::{ErasedKey, ReadLog};
+use lineate_types::{Bucket, EntityKey, HistoryId, TimestampUs, ViewDefinition, limits};
 
-use super::referring_rows::{RanksByKey, WantedReferences, runs_of};
+use super::referring_rows::{RanksByKey, WantedReferences};
 use crate::{
     Result,
     api::{CountedRows, EntityKeys, RowsOfView},
     background::WantedKeys,
 };
+
+/// Rows of some keys that are sorted while the rows in memory are locked.
+const LOCKED_ROWS: usize = 16_384;
 
 /// The rows of one entity to find.
 #[derive(Clone)]
@@ -39,7 +42,7 @@ pub(super) struct WantedInView {
     references: WantedReferences,
 }
 
-/// The rows that were found in a segment.
+/// The rows that were found in a run.
 #[derive(Debug, Clone, Default)]
 pub(super) struct RowsOfKeys {
     /// Their keys, and which rows of each key to erase or count.
@@ -71,6 +74,20 @@ impl RowsOfKeys {
         self.keys.get(key).is_some_and(|erased| erased.covers(rank.event_time, rank.commit_time))
             || self.referring.get(key).is_some_and(|ranks| ranks.contains(rank))
     }
+
+    /// Their numbers in the run in which they were found, in ascending order.
+    ///
+    /// # Errors
+    /// The run cannot be read.
+    pub(super) fn numbers(&self, run: &dyn RowSource) -> Result<Vec<u32>> {
+        let keys = run.keys_for(&in_order(self.keys.keys().chain(self.referring.keys())), WantedTimes::All)?;
+        let mut numbers = Vec::new();
+        for (position, key) in keys.keys().iter().enumerate() {
+            let entries = keys.rows_of(position).filter(|entry| self.contains(key.bytes, &keys.rank(*entry)));
+            numbers.extend(entries.map(|entry| keys.row_number(position, entry)));
+        }
+        Ok(numbers)
+    }
 }
 
 impl WantedInView {
@@ -91,8 +108,14 @@ impl WantedInView {
     /// # Errors
     /// The segment is damaged.
     pub(super) fn find(&self, segment: &Segment) -> Result<RowsOfKeys> {
-        let mut found = self.own.as_ref().map(|own| own.find(segment)).transpose()?.unwrap_or_default();
-        for (key, ranks) in self.references.find(segment, segment.info().rows)? {
+        let keys = self.own.as_ref().map(|own| own.keys_in(segment)).transpose()?;
+        self.find_in(segment, segment.info().rows, keys.as_deref())
+    }
+
+    /// Finds the rows in a run, which has `rows` of them. `keys` has at least those of its own keys that are wanted.
+    fn find_in(&self, run: &dyn RowSource, rows: u64, keys: Option<&RunKeys>) -> Result<RowsOfKeys> {
+        let mut found = self.own.as_ref().zip(keys).map(|(own, keys)| own.find(keys)).unwrap_or_default();
+        for (key, ranks) in self.references.find(run, rows)? {
             for rank in ranks {
                 if !found.contains(&key, &rank) {
                     *found.commits.entry(rank.commit_time).or_default() += 1;
@@ -103,37 +126,31 @@ impl WantedInView {
         Ok(found)
     }
 
-    /// Counts the rows of a history that are in memory, and returns the segments that it has at the same moment. All rows of the keys
-    /// count, which must be listed.
-    fn count_unsealed(&self, replica: &Replica, history: HistoryId) -> Result<(u64, Vec<SegmentInfo>)> {
-        let own = || {
-            let listed = self.own.iter().filter_map(|own| match own {
-                RowsToErase::Listed(keys) => Some(keys.keys()),
-                RowsToErase::Tagged(..) => None,
-            });
-            listed.flatten()
-        };
-        if self.references.is_empty() {
-            let rows = replica.rows();
-            let Some(history) = rows.history(history) else { return Ok((0, Vec::new())) };
-            let unsealed = history
-                .unsealed()
-                .flat_map(|(_, run)| own().map(move |key| run.rows.descending(HashedKey::of(key)).count()));
-            let segments = history.sealed.values().map(|run| run.segment.clone());
-            return Ok((unsealed.sum::<usize>() as u64, segments.collect()));
-        }
-        let ((unsealed, segments), mut count) = (runs_of(replica, history), 0);
-        for run in unsealed {
-            let run = run.sort()?;
-            let (keys, mut referring) = (run.run_keys(), self.references.find(&run, run.rows() as u64)?);
-            for key in own() {
-                let position = keys.keys().find(KeyRef { bucket: Bucket::of_key(key), bytes: key });
-                count += position.map_or(0, |position| keys.rows_of(position).len());
-                referring.remove(key);
+    /// The runs in memory of a history, each with at least the wanted rows, and the segments that it has at the same moment.
+    fn runs(&self, replica: &Replica, history: HistoryId) -> Result<(Vec<SortedRun>, Vec<SegmentInfo>)> {
+        let few_keys = match &self.own {
+            Some(RowsToErase::Listed(keys)) if self.references.is_empty() && keys.len() <= limits::LOAD_KEYS => {
+                Some(in_order(keys.keys()))
             }
-            count += referring.values().map(BTreeSet::len).sum::<usize>();
+            _ => None,
+        };
+        let (mut sorted, mut unsorted) = (Vec::new(), Vec::new());
+        let segments: Vec<SegmentInfo> = {
+            let rows = replica.rows();
+            let Some(history) = rows.history(history) else { return Ok((sorted, Vec::new())) };
+            for (_, run) in history.unsealed() {
+                let few_rows = few_keys.as_ref().map(|keys| run.rows.sort_keys(keys.iter().copied(), LOCKED_ROWS));
+                match few_rows.transpose()?.flatten() {
+                    Some(few_rows) => sorted.push(few_rows),
+                    None => unsorted.push(run.rows.unsorted()),
+                }
+            }
+            history.sealed.values().map(|run| run.segment.clone()).collect()
+        };
+        for run in unsorted {
+            sorted.push(run.sort()?);
         }
-        Ok((count as u64, segments))
+        Ok((sorted, segments))
     }
 }
 
@@ -171,12 +188,8 @@ impl RowsToErase {
         }
     }
 
-    /// Finds the rows in a segment.
-    ///
-    /// # Errors
-    /// The segment is damaged.
-    fn find(&self, segment: &Segment) -> Result<RowsOfKeys> {
-        let run = self.keys_in(segment)?;
+    /// Finds the rows among the keys of a run.
+    fn find(&self, run: &RunKeys) -> RowsOfKeys {
         let mut found = RowsOfKeys::default();
         for (position, key) in run.keys().iter().enumerate() {
             let Some(wanted) = self.get(key.bytes) else { continue };
@@ -188,35 +201,61 @@ impl RowsToErase {
                 }
             }
         }
-        Ok(found)
+        found
     }
 
     /// The keys of a segment, at least the wanted ones.
     fn keys_in(&self, segment: &Segment) -> lineate_segment::Result<Arc<RunKeys>> {
         let Self::Listed(keys) = self else { return segment.keys() };
-        let keys = keys.keys().map(|key| KeyRef { bucket: Bucket::of_key(key), bytes: key });
-        let mut keys: Vec<KeyRef<'_>> = keys.collect();
-        keys.sort_unstable();
-        segment.keys_of(keys)
+        segment.keys_of(in_order(keys.keys()))
     }
 }
 
-/// Counts the rows of some keys in each history, except in copies of events.
+/// Some keys in the order of runs, each once.
+fn in_order<'k>(keys: impl Iterator<Item = &'k Vec<u8>>) -> Vec<KeyRef<'k>> {
+    let mut keys: Vec<KeyRef<'k>> = keys.map(|key| KeyRef { bucket: Bucket::of_key(key), bytes: key }).collect();
+    keys.sort_unstable();
+    keys.dedup();
+    keys
+}
+
+/// Counts the rows of some keys in each history, except in copies of events and in logs of reads.
 ///
 /// # Errors
 /// A segment is damaged.
 pub(super) fn count(replica: &Replica, keys: &EntityKeys) -> Result<CountedRows> {
+    search(replica, keys, |_, _, _| Ok(()))
+}
+
+/// Like [`count`], and passes each run that has such rows to `take`, view by view.
+///
+/// # Errors
+/// A segment is damaged, or `take` fails.
+pub(super) fn search(
+    replica: &Replica,
+    keys: &EntityKeys,
+    mut take: impl FnMut(&Arc<ViewDefinition>, Arc<dyn RowSource>, &RowsOfKeys) -> Result<()>,
+) -> Result<CountedRows> {
     let _opening = replica.blobs.pin();
     let (mut counts, keys) = (CountedRows::default(), WantedKeys::all_of(keys));
-    for view in views(replica).into_iter().filter(|view| view.copy().is_none()) {
+    for view in views(replica).into_iter().filter(|view| view.copy().is_none() && !ReadLog::owns(view.history)) {
         let Some(wanted) = WantedInView::of(replica, &view, &keys) else { continue };
-        let (mut rows, segments) = wanted.count_unsealed(replica, view.history)?;
+        let (unsealed, segments) = wanted.runs(replica, view.history)?;
+        let mut rows = 0;
+        let mut add = |found: RowsOfKeys, run: Arc<dyn RowSource>| -> Result<()> {
+            rows += found.rows();
+            if found.rows() > 0 { take(&view, run, &found) } else { Ok(()) }
+        };
         for info in segments {
             match replica.blobs.open_unless_lost(&info)? {
-                Some(segment) => rows += wanted.find(&segment)?.rows(),
+                Some(segment) => add(wanted.find(&segment)?, segment)?,
                 None if wanted.may_be_in(&info) => counts.lost.push(title_of(&info, &view)),
                 None => {}
             }
+        }
+        for run in unsealed {
+            let found = wanted.find_in(&run, run.rows() as u64, Some(run.run_keys().as_ref()))?;
+            add(found, Arc::new(run))?;
         }
         if rows > 0 {
             counts.views.push(RowsOfView { view: format!("{}/{view}", view.project), rows });

@@ -1,0 +1,61 @@
+//! Where a store can have more about a person than a report has.
+
+use std::collections::BTreeSet;
+
+use lineate_node::api::EntityKeys;
+use lineate_state::catalog::Catalog;
+use lineate_types::{DurationUs, Name, ViewDefinition};
+
+use crate::App;
+
+/// For rows that were found, and that the caller does not get.
+pub(super) const NOT_AUDITED: &str = "a project that you do not audit has rows of the person; ask an auditor of the whole store";
+
+/// What no erasure finds.
+const LIMITS: [&str; 4] = [
+    "rows that mention the person only in a feature or a label, and not as the key of an entity",
+    "values in the rows of others: what windows, derived views and training sets have taken from the person's rows",
+    "keys in definitions, column names, paths and other metadata, and in events of OpenLineage and MLflow",
+    "copies outside of the store: source files, topics, backups, exports and downloads",
+];
+
+/// For a training set in which the person has no label.
+pub(super) fn in_rows_of_others(dataset: &str) -> String {
+    format!("training set {dataset} has values of the person only in the rows of others")
+}
+
+/// What follows from the definitions and the settings of the person's projects, and then the limits of every search.
+pub(super) fn limits(app: &App, catalog: &Catalog, keys: &EntityKeys) -> Vec<String> {
+    let mut limits = BTreeSet::new();
+    let governed = app.node().access().governed();
+    for (project, entity) in keys.keys() {
+        let views = catalog.views().filter(|view| {
+            !keys.contains_key(&(view.project.clone(), view.entity.clone()))
+                && has_key_unsearched(app, catalog, view, project, entity)
+        });
+        limits.extend(views.map(|view| {
+            format!(
+                "view {project}/{} has the key columns of {entity} among those of entity {}; name its keys with --entity, too",
+                view.name, view.entity
+            )
+        }));
+        limits.insert(match governed.get(project) {
+            Some(governed) => {
+                let (since, kept) = (app.time_of(governed.since), DurationUs(governed.keep_us));
+                format!("reads in project {project} from before it was governed ({since}), or older than {kept}")
+            }
+            None => format!("reads in project {project}, which are not recorded because it is not governed"),
+        });
+    }
+    limits.into_iter().chain(LIMITS.map(str::to_owned)).collect()
+}
+
+/// Whether a view stores rows by a key that has all key columns of an entity and more, and these are no second key of the view.
+fn has_key_unsearched(app: &App, catalog: &Catalog, view: &ViewDefinition, project: &Name, entity: &Name) -> bool {
+    let Ok(defined) = catalog.entity(project, entity) else { return false };
+    view.project == *project
+        && view.aggregates().is_none()
+        && view.keys.len() > defined.keys.len()
+        && defined.keys.iter().all(|key| view.keys.iter().any(|own| own.name == key.name))
+        && app.node().erasures().row_eraser().foreign_keys(view).iter().all(|key| key.entity() != (project, entity))
+}
