@@ -7,7 +7,7 @@ use lineate_ledger::{
     graph::{At, Direction},
     record::{self, InputRole, Kind, Role, RunState},
 };
-use lineate_node::api;
+use lineate_node::{api, impact};
 use lineate_proto::v1::{ListRunsRequest, Run, RunEventRequest, RunInput, RunListing, StartRunRequest};
 use lineate_state::meta::{Meta, RunFacts};
 use lineate_types::{Hash, NodeRef, Requester, RunRef, limits};
@@ -44,16 +44,37 @@ pub async fn start(app: &App, request: StartRunRequest) -> Result<Run> {
         parameters: request.parameters.into_iter().collect(),
         foreign: parse::foreign_metadata(request.foreign),
     };
-    let mut empty: BTreeMap<String, String> = BTreeMap::new();
+    let mut noted = read_columns(app, &run.inputs, &request.inputs)?;
     for ((node, _), sent) in run.inputs.iter().zip(&request.inputs) {
         if let Some(up_to) = parse::time(sent.up_to_us) {
-            empty.extend(app.node().records().empty_inputs(&run.job, node, up_to)?);
+            noted.extend(app.node().records().empty_inputs(&run.job, node, up_to)?);
         }
     }
-    run.parameters.retain(|(name, _)| !empty.contains_key(name));
-    run.parameters.extend(empty);
+    run.parameters.retain(|(name, _)| !noted.contains_key(name));
+    run.parameters.extend(noted);
     let record = record_start(app, requester, run).await?;
     shown(app, record).await
+}
+
+/// The parameters that say which columns a run has read of its views. `inputs` begin with the nodes of `sent`.
+fn read_columns(app: &App, inputs: &[(NodeRef, InputRole)], sent: &[RunInput]) -> Result<BTreeMap<String, String>> {
+    if sent.iter().all(|input| input.columns.is_empty()) {
+        return Ok(BTreeMap::new());
+    }
+    // `None` if one of the inputs that name a view has read all of it.
+    let mut read: BTreeMap<String, Option<BTreeSet<&str>>> = BTreeMap::new();
+    for ((node, _), input) in inputs.iter().zip(sent) {
+        let node = app.node().meta().read().resolve(node)?;
+        if node.kind == Some(Kind::View) {
+            let known = read.entry(impact::columns_parameter(&node)).or_insert_with(|| Some(BTreeSet::new()));
+            match known {
+                Some(columns) if !input.columns.is_empty() => columns.extend(input.columns.iter().map(String::as_str)),
+                _ => *known = None,
+            }
+        }
+    }
+    let listed = read.into_iter().filter_map(|(name, columns)| Some((name, Vec::from_iter(columns?).join(", "))));
+    Ok(listed.collect())
 }
 
 /// Records the start of a run, and returns its record.
@@ -199,7 +220,7 @@ fn described(meta: &Meta, at: Hash, facts: &RunFacts) -> Result<Option<Run>> {
     let input = |input: &record::Input| RunInput {
         node: title(&input.record),
         role: input.role.to_string(),
-        up_to_us: None,
+        ..RunInput::default()
     };
     let records = meta.run_and_events(at);
     let made = records.iter().flat_map(|id| graph.edges(*id, Direction::Down, At::Newest));

@@ -179,7 +179,7 @@ fn input(text: &str) -> Result<RunInput, String> {
         let all = InputRole::ALL.map(InputRole::as_str).join(", ");
         return Err(format!("`{role}` is not a role of an input; expected one of {all}"));
     }
-    Ok(RunInput { node: node.to_owned(), role: role.to_owned(), up_to_us: None })
+    Ok(RunInput { node: node.to_owned(), role: role.to_owned(), ..RunInput::default() })
 }
 
 pub(crate) async fn run(command: Command, client: &Client, output: &mut Output) -> Result<Outcome, Error> {

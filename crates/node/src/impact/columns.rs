@@ -1,10 +1,10 @@
 //! Which features of a view or service depend on some features of another view.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_bulk::same_feature;
 use lineate_state::meta::column_links;
-use lineate_types::{Computation, Feature, Name, ServiceDefinition, ViewDefinition};
+use lineate_types::{Computation, Feature, Name, ServiceDefinition, ServiceFeature, ViewDefinition, ViewId};
 
 /// Features of one view version, by name.
 pub(super) type Columns = BTreeSet<String>;
@@ -59,10 +59,24 @@ pub(super) fn linked_to(links: BTreeSet<Link>, columns: &Columns, to: &ViewDefin
     matching(to, |one| linked.contains(one.name.as_str()))
 }
 
+/// The features that a service reads for some of its own, by their view: those themselves, and the ones that give them their keys.
+pub(super) fn served(
+    service: &ServiceDefinition,
+    is_wanted: impl Fn(&ServiceFeature) -> bool,
+) -> BTreeMap<ViewId, Columns> {
+    let mut read: BTreeMap<ViewId, Columns> = BTreeMap::new();
+    for feature in service.features.iter().filter(|one| is_wanted(one)) {
+        read.entry(feature.view).or_default().insert(feature.feature.to_string());
+        for key in feature.keys.iter().filter_map(|key| key.from.as_ref()) {
+            if let Some(source) = service.features.iter().find(|one| one.alias == key.alias) {
+                read.entry(source.view).or_default().insert(key.feature.to_string());
+            }
+        }
+    }
+    read
+}
+
 /// Whether a service names one of the features, also as a hidden one, or takes a key from it. On-demand features use no others.
 pub(super) fn are_served(from: &ViewDefinition, columns: &Columns, service: &ServiceDefinition) -> bool {
-    let read = || service.features.iter().filter(|one| one.view == from.id);
-    let mut keys = service.features.iter().flat_map(|one| &one.keys).filter_map(|key| key.from.as_ref());
-    read().any(|one| columns.contains(one.feature.as_str()))
-        || keys.any(|key| columns.contains(key.feature.as_str()) && read().any(|one| one.alias == key.alias))
+    served(service, |_| true).get(&from.id).is_some_and(|read| !read.is_disjoint(columns))
 }

@@ -146,6 +146,16 @@ impl Dependencies {
         edges
     }
 
+    /// Like [`Self::of`] upwards, without the edges from a view to its loads and seals, which can be many.
+    pub(super) fn up_without_rows(&mut self, meta: &Meta, id: Hash, kind: Kind) -> Vec<Edge> {
+        let mut edges = self.recorded(meta, id, kind, Direction::Up);
+        edges.extend(self.inferred(meta, id, kind, Direction::Up));
+        if let Some(view) = self.view(meta, id) {
+            edges.extend(self.between_views(meta, view, Direction::Up));
+        }
+        edges
+    }
+
     /// The edges from a load or seal to the records that name its view, and could read it.
     pub(super) fn possible_readers(&mut self, meta: &Meta, id: Hash, kind: Kind) -> Vec<Edge> {
         let history = matches!(kind, Kind::Load | Kind::Seal).then(|| self.history_of(meta, id)).flatten();
@@ -361,7 +371,7 @@ impl Dependencies {
     }
 
     /// The history of a load, a seal or a collection.
-    fn history_of(&self, meta: &Meta, rows: Hash) -> Option<HistoryId> {
+    pub(super) fn history_of(&self, meta: &Meta, rows: Hash) -> Option<HistoryId> {
         // The first edge of a collection leads to a member, and that of a load or seal to its view.
         let first = |id: Hash| meta.ledger().graph().relations(id, Direction::Up, self.size).next();
         let next = |one: &Relation| is_rows(one.kind).then(|| first(one.far)).flatten();
@@ -556,7 +566,7 @@ fn ends(edges: &[Edge], wanted: Dependency) -> BTreeSet<Hash> {
     edges.iter().filter(|(dependency, _)| *dependency == wanted).map(|(_, far)| *far).collect()
 }
 
-fn is_rows(kind: Kind) -> bool {
+pub(super) fn is_rows(kind: Kind) -> bool {
     matches!(kind, Kind::Load | Kind::Seal | Kind::Collection)
 }
 

@@ -4,6 +4,7 @@
 //! decides what each edge passes on. `withdrawn` combines the walks of all withdrawals, and `searched` says where that of an erasure ends.
 //! The ledger's `Walker` pages through a trace or a comparison, and asks `walk` at each record where to go on. `reads` says when the
 //! records of one side of a comparison have read their inputs. `streamed` finds the seals that the offsets of a topic stand for.
+//! `model_columns` follows the same edges up from a model, column by column, and `logs` leads it through logs of predictions.
 //!
 //! Invariants:
 //! - edges are matched without a wildcard, so a new kind does not compile until it has a rule in both directions;
@@ -13,6 +14,8 @@
 
 mod columns;
 mod dependencies;
+mod logs;
+mod model_columns;
 mod origin;
 mod reads;
 mod searched;
@@ -31,6 +34,7 @@ use lineate_state::{command::WithdrawnRows, meta::Meta};
 use lineate_types::{Hash, ViewId};
 
 pub use dependencies::{Dependencies, load_of};
+pub use model_columns::{ColumnsBehind, ModelColumns, columns_parameter};
 pub use origin::Origin;
 pub use reads::{Period, Read, Reads};
 pub use searched::views_keeping_keys_apart;

@@ -51,6 +51,13 @@ pub(super) fn sources(plan: &LogicalPlan) -> Result<Vec<Sources>> {
     Ok(columns.iter().map(|column| column | &rows).collect())
 }
 
+/// Returns what any column of a plan depends on. `None` if that is not known, or too much to send.
+pub(super) fn all_sources(plan: &LogicalPlan) -> Option<Sources> {
+    let Lineage { columns, mut rows } = lineage(plan, None).ok()?;
+    rows.extend(columns.into_iter().flatten());
+    (rows.len() <= LINKS).then_some(rows)
+}
+
 fn lineage(plan: &LogicalPlan, outer: Option<&Scope<'_>>) -> EngineResult<Lineage> {
     let mut scope = Scope { by_name: HashMap::new(), outer };
     let (mut inputs, mut rows) = (Vec::new(), Sources::new());

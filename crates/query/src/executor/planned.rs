@@ -1,6 +1,11 @@
 //! Statements that the query engine plans.
 
-use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+    sync::Arc,
+    time::Duration,
+};
 
 use arrow::{
     datatypes::{DataType, Field, Schema, SchemaRef},
@@ -15,6 +20,7 @@ use datafusion::{
     sql::{parser::Statement, sqlparser::ast},
 };
 use lineate_node::sql::CAST_TO_TIME;
+use lineate_types::{Name, ViewId};
 
 use super::{
     catalog::Schemas, derivation, functions, separate_keys, session::Session, table::Table, wildcard,
@@ -166,8 +172,8 @@ impl Planned {
         separate_keys::passed_keys(&self.plan)
     }
 
-    /// The numbers of the tables that it reads.
-    pub(super) fn tables(&self) -> Result<BTreeSet<usize>> {
+    /// The numbers of the tables that it reads, each with the columns that it reads of a view. No columns stand for all.
+    pub(super) fn tables(&self) -> Result<BTreeMap<usize, Vec<String>>> {
         tables_of(&self.plan)
     }
 
@@ -245,24 +251,37 @@ fn only_selects(plan: &LogicalPlan) -> Result<bool> {
     Ok(selects)
 }
 
-/// The numbers of the tables that a plan reads, also in the arguments of functions.
-fn tables_of(plan: &LogicalPlan) -> Result<BTreeSet<usize>> {
-    let (mut plans, mut numbers) = (vec![plan.clone()], BTreeSet::new());
+/// The numbers of the tables that a plan reads, also in the arguments of functions. A view has the columns that the result depends on,
+/// unless these are unknown, or include all its features.
+fn tables_of(plan: &LogicalPlan) -> Result<BTreeMap<usize, Vec<String>>> {
+    let (mut plans, mut read) = (vec![plan.clone()], Some(Sources::new()));
+    // For a view, its id and the names of its features.
+    let mut tables: BTreeMap<usize, Option<(ViewId, Vec<Name>)>> = BTreeMap::new();
     while let Some(plan) = plans.pop() {
+        read = read.and_then(|known| Some(&known | &derivation::all_sources(&plan)?));
         plan.apply_with_subqueries(|operator| {
             if let LogicalPlan::TableScan(scan) = operator
                 && let Ok(provider) = source_as_provider(&scan.source)
             {
                 let (table, statistics) =
                     (provider.downcast_ref::<Table>(), provider.downcast_ref::<functions::Statistics>());
-                numbers.extend(table.map(Table::number));
+                if let Some(table) = table {
+                    let view = table.view().map(|view| (view.id, view.features.iter().map(|one| one.name.clone()).collect()));
+                    tables.insert(table.number(), view);
+                }
                 plans.extend(table.and_then(Table::labels).cloned());
                 plans.extend(statistics.into_iter().flat_map(|statistics| &statistics.queries).cloned());
             }
             Ok(TreeNodeRecursion::Continue)
         })?;
     }
-    Ok(numbers)
+    let columns_of = |(view, features): (ViewId, Vec<Name>)| {
+        let of_view = read.iter().flatten().filter(|(source, _)| *source == view);
+        let columns: BTreeSet<&str> = of_view.map(|(_, column)| column.as_str()).collect();
+        let reads_all = features.iter().all(|feature| columns.contains(feature.as_str()));
+        if reads_all { Vec::new() } else { columns.into_iter().map(str::to_owned).collect() }
+    };
+    Ok(tables.into_iter().map(|(number, view)| (number, view.map(columns_of).unwrap_or_default())).collect())
 }
 
 /// Whether a plan has a join, or a subquery that can become one.

@@ -5,7 +5,10 @@
 
 mod link;
 
-use std::{collections::BTreeSet, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use datafusion::common::TableReference;
 use lineate_segment::segment::{SegmentInfo, TimeRange};
@@ -89,9 +92,9 @@ pub(crate) enum ToHost {
     /// What each column of a derived view depends on.
     #[n(8)]
     Sources(#[n(0)] Vec<Sources>),
-    /// The numbers of the tables that the statement reads. Planning opens others, too.
+    /// The numbers of the tables that the statement reads, each with the columns of [`lineate_node::sql::QueryInput`]. Planning opens others, too.
     #[n(9)]
-    Inputs(#[n(0)] BTreeSet<usize>),
+    Inputs(#[n(0)] BTreeMap<usize, Vec<String>>),
     /// What the author of a derived view should know about its operators.
     #[n(10)]
     Warnings(#[n(0)] BTreeSet<String>),

@@ -52,7 +52,8 @@ impl Table for DatasetTable {
 
     fn input(&self) -> Option<QueryInput> {
         let DatasetState { version, draft, .. } = self.dataset.as_ref();
-        Some(QueryInput { node: format!("dataset:{}/{}@v{version}", draft.project, draft.name), up_to: None })
+        let node = format!("dataset:{}/{}@v{version}", draft.project, draft.name);
+        Some(QueryInput { node, up_to: None, columns: Vec::new() })
     }
 
     fn scan(&self, ScanRequest { columns, limit, .. }: ScanRequest) -> Result<(Arc<dyn Source>, ScanSize)> {

@@ -64,6 +64,7 @@ impl Table for JoinedLabels {
         Some(QueryInput {
             node: format!("service:{}/{service}", service.project),
             up_to: Some(self.session.up_to),
+            columns: Vec::new(),
         })
     }
 
