@@ -60,7 +60,7 @@ pub use background::{
     WantedKeys,
 };
 #[doc(hidden)]
-pub use background::{HashedRows, RowHashes, TemporaryCopy};
+pub use background::{HashedRows, LocatedInView, RowHashes, TemporaryCopy};
 #[allow(deprecated)]
 pub use deprecated::Caller;
 #[doc(hidden)]
@@ -77,6 +77,11 @@ pub use node::{
 pub use work::{
     low_priority::{lower_priority, spawn_computation, spawn_low_priority},
     running::{Listed, RunningWork},
+};
+#[doc(hidden)]
+pub use {
+    work::slots::{Slot, Slots},
+    write::LATER_ROW,
 };
 pub use write::{
     InputRows, Push, Pusher, RecentNotices, Upload, UploadSink, Uploads, WithdrawRequest, Written,

@@ -126,6 +126,8 @@ pub struct QueryInput {
     pub node: String,
     /// The commit time up to which rows of views are read. `None` for a training set.
     pub up_to: Option<TimestampUs>,
+    /// The columns of a view that the result depends on. Empty if it can depend on all, and for other inputs.
+    pub columns: Vec<String>,
 }
 
 /// The result of a query. Dropping it stops the query.

@@ -264,6 +264,16 @@ pub enum AccessChange {
         #[n(1)]
         keep_us: Option<i64>,
     },
+    /// A caller has read a governed project. Unless the ledger names it, it gets a record, so that its name can be erased. Since level 12.
+    #[n(5)]
+    NameReader {
+        /// The agent of the caller.
+        #[n(0)]
+        reader: Hash,
+        /// The project.
+        #[n(1)]
+        project: Name,
+    },
 }
 
 /// An ordered role to grant.

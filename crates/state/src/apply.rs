@@ -339,6 +339,9 @@ fn execute(
         Command::Advance(step) => advance(parts, at, agent, step, batch),
         Command::Withdraw(rows) => withdraw(parts, at, agent, rows, None, batch),
         Command::Compact(compact) => parts.rows().compact(compact, batch).map(|()| Reply::Done),
+        Command::RemoveOldRows(old) if crate::rows::ReadLog::owns(old.history) => {
+            crate::read_log::remove_old_rows(parts, at, old, batch)
+        }
         Command::RemoveOldRows(old) => {
             parts.rows().check_old_rows(&old)?;
             // The record comes first, as for a seal. So a reader that misses rows finds out why.
@@ -350,6 +353,7 @@ fn execute(
         Command::RegisterModel(register) => parts.meta().register_model(at, agent, register, batch),
         Command::Promote(promote) => parts.meta().promote_without_gate(at, agent, promote, batch),
         Command::PromoteThroughGate(gated) => parts.meta().promote_through_gate(at, agent, gated, batch),
+        Command::ApproveFor(approve) => parts.meta().approve_for(at, agent, approve, batch),
         Command::Evaluate(evaluate) => parts.meta().evaluate(at, agent, evaluate, batch),
         Command::Erase(erase) => parts.meta().erase(at, agent, erase, batch),
         Command::PruneTexts(rewritten) => {
@@ -388,7 +392,11 @@ fn execute(
         }
         Command::RecordSource(source) => parts.meta().record_source(at, source, batch),
         Command::SetDefaultProject { project } => parts.meta().set_default_project(project, batch),
-        Command::ChangeAccess(change) => parts.meta().change_access(at, agent, change, batch),
+        Command::ChangeAccess(change) => {
+            let reply = parts.meta().change_access(at, agent, change, batch)?;
+            crate::read_log::follow_governed(parts, batch);
+            Ok(reply)
+        }
         Command::CompareStates => {
             parts.hash_state();
             Ok(Reply::Done)

@@ -28,7 +28,7 @@ use crate::{RunNumber, access::AccessChange, catalog::Resolved, level::RaiseLeve
 
 pub use advance::{Advance, RefreshChange, RefreshPosition, ViewPosition};
 pub use copies::CopiedRows;
-pub use gate::{Evaluate, PromoteThroughGate};
+pub use gate::{ApproveFor, Evaluate, PromoteThroughGate};
 pub use objects::{ChangeObjects, ObjectName, UploadedFile};
 pub use reply::Reply;
 pub use reports::{Import, LinkDraft, RecordSource, RunEventDraft, StartRun};
@@ -256,6 +256,9 @@ pub enum Command {
     /// Points an alias that has a gate at a model version. Since level 6.
     #[n(40)]
     PromoteThroughGate(#[n(0)] PromoteThroughGate),
+    /// Records that the agent approves of a model version for an alias. Since level 12.
+    #[n(45)]
+    ApproveFor(#[n(0)] ApproveFor),
 }
 
 impl Command {
@@ -359,6 +362,7 @@ impl Request {
             Command::Erase(erase) => erase.order.into_iter().collect(),
             Command::EraseRows(step) => step.commitments(),
             Command::Approve { note, .. }
+            | Command::ApproveFor(ApproveFor { note, .. })
             | Command::Retire { note, .. }
             | Command::Remove(Remove { note, .. })
             | Command::RemoveEntity(RemoveEntity { note, .. })

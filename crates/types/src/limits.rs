@@ -278,6 +278,12 @@ pub const CALLERS: usize = 4_096;
 pub const CALLER_PROJECTS: usize = 1_024;
 /// Bytes of the name of a caller.
 pub const CALLER_NAME_BYTES: usize = 128;
+/// Bytes of the name under which a user or group of an identity provider is granted access.
+pub const SIGNED_IN_NAME_BYTES: usize = 1_024;
+/// Services for which one caller can have the role `serve`.
+pub const CALLER_SERVICES: usize = 1_024;
+/// Days for which a governed project can keep its reads.
+pub const KEPT_READS_DAYS: i64 = 36_500;
 
 /// Connections of one server.
 pub const CONNECTIONS: usize = 4_096;

@@ -67,11 +67,13 @@ pub enum AccessAction {
     Govern,
     /// A caller had roles when the store began to record changes of access.
     Existing,
+    /// The principal has read a governed project, and no earlier record names it. No access changed.
+    Reader,
 }
 
 impl AccessAction {
     /// All actions.
-    pub const ALL: [Self; 4] = [Self::Grant, Self::Revoke, Self::Govern, Self::Existing];
+    pub const ALL: [Self; 5] = [Self::Grant, Self::Revoke, Self::Govern, Self::Existing, Self::Reader];
 
     /// Returns the name.
     pub const fn as_str(self) -> &'static str {
@@ -80,6 +82,7 @@ impl AccessAction {
             Self::Revoke => "revoke",
             Self::Govern => "govern",
             Self::Existing => "existing",
+            Self::Reader => "reader",
         }
     }
 }
@@ -110,6 +113,7 @@ impl Access {
             AccessAction::Grant | AccessAction::Existing => of_caller,
             AccessAction::Revoke => of_caller && self.expires.is_none(),
             AccessAction::Govern => of_project && self.expires.is_none(),
+            AccessAction::Reader => of_project && self.expires.is_none() && self.keep_us.is_none(),
         };
         fits && self.granted_at.is_some() == (self.action == AccessAction::Existing)
     }

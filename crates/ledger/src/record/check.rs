@@ -108,7 +108,11 @@ pub(super) fn record(record: &Record) -> Result<()> {
         Record::SigningKey(SigningKey { previous: None, signature: Some(_), .. }) => {
             return invalid("it has a signature of the key before it, but there is none".to_owned());
         }
+        Record::Access(access) if !access.fits_its_action() => {
+            return invalid(format!("its fields are not those of the action `{}`", access.action));
+        }
         Record::Genesis(_)
+        | Record::Access(_)
         | Record::SigningKey(_)
         | Record::Source(_)
         | Record::View(_)

@@ -139,6 +139,8 @@ pub(super) fn of(record: &Record) -> Vec<Edge> {
     };
     match record {
         Record::Genesis(_) => {}
+        // Not even to its principal: a trace from that agent would reach it.
+        Record::Access(_) => return Vec::new(),
         Record::Source(Source { run, .. }) => run.iter().for_each(|run| add(Role::WasGeneratedBy, *run)),
         Record::View(View { previous, inputs, .. }) => {
             previous.iter().for_each(|previous| add(Role::WasRevisionOf, *previous));

@@ -25,7 +25,7 @@ mod rows;
 mod signing_key;
 
 pub use access::{Access, AccessAction, ScopedRole};
-pub use assertion::Assertion;
+pub use assertion::{Assertion, Review};
 pub use collection::Collection;
 pub use dataset::{Column, Dataset, File, Spine, Target};
 pub use definition::{Service, View};
@@ -275,6 +275,9 @@ impl Record {
         };
         sealed.extend(self.hashes());
         sealed.extend(self.foreign().into_iter().flat_map(Foreign::commitments));
+        if let Self::Assertion(Assertion { review: Some(review), principal, .. }) = self {
+            sealed.extend(review.approvers.iter().filter(|approver| *approver != principal));
+        }
         sealed.extend(self.principal());
         if let Self::Seal(Seal { agents, .. }) = self {
             sealed.extend(agents.keys());

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use lineate_ledger::{
     Commitment, Record, SealedText,
     record::{
-        Algorithms, Artifact, Assertion, Certainty, Collection, Column, ColumnLink, Dataset, Erasure,
+        Access, AccessAction, Algorithms, Artifact, Assertion, Certainty, Collection, Column, ColumnLink, Dataset, Erasure,
         Evaluation, File, Foreign, Format, Genesis, Input, InputRole, Link, Load, Model, PreviousLog,
-        Promotion, Role, Run, RunEvent, RunState, Seal, Service, SigningKey, Source, SourceFile, Spine, View,
+        Promotion, Role, Run, RunEvent, RunState, ScopedRole, Seal, Service, SigningKey, Source, SourceFile, Spine, View,
     },
 };
-use lineate_types::{Hash, MatchMode, Name, TimestampUs};
+use lineate_types::{AccessRole, GrantedRole, Hash, MatchMode, Name, TimestampUs};
 
 pub(crate) fn name(text: &str) -> Name {
     Name::new(text).expect("a name")
@@ -261,7 +261,21 @@ pub(crate) fn signing_key(previous: Option<Hash>) -> Record {
     })
 }
 
-/// Returns a record of every kind with its name, in an order in which they can be added.
+/// Returns a grant by grace to linus, and a governed project. They are no part of the story.
+pub(crate) fn changes_of_access() -> [Record; 2] {
+    let new = |action| Access::new(action, TimestampUs(1_000), sealed("grace"));
+    let roles = vec![
+        ScopedRole { role: GrantedRole::Ordered(AccessRole::Read), project: None, services: Vec::new() },
+        ScopedRole { role: GrantedRole::Serve, project: Some(flights()), services: vec![name("delays")] },
+    ];
+    let (caller, expires) = (Some(sealed("linus")), Some(TimestampUs(2_000)));
+    [
+        Record::Access(Access { caller, roles, expires, ..new(AccessAction::Grant) }),
+        Record::Access(Access { governed: Some(flights()), keep_us: Some(500), ..new(AccessAction::Govern) }),
+    ]
+}
+
+/// Returns a record of every kind of lineage with its name, in an order in which they can be added.
 pub(crate) fn story() -> Vec<(&'static str, Record)> {
     let source = source("s3://bucket/weather.parquet");
     let view = view("weather", 1, None);

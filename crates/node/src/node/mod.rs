@@ -30,7 +30,7 @@ use crate::{
     background::{Background, Compactor, OldRowRemover, Sealer},
     read_log::ReadRecorder,
     work::{Work, running::WorkList, sources::Observations},
-    write::{FairQueue, Pauses, RecentNotices, Uploads},
+    write::{FairQueue, KeyClaims, Pauses, RecentNotices, Uploads},
 };
 
 pub use admin::{ClusterHandle, HealthHandle, MaintenanceHandle, TasksHandle, TimeHandle};
@@ -53,6 +53,7 @@ struct Inner {
     notices: RecentNotices,
     fair_queue: FairQueue,
     pauses: Pauses,
+    key_claims: KeyClaims,
     observations: Observations,
     files: StoredFiles,
     work: Work,

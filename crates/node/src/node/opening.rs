@@ -230,6 +230,7 @@ impl Inner {
             notices: RecentNotices::default(),
             fair_queue: FairQueue::default(),
             pauses: Pauses::default(),
+            key_claims: Default::default(),
             observations: Default::default(),
             files,
             work,

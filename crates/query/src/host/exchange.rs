@@ -100,7 +100,7 @@ impl Exchange<'_> {
                     ToHost::PassedKeys(keys) => *required(session.derivation.as_ref())?.passed_keys() = keys,
                     ToHost::Inputs(tables) => session
                         .inputs()
-                        .extend(tables.into_iter().filter_map(|table| self.tables.get(table)?.input())),
+                        .extend(tables.into_iter().filter_map(|(table, columns)| Some(lineate_node::sql::QueryInput { columns, ..self.tables.get(table)?.input()? }))),
                     ToHost::Ended { failure, is_idle } => return Ok(Ended { failure, is_idle }),
                 }
             }

@@ -22,7 +22,7 @@ use lineate_service::{App, health::Health, http::HttpError};
 
 use crate::{
     cluster::Forwarder,
-    middleware::{Watched, admit},
+    middleware::{Watched, admit, refuse_page},
 };
 
 /// The router for all of HTTP. In a cluster, `forwarder` passes changes on to the leader.
@@ -67,7 +67,7 @@ async fn admit_program(app: State<App>, request: Request, next: Next) -> Respons
 async fn admit_page(State(app): State<App>, mut request: Request, next: Next) -> Response {
     match admit(&app, &mut request, false).await {
         Ok(()) => next.run(watched_if_upload(request)).await,
-        Err(refusal) => HttpError(refusal).into_response(),
+        Err(refusal) => refuse_page(&app, &request, refusal),
     }
 }
 

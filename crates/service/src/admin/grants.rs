@@ -89,6 +89,9 @@ pub async fn govern(app: &App, request: GovernRequest) -> Result<GovernReply> {
     if stop == keep_us.is_some() {
         return Err(Error::Invalid("say either how long reads are kept (`--keep`), or `--stop`".into()));
     }
+    if !stop {
+        crate::catalog::governed::check_can_govern(app, &project)?;
+    }
     app.node().access().govern(requester, project.clone(), keep_us).await?;
     let meta = app.node().meta().read();
     Ok(GovernReply {

@@ -81,6 +81,7 @@ impl App {
     /// # Errors
     /// As [`Self::check_node`]. A file that only other projects have is unknown.
     pub(crate) fn own_node(&self, wanted: &NodeRef) -> Result<NodeRef> {
+        self.check_not_about_access(wanted)?;
         if self.may_use_all() {
             return Ok(wanted.clone());
         }

@@ -9,6 +9,7 @@ mod refreshes;
 mod refusals;
 mod roles;
 pub(crate) mod served_models;
+mod slots;
 mod watch;
 
 use std::{
@@ -20,21 +21,18 @@ use std::{
 };
 
 use lineate_evidence::Signer;
-use lineate_node::{Node, api::NodeStatus, sql::SqlPlugin};
+use lineate_node::{Node, Slots, api::NodeStatus, sql::SqlPlugin};
 use lineate_signin::Providers;
 use lineate_sources::Sources;
 use lineate_state::catalog::Catalog;
 use lineate_tls::Acceptor;
 use lineate_types::{AccessRole, Principal, TimestampUs, limits};
 use lineate_watch::Watcher;
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::timeout,
-};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Bounds, Error, Result,
+    Bounds, Result,
     access::{Admission, Caller, CatchUp, KnownCallers, Need, principal},
     blocking, certificates,
     health::{Health, State},
@@ -82,8 +80,8 @@ struct Shared {
     catch_up: CatchUp,
     anyone: Arc<Caller>,
     metrics: Arc<Metrics>,
-    heavy: Arc<Semaphore>,
-    reading: Arc<Semaphore>,
+    heavy: Slots,
+    reading: Slots,
     sql: Sql,
     refreshes: Refreshes,
     watcher: Watcher,
@@ -119,7 +117,7 @@ impl Shared {
             &self.commit_times,
             self.metrics.lookup_counts(),
             differing_nodes,
-            self.watcher.failing(),
+            self.watcher.failing() + self.node.read_recorder().recently_full().len() as u64,
             self.tls.get(),
         )
     }
@@ -145,9 +143,9 @@ impl App {
         sql: Option<SqlPlugin>,
     ) -> Self {
         let started = node.time().now();
-        let heavy = Arc::new(Semaphore::new(limits::HEAVY_REQUESTS));
+        let heavy = Slots::new(limits::HEAVY_REQUESTS);
         let metrics = Arc::new(Metrics::new());
-        let reading = Arc::new(Semaphore::new(limits::DATASET_STREAMS));
+        let reading = Slots::new(limits::DATASET_STREAMS);
         let stop = CancellationToken::new();
         let (known_callers, anonymous) = (KnownCallers::default(), principal::anonymous());
         let shared = Arc::new(Shared {
@@ -437,32 +435,6 @@ impl App {
     /// When this server started.
     pub fn started(&self) -> TimestampUs {
         self.shared.started
-    }
-
-    /// Acquires one of the few permits for heavy requests.
-    ///
-    /// # Errors
-    /// There is no free permit.
-    pub(crate) fn heavy_permit(&self) -> Result<OwnedSemaphorePermit> {
-        self.shared.heavy.clone().try_acquire_owned().map_err(|_| {
-            Error::Busy(format!(
-                "too many loads, joins or verifications (limit {}); retry later",
-                limits::HEAVY_REQUESTS
-            ))
-        })
-    }
-
-    /// Acquires a permit for streaming a training set, which occupies a thread.
-    ///
-    /// # Errors
-    /// There is no free permit.
-    pub(crate) fn stream_permit(&self) -> Result<OwnedSemaphorePermit> {
-        self.shared.reading.clone().try_acquire_owned().map_err(|_| {
-            Error::Busy(format!(
-                "too many training sets are being read (limit {} parts); retry later",
-                limits::DATASET_STREAMS
-            ))
-        })
     }
 
     /// The time of day.

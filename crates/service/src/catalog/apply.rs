@@ -107,6 +107,11 @@ impl Prepared {
 
     async fn run(self, progress: OnProgress) -> Result<Plan> {
         let Self { app, requester, definitions, intent, revising, query_warnings } = self;
+        let mut definitions = definitions;
+        for monitor in &mut definitions.monitors {
+            let why = format!("this changes the gate of {}", monitor.model);
+            monitor.gate_refusal = app.check_operator(&definitions.project, &why).err().map(|error| error.to_string());
+        }
         let second = SecondProject::of(&app, &definitions.project);
         let applying = app.node().definitions().apply_guarded(
             requester,

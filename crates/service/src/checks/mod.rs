@@ -70,7 +70,7 @@ async fn run_selected(app: &App, request: RunChecksRequest, progress: OnProgress
                 }
             }
         }
-        results.push(with_definition(message(result), defined));
+        results.push(gates::with_approvers(app, with_definition(message(result), defined), defined).await?);
     }
     if request.node.is_empty() && at.is_none() {
         results.extend(full_buffers(app, &request.project).await?);
@@ -172,7 +172,7 @@ pub async fn list(app: &App, request: &ListChecksRequest) -> Result<CheckReport>
                 let summary = Some(CheckFinding { state, detail, ..CheckFinding::default() });
                 v1::CheckResult { project: project.to_string(), check, summary, ..v1::CheckResult::default() }
             });
-            results.push(with_definition(result, defined));
+            results.push(gates::with_approvers(app, with_definition(result, defined), defined).await?);
         }
         results.extend(last.into_iter().map(message));
     }

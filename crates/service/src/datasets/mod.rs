@@ -64,8 +64,9 @@ pub fn verify_with(app: &App, request: &VerifyDatasetRequest) -> Result<Events<V
     let reference = parse::reference("dataset", named)?;
     let (project, name) = (app.project(reference.project)?, reference.name);
     let worker = app.clone();
-    work::run(
+    work::run_for(
         app,
+        project.clone(),
         |progress| async move {
             let node = worker.node();
             let found =
@@ -102,8 +103,9 @@ pub fn create(app: &App, mut request: CreateDatasetRequest) -> Result<Events<Cre
     let plan = app.node().definitions().service_plan(request.project.as_ref(), &request.service);
     let warnings = plan.map(|plan| warnings(&plan, request.mode)).unwrap_or_default();
     let worker = app.clone();
-    let events = work::run(
+    let events = work::run_for(
         app,
+        request.project.clone(),
         |progress| async move {
             record_join(&worker, &request).await?;
             let made =
@@ -132,7 +134,7 @@ pub async fn create_from_upload(app: &App, request: DatasetRequest) -> Result<Da
     let admitted = app
         .for_writing()
         .and_then(|writer| writer.project(request.project.clone()))
-        .and_then(|_| app.heavy_permit());
+        .and_then(|project| app.heavy_permit_for(project));
     let permit = admitted.inspect_err(|_| drop(app.node().writes().uploads().take(request.spine)))?;
     record_join(app, &request).await?;
     // The work may go on for a moment after the caller disconnected.
@@ -206,7 +208,7 @@ fn cost(of_view: lineate_training::ViewCost) -> ViewCost {
 /// Streams a training set as one Parquet file. Clients do not take it from the data directory, because only an embedded one could.
 pub async fn download(app: &App, named: String) -> Result<Events<DownloadDatasetEvent>> {
     trace::about("dataset", &named);
-    let permit = app.stream_permit()?;
+    let permit = app.stream_permit_for(parse::reference("dataset", &named).ok().and_then(|it| it.project))?;
     let opener = app.clone();
     let (state, file) = blocking(move || {
         let state = find(&opener, &named)?;

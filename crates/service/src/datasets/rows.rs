@@ -29,16 +29,16 @@ pub async fn read(
     app: &App,
     find: impl FnOnce(&App) -> Result<(DatasetState, Option<Range<usize>>)> + Send + 'static,
 ) -> Result<RowStream> {
-    let permit = app.stream_permit()?;
     let reader = app.clone();
-    let (state, batches) = blocking(move || {
+    let (state, permit, batches) = blocking(move || {
         let (state, rows) = find(&reader)?;
+        let permit = reader.stream_permit_for(Some(state.draft.project.clone()))?;
         let all = DatasetRows::new(reader.node(), &state)?;
         let batches = match rows {
             Some(rows) => all.part(rows),
             None => all,
         };
-        Ok((state, batches))
+        Ok((state, permit, batches))
     })
     .await?;
     app.record_scan_of_dataset(Action::Download, &state).await?;

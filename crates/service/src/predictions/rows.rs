@@ -63,7 +63,8 @@ impl Predictions {
         }
         let reader = app.with_role(AccessRole::Read);
         let project = reader.project_of_lookup(reference.project, &reference.name.name, false)?;
-        let plan = app.node().definitions().service_plan(project.as_ref(), &reference.name)?;
+        let plan = app.node().definitions().service_plan(project.as_ref(), &reference.name);
+        let plan = plan.map_err(|error| app.without_other_services(project.as_ref(), &reference.name, error))?;
         let columns = LogLayout::columns_of(&app.catalog(), &plan.service)
             .ok_or_else(|| lineate_node::Error::NotFound(format!("a view of `{service}` was removed")))?;
         if own.num_rows() != values.num_rows() {

@@ -41,7 +41,7 @@ pub struct Profiles {
 /// The view has no such feature or no rows of its own, the caller lacks the role in its project, or too much is being read.
 pub async fn of_feature(app: &App, view: &ViewDefinition, feature: &Name) -> Result<Profiles> {
     check_readable(app, view)?;
-    let (permit, schema) = (app.stream_permit()?, history_schema(view));
+    let (permit, schema) = (app.stream_permit_for(Some(view.project.clone()))?, history_schema(view));
     let (position, field) = schema
         .column_with_name(feature.as_str())
         .ok_or_else(|| Error::Invalid(format!("{view} has no feature `{feature}`")))?;

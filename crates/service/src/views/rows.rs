@@ -87,7 +87,7 @@ pub async fn converted(
     + 'static,
 ) -> Result<RowStream> {
     check_readable(app, &view)?;
-    let permit = app.stream_permit()?;
+    let permit = app.stream_permit_for(Some(view.project.clone()))?;
     let up_to = app.node().lookups().lookup_time(None, Freshness::default()).await?.read_point();
     app.record_scan_of_view(Action::Download, &view).await?;
     let opened = app.node().reads().open_rows(Arc::new(view), up_to, wanted, Arc::default()).await?;
@@ -148,7 +148,7 @@ impl ViewPart {
     pub async fn rows(self, app: &App) -> Result<RowStream> {
         let Self { view, rows: range, columns } = self;
         check_readable(app, &view)?;
-        let permit = app.stream_permit()?;
+        let permit = app.stream_permit_for(Some(view.project.clone()))?;
         // A node of a cluster may not have all of these rows yet.
         app.node()
             .lookups()

@@ -55,7 +55,7 @@ pub async fn store(
 /// # Errors
 /// The caller may not write, there are too many uploads, or the file cannot be created.
 pub async fn begin(app: &App) -> Result<UploadSink<'_>> {
-    app.for_writing()?;
+    app.check_uploader()?;
     Ok(app.node().writes().upload().await?)
 }
 

@@ -14,11 +14,13 @@ use super::{
 pub use lineate_types::watch::{Action, Expectation, Metric, Rule};
 
 /// The end of the name of a view with held rows.
-pub(super) const HELD: &str = "_held";
+#[doc(hidden)]
+pub const HELD: &str = "_held";
 /// The feature of such a view that names the rules which a row breaks.
 pub const BROKEN_RULES: &str = "broken_rules";
 /// The name of that feature in the data. It tells the view from one that a user has made.
-pub(super) const FROM_RULES: &str = "lineate:rules";
+#[doc(hidden)]
+pub const FROM_RULES: &str = "lineate:rules";
 /// The view with the results of a project's checks.
 pub const RESULTS: &str = "check_results";
 /// What comes before an approver in the [lines](Watch::lines) of a monitor.

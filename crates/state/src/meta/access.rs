@@ -81,6 +81,13 @@ impl Meta {
                 Arc::make_mut(&mut self.callers).remove(&caller);
             }
             AccessChange::RevokeRole { caller, project } => self.revoke_roles(origin, caller, &project, batch)?,
+            AccessChange::NameReader { reader, project } => {
+                self.check_level(Level::GOVERNANCE, "recording a reader")?;
+                if !self.ledger.graph().contains(reader) {
+                    let record = Origin { agent: reader, ..origin }.record(AccessAction::Reader);
+                    self.record_access(Access { governed: Some(project), ..record }, batch)?;
+                }
+            }
             AccessChange::Govern { project, keep_us } => self.govern(origin, project, keep_us, batch)?,
         }
         Ok(Reply::Done)
@@ -234,6 +241,9 @@ impl Meta {
             let governed = Governed { keep_us, since: before.map_or(origin.now, |before| before.since) };
             batch.put(layout::governed(&project), codec::encode(&(&project, governed)));
             Arc::make_mut(&mut self.governed).insert(project, governed);
+            // Definitions that are on their way were not judged by the rules of governed projects.
+            self.catalog.outdate_plans();
+            self.put_catalog(batch);
         } else {
             batch.delete(layout::governed(&project));
             Arc::make_mut(&mut self.governed).remove(&project);

@@ -1,6 +1,7 @@
 //! Applies definition files.
 
 pub(super) mod annotations;
+mod approvers;
 pub(super) mod engine;
 mod identity;
 mod new_copies;
@@ -149,6 +150,7 @@ impl Applying {
     /// Applies a whole plan.
     async fn define(&self, mut plan: Plan, updates: &[AnnotationUpdate]) -> Result<Answered> {
         let (commands, Requester { principal, position }) = (&self.replica.commands, &self.requester);
+        approvers::register(&self.replica, &self.file, &mut plan.resolved).await?;
         let notes: Vec<String> =
             plan.resolved.watches.iter().flatten().map(WatchChange::description).collect();
         let texts = updates.iter().filter_map(|change| change.text.as_deref());
@@ -303,7 +305,9 @@ fn planned(
     // A copy, because planning a large file takes long, and no command could be applied meanwhile.
     let catalog = replica.meta().catalog().clone();
     let level = replica.meta().level();
-    let mut plan = catalog.plan_revising(file, &engine::Engine(replica.expressions), revising)?;
+    let with_agents = approvers::with_agents(replica, file)?;
+    let mut plan = catalog.plan_revising(&with_agents, &engine::Engine(replica.expressions), revising)?;
+    approvers::describe(replica, &with_agents, &mut plan.changes);
     if intent != Intent::Plan {
         guard(&catalog, &plan)?;
     }

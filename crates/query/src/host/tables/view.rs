@@ -169,6 +169,7 @@ impl Table for ViewTable {
         Some(QueryInput {
             node: format!("view:{}/{}", self.view.project, self.view),
             up_to: Some(self.up_to),
+            columns: Vec::new(),
         })
     }
 

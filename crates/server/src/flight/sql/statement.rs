@@ -34,7 +34,8 @@ pub(super) async fn planned(
     let query = Uuid::new_v4().into_bytes().to_vec().into();
     let ticket = SqlTicket { up_to_us: Some(up_to.0), query, ..statement };
     let ticket = TicketStatementQuery { statement_handle: ticket.encode_to_vec().into() };
-    let input = |QueryInput { node, up_to }| RunInput {
+    let input = |QueryInput { node, up_to, columns }| RunInput {
+        columns,
         node,
         role: String::new(),
         up_to_us: up_to.map(|time| time.0),

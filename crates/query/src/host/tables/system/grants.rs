@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_ledger::{
     Commitment, Record,
-    record::{Access, Kind, ScopedRole},
+    record::{Access, AccessAction, Kind, ScopedRole},
 };
 use lineate_node::Node;
 use lineate_types::{DurationUs, Hash, Name, TimestampUs};
@@ -74,6 +74,7 @@ fn changes(node: &Node, from: u64) -> Result<(Vec<Change>, Option<u64>)> {
         next = Some(entry.seq + 1);
         if entry.kind == Kind::Access
             && let Record::Access(access) = ledger.record_of(&entry)?
+            && access.action != AccessAction::Reader
         {
             rows += access.roles.len();
             let time = access.granted_at.unwrap_or(ledger.clock_corrections().time_of(entry.commit_time));
