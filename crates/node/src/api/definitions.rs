@@ -5,7 +5,7 @@ use std::sync::Arc;
 use lineate_state::catalog::{Catalog, Change, ChangedAnswers, Plan};
 use lineate_types::{DurationUs, Name};
 
-/// Decides whether a plan may be applied to the catalog that it was made for. It is asked for each attempt, on a blocking thread. Internal.
+/// Can refuse a plan, given the catalog that it was made for. It is asked for each attempt, whatever the intent, on a blocking thread. Internal.
 #[doc(hidden)]
 pub type PlanGuard = Arc<dyn Fn(&Catalog, &Plan) -> lineate_replica::Result<()> + Send + Sync>;
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use lineate_node::{
-    api::{DefinitionChanges, Intent, OnProgress},
+    api::{DefinitionChanges, Intent, OnProgress, PlanGuard},
     refresh::plan_queries_revising,
 };
 use lineate_proto::v1::{
@@ -107,11 +107,12 @@ impl Prepared {
 
     async fn run(self, progress: OnProgress) -> Result<Plan> {
         let Self { app, requester, definitions, intent, revising, query_warnings } = self;
-        let mut definitions = definitions;
-        for monitor in &mut definitions.monitors {
-            let why = format!("this changes the gate of {}", monitor.model);
-            monitor.gate_refusal = app.check_operator(&definitions.project, &why).err().map(|error| error.to_string());
-        }
+        let (caller, of_governed) = (app.clone(), governed::guard(&app, &definitions));
+        let guard: PlanGuard = Arc::new(move |before, plan| {
+            watches::check_gates(&caller, before, plan)?;
+            // A writer may see what an operator would have to apply to views.
+            if intent == Intent::Plan { Ok(()) } else { of_governed(before, plan) }
+        });
         let second = SecondProject::of(&app, &definitions.project);
         let applying = app.node().definitions().apply_guarded(
             requester,
@@ -119,7 +120,7 @@ impl Prepared {
             intent,
             revising,
             progress,
-            governed::guard(&app, &definitions),
+            guard,
         );
         let mut plan = watches::warn(&app, &definitions, plan_message(applying.await?, revising)).await;
         for change in plan.changes.iter_mut().filter(|change| change.what == "view") {
@@ -128,6 +129,7 @@ impl Prepared {
             change.details.extend(warnings.map(|warning| format!("warning: {warning}")));
         }
         watches::warn_of_gates(&app, &definitions, &mut plan);
+        watches::warn_of_approvers(&app, &definitions, &mut plan).await?;
         sources::warn(&app, &definitions, &mut plan);
         first_project::settle(&app, second, plan, intent == Intent::Plan).await
     }

@@ -47,17 +47,22 @@ pub(crate) async fn held_view(app: &App, log: &ViewDefinition) -> Result<ViewDef
 pub(crate) async fn apply(app: &App, file: authored::Definitions, version: u64, guard: PlanGuard) -> Result<bool> {
     let definitions = app.node().definitions();
     let revising = definitions.revising(false).await?;
+    // In a later catalog, the file could drop a column. That is no reason for `guard` to refuse the caller.
+    let guard: PlanGuard = Arc::new(move |before, plan| match before.version() == version {
+        true => guard(before, plan),
+        false => Err(NodeError::PlanOutdated),
+    });
     let run = |intent| {
         let requester = app.principal().into();
         definitions.apply_guarded(requester, file.clone(), intent, revising, Arc::new(|_| ()), guard.clone())
     };
-    let plan = run(Intent::Plan).await?;
-    if plan.catalog_version != version {
-        return Ok(false);
-    }
-    // Without a confirmation, removing rows is refused with their number.
-    let intent = if plan.old_rows.is_empty() { Intent::ApplyConfirmed(version) } else { Intent::Apply };
-    match run(intent).await {
+    let outcome = match run(Intent::Plan).await {
+        Ok(plan) if plan.old_rows.is_empty() => run(Intent::ApplyConfirmed(version)).await,
+        // Without a confirmation, removing rows is refused with their number.
+        Ok(_) => run(Intent::Apply).await,
+        Err(error) => Err(error),
+    };
+    match outcome {
         Ok(_) => Ok(true),
         Err(NodeError::PlanOutdated | NodeError::Refused(Refusal::CatalogChanged)) => Ok(false),
         Err(error) => Err(error.into()),

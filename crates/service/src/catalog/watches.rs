@@ -1,32 +1,68 @@
 //! What checks and monitors need before they are applied, beside what the plan finds.
 
+use lineate_node::Error as NodeError;
 use lineate_proto::v1::{Plan, view};
-use lineate_state::catalog::{
-    Catalog,
-    authored::{self, Definitions},
-    watches::Gate,
+use lineate_state::{
+    access::CallerAccess,
+    catalog::{
+        self, Catalog,
+        authored::Definitions,
+        watches::{Gate, Watch},
+    },
 };
-use lineate_types::{Name, VersionedName, ViewDefinition};
+use lineate_types::{AccessRole, HasKind, Name, Principal, VersionedName, ViewDefinition};
 use lineate_watch::{Store, gate::lacks_of, plan_without_tables, views_read};
 
-use crate::{App, Error, Result};
+use crate::{App, Error, Result, blocking};
 
-/// Checks that the queries can be read, and that only operators change a gate.
+const WITHOUT_GRANTS: &str = "this store has no grants, so every caller may change its gate, and only a caller with a certificate can be \
+                              an approver; see `lineate access grant`";
+
+/// Checks that the queries can be read.
 pub(super) async fn check(app: &App, file: &Definitions) -> Result<()> {
     for (what, name, statement) in queries(file) {
         let planned = plan_without_tables(&store(app).await?, &file.project, statement).await;
         planned.map_err(|error| Error::Invalid(format!("{what} `{name}`: {error}")))?;
     }
-    let catalog = app.catalog();
+    Ok(())
+}
+
+/// Checks that only operators change or remove a gate.
+pub(super) fn check_gates(app: &App, before: &Catalog, plan: &catalog::Plan) -> lineate_node::Result<()> {
+    for change in plan.resolved.watches.iter().flatten() {
+        let present = before.watch(&change.project, &change.name).map(|defined| &defined.watch);
+        if let Some(Watch::Monitor(monitor)) = present
+            && monitor.gate.is_some()
+            && monitor.gate.as_ref() != gate_of(change.watch.as_ref())
+        {
+            let why = format!("this changes the gate of {}@{}", monitor.model, monitor.alias);
+            let allowed = app.check_operator(&change.project, &why);
+            allowed.map_err(|error| NodeError::Query { kind: error.kind(), why: error.to_string() })?;
+        }
+    }
+    Ok(())
+}
+
+/// Says in the plan which approvers cannot approve. Only operators learn who has access.
+pub(super) async fn warn_of_approvers(app: &App, file: &Definitions, plan: &mut Plan) -> Result<()> {
+    let callers = app.node().access().callers();
     for monitor in &file.monitors {
-        let named = monitor
-            .model
-            .split_once('@')
-            .and_then(|(model, alias)| Name::new(model).ok().zip(Name::new(alias).ok()));
-        let present =
-            named.and_then(|(model, alias)| catalog.monitor(&file.project, &model, &alias)?.gate.as_ref());
-        if present.is_some_and(|present| !monitor.gate.as_ref().is_some_and(|gate| is_same(present, gate))) {
-            app.check_operator(&file.project, &format!("this changes the gate of {}", monitor.model))?;
+        let Some(gate) = monitor.gate.as_ref().filter(|gate| gate.approvers.is_some()) else { continue };
+        let mut warnings = Vec::from_iter(callers.is_empty().then(|| WITHOUT_GRANTS.to_owned()));
+        let is_told = !callers.is_empty() && app.caller().has_in(AccessRole::Operate, &file.project);
+        let names = if is_told { Vec::from_iter(gate.approver_names()) } else { Vec::new() };
+        for name in names {
+            let (node, principal) = (app.node().clone(), Principal(name.to_owned()));
+            let agent = blocking(move || Ok(node.access().agent(&principal)?)).await?;
+            if !can_approve(name, agent.and_then(|agent| callers.get(&agent)), &file.project) {
+                warnings.push(format!(
+                    "`{name}` cannot approve before it is granted the role `audit` or `write` in this project"
+                ));
+            }
+        }
+        let changes = plan.changes.iter_mut();
+        for change in changes.filter(|change| change.what == "monitor" && change.name == monitor.model) {
+            change.consequences.append(&mut warnings);
         }
     }
     Ok(())
@@ -89,10 +125,19 @@ async fn store(app: &App) -> Result<Store> {
     Ok(Store { node: app.node().clone(), engine: Some(app.sql_engine().await?.clone()) })
 }
 
-fn is_same(present: &Gate, gate: &authored::Gate) -> bool {
-    let test = VersionedName { name: present.test.clone(), version: Some(present.test_version) };
-    (test.to_string(), &present.label, &present.expect, &present.slices, present.uses)
-        == (gate.test.clone(), &gate.label, &gate.expect, &gate.slices, gate.uses)
-        && present.group == gate.group
-        && present.split == gate.split.as_deref().map(str::to_ascii_lowercase)
+fn gate_of(watch: Option<&Watch>) -> Option<&Gate> {
+    match watch {
+        Some(Watch::Monitor(monitor)) => monitor.gate.as_ref(),
+        _ => None,
+    }
+}
+
+/// A person can have the role through a group. A group only needs some grant, without which no caller counts as its member.
+fn can_approve(name: &str, access: Option<&CallerAccess>, project: &Name) -> bool {
+    name.starts_with("user:")
+        || access.is_some_and(|access| {
+            name.starts_with("group:")
+                || access.audits_in(project)
+                || access.role_in(project) >= Some(AccessRole::Write)
+        })
 }

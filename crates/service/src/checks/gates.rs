@@ -171,9 +171,9 @@ pub(crate) async fn pass(
         let has_approvers = !meta.catalog().approvers(&project, &model.name, alias).is_empty();
         (meta.gate_before(&project, &model.name, version, alias)?.cloned(), state.cloned(), has_approvers)
     };
-    let Some(state) = state else { return Ok(None) };
+    let Some((gate, state)) = gate.zip(state) else { return Ok(None) };
     let project = state.draft.project.clone();
-    if despite.is_some() && gate.is_some() {
+    if despite.is_some() {
         app.for_operating()?.check_project(&project)?;
     }
     let (mut promoter, mut advice) = (None, String::new());
@@ -183,16 +183,16 @@ pub(crate) async fn pass(
         promoter = agent;
         if let Some(MissingApproval { why, remedy }) = missing {
             // Otherwise the trial finds it, too, together with all other reasons.
-            if gate.is_none() || despite.is_some() {
-                let firm = if despite.is_some() { ", and `--despite` does not overrule that" } else { "" };
-                let refusal = format!("{model} does not pass the gate of `{alias}`: {why}{firm}; {remedy}");
+            if despite.is_some() {
+                let refusal = format!(
+                    "{model} does not pass the gate of `{alias}`: {why}, and `--despite` does not overrule that; {remedy}"
+                );
                 return Err(Error::Gate(refusal));
             }
             advice = format!("; {remedy}");
         }
     }
-    let Some(gate) = gate else { return Ok(None) };
-    let _permit = app.heavy_permit()?;
+    let _permit = app.heavy_permit_for(Some(project.clone()))?;
     let trial = try_one(app, state, alias.clone(), gate.clone(), promoter).await?;
     let has_passed = trial.result.summary.state == State::Passed;
     if !has_passed && despite.is_none() {

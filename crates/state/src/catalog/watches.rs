@@ -144,7 +144,7 @@ pub struct Gate {
 #[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ApprovalCheck {
-    /// The gate has no approvers, or the alias goes back to a version that had it under them.
+    /// The gate has no approvers, or the alias goes back to a version that has had it.
     NotNeeded,
     /// The record of the newest approval that counts.
     Given(Hash),

@@ -108,7 +108,6 @@ pub fn try_gate_with(
     let mut judgement = Judgement::default();
     let approval =
         node.meta().read().check_approval(model, alias, promoter).map_err(lineate_node::Error::from)?;
-    let lacks_approval = matches!(approval, ApprovalCheck::Missing(_));
     judgement.findings.extend(match approval {
         ApprovalCheck::NotNeeded => None,
         ApprovalCheck::Given(record) => Some(Finding::new(APPROVAL, State::Passed, format!("record {record}"))),
@@ -122,10 +121,7 @@ pub fn try_gate_with(
     let (mut summary, reasons) = (judgement.summary(), judgement.reasons());
     let mut findings = judgement.findings;
     if let Some(detail) = summary.detail.as_mut().filter(|_| holders.contains(&model.record)) {
-        *detail += match lacks_approval {
-            true => "; it had the alias before the gate had approvers, so it only needs the approval",
-            false => "; it has had the alias, so it may always get it again",
-        };
+        *detail += "; it has had the alias, so it may always get it again";
     }
     findings.sort_by_key(|finding| (!finding.column.starts_with('('), std::cmp::Reverse(finding.state)));
     if let Some(detail) = summary.detail.as_mut().filter(|_| findings.len() > FINDINGS) {

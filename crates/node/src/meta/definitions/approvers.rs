@@ -5,19 +5,15 @@ use std::{borrow::Cow, collections::BTreeSet};
 use lineate_ledger::Commitment;
 use lineate_replica::Replica;
 use lineate_state::{
-    access::Callers,
     catalog::{
         Change, Resolved,
         authored::{self, Definitions},
         watches::{Monitor, Watch, name_approver},
     },
 };
-use lineate_types::{AccessRole, Hash, Name, Principal};
+use lineate_types::{Hash, Principal};
 
 use crate::Result;
-
-const WITHOUT_GRANTS: &str = "this store has no grants, so every caller may change its gate, and only a caller with a certificate can be \
-                              an approver; see `lineate access grant`";
 
 /// Returns the file with the agents of those approvers that have one. Planning creates none. Blocks.
 pub(super) fn with_agents<'f>(replica: &Replica, file: &'f Definitions) -> Result<Cow<'f, Definitions>> {
@@ -35,9 +31,8 @@ pub(super) fn with_agents<'f>(replica: &Replica, file: &'f Definitions) -> Resul
     Ok(Cow::Owned(file))
 }
 
-/// Puts the names of approvers into the changes of a plan, and warns of those that cannot approve. `file` has their agents. Blocks.
+/// Puts the names of approvers into the changes of a plan. `file` has their agents. Blocks.
 pub(super) fn describe(replica: &Replica, file: &Definitions, changes: &mut [Change]) {
-    let callers = replica.meta().callers().clone();
     for change in changes.iter_mut().filter(|change| change.what == "monitor") {
         let Some(monitor) = file.monitors.iter().find(|monitor| monitor.model == change.name) else {
             continue;
@@ -52,15 +47,6 @@ pub(super) fn describe(replica: &Replica, file: &Definitions, changes: &mut [Cha
             None => replica.shown_text(Commitment(agent)),
         };
         change.details.iter_mut().for_each(|line| name_approver(line, name_of));
-        if callers.is_empty() {
-            change.breaks.extend((!listed.is_empty()).then(|| WITHOUT_GRANTS.to_owned()));
-        } else if monitor.gate_refusal.is_none() {
-            // Only operators learn who has access.
-            let unable = listed.iter().filter(|(agent, name)| !can_approve(&callers, &file.project, agent, name));
-            change.breaks.extend(unable.map(|(_, name)| {
-                format!("`{name}` cannot approve before it is granted the role `audit` or `write` in this project")
-            }));
-        }
     }
 }
 
@@ -84,14 +70,4 @@ pub(super) async fn register(replica: &Replica, file: &Definitions, resolved: &m
 /// The names of the approvers of a monitor's gate, in the order of their agents in a plan.
 fn names(monitor: &authored::Monitor) -> BTreeSet<&str> {
     monitor.gate.as_ref().map(authored::Gate::approver_names).unwrap_or_default()
-}
-
-/// A person can have the role through a group. A group only needs some grant, without which no caller counts as its member.
-fn can_approve(callers: &Callers, project: &Name, agent: &Hash, name: &str) -> bool {
-    name.starts_with("user:")
-        || callers.get(agent).is_some_and(|access| {
-            name.starts_with("group:")
-                || access.audits_in(project)
-                || access.role_in(project) >= Some(AccessRole::Write)
-        })
 }

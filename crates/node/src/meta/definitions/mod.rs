@@ -308,9 +308,7 @@ fn planned(
     let with_agents = approvers::with_agents(replica, file)?;
     let mut plan = catalog.plan_revising(&with_agents, &engine::Engine(replica.expressions), revising)?;
     approvers::describe(replica, &with_agents, &mut plan.changes);
-    if intent != Intent::Plan {
-        guard(&catalog, &plan)?;
-    }
+    guard(&catalog, &plan)?;
     let of_views = plan.changes.iter_mut().filter(|change| change.what == "view");
     let mut of_views: BTreeMap<String, &mut Change> =
         of_views.map(|change| (change.name.clone(), change)).collect();

@@ -54,10 +54,6 @@ pub struct Monitor {
     pub ignore: Vec<String>,
     /// What a version must achieve to get the alias.
     pub gate: Option<Gate>,
-    /// Why the caller may not change or remove the gate that the alias has. The plan checks this, because the gate can change until then.
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub gate_refusal: Option<String>,
 }
 
 /// A promotion gate: the test that a version of a model must pass to get an alias.

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use lineate_types::{DataType, DurationUs, ErrorKind, Hash, Name, Revision, VersionedName, ViewDefinition, limits};
+use lineate_types::{DataType, DurationUs, Hash, Name, Revision, VersionedName, ViewDefinition, limits};
 
 use super::{ChangeKind, Planner, check_limit, check_unique, view::duration};
 use crate::{
-    Error, Refusal,
+    Error,
     catalog::{
         authored::{self, Definitions},
         watches::{
@@ -49,13 +49,6 @@ impl Planner<'_> {
             let name = format!("{}@{}", monitor.model, monitor.alias);
             if !seen.insert(name.clone()) {
                 return Err(within(Error::Invalid("it occurs twice; an alias has one monitor".into())));
-            }
-            let present = self.before.monitor(&self.project, &monitor.model, &monitor.alias);
-            if let Some(message) = &authored.gate_refusal
-                && present.is_some_and(|present| present.gate.is_some() && present.gate != monitor.gate)
-            {
-                let (kind, message) = (ErrorKind::PermissionDenied.as_str().to_owned(), message.clone());
-                return Err(Refusal::Other { kind, message }.into());
             }
             self.add_watch("monitor", name, Watch::Monitor(monitor));
         }

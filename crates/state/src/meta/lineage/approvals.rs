@@ -18,7 +18,7 @@ use crate::{
     catalog::watches::ApprovalCheck,
     command::{ApproveFor, Promote, Reply},
     level::Level,
-    meta::{Meta, ledger::ledger_state::erasable, unrecorded},
+    meta::{Meta, ledger::ledger_state::erasable},
 };
 
 impl Meta {
@@ -45,8 +45,9 @@ impl Meta {
         alias: &Name,
         promoter: Option<Hash>,
     ) -> Result<ApprovalCheck> {
-        let approvers = self.catalog.approvers(&model.draft.project, &model.draft.name, alias);
-        if approvers.is_empty() || self.has_held_under_approvers(model, alias)? {
+        let (project, name) = (&model.draft.project, &model.draft.name);
+        let approvers = self.catalog.approvers(project, name, alias);
+        if approvers.is_empty() || self.holders(project, name, alias)?.contains(&model.record) {
             return Ok(ApprovalCheck::NotNeeded);
         }
         // The graph knows the agents of a record, so the assertions of other callers are not read.
@@ -204,49 +205,5 @@ impl Meta {
             }
         }
         Ok(false)
-    }
-
-    /// Whether a version had an alias when its gate got approvers, or has had it since. A version that lost the alias before then was
-    /// never subject to them, so going back to it would be a way around them.
-    fn has_held_under_approvers(&self, model: &ModelState, alias: &Name) -> Result<bool> {
-        let (project, name) = (&model.draft.project, &model.draft.name);
-        let Some(defined) = self.catalog.watch(project, &format!("model:{name}@{alias}")) else {
-            return Ok(false);
-        };
-        let since = self.approvers_since(defined.record)?;
-        let mut next = self.last_promotion(project, name, alias);
-        // Each promotion refers to an earlier one, so the loop ends.
-        while let Some(entry) = next.and_then(|id| self.ledger.entry(&id)) {
-            let Record::Promotion(promotion) = self.ledger.record_of(&entry)? else { break };
-            if entry.seq < since {
-                return Ok(promotion.model == model.record && !self.was_removed_before(&entry.record, since));
-            }
-            if promotion.model == model.record {
-                return Ok(true);
-            }
-            next = promotion.previous;
-        }
-        Ok(false)
-    }
-
-    /// The position in the ledger since which a monitor has had approvers without a break. `last` is the record of its last change.
-    fn approvers_since(&self, last: Hash) -> Result<u64> {
-        let (mut first, mut next) = (last, Some(last));
-        // Each change refers to an earlier one, so the loop ends.
-        while let Some(id) = next {
-            let Some(Record::Assertion(Assertion { review: Some(_), replaces, .. })) = self.ledger.record(&id)?
-            else {
-                break;
-            };
-            (first, next) = (id, replaces);
-        }
-        Ok(self.ledger.entry(&first).ok_or_else(|| unrecorded("a monitor".to_owned()))?.seq)
-    }
-
-    fn was_removed_before(&self, promotion: &Hash, seq: u64) -> bool {
-        let graph = self.ledger.graph();
-        let earlier = graph.assertions_about(promotion).filter(|entry| entry.seq < seq);
-        let mut predicates = earlier.filter_map(|entry| graph.node(entry.record)?.detail);
-        predicates.any(|predicate| predicate == Assertion::REMOVAL)
     }
 }

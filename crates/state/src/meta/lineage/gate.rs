@@ -95,8 +95,7 @@ impl Meta {
         Ok(holders)
     }
 
-    /// The gate that a version must pass to get an alias. There is none for a version that has had the alias, though it can
-    /// need an approval.
+    /// The gate that a version must pass to get an alias. There is none for a version that has had the alias.
     ///
     /// # Errors
     /// A record is damaged.
