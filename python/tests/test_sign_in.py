@@ -143,6 +143,15 @@ def test_a_person_signs_in_gets_a_token_and_signs_out(running, page):
     assert COOKIE not in [cookie["name"] for cookie in page.context.cookies()]
 
 
+def test_a_browser_can_still_be_asked_for_a_token(running):
+    _, server, _ = running
+    for page, expected in [("/", (303, None)), ("/?with=token", (401, 'Basic realm="lineate"'))]:
+        with contextlib.closing(http.client.HTTPConnection(server.address, timeout=DEADLINE_S)) as connection:
+            connection.request("GET", page, headers={"accept": "text/html"})
+            response = connection.getresponse()
+            assert (response.status, response.getheader("www-authenticate")) == expected
+
+
 @long
 def test_a_person_without_a_role_learns_the_name_for_a_grant(running, page):
     world, _, admin = running
@@ -266,6 +275,15 @@ def test_an_outage_of_the_provider_stops_only_what_needs_it(world, page):
         admin.json("access", "list")
         assert page.goto(world.console).status == 200
         assert page.goto(f"{world.console}/signin").status == 503
+        token = admin.json("access", "grant", "olga", "--role", "operate")["token"]
+        with contextlib.closing(
+            page.context.browser.new_context(http_credentials={"username": "any", "password": token})
+        ) as context:
+            tab = context.new_page()
+            assert tab.goto(world.console).status == 503
+            tab.get_by_role("link", name="Use a token instead").click()
+            expect(tab.get_by_role("banner")).to_contain_text("olga")
+            assert tab.goto(f"{world.console}/operations").status == 200
         status, why = ask(server, unseen)
         assert status == 503 and "could not be fetched yet" in why
         world.provider.start(key)

@@ -43,6 +43,13 @@ impl SignInPage {
         Self { status, title: "Not signed in", paragraphs: vec![words::visible(why)], links, ..Self::default() }
     }
 
+    /// Adds a link to the address at which a browser asks for a token of `access grant`.
+    #[must_use]
+    pub fn or_token(mut self, address: String) -> Self {
+        self.links.push(("Use a token instead".to_owned(), address));
+        self
+    }
+
     /// The page at `/signout`.
     pub fn signed_out() -> Self {
         Self {

@@ -224,7 +224,10 @@ fn only_auditors_learn_who_was_granted_what() {
         "revoke scorer serve flights delay_model",
     ];
     assert_eq!(values(&auditor, changes), expected);
-    assert!(values(&reader, changes).is_empty());
+    let address = guarded.server.address.to_string();
+    let arguments = ["sql", changes, "--format", "json", "--addr", address.as_str(), "--token", reader.as_str()];
+    let message = refused(&run_in(guarded.place.path(), &arguments, ""), "permission_denied");
+    assert!(message.contains("needs the role `audit`"), "{message}");
 
     let records = values(&reader, "SELECT id AS x FROM system.lineage_nodes WHERE kind = 'access' ORDER BY entry");
     assert_eq!(records.len(), expected.len() + 1);

@@ -4,6 +4,8 @@
 //! Invariant: abandoned uploads never block new ones. Those of a hold are removed when it is released. Any other one is evicted when a new
 //! upload needs its place; its client can send it again.
 //!
+//! An upload has no owner. Its id is random, so only the caller that sent it can name it.
+//!
 //! Uploads are not resumed after a restart, because that would need names, owners and quotas that outlive a process, to spare one transfer.
 
 use std::{
@@ -37,7 +39,7 @@ const EXPIRY_PAUSE: Duration = Duration::from_secs(10);
 pub struct Uploads {
     directory: PathBuf,
     reserve: DiskReserve,
-    /// The next id. Starts at a random number, so that ids from before a restart are not reused.
+    /// The next number of an upload or a hold. It starts at random, so that the holds from before a restart stay unknown.
     next: AtomicU64,
     /// One permit per existing file: arriving, waiting or in use.
     permits: Arc<Semaphore>,
@@ -47,7 +49,7 @@ pub struct Uploads {
 
 #[derive(Default)]
 struct Kept {
-    /// By id, so the oldest comes first.
+    /// By number, so the oldest comes first.
     uploads: BTreeMap<u64, Upload>,
     /// The holds that were not released yet.
     holds: BTreeSet<u64>,
@@ -58,6 +60,7 @@ struct Kept {
 pub struct Upload {
     /// Its id, hash and size.
     pub info: UploadInfo,
+    number: u64,
     begun: TimestampUs,
     hold: Option<u64>,
     path: PathBuf,
@@ -95,7 +98,7 @@ impl Uploads {
         Self {
             directory,
             reserve,
-            next: AtomicU64::new(uuid::Uuid::new_v4().as_u64_pair().0),
+            next: AtomicU64::new(random_id()),
             permits: Arc::new(Semaphore::new(capacity)),
             capacity,
             kept: Mutex::default(),
@@ -108,13 +111,13 @@ impl Uploads {
     /// Returns an error if there are too many uploads, or if the file cannot be created.
     pub async fn begin(&self, now: TimestampUs) -> Result<UploadSink<'_>> {
         let permit = self.permit()?;
-        let id = self.next.fetch_add(1, Ordering::Relaxed);
-        let path = self.directory.join(format!("upload-{id}"));
+        let (number, id) = (self.next.fetch_add(1, Ordering::Relaxed), random_id());
+        let path = self.directory.join(format!("upload-{number}"));
         // The file and its guard are created together. So no file remains if the caller is cancelled.
         let making = spawn_blocking(move || {
             let file = File::create(&path).map_err(|cause| full_or_io(&path, cause))?;
             let info = UploadInfo { id, hash: Hash::of(b""), bytes: 0 };
-            Ok::<_, Error>((file, Upload { info, begun: now, hold: None, path, _permit: permit }))
+            Ok::<_, Error>((file, Upload { info, number, begun: now, hold: None, path, _permit: permit }))
         });
         let (file, upload) = making.await??;
         let content = Content::Written(PartialFile { file, hasher: Hasher::new() });
@@ -126,7 +129,8 @@ impl Uploads {
     /// # Errors
     /// Returns an error if it does not exist.
     pub fn take(&self, id: u64) -> Result<Arc<Upload>> {
-        self.lock().uploads.remove(&id).map(Arc::new).ok_or(Error::NoUpload { upload: id })
+        let taken = self.lock().uploads.extract_if(.., |_, upload| upload.info.id == id).next();
+        taken.map(|(_, upload)| Arc::new(upload)).ok_or(Error::NoUpload { upload: id })
     }
 
     /// Begins a hold and returns its id. Its uploads are not evicted. The caller must [release](Self::release) it.
@@ -218,7 +222,7 @@ impl UploadSink<'_> {
         let mut kept = self.uploads.lock();
         // If its hold was released meanwhile, it is removed like the others of that hold.
         if self.upload.hold.is_none_or(|hold| kept.holds.contains(&hold)) {
-            kept.uploads.insert(info.id, self.upload);
+            kept.uploads.insert(self.upload.number, self.upload);
         }
         Ok(info)
     }
@@ -248,6 +252,10 @@ impl Drop for Upload {
             tracing::warn!(path = %self.path.display(), %cause, "failed to remove an upload");
         }
     }
+}
+
+fn random_id() -> u64 {
+    uuid::Uuid::new_v4().as_u64_pair().0
 }
 
 fn full_or_io(path: &Path, cause: std::io::Error) -> Error {
@@ -282,6 +290,7 @@ mod tests {
         let abandoned = upload(&uploads, None).await.expect("uploads");
         let new = upload(&uploads, None).await.expect("uploads");
         assert!(matches!(uploads.take(abandoned), Err(Error::NoUpload { .. })));
+        assert!(new.abs_diff(abandoned) > 1_000, "one id does not tell the next");
 
         let in_use = uploads.take(new).expect("is kept");
         let refusal = upload(&uploads, None).await.expect_err("one is held, and one is in use");

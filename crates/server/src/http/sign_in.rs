@@ -17,6 +17,8 @@ use lineate_signin::{COOKIE, Callback, Console, FLOW_COOKIE, Identity, Providers
 use lineate_types::HasKind;
 use serde::Deserialize;
 
+use crate::middleware::WITH_TOKEN;
+
 /// The address of `/signin`, from the pages below it.
 const AGAIN: &str = "../signin";
 
@@ -49,12 +51,12 @@ async fn begin(State(app): State<App>, Query(wanted): Query<Wanted>, uri: Uri, h
         (None, [only]) => return Redirect::to(&only.entrance(&wanted.next)).into_response(),
         (None, several) => {
             let choices = several.iter().map(|console| (console.provider().to_owned(), console.entrance(&wanted.next)));
-            return SignInPage::choice(choices.collect()).into_response();
+            return SignInPage::choice(choices.collect()).or_token(with_token("./")).into_response();
         }
     };
     match console.begin(&wanted.next, cookie(&headers, FLOW_COOKIE), app.now()).await {
         Ok(departure) => redirect_with(departure.set_cookie, &departure.location),
-        Err(refusal) => refuse(&refusal, &console.entrance(&wanted.next)),
+        Err(refusal) => refusal_page(&refusal, &console.entrance(&wanted.next)).or_token(with_token("./")).into_response(),
     }
 }
 
@@ -62,11 +64,11 @@ async fn begin(State(app): State<App>, Query(wanted): Query<Wanted>, uri: Uri, h
 async fn finish(State(app): State<App>, Query(callback): Query<Callback>, headers: HeaderMap) -> Response {
     let Some(providers) = providers_of(&app) else { return not_set_up() };
     let Some(console) = providers.consoles().iter().find(|console| console.provider() == callback.provider()) else {
-        return refuse(&Refusal::Invalid("this store has not begun this sign-in; sign in again".to_owned()), AGAIN);
+        return refuse(&Refusal::Invalid("this store has not begun this sign-in; sign in again".to_owned()));
     };
     let login = match console.finish(&callback, cookie(&headers, FLOW_COOKIE), app.now()).await {
         Ok(login) => login,
-        Err(refusal) => return refuse(&refusal, AGAIN),
+        Err(refusal) => return refuse(&refusal),
     };
     let groups = match app.granted_groups(&login.identity.groups).await {
         Ok(groups) => groups,
@@ -76,7 +78,7 @@ async fn finish(State(app): State<App>, Query(callback): Query<Callback>, header
     };
     match console.begin_session(&Identity { groups, ..login.identity }, app.now()) {
         Ok(set_cookie) => redirect_with(set_cookie, &login.location),
-        Err(refusal) => refuse(&refusal, AGAIN),
+        Err(refusal) => refuse(&refusal),
     }
 }
 
@@ -93,7 +95,8 @@ async fn show_token(State(app): State<App>, headers: HeaderMap) -> Response {
 
 /// Leads to no other page: that would ask the provider, which would sign the browser in again at once.
 async fn sign_out() -> Response {
-    ([(header::SET_COOKIE, Console::end_session())], SignInPage::signed_out()).into_response()
+    let page = SignInPage::signed_out().or_token(with_token("./"));
+    ([(header::SET_COOKIE, Console::end_session())], page).into_response()
 }
 
 fn providers_of(app: &App) -> Option<&Arc<Providers>> {
@@ -111,10 +114,20 @@ fn redirect_with(set_cookie: String, location: &str) -> Response {
     (headers, Redirect::to(location)).into_response()
 }
 
-fn refuse(refusal: &Refusal, again: &str) -> Response {
+/// The address at which a browser is asked for a token. `home` is that of the home page.
+fn with_token(home: &str) -> String {
+    format!("{home}?{WITH_TOKEN}")
+}
+
+/// The answer of `/signin/done` to a person who is not signed in.
+fn refuse(refusal: &Refusal) -> Response {
+    refusal_page(refusal, AGAIN).or_token(with_token("../")).into_response()
+}
+
+fn refusal_page(refusal: &Refusal, again: &str) -> SignInPage {
     tracing::debug!(%refusal, "a browser was not signed in");
     let status = if refusal.is_unavailable() { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::BAD_REQUEST };
-    SignInPage::refusal(status, &refusal.to_string(), Some(again)).into_response()
+    SignInPage::refusal(status, &refusal.to_string(), Some(again))
 }
 
 fn not_set_up() -> Response {

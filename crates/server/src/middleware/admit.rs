@@ -12,6 +12,10 @@ use lineate_service::{App, Error, Result, http::HttpError, routes};
 
 use crate::transport::origin::sender_of;
 
+/// With this query, a browser is asked for a token instead of being sent to a provider, which may be down. It belongs on the home page,
+/// because a browser sends a password unasked only to the pages below the one that asked for it.
+pub(crate) const WITH_TOKEN: &str = "with=token";
+
 /// Checks that a request may be sent, and adds an app with its caller to it.
 ///
 /// # Errors
@@ -30,7 +34,8 @@ pub(crate) fn refuse_page(app: &App, request: &Request, refusal: Error) -> Respo
     let is_stranger =
         matches!(refusal, Error::Unauthenticated(_)) && !request.headers().contains_key(AUTHORIZATION);
     let accepted = request.headers().get(ACCEPT).and_then(|types| types.to_str().ok());
-    match is_stranger && accepted.is_some_and(|types| types.contains("text/html")) && app.offers_sign_in() {
+    let is_browser = accepted.is_some_and(|types| types.contains("text/html"));
+    match is_stranger && is_browser && request.uri().query() != Some(WITH_TOKEN) && app.offers_sign_in() {
         true => Redirect::to(&sign_in_address(request)).into_response(),
         false => HttpError(refusal).into_response(),
     }

@@ -10,7 +10,7 @@ mod request_body;
 mod response_body;
 mod watched;
 
-pub(crate) use admit::{admit, refuse_page};
+pub(crate) use admit::{WITH_TOKEN, admit, refuse_page};
 pub use hosts::AllowedHost;
 pub(crate) use hosts::HostCheck;
 pub(crate) use per_caller::PerCaller;

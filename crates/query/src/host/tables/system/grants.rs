@@ -1,6 +1,6 @@
 //! `system.grants`: the changes of access in the ledger, for auditors. The ledger can be large, so it is read one part after the other.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use lineate_ledger::{
     Commitment, Record,
@@ -45,24 +45,11 @@ struct Change {
 }
 
 fn grants(session: &Session, node: &Node, from: Option<u64>) -> Page {
-    if !audits_anywhere(session, node) {
-        return Page::all(std::iter::empty());
-    }
-    match changes(node, from.unwrap_or_default()) {
+    // The caller can have lost its role since the query was planned.
+    match session.check_auditor().and_then(|()| changes(node, from.unwrap_or_default())) {
         Ok((changes, next)) => Page::part(rows(session, node, &changes), next, grants),
         Err(error) => Page { rows: Err(error), next: None },
     }
-}
-
-/// Whether the caller audits some project, which need not be defined.
-fn audits_anywhere(session: &Session, node: &Node) -> bool {
-    if session.may_audit(None) {
-        return true;
-    }
-    let callers = node.access().callers();
-    let granted = callers.values().flat_map(|access| access.audited().chain(access.projects.keys()));
-    let projects: BTreeSet<&Name> = granted.collect();
-    projects.into_iter().any(|project| session.may_audit(Some(project)))
 }
 
 /// The changes among some entries from a position on, and the position of the next entry. There is none after the last one.

@@ -141,6 +141,10 @@ impl Table for ReadSystemTable {
     }
 
     fn scan(&self, ScanRequest { columns, .. }: ScanRequest) -> Result<(Arc<dyn Source>, ScanSize)> {
+        // An empty table would say that nothing was granted.
+        if self.table.name == grants::GRANTS.name {
+            self.session.check_auditor()?;
+        }
         let source = SystemSource { session: self.session.clone(), table: self.table, columns };
         Ok((Arc::new(source), ScanSize::of_rows(None)))
     }
