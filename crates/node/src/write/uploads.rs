@@ -112,7 +112,7 @@ impl Uploads {
     pub async fn begin(&self, now: TimestampUs) -> Result<UploadSink<'_>> {
         let permit = self.permit()?;
         let (number, id) = (self.next.fetch_add(1, Ordering::Relaxed), random_id());
-        let path = self.directory.join(format!("upload-{number}"));
+        let path = self.directory.join(format!("upload-{id}"));
         // The file and its guard are created together. So no file remains if the caller is cancelled.
         let making = spawn_blocking(move || {
             let file = File::create(&path).map_err(|cause| full_or_io(&path, cause))?;
