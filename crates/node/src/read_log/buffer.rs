@@ -149,6 +149,7 @@ impl Buffer {
             }
         };
         group.requests += 1;
+        group.add_views(views);
         let added = if kind.has_keys() { group.add(keys) } else { 0 };
         if added > 0 {
             *own_keys += added;
@@ -227,7 +228,15 @@ impl Group {
         added
     }
 
+    /// The reads of one object name the same views, or none.
+    fn add_views(&mut self, views: &[ViewId]) {
+        if self.views.is_empty() {
+            self.views.extend_from_slice(views);
+        }
+    }
+
     fn merge(&mut self, other: Self) {
+        self.add_views(&other.views);
         self.agent = self.agent.or(other.agent);
         self.time = self.time.min(other.time);
         self.requests += other.requests;

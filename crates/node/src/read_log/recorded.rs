@@ -40,11 +40,17 @@ type Take<'t> = dyn FnMut(RecordBatch) -> Result<()> + 't;
 pub struct RecordedReads {
     replica: Replica,
     up_to: TimestampUs,
+    is_current: bool,
 }
 
 impl RecordedReads {
-    pub(super) const fn new(replica: Replica, up_to: TimestampUs) -> Self {
-        Self { replica, up_to }
+    pub(super) const fn new(replica: Replica, up_to: TimestampUs, is_current: bool) -> Self {
+        Self { replica, up_to, is_current }
+    }
+
+    /// Whether they include all reads that this node had answered. They do not while the disk of the leader is full.
+    pub const fn is_current(&self) -> bool {
+        self.is_current
     }
 
     /// The columns of `system.reads`.
@@ -79,8 +85,16 @@ impl RecordedReads {
     /// # Errors
     /// A segment is damaged, the secret of the store cannot be read, or `take` fails.
     pub fn about(&self, keys: &EntityKeys, take: &mut Take<'_>) -> Result<()> {
+        self.about_in(&keys.keys().map(|(project, _)| project.clone()).collect(), keys, take)
+    }
+
+    /// [`Self::about`] in some projects. One that has none of the entities can still have their rows, such as predictions.
+    ///
+    /// # Errors
+    /// As [`Self::about`].
+    pub fn about_in(&self, projects: &BTreeSet<Name>, keys: &EntityKeys, take: &mut Take<'_>) -> Result<()> {
         let (schema, mut names) = (Self::schema_with_certain(), HashMap::new());
-        for project in keys.keys().map(|(project, _)| project).collect::<BTreeSet<_>>() {
+        for project in projects {
             let Some(log) = log_of(&self.replica, project) else { continue };
             let certain = self.reads_of_keys(&log, project, keys)?;
             // Beyond the limit, any other read by key may be one of them.
@@ -112,6 +126,9 @@ impl RecordedReads {
             tags.extend(keys.iter().map(|key| key_of_tag(&of_entity.of(key.as_bytes()))));
         }
         let mut found: HashMap<ReadId, i64> = HashMap::new();
+        if tags.is_empty() {
+            return Ok(found);
+        }
         let rows = open(&self.replica, &log.keys, Some(tags), self.kept_since(log), self.up_to)?;
         rows.read(0..limits::BUCKETS, &KEY_COLUMNS, None, &mut |batch| {
             let requests = batch.column(1).as_primitive::<Int64Type>().values().iter();

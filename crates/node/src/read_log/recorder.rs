@@ -133,6 +133,26 @@ impl ReadRecorder {
         Ok(())
     }
 
+    /// Commits that a backup reads all governed projects. A full disk must not prevent a backup, so what cannot be committed is logged
+    /// now, and waits in the buffer.
+    pub async fn record_backup(&self, caller: &Principal) {
+        let (governed, mut can_commit) = (self.0.callers.governed(), true);
+        for project in governed.keys() {
+            let object = format!("project:{project}");
+            let read = Read { caller, action: Action::Download, project, object: &object };
+            can_commit = can_commit && self.record_scan(read).await.is_ok();
+            if !can_commit {
+                tracing::warn!(
+                    target: "lineate_audit",
+                    caller = caller.0.as_str(),
+                    project = project.as_str(),
+                    "a backup begins before its read is recorded"
+                );
+                self.count(read, Kind::Counted);
+            }
+        }
+    }
+
     /// Commits the rows that another node has sent.
     ///
     /// # Errors
@@ -155,10 +175,10 @@ impl ReadRecorder {
     pub async fn recorded(&self) -> Result<RecordedReads> {
         // In a task, so that no interval is lost if the caller leaves. What is recorded can also be read while the disk is full.
         let recorder = self.clone();
-        tokio::spawn(async move { recorder.flush_or_warn().await }).await?;
+        let is_current = tokio::spawn(async move { recorder.flush_or_warn().await }).await?;
         let replica = self.0.replica.clone();
         let up_to = replica.commands.read_within(Freshness::default()).await?;
-        Ok(RecordedReads::new(replica, up_to))
+        Ok(RecordedReads::new(replica, up_to, is_current))
     }
 
     /// The projects for which this node knows that a buffer was full in the last hour. The leader hears of those of all nodes.
@@ -209,10 +229,13 @@ impl ReadRecorder {
         self.note(read, (kind, &[]), iter::empty::<(&Name, iter::Empty<&[u8]>)>());
     }
 
-    async fn flush_or_warn(&self) {
-        if let Err(error) = self.flush().await {
+    /// Returns whether all reads so far are committed.
+    async fn flush_or_warn(&self) -> bool {
+        let flushed = self.flush().await;
+        if let Err(error) = &flushed {
             tracing::warn!(%error, "failed to record reads; they are kept while this node runs");
         }
+        flushed.is_ok()
     }
 
     /// Commits what is left of the last interval, and then the buffer. Must not be cancelled.

@@ -14,7 +14,6 @@ use tonic::Streaming;
 
 use crate::{
     App, Error, Result, messages,
-    reads::Action,
     streams::{Events, read_ahead},
 };
 
@@ -31,9 +30,7 @@ const SECOND_KEYS_AT_ONCE: usize = 256;
 /// Too much is being read, or this node cannot catch up with its cluster.
 pub async fn copy(app: &App, mut requests: Streaming<CopyRequest>) -> Result<Events<CopyReply>> {
     let permit = app.stream_permit()?;
-    for project in app.node().access().governed().keys() {
-        app.record_scan(Action::Download, project, &format!("project:{project}")).await?;
-    }
+    app.node().read_recorder().record_backup(app.principal()).await;
     app.node().exports().announce_backup(BackupStep::Begun).await;
     let copy = app.node().exports().copy_store().await?;
     let verifier = app.verifier_of_backups();

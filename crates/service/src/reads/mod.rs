@@ -5,20 +5,16 @@
 
 use std::sync::Arc;
 
-use arrow::array::RecordBatch;
-use futures::{StreamExt, future, stream, stream::BoxStream};
 use lineate_node::{
-    Error as NodeError, LookupKeys, LookupPlan,
+    LookupKeys, LookupPlan,
     api::EntityKeys,
     read_log::Read,
     sql::{Query, QueryCaller},
 };
 use lineate_state::meta::DatasetState;
 use lineate_types::{Name, Principal, ViewDefinition};
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 
-use crate::{App, Error, Result, access::Need};
+use crate::{App, Result, access::Need};
 
 pub use lineate_node::read_log::Action;
 
@@ -67,24 +63,6 @@ impl App {
     /// [`Self::record_scan`] of a training set.
     pub(crate) async fn record_scan_of_dataset(&self, action: Action, dataset: &DatasetState) -> Result<()> {
         self.record_scan(action, &dataset.draft.project, &title_of_dataset(dataset)).await
-    }
-
-    /// The rows of `system.reads` so far that have, or may have, returned something about some entities, with the column `certain`. The
-    /// caller of this checks the role `audit`.
-    ///
-    /// # Errors
-    /// The cluster has no leader. If a segment is damaged, the stream ends with an error.
-    pub(crate) async fn reads_about(&self, keys: &EntityKeys) -> Result<BoxStream<'static, Result<RecordBatch>>> {
-        let (recorded, keys) = (self.node().read_recorder().recorded().await?, keys.clone());
-        let (sender, batches) = mpsc::channel::<RecordBatch>(1);
-        let reading = tokio::task::spawn_blocking(move || {
-            recorded.about(&keys, &mut |batch| sender.blocking_send(batch).map_err(|_| NodeError::Cancelled))
-        });
-        let end = stream::once(async move {
-            let ended = reading.await.map_err(NodeError::from).flatten();
-            ended.err().map(|error| Err::<RecordBatch, Error>(error.into()))
-        });
-        Ok(ReceiverStream::new(batches).map(Ok).chain(end.filter_map(future::ready)).boxed())
     }
 
     /// A statement whose rows the caller gets.

@@ -10,6 +10,8 @@ mod files;
 mod not_searched;
 mod others;
 
+use std::collections::BTreeSet;
+
 use futures::{StreamExt, stream};
 use lineate_node::{
     LocatedInView, Slot,
@@ -49,6 +51,8 @@ struct LocatedReport {
     views: Vec<(LocatedInView, Part)>,
     datasets: Vec<(LocatedInDataset, Part)>,
     reads: RecordedReads,
+    /// Those of the person's entities and rows.
+    projects: BTreeSet<Name>,
     /// Without the files.
     summary: PersonReport,
 }
@@ -159,21 +163,32 @@ impl LocatedReport {
         views.retain(|(located, _)| app.audits(&located.view.project));
         datasets.retain(|(located, _)| app.audits(&located.dataset.draft.project));
 
+        let mut projects: BTreeSet<Name> = person.keys.keys().map(|(project, _)| project.clone()).collect();
+        projects.extend(views.iter().map(|(located, _)| located.view.project.clone()));
+        projects.extend(datasets.iter().map(|(located, _)| located.dataset.draft.project.clone()));
+
         let hidden = (views.len() + datasets.len() < found).then(|| not_searched::NOT_AUDITED.to_owned());
         let only_values = datasets.iter().filter(|(_, part)| part.rows == 0);
         let mut not_searched: Vec<String> = hidden.iter().cloned().chain(plan.left).collect();
         not_searched.extend(only_values.map(|(_, part)| not_searched::in_rows_of_others(&part.name)));
-        not_searched.extend(not_searched::limits(&app, &catalog, &person.keys));
+        not_searched.extend(not_searched::limits(&app, &catalog, &person.keys, &projects));
+        let mut incomplete = hidden.unwrap_or(plan.incomplete);
+        if !reads.is_current() && projects.iter().any(|project| app.node().read_recorder().records(project)) {
+            not_searched.insert(0, not_searched::READS_WAIT.to_owned());
+            if incomplete.is_empty() {
+                not_searched::READS_WAIT.clone_into(&mut incomplete);
+            }
+        }
         let summary = PersonReport {
             entities: person.entities.clone(),
             created_us: created.0,
             models: plan.models,
             queries: plan.queries,
             not_searched,
-            incomplete: hidden.unwrap_or(plan.incomplete),
+            incomplete,
             ..PersonReport::default()
         };
-        Self { app, person, views, datasets, reads, summary }
+        Self { app, person, views, datasets, reads, projects, summary }
     }
 
     /// The titles of the views and training sets whose rows it has, each with its project.
@@ -190,10 +205,10 @@ impl LocatedReport {
 
     /// Sends the files and the summary. Blocks.
     fn write(self, send: &mut SendEvent<'_>) -> Result<()> {
-        let Self { app, person, views, datasets, reads, mut summary } = self;
+        let Self { app, person, views, datasets, reads, projects, mut summary } = self;
         let catalog = app.catalog();
         let mut lines = Lines::new(files::READS, Others::none(&app, &catalog, &person.keys));
-        reads.about(&person.keys, &mut |batch| lines.write(&batch, send))?;
+        reads.about_in(&projects, &person.keys, &mut |batch| lines.write(&batch, send))?;
         summary.reads = lines.rows;
         for (located, part) in views {
             let mut lines = Lines::new(&part.path, Others::in_view(&app, &catalog, &person.keys, &located.view));

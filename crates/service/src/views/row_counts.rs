@@ -37,6 +37,7 @@ pub async fn count(app: &App, name: &str, ranges: &[v1::RowRange]) -> Result<Row
         Ok(RowRange { up_to: range.up_to.min(up_to), ..range })
     };
     let ranges = ranges.iter().map(range).collect::<Result<Vec<_>>>()?;
+    app.note_summary(&view.project, &format!("view:{}/{view}", view.project));
     let rows = app.node().reads().count_rows(view.history, ranges).await?;
     let IpcMessage(schema) = schema_message(&ranked_history_schema(&view))?;
     Ok(RowCounts {
