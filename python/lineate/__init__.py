@@ -65,6 +65,7 @@ from .errors import (
     WrongTypeError,
 )
 from .evaluations import Evaluation
+from .explanations import ExplainedFeature, Explanation, RecalledPredictions
 from .features import Features
 from .files import FileOptions
 from .lineage import Diff, Lineage
@@ -105,6 +106,8 @@ __all__ = [
     "Document",
     "Entity",
     "Evaluation",
+    "ExplainedFeature",
+    "Explanation",
     "Feature",
     "FeatureBatch",
     "Features",
@@ -138,6 +141,7 @@ __all__ = [
     "PossiblyAffected",
     "PredictionLog",
     "Preview",
+    "RecalledPredictions",
     "Refresh",
     "ResourceExhaustedError",
     "RetriedMessages",

@@ -14,7 +14,19 @@ from typing import Any, Protocol
 
 import pyarrow as pa
 
-from . import _large_lookup, _queries, _wire, checks, documents, evaluations, flight, lineage, runs, statistics
+from . import (
+    _large_lookup,
+    _queries,
+    _wire,
+    checks,
+    documents,
+    evaluations,
+    explanations,
+    flight,
+    lineage,
+    runs,
+    statistics,
+)
 from ._client import Client, warn
 from ._connection import DEFAULT_ADDRESS, Access, Retry
 from ._described import aggregates_of, view_of
@@ -28,7 +40,7 @@ from ._program import Server
 from ._progress import Progress
 from ._push import Push, Pushed
 from ._rows import Data, RowsLike, labels_source, source, stored_rows
-from ._served import is_model, looked_up, served, split_schema
+from ._served import is_model, looked_up, served_after, split_schema
 from ._settings import settings_of
 from ._times import TimeLike, to_us
 from ._upload import Source, Uploaded, file_source
@@ -579,8 +591,9 @@ class Store:
         except InvalidError as error:
             if isinstance(error, WrongTypeError) or not is_model(name):
                 raise
+            refusal = error
         # An older server refuses every model. Otherwise, the service explains what is missing.
-        model, request.service = served(self._client, name, at_us)
+        model, request.service = served_after(refusal, self._client, name, at_us)
         return self._look_up(request, sent, max_staleness_us)._of_model(model, request.service)._asked_at(at_us)
 
     def _look_up(self, request: Any, sent: Any, max_staleness_us: int) -> Features:
@@ -827,6 +840,14 @@ class Store:
         """
         return evaluations.evaluate(self._client, _node(model), test, outputs, label, on_progress, group=group, k=k)
 
+    def approve(self, node: str | Recorded, *, alias: str | None = None, note: str = "") -> str:
+        """Records your approval of a model version, a training set or another node, and returns the id of its record.
+
+        A gate with `approvers` needs an approval for its `alias`. A `DataWarning` says if this one does not count.
+        """
+        check_texts(alias=alias, note=note)
+        return checks.approve(self._client, _node(node), alias, note)
+
     def promote(self, model: str | Model, alias: str, *, despite: str | None = None) -> None:
         """Points an alias of a model, such as `production`, to a version.
 
@@ -942,6 +963,28 @@ class Store:
     def diff(self, left: Thing, right: Thing) -> lineage.Diff:
         """Compares what two things were made from. Takes the same as `trace`."""
         return lineage.diff(self._client, _node(left), _node(right))
+
+    def explain(self, prediction_id: str, *, model: str | Model | None = None) -> explanations.Explanation:
+        """What a model got for a logged prediction, and the loads and files behind each value.
+
+        `model` is only needed if several models have logged the id.
+
+        Raises:
+            NotFoundError: No log of the project has the prediction.
+        """
+        check_texts(prediction_id=prediction_id)
+        return explanations.explain(self._client, prediction_id, _node(model) if model else "")
+
+    def recall_predictions(
+        self, node: str | Load, *, since: TimeLike | None = None
+    ) -> explanations.RecalledPredictions:
+        """The logged predictions that used a load such as `load:l2`, also after its withdrawal. See `explain`.
+
+        With `view:NAME`, it is about all rows of the view that arrived after `since`.
+        """
+        node = node.node if isinstance(node, Load) else node
+        check_texts(node=node)
+        return explanations.recall(self._client, node, to_us(since))
 
     def verify(
         self, node: Thing | None = None, *, head: str | None = None, on_progress: Progress | None = None

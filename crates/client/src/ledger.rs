@@ -73,23 +73,11 @@ impl Client {
         &self,
         node: &str,
         without_texts: bool,
-        mut on_progress: impl FnMut(Progress),
+        on_progress: impl FnMut(Progress),
     ) -> Result<Vec<(String, Vec<u8>)>> {
         let request = CollectRequest { node: self.node(node), without_texts, with_progress: true };
-        let mut parts = Live::begin(service!(self, ledger_client::LedgerClient).collect(request)).await?;
-        let mut files: Vec<(String, Vec<u8>)> = Vec::new();
-        while let Some(EvidencePart { file, data, progress }) = parts.next().await? {
-            if let Some(progress) = progress {
-                on_progress(progress);
-            }
-            if !file.is_empty() {
-                files.push((file, Vec::new()));
-            }
-            if let Some((_, content)) = files.last_mut() {
-                content.extend_from_slice(&data);
-            }
-        }
-        Ok(files)
+        let parts = Live::begin(service!(self, ledger_client::LedgerClient).collect(request)).await?;
+        files_of(parts, on_progress).await
     }
 
     /// Makes the first key in the settings of the server the signing key. The old key signs the change, unless it is lost.
@@ -106,4 +94,24 @@ impl Client {
             })
             .await
     }
+}
+
+/// Receives the files of an archive, with their names.
+pub(crate) async fn files_of(
+    mut parts: Live<EvidencePart>,
+    mut on_progress: impl FnMut(Progress),
+) -> Result<Vec<(String, Vec<u8>)>> {
+    let mut files: Vec<(String, Vec<u8>)> = Vec::new();
+    while let Some(EvidencePart { file, data, progress }) = parts.next().await? {
+        if let Some(progress) = progress {
+            on_progress(progress);
+        }
+        if !file.is_empty() {
+            files.push((file, Vec::new()));
+        }
+        if let Some((_, content)) = files.last_mut() {
+            content.extend_from_slice(&data);
+        }
+    }
+    Ok(files)
 }

@@ -24,7 +24,7 @@ use axum::{
 };
 use lineate_service::App;
 
-use pages::{actions, checks, feature, home, lineage, lookup, node, operations, profile, rows, search, sql};
+use pages::{actions, checks, explain, feature, home, lineage, lookup, node, operations, profile, rows, search, sql};
 #[doc(hidden)]
 pub use sign_in::SignInPage;
 use visit::handler;
@@ -39,6 +39,7 @@ pub fn routes() -> Router<App> {
         .route("/feature", get(handler(feature::page)))
         .route("/profile", get(handler(profile::page)))
         .route("/lookup", post(handler(lookup::page)))
+        .route("/explain", get(handler(explain::page)).post(handler(explain::page)))
         .route("/rows", post(handler(rows::page)))
         .route("/lineage", get(handler(lineage::page)))
         .route("/lineage.csv", get(handler(lineage::csv)))

@@ -12,8 +12,8 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Write rows", &["ingest", "push", "source", "fill", "refresh", "withdraw"]),
     ("Read features", &["get", "sql", "export"]),
     ("Train and monitor models", &["dataset", "model", "run", "check"]),
-    ("Follow lineage", &["trace", "diff", "recall", "link"]),
-    ("Audit and erase", &["verify", "approve", "evidence", "ledger", "erase", "rehash"]),
+    ("Follow lineage", &["trace", "diff", "explain", "recall", "link"]),
+    ("Audit and erase", &["verify", "approve", "evidence", "ledger", "report", "erase", "rehash"]),
     ("Operate a store", &["cluster", "access", "backup", "restore", "upgrade", "accept-clock"]),
     ("Get help in editors and shells", &["schema", "completions"]),
 ];

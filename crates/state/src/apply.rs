@@ -354,6 +354,9 @@ fn execute(
         Command::Promote(promote) => parts.meta().promote_without_gate(at, agent, promote, batch),
         Command::PromoteThroughGate(gated) => parts.meta().promote_through_gate(at, agent, gated, batch),
         Command::ApproveFor(approve) => parts.meta().approve_for(at, agent, approve, batch),
+        Command::RecordExplanation { model, hash } => {
+            parts.meta().record_explanation(at, agent, model, hash, batch)
+        }
         Command::Evaluate(evaluate) => parts.meta().evaluate(at, agent, evaluate, batch),
         Command::Erase(erase) => parts.meta().erase(at, agent, erase, batch),
         Command::PruneTexts(rewritten) => {

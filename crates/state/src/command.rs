@@ -256,6 +256,16 @@ pub enum Command {
     /// Points an alias that has a gate at a model version. Since level 6.
     #[n(40)]
     PromoteThroughGate(#[n(0)] PromoteThroughGate),
+    /// Records that the explanation of a prediction was exported. Since level 12.
+    #[n(41)]
+    RecordExplanation {
+        /// The record of the model version.
+        #[n(0)]
+        model: Hash,
+        /// The commitment to the text with the salted hash of the explanation.
+        #[n(1)]
+        hash: Hash,
+    },
     /// Records that the agent approves of a model version for an alias. Since level 12.
     #[n(45)]
     ApproveFor(#[n(0)] ApproveFor),
@@ -361,6 +371,7 @@ impl Request {
             }
             Command::Erase(erase) => erase.order.into_iter().collect(),
             Command::EraseRows(step) => step.commitments(),
+            Command::RecordExplanation { hash, .. } => vec![*hash],
             Command::Approve { note, .. }
             | Command::ApproveFor(ApproveFor { note, .. })
             | Command::Retire { note, .. }

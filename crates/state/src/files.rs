@@ -141,6 +141,7 @@ impl Command {
             | Self::OpenKeyedSession(_)
             | Self::Evaluate(_)
             | Self::PromoteThroughGate(_)
+            | Self::ApproveFor(_)
             | Self::Write(_)
             | Self::Freeze(_)
             | Self::CreateDataset(_)
@@ -170,6 +171,7 @@ impl Command {
             | Self::RemoveEntity(_)
             | Self::Retire { .. }
             | Self::CollectRows { .. }
+            | Self::RecordExplanation { .. }
             | Self::EraseRows(_) => Vec::new(),
         }
     }
@@ -196,6 +198,7 @@ impl Command {
                 | Self::RegisterAgent { .. }
                 | Self::CreateGenesis { .. }
                 | Self::Approve { .. }
+                | Self::ApproveFor(_)
                 | Self::CorrectClock { .. }
                 | Self::SetDefaultProject { .. }
                 | Self::StartRun(_)
@@ -210,6 +213,7 @@ impl Command {
                 | Self::RemoveEntity(_)
                 | Self::Retire { .. }
                 | Self::CollectRows { .. }
+                | Self::RecordExplanation { .. }
         )
     }
 }

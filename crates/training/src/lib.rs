@@ -28,6 +28,7 @@ mod missing_values;
 mod preview;
 mod queries;
 mod recall;
+mod repeat;
 mod returning_rows;
 mod row_erasure;
 mod rows;
@@ -54,6 +55,10 @@ pub use preview::{Preview, PreviewLabels, PreviewPlan};
 #[doc(hidden)]
 pub use queries::is_query;
 pub use recall::{ChangedDataset, Corrections, Recall, Uncompared, recall, uncompared};
+#[doc(hidden)]
+pub use repeat::{
+    InputRead, InputVerdict, LoggedLookups, LookupComparison, LookupInput, LookupMode, RepeatedLookups, RowLoss,
+};
 pub use row_erasure::{
     ErasureReport, RowsOfDataset, RowsOfKeys, count_rows, erase_entities, erase_rows, erase_rows_again,
     finish_row_erasures, plan_erasure,

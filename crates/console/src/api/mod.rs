@@ -3,6 +3,7 @@
 //! Lookups, predictions, pushes and queries have routes of their own, because their messages carry Arrow. For every other method without a stream, the
 //! server translates JSON to protobuf and back ([`Method`]). Every error is an `ErrorDetail`.
 
+mod explain;
 mod lookup;
 mod methods;
 mod openapi;
@@ -34,7 +35,10 @@ const JSON: &str = "application/json";
 
 /// The routes that any node answers. Each request must have the [`App`] of its caller as an extension.
 pub fn routes() -> Router<App> {
-    Router::new().route("/v1/sql", post(sql::answer)).route("/openapi.json", get(openapi::document))
+    Router::new()
+        .route("/v1/sql", post(sql::answer))
+        .route("/v1/explain/{*id}", get(explain::answer))
+        .route("/openapi.json", get(openapi::document))
 }
 
 /// The routes that a node may have to pass on to the leader.

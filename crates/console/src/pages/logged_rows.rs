@@ -30,7 +30,8 @@ pub(super) fn section(logged: &LoggedRows) -> Option<Section> {
             false => Cell::joined(values, ", ").or("none"),
         };
         let mark = row.is_withdrawn.then(|| Cell::badge("withdrawn", Tone::Bad));
-        vec![Cell::time(row.written).and(mark), content]
+        let order = if row.counts { Cell::badge("counts", Tone::Good) } else { Cell::quiet("does not count") };
+        vec![Cell::time(row.written).and(order).and(mark), content]
     };
     let table = Table::new(&["Written", "Values that differ"]).at_most(logged.rows.len());
     let left_out = (logged.left_out > 0).then(|| {

@@ -2,6 +2,7 @@
 
 pub(crate) mod actions;
 pub(crate) mod checks;
+pub(crate) mod explain;
 pub(crate) mod feature;
 pub(crate) mod home;
 pub(crate) mod lineage;

@@ -3,7 +3,7 @@
 use lineate_proto::v1::{SearchReply, SearchRequest, search_reply::Hit};
 use lineate_service::catalog::{self, search::search};
 
-use super::parts;
+use super::{explain, parts};
 use crate::{
     failure::{Result, blocking},
     html::{Block, Cell, Form, Page, Section, Table, Tone, links, words},
@@ -109,10 +109,13 @@ fn results(visit: &Visit, request: &SearchRequest, found: &SearchReply) -> Resul
     } else {
         format!("Results for “{}”", words::cut(text, 80))
     };
+    let may_be_id = found.hits.is_empty() && text.split_whitespace().count() == 1;
+    let prediction = may_be_id.then(|| explain::form(&visit.app, text.trim())).flatten();
     Ok(Page::new(&title)
         .place("search")
         .searched(text)
         .wide(section.and(table).and_all(pager))
+        .wide(prediction.map(|form| Section::new("Is it the id of a prediction?", form)))
         .elsewhere(commands(request, visit.app.has_sql())))
 }
 

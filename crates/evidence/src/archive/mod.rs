@@ -24,6 +24,10 @@ pub struct File {
 
 /// The name of the file with the evidence itself.
 pub const EVIDENCE: &str = "evidence.cbor";
+/// The name of the file with the explanation of a prediction.
+pub const EXPLANATION: &str = "explanation.json";
+/// The name of the file with the salt of its hash.
+pub const EXPLANATION_SALT: &str = "explanation.salt";
 
 const README: &str = include_str!("README.txt");
 const VERIFIER: &str = include_str!("verify.py");

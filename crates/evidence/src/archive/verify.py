@@ -1,4 +1,4 @@
-"""Checks an archive of `lineate evidence` with nothing but cbor2, blake3, cryptography and hashlib.
+"""Checks an archive of `lineate evidence` or `lineate explain` with nothing but cbor2, blake3, cryptography and hashlib.
 
 usage: python verify.py [FILE.zip] [VKEY]
 
@@ -9,6 +9,7 @@ shows it; without one, the script prints the key that signed. It shares no code 
 import base64
 import datetime
 import hashlib
+import json
 import pathlib
 import sys
 import zipfile
@@ -19,6 +20,8 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 SEALED = "lineate 2026 sealed text v1"
+EXPLAINED = "lineate 2026 explanation v1"
+EXPLANATION = ("explanation.json", "explanation.salt")
 HANDOVER = b"lineate 2026 signing key v1\0"
 # The fields in which a record of each kind names those that it was made from (docs/formats/record.md).
 MADE_FROM = {
@@ -97,6 +100,25 @@ def accepted_gaps(entries: list, items: list) -> list[str]:
     return lines
 
 
+def explained(subject: bytes, entries: list, items: list, explanation: bytes, salt: bytes) -> list[str]:
+    """Checks that a record about the model commits to the explanation. Returns what that proves."""
+    wanted = f"b3:{blake3.blake3(bytes.fromhex(salt.decode()) + explanation, derive_key_context=EXPLAINED).hexdigest()}".encode()
+    sealed = [pair for item in items for pair in item[2] if pair[1] == wanted]
+    commitments = {blake3.blake3(own + text, derive_key_context=SEALED).digest() for own, text in sealed}
+    records = [(fields, cbor2.loads(record)[2]) for fields, _, record in entries if fields[2] in ("assertion", "model")]
+    said = [(fields, record) for fields, record in records if fields[2] == "assertion" and record[2] == "explanation"]
+    found = [fields for fields, record in said if record[1] == subject and record.get(3) in commitments]
+    expect(bool(found), "explanation.json is not the explanation that the ledger has a record of")
+    document = json.loads(explanation)
+    models = [f"{record[0]}/{record[1]}@v{record[2]}" for fields, record in records if fields[2] == "model" and fields[3] == subject]
+    expect(models == [document["model"]], "explanation.json is about another model")
+    time = datetime.datetime(1970, 1, 1) + datetime.timedelta(microseconds=found[0][4])
+    return [
+        f"the store stated explanation.json about prediction {document['prediction_id']!r} of {models[0]} at {time:%Y-%m-%dT%H:%M:%S.%fZ}",
+        "that does not prove what the model computed, or that its service logged the truth",
+    ]
+
+
 def keys_of(entries: list) -> list[dict]:
     """The keys that sign this ledger, oldest first: that of entry 0, if it has one, and those that follow on it."""
     keys, last = [], None
@@ -134,7 +156,8 @@ def signed_by(keys: list[dict], note: str, trusted: str | None) -> str:
     return vkeys[-1]
 
 
-def check(data: bytes, trusted: str | None = None) -> str:
+def check(data: bytes, trusted: str | None = None, explanation: list[bytes] | None = None) -> str:
+    """`explanation` has the contents of the files `EXPLANATION`, if the archive has them."""
     evidence = cbor2.loads(data)
     expect(evidence[0] == 1, "this script reads version 1")
     _, size, root = evidence[2].split("\n")[:3]
@@ -147,14 +170,25 @@ def check(data: bytes, trusted: str | None = None) -> str:
     signer = signed_by(keys_of(entries), evidence[2], trusted)
     head = f"{size}:{base64.b64decode(root).hex()}"
     lines = [f"{len(entries)} records are unchanged, in the ledger {head}", f"signed by {signer}" if signer else "not signed"]
+    if explanation:
+        lines += explained(evidence[1], entries, evidence[3], *explanation)
+    elif any(fields[2] == "assertion" and cbor2.loads(record)[2][2] == "explanation" for fields, _, record in entries):
+        lines.append("no explanation was checked, because explanation.json is missing")
     return "\n".join(lines + accepted_gaps(entries, evidence[3]))
 
 
 def main() -> int:
     path = pathlib.Path(sys.argv[1]) if len(sys.argv) > 1 else pathlib.Path(__file__).with_name("evidence.cbor")
     try:
-        data = zipfile.ZipFile(path).read("evidence.cbor") if zipfile.is_zipfile(path) else path.read_bytes()
-        print(check(data, sys.argv[2] if len(sys.argv) > 2 else None))
+        if zipfile.is_zipfile(path):
+            folder = zipfile.Path(path)
+            names = folder.root.namelist()
+            expect(len(names) == len(set(names)), "the archive has two files with one name")
+            data = (folder / "evidence.cbor").read_bytes()
+        else:
+            folder, data = path.parent, path.read_bytes()
+        explanation = [(folder / name).read_bytes() for name in EXPLANATION] if (folder / EXPLANATION[0]).exists() else None
+        print(check(data, sys.argv[2] if len(sys.argv) > 2 else None, explanation))
     except (ValueError, LookupError, TypeError, EOFError, StopIteration, InvalidSignature, OSError, zipfile.BadZipFile) as error:
         print(f"not intact: {str(error) or 'a signature is wrong'}", file=sys.stderr)
         return 1

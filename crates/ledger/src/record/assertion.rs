@@ -66,6 +66,8 @@ impl Assertion {
     pub const SOURCE_GAP: &str = "source_gap";
     /// The predicate of an assertion that a model version got an alias through a gate. The value is the report.
     pub const GATE: &str = "gate";
+    /// The predicate of an assertion that the explanation of a prediction of a model version was exported. The value is its salted hash.
+    pub const EXPLANATION: &str = "explanation";
     /// The predicate of the hash of the rows that an erasure has left of a load or seal. They matched the hash before it.
     pub const REMAINING_ROWS: &str = "remaining_rows";
     /// The predicate of such a hash that an operator has recorded, because there was none to compare the rows with.

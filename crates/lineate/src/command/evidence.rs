@@ -20,6 +20,8 @@ Examples:
 
 index.html in the archive shows what the node was made from and who approved it, and checks all proofs, without network. \
 verify.py checks them again. The texts can be personal data, and cannot be erased in archives that were given away.";
+pub(super) const NOT_SIGNED: &str =
+    "  not signed: it does not prove which store made it; see `lineate ledger new-key --help`";
 
 /// Writes an archive for an auditor, with proofs for everything that a node was made from
 #[derive(Debug, Args)]
@@ -50,11 +52,13 @@ pub(crate) async fn run(
     let files = collect(client, &node, without_texts).await?;
     let removed_at_us = client.show_node(&node).await?.removed_at_us;
     let bytes = file.write(|archive| archive::write(&files, archive))?;
-    // The signatures of a checkpoint follow an empty line.
-    let is_signed =
-        files.iter().any(|file| file.name == "checkpoint.txt" && !file.content.ends_with(b"\n\n"));
-    output.report(&Written { node, path, bytes, is_signed, removed_at_us })?;
+    output.report(&Written { node, path, bytes, is_signed: is_signed(&files), removed_at_us })?;
     Ok(Outcome::Done)
+}
+
+pub(super) fn is_signed(files: &[File]) -> bool {
+    // The signatures of a checkpoint follow an empty line.
+    files.iter().any(|file| file.name == "checkpoint.txt" && !file.content.ends_with(b"\n\n"))
 }
 
 /// Returns all files of the archive for a node. Shows a progress bar meanwhile.
@@ -78,9 +82,7 @@ impl Report for Written {
         page.verdict(true, &title, &number::bytes(self.bytes));
         page.facts(self.removed_at_us.map(|time| ("removed", number::time(time))));
         if !self.is_signed {
-            page.line(
-                "  not signed: it does not prove which store made it; see `lineate ledger new-key --help`",
-            );
+            page.line(NOT_SIGNED);
         }
         page.note("open index.html in it with a browser");
     }

@@ -96,7 +96,11 @@ impl Unfinished {
             ),
             Command::Infer(_) => always("no definition was printed, and nothing was changed"),
             Command::Export(arguments) => always(arguments.if_interrupted()),
+            Command::Explain(arguments) if arguments.has_output() => {
+                always("no file was written, but the ledger may have a record of the explanation")
+            }
             Command::Evidence(_)
+            | Command::Report(_)
             | Command::Transfer(_)
             | Command::Dataset(dataset::Command::Certify(_))
             | Command::Model(model::Command::Pull(_)) => always("no file was written"),
@@ -130,7 +134,7 @@ impl Unfinished {
                 | cluster::Command::Remove(_)
                 | cluster::Command::Lead(_),
             ) => always("it may have taken effect; see `lineate cluster status`"),
-            Command::Access(access::Command::Grant(_) | access::Command::Revoke(_)) => {
+            Command::Access(access::Command::Grant(_) | access::Command::Revoke(_) | access::Command::Govern(_)) => {
                 always("it may have taken effect; see `lineate access list`")
             }
             Command::Model(
@@ -160,6 +164,7 @@ impl Unfinished {
             | Command::Sql(_)
             | Command::Trace(_)
             | Command::Diff(_)
+            | Command::Explain(_)
             | Command::Recall(_) => always(UNCHANGED),
             // Once these have begun, they handle interrupts themselves, or finish without waiting for anything.
             Command::Push(_)

@@ -17,6 +17,7 @@ mod diff;
 mod erase;
 mod erase_rows;
 mod evidence;
+mod explain;
 mod export;
 mod fill;
 mod foreign_metadata;
@@ -35,9 +36,11 @@ mod preview;
 mod push;
 mod reading;
 mod recall;
+mod recall_predictions;
 mod refresh;
 mod rehash;
 mod remove;
+mod report;
 mod restore;
 mod retire;
 mod run;
@@ -145,10 +148,14 @@ pub(crate) enum Command {
     Trace(trace::Arguments),
     /// Compare what two nodes were made from
     Diff(diff::Arguments),
-    /// Show which training sets and models late rows would change
+    /// Show which training sets and models late rows would change, or which predictions used a load
     Recall(recall::Arguments),
+    /// Show what a model got for a prediction, and the files that it came from
+    Explain(explain::Arguments),
     /// Approve a model, a training set or any other node
     Approve(approve::Arguments),
+    /// Export everything that the store has about one person
+    Report(report::Arguments),
     /// Erase personal text, such as owners, paths and names, or all rows of a person
     Erase(erase::Arguments),
     /// Hash the rows that earlier erasures left, for certificates
@@ -349,7 +356,9 @@ async fn perform(command: Command, client: &Client, output: &mut Output) -> Resu
         Command::Trace(arguments) => trace::run(arguments, client, output).await,
         Command::Diff(arguments) => diff::run(arguments, client, output).await,
         Command::Recall(arguments) => recall::run(arguments, client, output).await,
+        Command::Explain(arguments) => explain::run(arguments, client, output).await,
         Command::Approve(arguments) => approve::run(arguments, client, output).await,
+        Command::Report(arguments) => report::run(arguments, client, output).await,
         Command::Erase(arguments) => erase::run(arguments, client, output).await,
         Command::Rehash(arguments) => rehash::run(arguments, client, output).await,
         Command::Remove(arguments) => remove::run(arguments, client, output).await,

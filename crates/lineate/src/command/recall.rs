@@ -11,7 +11,7 @@ use lineate_client::{
 use lineate_types::TimestampUs;
 use serde_json::{Value, json};
 
-use super::Outcome;
+use super::{Outcome, recall_predictions};
 use crate::{
     cli,
     error::Error,
@@ -22,10 +22,14 @@ const EXAMPLES: &str = "\
 Examples:
   lineate recall load:l7                                         the rows of one load, as `ingest` names it
   lineate recall view:weather --since 2026-01-31T00:00:00Z       all rows since then
+  lineate recall load:l7 --predictions                           the logged predictions that used its rows
 
 Training sets never change. This names those in which these rows would win, with other values than the set has, if it were made \
 again with all rows up to them. It also names the models that were made with those sets. What the rows reach through a derived \
-view, a fill, held rows, a query or a run is named as possibly affected.";
+view, a fill, held rows, a query or a run is named as possibly affected.
+
+With --predictions, it lists those that depend on the rows by the rule of `lineate explain`, also after a withdrawal. Those of which the \
+store cannot tell follow, each with the reason.";
 
 /// Shows which training sets, columns and models late rows would change
 #[derive(Debug, Args)]
@@ -37,6 +41,9 @@ pub(crate) struct Arguments {
     /// Only rows of the view that arrived after this time
     #[arg(long, value_name = "TIME", value_parser = cli::time)]
     since: Option<TimestampUs>,
+    /// List the logged predictions that used the rows, instead of training sets
+    #[arg(long)]
+    predictions: bool,
 }
 
 pub(crate) async fn run(
@@ -44,7 +51,10 @@ pub(crate) async fn run(
     client: &Client,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    let Arguments { node, since } = arguments;
+    let Arguments { node, since, predictions } = arguments;
+    if predictions {
+        return recall_predictions::run(&node, since, client, output).await.map(|()| Outcome::Done);
+    }
     let mut bar = Bar::saying("comparing");
     let recalled = client.recall(&node, since.map(|since| since.0), |progress| bar.show(&progress)).await?;
     drop(bar);

@@ -12,6 +12,7 @@
 //!
 //! All functions block, and lock the state for one record at a time. The caller must not hold that lock. No rows are read.
 
+mod answers;
 mod columns;
 mod dependencies;
 mod logs;
@@ -33,6 +34,7 @@ use lineate_replica::Shared;
 use lineate_state::{command::WithdrawnRows, meta::Meta};
 use lineate_types::{Hash, ViewId};
 
+pub use answers::upstream_of_rows;
 pub use dependencies::{Dependencies, load_of};
 pub use model_columns::{ColumnsBehind, ModelColumns, columns_parameter};
 pub use origin::Origin;
@@ -78,6 +80,7 @@ pub struct Impact {
     views: BTreeMap<ViewId, BTreeSet<String>>,
     readers: BTreeSet<Hash>,
     computed_loads: BTreeSet<Hash>,
+    written_views: BTreeMap<ViewId, Verdict>,
     incomplete: Option<Doubt>,
 }
 

@@ -101,6 +101,19 @@ impl<'a> Walk<'a> {
         walk.impact
     }
 
+    pub(super) fn up_from_rows(
+        meta: &Shared<Meta>,
+        dependencies: &mut Dependencies,
+        records: &[Hash],
+        pushed_to: Option<Hash>,
+    ) -> Impact {
+        let starts = records.iter().map(|record| (*record, Part::Whole, Verdict::Affected));
+        let view = pushed_to.map(|view| (view, Part::Answers, Verdict::Affected));
+        let mut walk = Self::new(starts.chain(view).collect(), VISITS, None);
+        walk.run(meta, dependencies, None);
+        walk.impact
+    }
+
     pub(super) fn up_from_column(
         meta: &Shared<Meta>,
         dependencies: &mut Dependencies,
@@ -176,6 +189,10 @@ impl<'a> Walk<'a> {
                     Part::Features(features) => Columns::clone(features),
                     _ => columns::matching(view, |_| true),
                 });
+                if part == Part::Whole {
+                    let known = self.impact.written_views.entry(view.id).or_insert(verdict);
+                    *known = verdict.max(*known);
+                }
             }
             self.impact
                 .computed_loads

@@ -1,11 +1,14 @@
 //! The services of `proto/lineate/v1`. Each method calls one operation of `lineate-service`.
 
+mod approvals;
 mod encoded;
+mod explanations;
 mod lookup;
 pub(crate) mod macros;
 pub(crate) mod messages;
 mod methods;
 mod push;
+mod reports;
 mod row_hashes;
 mod serving;
 mod sources;
@@ -13,10 +16,11 @@ mod upload;
 
 use axum::routing::post;
 use lineate_proto::v1::{
-    access_server::AccessServer, admin_server::AdminServer, backups_server::BackupsServer,
+    access_server::AccessServer, admin_server::AdminServer, approvals_server::ApprovalsServer, backups_server::BackupsServer,
     catalog_server::CatalogServer, checks_server::ChecksServer, datasets_server::DatasetsServer,
-    derived_views_server::DerivedViewsServer, ledger_server::LedgerServer, lineage_server::LineageServer,
-    models_server::ModelsServer, online_server::OnlineServer, roles_server::RolesServer,
+    derived_views_server::DerivedViewsServer, explanations_server::ExplanationsServer,
+    ledger_server::LedgerServer, lineage_server::LineageServer,
+    models_server::ModelsServer, online_server::OnlineServer, reports_server::ReportsServer, roles_server::RolesServer, governance_server::GovernanceServer,
     row_hashes_server::RowHashesServer, runs_server::RunsServer, serving_server::ServingServer,
     sources_server::SourcesServer, store_server::StoreServer,
 };
@@ -57,11 +61,15 @@ pub(crate) fn routes(app: &App) -> Routes {
         .add_service(bounded!(SourcesServer, app))
         .add_service(bounded!(RunsServer, app))
         .add_service(bounded!(LineageServer, app))
+        .add_service(bounded!(ExplanationsServer, app))
+        .add_service(bounded!(ApprovalsServer, app))
         .add_service(bounded!(RowHashesServer, app))
+        .add_service(bounded!(ReportsServer, app))
         .add_service(bounded!(LedgerServer, app))
         .add_service(bounded!(AdminServer, app))
         .add_service(bounded!(BackupsServer, app))
         .add_service(bounded!(RolesServer, app))
+        .add_service(bounded!(GovernanceServer, app))
         .add_service(bounded!(AccessServer, app));
     // The generated service cannot send answers of two types.
     services.into_axum_router().route(PUSH, post(push::answer)).into()

@@ -40,18 +40,42 @@ pub async fn collect(app: &App, request: CollectRequest) -> Result<Events<Eviden
     let permit = app.heavy_permit()?;
     // Found first, so that the checkpoint covers it.
     let subject = ledger::entry(app, &wanted)?;
-    let signed = app.signed_checkpoint().await?;
-    let collector = app.clone();
-    Ok(read_ahead(app, permit, move |send| {
-        let with_hashes = records_with_hashes(&collector, &subject);
-        let collection = Collection { app: collector, subject, signed, without_texts, with_hashes };
+    let collection = Collection::new(app, subject, without_texts, None).await?;
+    Ok(stream(app, permit, collection, with_progress, Vec::new()))
+}
+
+/// Streams the evidence of a model with the record of an explanation, and then further files. The caller has checked the role.
+///
+/// # Errors
+/// The head of the ledger cannot be signed.
+pub(crate) async fn with_record(
+    app: &App,
+    permit: impl Send + 'static,
+    model: Entry,
+    explanation: Entry,
+    files: Vec<File>,
+) -> Result<Events<EvidencePart>> {
+    let collection = Collection::new(app, model, false, Some(explanation.seq)).await?;
+    Ok(stream(app, permit, collection, true, files))
+}
+
+fn stream(
+    app: &App,
+    permit: impl Send + 'static,
+    mut collection: Collection,
+    with_progress: bool,
+    further: Vec<File>,
+) -> Events<EvidencePart> {
+    read_ahead(app, permit, move |send| {
+        collection.with_hashes = records_with_hashes(&collection.app, &collection.subject);
         let mut report = |progress: Progress| -> Result<()> {
             if with_progress {
                 send(EvidencePart { progress: Some(progress), ..EvidencePart::default() })?;
             }
             Ok(())
         };
-        let files = collection.files(&mut report)?;
+        let mut files = collection.files(&mut report)?;
+        files.extend(further);
         let total: usize = files.iter().map(|file| file.content.len()).sum();
         let mut sent = 0;
         for File { name, content } in files {
@@ -63,7 +87,7 @@ pub async fn collect(app: &App, request: CollectRequest) -> Result<Events<Eviden
             }
         }
         Ok(())
-    }))
+    })
 }
 
 /// The only records whose hashes of data the evidence may have. `None` if the subject is no training set, or no rows were erased.
@@ -86,6 +110,8 @@ struct Collection {
     without_texts: bool,
     /// See [`records_with_hashes`].
     with_hashes: Option<BTreeSet<Hash>>,
+    /// The position of the only record of an explanation that it has. Those of other predictions say nothing about the model.
+    explanation: Option<u64>,
 }
 
 /// The tree of the ledger, locked for one node at a time. A long proof would otherwise delay commands.
@@ -98,6 +124,11 @@ impl Nodes for Tree<'_> {
 }
 
 impl Collection {
+    async fn new(app: &App, subject: Entry, without_texts: bool, explanation: Option<u64>) -> Result<Self> {
+        let signed = app.signed_checkpoint().await?;
+        Ok(Self { app: app.clone(), subject, signed, without_texts, with_hashes: None, explanation })
+    }
+
     fn files(&self, report: &mut Report<'_>) -> Result<Vec<File>> {
         let Self { app, subject, signed, .. } = self;
         let file = |name: &str, content: Vec<u8>| File { name: name.to_owned(), content };
@@ -216,7 +247,9 @@ impl Collection {
         let mut found = Vec::new();
         for edge in graph.edges(described.record, Direction::Down, at) {
             let Some(entry) = ledger.entry(&edge.target) else { continue };
+            let is_explanation = || graph.node(entry.record).and_then(|node| node.detail).as_deref() == Some(Assertion::EXPLANATION);
             let is_description = match (edge.role, entry.kind) {
+                (Role::About, Kind::Assertion) if is_explanation() => self.explanation == Some(entry.seq),
                 (Role::About, Kind::Assertion | Kind::Erasure | Kind::Link | Kind::RunEvent) => true,
                 (Role::Used, Kind::Evaluation | Kind::Promotion) => described.kind == Kind::Model,
                 _ => false,

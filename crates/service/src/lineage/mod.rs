@@ -3,6 +3,7 @@
 #[doc(hidden)]
 pub mod columns;
 pub mod diff;
+pub(crate) mod approvals;
 pub mod files;
 pub mod flow;
 pub mod links;
@@ -69,7 +70,9 @@ fn named(app: &App, text: &str) -> Result<NodeRef> {
     let NodeRef::Agent(principal) = &node else { return Ok(node) };
     // Checked before the name is looked up. The error would tell whether this person is known.
     app.check_everywhere()?;
-    match app.node().access().agent(principal)? {
+    let agent = app.node().access().agent(principal)?;
+    // A refusal would tell that this person was granted access.
+    match agent.filter(|agent| !app.hides_access(app.node().meta().read().ledger().graph(), *agent)) {
         Some(agent) => Ok(NodeRef::Id(agent)),
         None => {
             let hint = "; it caused no record, or its name was erased".to_owned();
@@ -291,6 +294,7 @@ pub fn note(app: &App, id: Hash) -> Option<String> {
                 _ => return None,
             },
             Some(_) => return None,
+            None if app.hides_access(meta.ledger().graph(), id) => return None,
             // The id of an agent is the commitment to its name.
             None => Commitment(id),
         };

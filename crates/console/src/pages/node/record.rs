@@ -17,7 +17,7 @@ use super::detail::{Detail, may_write};
 use crate::{
     failure::Result,
     html::{Block, Cell, Facts, Notice, Page, Section, Table, Tone, links, words},
-    pages::{lineage, parts},
+    pages::{explain, lineage, parts},
 };
 
 /// The items of a list that are shown.
@@ -56,9 +56,11 @@ pub(super) fn page(app: &App, node: &graph::Node, detail: &Detail) -> Result<Pag
         &format!("lineate show {reference}\nlineate trace {reference} --down"),
         &format!("store.trace(\"{reference}\", down=True)"),
     );
-    let has_lineage = !matches!(node.kind, None | Some(Kind::Genesis | Kind::SigningKey));
+    let has_lineage = !matches!(node.kind, None | Some(Kind::Genesis | Kind::SigningKey | Kind::Access));
     let down = if matches!(node.kind, Some(Kind::Source | Kind::Load | Kind::Seal)) { u32::MAX } else { 1 };
     let can_be_approved = matches!(node.kind, Some(Kind::Source | Kind::Load | Kind::Run));
+    let with_rows = node.project.as_ref().filter(|_| matches!(node.kind, Some(Kind::Load | Kind::Seal)));
+    let predictions = with_rows.and_then(|project| explain::of_rows(app, project, &reference));
     let query = text.filter(|text| node.kind == Some(Kind::Source) && files::is_query(text));
     Ok(Page::new(&name)
         .about(Cell::from(lineage::label(node, text)).and(project))
@@ -70,6 +72,7 @@ pub(super) fn page(app: &App, node: &graph::Node, detail: &Detail) -> Result<Pag
         .main(Section::new("Record", fields(app, detail)))
         .main(related(app, detail))
         .side(Section::new("In the ledger", ledger))
+        .side(predictions)
         .side(can_be_approved.then(|| detail.approvals(may_write(app, node))))
         .side(has_lineage.then(|| detail.verification("Hashes this record and all that it was made from.")))
         .elsewhere(commands))

@@ -73,7 +73,7 @@ pub(in crate::pages) fn sent_columns(service: &Service) -> impl Iterator<Item = 
 
 /// The form that finds a prediction in the project of a service or model. None if the project logs none.
 pub(super) fn prediction_form(visit: &Visit, subject: &Subject) -> Option<Form> {
-    let form = Form::post("lookup", "Find the prediction").hidden("project", subject.project.as_str());
+    let form = Form::post("explain", "Find the prediction").hidden("project", subject.project.as_str());
     let form = form.hidden("near", subject.name.as_str());
     let form = form.required("prediction", "Prediction id", visit.field("prediction"), "");
     (!predictions::logs(&visit.app, &subject.project).is_empty()).then_some(form)

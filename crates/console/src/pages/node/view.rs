@@ -2,7 +2,7 @@
 
 use lineate_proto::v1::{Column, View};
 use lineate_service::{
-    App, catalog, users,
+    App, catalog, predictions, users,
     views::activity::{self, Load},
 };
 use lineate_types::{DurationUs, TimestampUs, ViewDefinition};
@@ -10,6 +10,7 @@ use lineate_types::{DurationUs, TimestampUs, ViewDefinition};
 use super::{
     detail::{Detail, may_write},
     rules::Watched,
+    service::prediction_form,
 };
 use crate::{
     failure::{Result, blocking},
@@ -60,6 +61,8 @@ pub(super) async fn page(visit: Visit, subject: Subject, detail: Detail) -> Resu
         };
         let live = users.0.models.iter().filter(|model| !model.aliases.is_empty()).count() as u64;
         let reach = definition.reach().map(|reach| Cell::from(reach.to_string()));
+        let is_log = predictions::logs(app, &subject.project).iter().any(|log| log.name == subject.name);
+        let explanation = prediction_form(&visit, &subject).filter(|_| is_log);
         let page = subject
             .page(versions.newest(), state.into())
             .lead(annotations.description.as_deref().unwrap_or_default())
@@ -84,6 +87,7 @@ pub(super) async fn page(visit: Visit, subject: Subject, detail: Detail) -> Resu
                     .beside(Cell::link("All that depends on it", links::impact(&subject.title))),
             )
             .main(loads(&visit, &subject, &definition)?)
+            .side(explanation.map(|form| Section::new("Explain a row", form)))
             .side(source.details(app))
             .side(watched.freshness(&view, now))
             .side(Section::new("Definition", facts(&subject, &view)))

@@ -334,9 +334,15 @@ class Summary {
     const withdrawn = new Set(withdrawals.map((record) => evidence.named(fieldsOf(record).replaces)));
     const standing = all.filter((record) => fieldsOf(record).value && !withdrawn.has(record)).reverse();
     const line = (record) => {
-      const { by, value } = fieldsOf(record);
+      const { by, value, review } = fieldsOf(record);
+      const isAuthor = [fieldsOf(this.subject), ...this.events].some((made) => made.by && hex(made.by) === hex(by));
       const note = evidence.text(value)?.length === 0 ? undefined : page.sealed(value);
-      return [answer(page.principal(by)), facts([['approved', element('a', time(record.recorded), { href: `#${record.sequence}` })], ['note', note]])];
+      return [answer(page.principal(by), isAuthor ? 'open' : ''), facts([
+        [isAuthor ? 'self-approved' : 'approved', element('a', time(record.recorded), { href: `#${record.sequence}` })],
+        ['for', review?.alias],
+        ['as approver', review && separated(review.approvers.map((name) => page.principal(name)))],
+        ['note', note],
+      ])];
     };
     return [
       standing.length ? shortened(standing, line) : answer('No approval in this archive', 'open'),

@@ -24,13 +24,17 @@ const FIELDS = {
   model: ['project', 'name', 'version', 'run', ['files', ['list', 'number', 'bytes']], 'by', FOREIGN],
   evaluation: ['project', 'model', 'metrics', 'dataset', 'by', FOREIGN],
   promotion: ['project', 'alias', 'model', 'previous promotion', 'by', FOREIGN],
-  assertion: ['project', 'about', 'says', 'value', 'replaces', 'by', FOREIGN],
+  assertion: ['project', 'about', 'says', 'value', 'replaces', 'by', FOREIGN, ['review', ['alias', 'approvers']]],
   collection: ['project', 'members'],
   erasure: ['project', 'about', 'erased texts', 'by', 'order', 'erased rows'],
   link: ['project', 'from', 'relation', 'to', ['columns', ['column', 'source']], 'certainty', 'by', FOREIGN],
+  access: [
+    'action', 'time', 'by', 'caller', ['roles', ['role', 'project', 'services']], 'expires', 'granted', 'governed project',
+    'microseconds to keep reads',
+  ],
   signing_key: ['key', 'previous key', 'signature of the previous key', 'by'],
 };
-const TIMES = new Set(['time', 'loaded', 'first write', 'last write', 'snapshot']);
+const TIMES = new Set(['time', 'loaded', 'first write', 'last write', 'snapshot', 'expires', 'granted']);
 
 /** The fields of a record by their names. */
 function fieldsOf(record) {

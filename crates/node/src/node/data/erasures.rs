@@ -7,7 +7,8 @@ use lineate_types::{Hash, NodeRef, PeerId, Requester};
 
 use crate::{
     Result,
-    background::RowEraser,
+    api::{CountedRows, EntityKeys},
+    background::{LocatedInView, RowEraser},
     meta::{self, Erased},
     node::{Inner, Node},
 };
@@ -64,12 +65,32 @@ impl<'a> ErasuresHandle<'a> {
         &self.node.inner.background.row_eraser
     }
 
+    /// Like [`RowEraser::count`], and keeps the rows open for reading. Internal.
+    ///
+    /// # Errors
+    /// A segment is damaged.
+    #[doc(hidden)]
+    pub async fn locate_rows(self, keys: &EntityKeys) -> Result<(CountedRows, Vec<LocatedInView>)> {
+        let (replica, keys) = (self.node.inner.replica.clone(), keys.clone());
+        // Not with low priority, because it locks the rows.
+        tokio::task::spawn_blocking(move || LocatedInView::all(&replica, &keys)).await?
+    }
+
     /// The erased keys whose rows a new training set must not contain. Call this before taking its snapshot.
     ///
     /// # Errors
     /// This node is not the leader, or has only just become it.
     pub async fn erased_keys(self) -> Result<ErasedKeys> {
         self.node.inner.replica.erased_keys().await
+    }
+
+    /// Like [`Self::erased_keys`], on any node. Blocks. Internal.
+    ///
+    /// # Errors
+    /// The secret of the store cannot be read at the moment.
+    #[doc(hidden)]
+    pub fn read_erased_keys(self) -> Result<ErasedKeys> {
+        self.node.inner.replica.read_erased_keys()
     }
 
     /// The log index of the last erasure or removal of which nothing is left on this node: neither in its log and its stored state, nor in

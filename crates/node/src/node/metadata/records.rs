@@ -201,6 +201,29 @@ impl RecordsHandle<'_> {
         Ok(replica.commands.propose_with_texts(texts, requester.position, command).await?.reply)
     }
 
+    /// Records the salted hash of the explanation of a prediction of a model version. Returns the id of the record. Internal.
+    ///
+    /// # Errors
+    /// A node runs an earlier release, the command is rejected, or its outcome is unknown.
+    #[doc(hidden)]
+    pub async fn record_explanation(self, principal: &Principal, model: Hash, hash: Hash) -> Result<Hash> {
+        let (principal, text) = (principal.clone(), hash.to_string());
+        let record = move |node: Node| async move {
+            let replica = &node.inner.replica;
+            replica.require_level(Level::GOVERNANCE).await?;
+            let texts = replica.commands.store_texts(&principal, &[text.as_bytes()]).await?;
+            let [hash] = *texts.commitments() else {
+                return Err(crate::Error::Internal("a text has no commitment".into()));
+            };
+            let command = Command::RecordExplanation { model, hash };
+            match replica.commands.propose_with_texts(texts, None, command).await?.reply {
+                Reply::Recorded { record } => Ok(record),
+                other => Err(crate::Error::Internal(format!("unexpected reply {other:?}"))),
+            }
+        };
+        self.node.change(record).await
+    }
+
     /// Whether a request is a retry of one that has changed definitions.
     ///
     /// # Errors
@@ -228,9 +251,29 @@ impl RecordsHandle<'_> {
         let (requester, wanted, note) = (requester.into(), wanted.clone(), note.to_owned());
         self.node
             .change(
-                |node| async move { meta::approve(&node.inner.replica, &requester, &wanted, &note).await },
+                |node| async move { meta::approve(&node.inner.replica, &requester, &wanted, &note, None).await },
             )
             .await
+    }
+
+    /// Records that a principal approves a model version for an alias. `groups` are the agents of its groups. Internal.
+    ///
+    /// # Errors
+    /// The version does not exist, or a node runs an earlier release.
+    #[doc(hidden)]
+    pub async fn approve_for(
+        self,
+        requester: Requester,
+        model: Hash,
+        alias: Name,
+        note: &str,
+        groups: std::collections::BTreeSet<Hash>,
+    ) -> Result<Approved> {
+        let (wanted, note) = (NodeRef::Id(model), note.to_owned());
+        let approve = |node: Node| async move {
+            meta::approve(&node.inner.replica, &requester, &wanted, &note, Some((alias, groups))).await
+        };
+        self.node.change(approve).await
     }
 
     /// Records a run of a job and returns the id of the record.

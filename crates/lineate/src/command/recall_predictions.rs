@@ -1,0 +1,108 @@
+//! `lineate recall --predictions`. Predictions are printed as they come. The undecided ones follow them, and wait in a temporary file.
+
+use std::{
+    io::{self, Seek, Write},
+    pin::pin,
+};
+
+use futures::TryStreamExt;
+use lineate_client::{
+    Client,
+    v1::recalled_predictions::{Prediction, Summary},
+};
+use lineate_types::TimestampUs;
+use serde_json::json;
+use tempfile::SpooledTempFile;
+
+use crate::{
+    error::Error,
+    output::{Format, Output, Page, json_text, number, plain, progress::Bar, silence::Claim},
+};
+
+/// Undecided predictions stay in memory up to this size.
+const SPOOLED_BYTES: usize = 16 << 20;
+
+/// One of the two lists.
+#[derive(Default)]
+struct List {
+    count: u64,
+}
+
+pub(super) async fn run(
+    node: &str,
+    since: Option<TimestampUs>,
+    client: &Client,
+    output: &mut Output,
+) -> Result<(), Error> {
+    let (is_json, mut bar) = (output.format() == Format::Json, Some(Bar::saying("searching predictions")));
+    let mut parts = pin!(client.recall_predictions(node, since.map(|since| since.0)).await?);
+    let (mut sure, mut undecided, mut summary) = (List::default(), List::default(), None);
+    let mut waiting = SpooledTempFile::new(SPOOLED_BYTES);
+    let mut opening = if is_json { "{\n  \"predictions\": [" } else { "" };
+    while let Some(part) = parts.try_next().await? {
+        if !part.predictions.is_empty() {
+            // It would be drawn between the lines.
+            bar = None;
+            output.text(&format!("{}{}", std::mem::take(&mut opening), sure.lines(&part.predictions, is_json)))?;
+        }
+        waiting.write_all(undecided.lines(&part.undecided, is_json).as_bytes())?;
+        if let Some((bar, progress)) = bar.as_mut().zip(part.progress) {
+            bar.show(&progress);
+        }
+        summary = part.summary;
+    }
+    drop(bar);
+    let Some(Summary { searched, incomplete }) = summary else {
+        return Err(Error::Input("the list of predictions has ended early; run the command again".to_owned()));
+    };
+    let is_all_clear = sure.count == 0 && undecided.count == 0 && incomplete.is_empty();
+    match is_json {
+        true => output.text(&format!("{opening}{},\n  \"undecided\": [", sure.closing()))?,
+        false if undecided.count > 0 => output.text("cannot be decided:\n")?,
+        false => {}
+    }
+    let _claim = Claim::take();
+    waiting.rewind()?;
+    io::copy(&mut waiting, output.stream())?;
+    if is_json {
+        let (closing, incomplete) = (undecided.closing(), json_text(&json!(incomplete), false));
+        return output.text(&format!(
+            "{closing},\n  \"searched\": {searched},\n  \"incomplete\": {incomplete},\n  \"all_clear\": {is_all_clear}\n}}\n"
+        ));
+    }
+    let (mut page, all) = (Page::default(), number::counted(searched, "logged prediction"));
+    let mut title = format!("{} of {all} used these rows", number::count(sure.count));
+    if undecided.count > 0 {
+        title += &format!(", and {} more may have", number::count(undecided.count));
+    }
+    page.verdict(is_all_clear, &title, "");
+    incomplete.iter().for_each(|why| page.line(&format!("incomplete: {why}")));
+    output.text(page.as_str())
+}
+
+impl List {
+    /// The text of further entries.
+    fn lines(&mut self, predictions: &[Prediction], is_json: bool) -> String {
+        let mut lines = String::new();
+        for Prediction { prediction_id, as_of_us, model, features, reason } in predictions {
+            let as_of = number::time(*as_of_us);
+            if is_json {
+                let mut entry = json!({"prediction_id": prediction_id, "as_of": as_of, "model": model, "features": features});
+                if !reason.is_empty() {
+                    entry["reason"] = json!(reason);
+                }
+                lines += if self.count == 0 { "\n    " } else { ",\n    " };
+                lines += &json_text(&entry, false);
+            } else {
+                lines += &plain(&format!("{prediction_id}  {as_of}  {model}  {}  {reason}", features.join(", ")));
+                lines.push('\n');
+            }
+            self.count += 1;
+        }
+        lines
+    }
+
+    fn closing(&self) -> &'static str {
+        if self.count == 0 { "]" } else { "\n  ]" }
+    }
+}

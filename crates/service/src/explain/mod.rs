@@ -1,0 +1,287 @@
+//! Explains logged predictions, and finds those that depend on some rows (`docs/design/explanations.md`).
+//!
+//! Both directions repeat the lookups of a log with [`RepeatedLookups`], which finds the rows that each has used. `origins` follows these
+//! rows up the lineage. `reach` follows the rows of a recall down, and `recall` compares the two.
+
+mod archive;
+mod document;
+mod first_rows;
+mod logged;
+mod origins;
+mod reach;
+mod recall;
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use lineate_intake::values;
+use lineate_ledger::{
+    graph::{At, Direction, Node},
+    record::Kind,
+};
+use lineate_node::{
+    Error as NodeError, LogLayout,
+    api::{EntityKeys, Freshness},
+};
+use lineate_proto::v1::{ExplainReply, ExplainRequest, RecordedApproval};
+use lineate_segment::matcher::Outcome;
+use lineate_state::meta::Meta;
+use lineate_training::{InputRead, LoggedLookups, LookupMode, RepeatedLookups, RowLoss};
+use lineate_types::{EntityKey, ErrorKind, HasKind, KeyValue, Name, NodeRef, TimestampUs, ViewDefinition};
+use serde_json::Value;
+
+use crate::{
+    App, Error, Result, blocking, lineage, lookup,
+    messages::parse,
+    predictions,
+    reads::Action,
+};
+pub use archive::archive;
+pub use document::{ExplainedFeature, Explanation, Origins};
+use logged::{LoggedService, cell, text};
+use origins::OriginSearch;
+pub use recall::recall_predictions;
+
+/// The entries of each list of origins in all features together, roughly. With it, an explanation fits into a message.
+const LISTED_ORIGINS: usize = 10_000;
+
+/// Explains a prediction, as JSON.
+///
+/// # Errors
+/// Those of [`of_request`].
+pub async fn explain(app: &App, request: &ExplainRequest) -> Result<ExplainReply> {
+    Ok(ExplainReply { json: of_request(app, request).await?.to_json().to_string() })
+}
+
+/// Explains the prediction that a message names.
+///
+/// # Errors
+/// Those of [`prediction`], or only other models have logged it.
+#[doc(hidden)]
+pub async fn of_request(app: &App, request: &ExplainRequest) -> Result<Explanation> {
+    let name = request.model.strip_prefix("model:").unwrap_or(&request.model);
+    let name = name.split('@').next().and_then(|name| name.rsplit('/').next()).unwrap_or_default();
+    let found = prediction(app, &project_of(app, request)?, &request.prediction_id, name).await?;
+    if !name.is_empty() && !is_version_of(&found.model, name) {
+        let why = format!("`{name}` has not logged this prediction, but {} has", found.model);
+        return Err(NodeError::NotFound(why).into());
+    }
+    Ok(found)
+}
+
+/// Explains a prediction in the logs of a project. If several have the id, it is that of `near`, which is the name of a model or a service,
+/// or else the one that was logged first.
+///
+/// # Errors
+/// No log has it, the caller lacks the role in the project of the log or of its service, or a segment is damaged.
+#[doc(hidden)]
+pub async fn prediction(app: &App, project: &Name, id: &str, near: &str) -> Result<Explanation> {
+    app.check_project(project)?;
+    if id.is_empty() {
+        return Err(Error::Invalid("the id of the prediction is missing".into()));
+    }
+    // First, so that a follower knows all logs.
+    lookup::time(app, None, Freshness::default()).await?;
+    let mut candidates = Vec::new();
+    for log in predictions::logs(app, project) {
+        let found = predictions::rows_in(app, &log, id).await?;
+        candidates.extend(found.map(|(first, rows)| (logged::model(&log, &first.values, 0), first, rows, log)));
+    }
+    candidates.sort_by_cached_key(|(model, first, ..)| {
+        let service = text(&first.values, LogLayout::SERVICE, 0);
+        (!is_version_of(model, near) && !is_version_of(&service, near), first.committed)
+    });
+    let other_models = candidates.iter().skip(1).map(|(model, ..)| model.clone()).collect();
+    let Some((model, first, rows, log)) = candidates.into_iter().next() else {
+        return Err(NodeError::NotFound(format!(
+            "no log of project `{project}` has this prediction; `store.log_predictions` in Python logs them, and returns their ids"
+        ))
+        .into());
+    };
+    let (permit, row) = (app.stream_permit_for(Some(project.clone()))?, first.values);
+    let title = text(&row, LogLayout::SERVICE, 0);
+    let service = LoggedService::of(app, &app.catalog(), &log, &title)?.map_err(NodeError::NotFound)?;
+    app.check_project(&service.plan.service.project)?;
+    let up_to = lookup::time(app, None, Freshness::default()).await?.read_point();
+    let repeated = RepeatedLookups::open(app.node(), service.plan.clone(), up_to).await?;
+    let (app, id) = (app.clone(), id.to_owned());
+    blocking(move || {
+        let _permit = permit;
+        let lookup = service.lookups(&app, &row)?;
+        let as_of = lookup.times().first().copied().unwrap_or_default();
+        let (mode, features, keys) = features(&app, &service, &repeated, &lookup)?;
+        app.note_read_of(Action::Lookup, &format!("view:{}/{log}", log.project), &keys);
+        let (aliases, approvals) = standing(&app, &model, as_of)?;
+        let sent = |names: &[(String, Name)]| {
+            names.iter().map(|(name, logged)| (name.clone(), cell(&row, logged.as_str(), 0))).collect()
+        };
+        Ok(Explanation {
+            prediction_id: id,
+            project: log.project.clone(),
+            as_of,
+            model,
+            service: format!("{}/{}", service.plan.service.project, service.plan.service),
+            aliases,
+            output: service.output(&row),
+            keys: sent(&service.keys),
+            request: sent(&service.request),
+            approvals,
+            logged_at: first.committed,
+            mode: mode.as_str(),
+            other_models,
+            features,
+            rows,
+        })
+    })
+    .await
+}
+
+/// The project that a request names, or the default one.
+fn project_of(app: &App, request: &ExplainRequest) -> Result<Name> {
+    let named = Some(request.project.as_str()).filter(|name| !name.is_empty()).map(Name::new).transpose();
+    let named = app.project(named.map_err(|cause| Error::Invalid(format!("project: {cause}")))?)?;
+    Ok(app.catalog().project(named.as_ref())?)
+}
+
+/// Whether `[project/]name@vN` has a name.
+fn is_version_of(title: &str, name: &str) -> bool {
+    title.rsplit('/').next().and_then(|version| version.split('@').next()) == Some(name) && !name.is_empty()
+}
+
+/// Explains the features of one lookup. Also returns its mode, and the keys that it has read. Blocks.
+fn features(
+    app: &App,
+    service: &LoggedService,
+    repeated: &RepeatedLookups,
+    lookup: &LoggedLookups,
+) -> Result<(LookupMode, Vec<ExplainedFeature>, EntityKeys)> {
+    let (plan, fields) = (&service.plan, service.plan.output.fields());
+    let (mode, differing, failure) = match repeated.compare(lookup).map(|mut all| all.pop()) {
+        Ok(Some(comparison)) => (comparison.mode, comparison.differing, None),
+        Ok(None) => (LookupMode::Served, Vec::new(), None),
+        Err(error) if error.kind() == ErrorKind::Invalid => {
+            (LookupMode::Served, Vec::new(), Some(format!("the lookup cannot be repeated: {error}")))
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let again = if differing.is_empty() { Vec::new() } else { repeated.values(lookup, mode)? };
+    let view_of = |input: usize| Some(plan.views.get(repeated.inputs().get(input)?.view)?.view.clone());
+    let views: Vec<Arc<ViewDefinition>> = (0..repeated.inputs().len()).filter_map(view_of).collect();
+    let mut search = OriginSearch::new(app, &views);
+    let reads = repeated.rows_behind(lookup, mode, &mut |input, time, place| search.add(input, time, place))?;
+    let of_inputs = search.finish()?;
+    let (mut features, mut keys) = (Vec::new(), EntityKeys::new());
+    for (view, read) in views.iter().zip(&reads) {
+        keys.entry((view.project.clone(), view.entity.clone())).or_default().extend(read.keys.iter().cloned());
+    }
+    let has_withdrawals = !app.node().meta().read().withdrawals().is_empty();
+    for (column, field) in fields.iter().enumerate() {
+        let inputs = repeated.inputs_of(column);
+        let origins = inputs.iter().filter_map(|input| of_inputs.get(*input));
+        let mut origins = origins.fold(Origins::default(), Origins::and);
+        origins.shorten((LISTED_ORIGINS / fields.len()).clamp(10, 1_000));
+        let losses = inputs.iter().filter_map(|input| Some((reads.get(*input)?.loss?, views.get(*input)?)));
+        let loss = losses.clone().map(|(loss, _)| loss).max();
+        let mut unknown: BTreeSet<String> = losses.map(|(loss, view)| lost_rows(loss, view)).collect();
+        unknown.extend(failure.iter().chain(&origins.doubts).cloned());
+        let logged = lookup.values(column).map(|logged| values::json(field, logged, 0));
+        unknown.extend(logged.is_none().then(|| "the log lacks this feature".to_owned()));
+        let differs = differing.contains(&column);
+        let matches = match loss {
+            _ if failure.is_some() || logged.is_none() => None,
+            None => Some(!differs),
+            // The rows that are left have the logged value, and nothing says that this key has lost any.
+            Some(RowLoss::OtherErasure) if !differs => Some(true),
+            Some(_) => None,
+        };
+        // A value that the rows do not reproduce can have come from others.
+        let has_all_rows = loss.is_none() && !differs && !origins.may_be_withdrawn;
+        let withdrawn = match origins.withdrawn_in.is_empty() {
+            false => Some(true),
+            true => (has_all_rows || !has_withdrawals).then_some(false),
+        };
+        let own = inputs.first().filter(|_| column < plan.stored_features());
+        let (read, view) = (own.and_then(|input| reads.get(*input)), own.and_then(|input| views.get(*input)));
+        let stored = plan.service.returned_features().nth(column);
+        let computed = plan.service.computed_with(field.name());
+        let computed = if stored.is_some() { &[][..] } else { computed.as_slice() };
+        let (value, is_single) = (logged.unwrap_or_default(), stored.is_some_and(|one| one.pooling.is_none()));
+        let has_row = is_single && view.is_some_and(|view| view.aggregates().is_none());
+        let is_stored = |name: &&String| computed.iter().all(|step| step.name.as_str() != name.as_str());
+        let used: BTreeSet<&String> = computed.iter().flat_map(|step| &step.inputs).filter(is_stored).collect();
+        features.push(ExplainedFeature {
+            name: field.name().clone(),
+            status: read.filter(|_| has_row && loss.is_none()).map(|read| status(read, &value)),
+            value,
+            matches,
+            repeated: again.get(column).filter(|_| matches == Some(false)).map(|all| values::json(field, all, 0)),
+            withdrawn,
+            event_time: read.and_then(|read| read.winner).map(|winner| winner.event_time),
+            view: view.map(|view| format!("view:{}/{view}", view.project)),
+            feature: stored.map(|stored| stored.feature.clone()),
+            key: read.and_then(|read| read.keys.first()).filter(|_| is_single).map(key_texts),
+            expression: computed.first().map(|feature| feature.expression.clone()),
+            inputs: used.into_iter().cloned().collect(),
+            origins,
+            unknown: unknown.into_iter().collect(),
+        });
+    }
+    Ok((mode, features, keys))
+}
+
+/// Says why it cannot be known which rows of a view a lookup has used.
+fn lost_rows(loss: RowLoss, view: &ViewDefinition) -> String {
+    match loss {
+        RowLoss::OtherErasure => format!("an erasure has since removed rows of {view}, perhaps some that were used"),
+        RowLoss::Retention => format!("a retention has since removed rows of {view} that could count"),
+        RowLoss::Erasure => format!("the rows of its key in {view} were erased since"),
+        RowLoss::Removal => format!("{view} was removed"),
+    }
+}
+
+fn status(read: &InputRead, value: &Value) -> &'static str {
+    match read.winner.map(|winner| winner.outcome) {
+        None => "absent",
+        Some(Outcome::Deleted) => "deleted",
+        Some(Outcome::Expired) => "expired",
+        Some(Outcome::Live) if value.is_null() => "null",
+        Some(Outcome::Live) => "present",
+    }
+}
+
+/// The parts of a key as a lookup takes them.
+fn key_texts(key: &EntityKey) -> Vec<String> {
+    let mut texts = Vec::new();
+    // The key was encoded by this request.
+    let _ = key.visit(|value| {
+        texts.push(match value {
+            KeyValue::Bytes(bytes) => BASE64_STANDARD.encode(bytes),
+            other => other.to_string(),
+        });
+    });
+    texts
+}
+
+/// The aliases and the approvals that a version of a model had at a time. A row of a log can name one that does not exist. Blocks.
+fn standing(app: &App, model: &str, at: TimestampUs) -> Result<(Vec<String>, Vec<RecordedApproval>)> {
+    let wanted = parse::node(&format!("model:{model}")).ok();
+    let found = wanted.and_then(|wanted| app.records().resolve(&wanted).ok());
+    let Some(node) = found.filter(|node| app.may_see(node)) else { return Ok((Vec::new(), Vec::new())) };
+    let (aliases, commit_time) = {
+        let meta = app.node().meta().read();
+        (aliases_at(&meta, &node, at), meta.clock_corrections().commit_time_at(at))
+    };
+    Ok((aliases, lineage::approvals::as_of(app, &node.id, Some(commit_time))?))
+}
+
+fn aliases_at(meta: &Meta, model: &Node, at: TimestampUs) -> Vec<String> {
+    let (graph, Some(name)) = (meta.ledger().graph(), &model.name) else { return Vec::new() };
+    let users = graph.edges(model.id, Direction::Down, At::Time(at)).filter_map(|edge| graph.node(edge.target));
+    let given: BTreeSet<Name> =
+        users.filter(|user| user.kind == Some(Kind::Promotion)).filter_map(|promotion| promotion.name).collect();
+    let has_it = |alias: &&Name| {
+        let wanted = NodeRef::Alias { project: model.project.clone(), model: name.clone(), alias: (*alias).clone() };
+        graph.resolve(&wanted, None, At::Time(at)).is_ok_and(|found| found.id == model.id)
+    };
+    given.iter().filter(has_it).map(Name::to_string).collect()
+}

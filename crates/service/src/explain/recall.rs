@@ -1,0 +1,347 @@
+//! Lists the predictions that depend on some rows.
+//!
+//! Each log is read once. Its predictions are judged in batches, each like the labels of a training set, so memory does not depend on their
+//! number.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use arrow::{
+    array::{RecordBatch, UInt32Array},
+    compute::{concat_batches, take_record_batch},
+};
+use lineate_node::{
+    Error as NodeError, LogLayout, PredictionLog, ViewRows, WantedRows, api::Freshness, impact::Verdict,
+    ranked_history_schema,
+};
+use lineate_proto::v1::{
+    Progress, RecallPredictionsRequest, RecalledPredictions,
+    progress::Unit,
+    recalled_predictions::{Prediction, Summary},
+};
+use lineate_segment::{run::batch_bytes, schema::COMMIT_TIME_COLUMN};
+use lineate_state::catalog::{Catalog, watches::holds_rows_of};
+use lineate_training::{InputVerdict, LookupComparison, LookupMode, RepeatedLookups, RowLoss};
+use lineate_types::{ErrorKind, HasKind, Name, ServiceDefinition, TimestampUs, ViewDefinition, Withdrawals, limits};
+use prost::Message;
+use tokio::runtime::Handle;
+
+use super::{
+    first_rows::FirstRows,
+    logged::{self, LoggedService, text, times_in},
+    lost_rows,
+    reach::{Reach, ReachedRows},
+};
+use crate::{
+    App, Result, blocking, lineage, lookup, predictions,
+    reads::Action,
+    streams::{Events, read_ahead},
+};
+
+/// A batch ends at so many predictions, values or bytes.
+const BATCH_ROWS: usize = 65_536;
+const BATCH_VALUES: usize = 4 << 20;
+const BATCH_BYTES: usize = 32 << 20;
+/// How often a batch is halved to find the predictions whose lookups cannot be repeated.
+const HALVINGS: usize = 64;
+const DIFFERS: &str = "the logged values are not those of a repeated lookup";
+
+/// The search of one request. Its methods block.
+struct Search<'a> {
+    app: App,
+    catalog: Arc<Catalog>,
+    reach: Reach,
+    up_to: TimestampUs,
+    send: &'a mut dyn FnMut(RecalledPredictions) -> lineate_node::Result<()>,
+    /// What is not sent yet, and its size.
+    message: RecalledPredictions,
+    message_bytes: usize,
+    searched: u64,
+    incomplete: BTreeSet<String>,
+}
+
+/// What some lookups of a service have used of the reached rows.
+struct Judged<'a> {
+    repeated: &'a RepeatedLookups,
+    /// The view of each input, and its reached rows.
+    inputs: Vec<(&'a ViewDefinition, Option<&'a ReachedRows>)>,
+    comparisons: Vec<LookupComparison>,
+    /// For each input that matters, one for each lookup.
+    verdicts: BTreeMap<usize, Vec<InputVerdict>>,
+}
+
+/// Whether a feature of a prediction depends on the rows.
+enum Dependence {
+    No,
+    Undecided(String),
+    Yes,
+}
+
+/// Streams the predictions that depend on the rows of a load, of a seal, or of a view since a time.
+///
+/// # Errors
+/// The node has no rows, the caller lacks the role in its project, or there are too many heavy requests. Other errors end the stream.
+pub async fn recall_predictions(
+    app: &App,
+    request: RecallPredictionsRequest,
+) -> Result<Events<RecalledPredictions>> {
+    let up_to = lookup::time(app, None, Freshness::default()).await?.read_point();
+    let (asking, node) = (app.clone(), request.node.clone());
+    let project = blocking(move || Ok(lineage::resolve(&asking, &node)?.project)).await?;
+    let (permit, asking) = (app.heavy_permit_for(project)?, app.clone());
+    let reach = blocking(move || Reach::of(&asking, &request, up_to)).await?;
+    let (catalog, mut logs) = (app.catalog(), Vec::new());
+    let projects: BTreeSet<Name> = catalog.views().map(|view| view.project.clone()).collect();
+    for log in projects.iter().flat_map(|project| predictions::logs(app, project)).collect::<Vec<_>>() {
+        // The logs of a project only name services of another one if they have their columns.
+        if is_own(&catalog, &reach, &log) || may_have_reached(&catalog, &reach, &log) {
+            app.record_scan_of_view(Action::Query, &log).await?;
+            let opening = app.node().reads().open_rows(Arc::new(log.clone()), up_to, WantedRows::EVERYTHING, Arc::default());
+            // A decision was made, even if its row was withdrawn.
+            logs.push((log, opening.await?.without(Withdrawals::default())));
+        }
+    }
+    let app = app.clone();
+    Ok(read_ahead(&app.clone(), permit, move |send| {
+        let (message, incomplete) = (RecalledPredictions::default(), BTreeSet::new());
+        let mut search = Search { app, catalog, reach, up_to, send, message, message_bytes: 0, searched: 0, incomplete };
+        search.note_missing(&logs);
+        for (log, rows) in &logs {
+            search.read(log, rows)?;
+        }
+        let incomplete = std::mem::take(&mut search.incomplete).into_iter().collect();
+        search.message.summary = Some(Summary { searched: search.searched, incomplete });
+        search.flush()
+    }))
+}
+
+/// The services that read reached rows, with retired and removed ones.
+fn reached_services<'c>(catalog: &'c Catalog, reach: &Reach) -> Vec<&'c ServiceDefinition> {
+    let reads_them = |service: &&ServiceDefinition| {
+        let mut views = service.features.iter().filter_map(|feature| catalog.view_by_id(feature.view));
+        views.any(|view| reach.in_view(view).is_some())
+    };
+    catalog.every_service().filter(reads_them).collect()
+}
+
+/// Whether a log is in the project of a reached service.
+fn is_own(catalog: &Catalog, reach: &Reach, log: &ViewDefinition) -> bool {
+    reached_services(catalog, reach).iter().any(|service| service.project == log.project)
+}
+
+/// Whether a log has all columns of a reached service.
+fn may_have_reached(catalog: &Catalog, reach: &Reach, view: &ViewDefinition) -> bool {
+    let Some(log) = PredictionLog::of(view) else { return false };
+    reached_services(catalog, reach).into_iter().any(|service| {
+        let logged = log.service(catalog, &format!("{}/{service}", service.project)).map(|(_, logged)| logged.len());
+        logged.is_some() && logged == LogLayout::columns_of(catalog, service).map(|columns| columns.len())
+    })
+}
+
+impl Search<'_> {
+    /// Notes why predictions that depend on the rows may not be in these logs.
+    fn note_missing(&mut self, searched: &[(ViewDefinition, ViewRows)]) {
+        let Self { app, catalog, reach, incomplete, .. } = self;
+        incomplete.extend(reach.incomplete.map(|doubt| doubt.to_string()));
+        let logs = catalog.every_view().filter(|view| PredictionLog::of(view).is_some() && holds_rows_of(view).is_none());
+        let newest: BTreeMap<_, _> = logs.map(|log| (log.history, log)).collect();
+        for log in newest.into_values().filter(|log| may_have_reached(catalog, reach, log)) {
+            let title = format!("{}/{log}", log.project);
+            if !app.may_use(&log.project) {
+                incomplete.insert(lineage::HIDDEN.to_owned());
+                continue;
+            }
+            if searched.iter().all(|(other, _)| other.history != log.history) {
+                incomplete.insert(format!("{title} was removed or replaced, so its predictions were not searched"));
+                continue;
+            }
+            let lost = app.node().rows().read().history(log.history).map(|rows| (rows.removal, rows.erased));
+            let (removal, erased) = lost.unwrap_or_default();
+            if let Some(removal) = removal.filter(|removal| reach.since() < removal.before) {
+                incomplete.insert(format!("the retention of {title} has removed predictions from before {}", removal.before));
+            }
+            if erased.is_some_and(|erased| reach.since() < app.time_of(erased.at)) {
+                incomplete.insert(format!("predictions of {title} were erased"));
+            }
+        }
+    }
+
+    fn read(&mut self, log: &ViewDefinition, rows: &ViewRows) -> Result<()> {
+        let columns: Vec<usize> = (0..ranked_history_schema(log).fields().len()).collect();
+        let most_rows = BATCH_ROWS.min(BATCH_VALUES / columns.len());
+        let (mut first_rows, mut batch, mut failure) = (FirstRows::default(), Vec::new(), None);
+        let (mut batch_rows, mut bytes) = (0, 0);
+        let read = rows.read(0..limits::BUCKETS, &columns, None, &mut |read| {
+            let first = first_rows.push(&read)?;
+            (batch_rows, bytes) = (batch_rows + first.num_rows(), bytes + batch_bytes(&first));
+            batch.push(first);
+            if batch_rows >= most_rows || bytes >= BATCH_BYTES {
+                (batch_rows, bytes) = (0, 0);
+                failure = self.judge_batch(log, &std::mem::take(&mut batch)).err();
+            }
+            if failure.is_some() { Err(NodeError::Cancelled) } else { Ok(()) }
+        });
+        if let Some(failure) = failure {
+            return Err(failure);
+        }
+        read?;
+        batch.extend(first_rows.finish());
+        self.judge_batch(log, &batch)
+    }
+
+    fn judge_batch(&mut self, log: &ViewDefinition, parts: &[RecordBatch]) -> Result<()> {
+        let Some(first) = parts.first() else { return Ok(()) };
+        let rows = concat_batches(first.schema_ref(), parts).map_err(NodeError::from)?;
+        let (since, mut of_services) = (self.reach.since(), BTreeMap::<String, Vec<u32>>::new());
+        for (row, logged) in (0_u32..).zip(times_in(&rows, COMMIT_TIME_COLUMN)) {
+            if since <= logged {
+                of_services.entry(text(&rows, LogLayout::SERVICE, row as usize)).or_default().push(row);
+            }
+        }
+        for (title, some) in of_services {
+            let some = take_record_batch(&rows, &UInt32Array::from(some)).map_err(NodeError::from)?;
+            match LoggedService::of(&self.app, &self.catalog, log, &title)? {
+                Ok(service) => self.judge_service(log, &service, some)?,
+                Err(why) => self.add_undecided(log, &some, &why)?,
+            }
+        }
+        self.searched += rows.num_rows() as u64;
+        let (phase, unit) = ("searching predictions".to_owned(), Unit::Rows.into());
+        self.message.progress = Some(Progress { phase, done: self.searched, unit, ..Progress::default() });
+        self.flush()
+    }
+
+    fn judge_service(&mut self, log: &ViewDefinition, service: &LoggedService, rows: RecordBatch) -> Result<()> {
+        if service.plan.views.iter().all(|view| self.reach.in_view(&view.view).is_none()) {
+            return Ok(());
+        }
+        if !self.app.may_use(&service.plan.service.project) {
+            self.incomplete.insert(lineage::HIDDEN.to_owned());
+            return Ok(());
+        }
+        let opening = RepeatedLookups::open(self.app.node(), service.plan.clone(), self.up_to);
+        let repeated = Handle::current().block_on(opening)?;
+        let (mut waiting, mut halvings) = (vec![rows], 0);
+        while let Some(rows) = waiting.pop() {
+            let (count, half) = (rows.num_rows(), rows.num_rows() / 2);
+            match self.dependent(service, &repeated, &rows) {
+                Ok(found) => {
+                    for (row, found) in found {
+                        self.add(log, &rows, row, found)?;
+                    }
+                }
+                // A row with an invalid key must not keep the others from being judged.
+                Err(error) if error.kind() != ErrorKind::Invalid => return Err(error),
+                Err(_) if half > 0 && halvings < HALVINGS => {
+                    halvings += 1;
+                    waiting.extend([rows.slice(0, half), rows.slice(half, count - half)]);
+                }
+                Err(error) => self.add_undecided(log, &rows, &format!("the lookup cannot be repeated: {error}"))?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Those of some rows whose predictions depend on the reached rows, or may. They lack their ids and models.
+    fn dependent(
+        &self,
+        service: &LoggedService,
+        repeated: &RepeatedLookups,
+        rows: &RecordBatch,
+    ) -> Result<Vec<(usize, Prediction)>> {
+        let (plan, lookups) = (&service.plan, service.lookups(&self.app, rows)?);
+        let views = repeated.inputs().iter().filter_map(|input| plan.views.get(input.view));
+        let inputs: Vec<_> = views.map(|plan| (&*plan.view, self.reach.in_view(&plan.view))).collect();
+        let is_reached = |input: &usize| inputs.get(*input).is_some_and(|(_, reached)| reached.is_some());
+        let columns = plan.output.fields().iter().enumerate();
+        let columns: Vec<_> = columns.filter(|(column, _)| repeated.inputs_of(*column).iter().any(is_reached)).collect();
+        let read = columns.iter().flat_map(|(column, _)| repeated.inputs_of(*column));
+        let read: BTreeSet<usize> = read.filter_map(|input| Some(repeated.inputs().get(*input)?.view)).collect();
+        let (comparisons, mut verdicts) = (repeated.compare(&lookups)?, BTreeMap::new());
+        for view in read {
+            verdicts.extend(match plan.views.get(view).and_then(|plan| self.reach.in_view(&plan.view)) {
+                Some(reached) => repeated.verdicts(&lookups, &comparisons, view, Some(&|time| reached.verdict(time)))?,
+                None => repeated.verdicts(&lookups, &comparisons, view, None)?,
+            });
+        }
+        let (judged, mut found) = (Judged { repeated, inputs, comparisons, verdicts }, Vec::new());
+        for (row, (at, logged)) in lookups.times().iter().zip(times_in(rows, COMMIT_TIME_COLUMN)).enumerate() {
+            let (mut sure, mut possible, mut reason) = (Vec::new(), Vec::new(), String::new());
+            for (column, field) in &columns {
+                match judged.dependence(row, *column, *at, logged) {
+                    Dependence::No => {}
+                    Dependence::Yes => sure.push(field.name().clone()),
+                    Dependence::Undecided(why) => {
+                        possible.push(field.name().clone());
+                        reason = why;
+                    }
+                }
+            }
+            let (features, reason) = if sure.is_empty() { (possible, reason) } else { (sure, String::new()) };
+            if !features.is_empty() {
+                found.push((row, Prediction { as_of_us: at.0, features, reason, ..Prediction::default() }));
+            }
+        }
+        Ok(found)
+    }
+
+    fn add_undecided(&mut self, log: &ViewDefinition, rows: &RecordBatch, why: &str) -> Result<()> {
+        for (row, at) in times_in(rows, LogLayout::TIME).into_iter().enumerate() {
+            self.add(log, rows, row, Prediction { as_of_us: at.0, reason: why.to_owned(), ..Prediction::default() })?;
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, log: &ViewDefinition, rows: &RecordBatch, row: usize, found: Prediction) -> Result<()> {
+        let found =
+            Prediction { prediction_id: text(rows, LogLayout::KEY, row), model: logged::model(log, rows, row), ..found };
+        self.message_bytes += found.encoded_len();
+        match found.reason.is_empty() {
+            true => self.message.predictions.push(found),
+            false => self.message.undecided.push(found),
+        }
+        if self.message_bytes < limits::CHUNK_BYTES { Ok(()) } else { self.flush() }
+    }
+
+    fn flush(&mut self) -> Result<()> {
+        self.message_bytes = 0;
+        Ok((self.send)(std::mem::take(&mut self.message))?)
+    }
+}
+
+impl Judged<'_> {
+    /// For a column of the lookup at a position, which was for the time `at` and was `logged` later.
+    fn dependence(&self, lookup: usize, column: usize, at: TimestampUs, logged: TimestampUs) -> Dependence {
+        let Some(comparison) = self.comparisons.get(lookup) else { return Dependence::No };
+        let verdict = |input: usize| self.verdicts.get(&input)?.get(lookup).copied();
+        let loss = |input: usize| verdict(input)?.loss;
+        let inputs = self.repeated.inputs_of(column);
+        let differs = comparison.differing.contains(&column);
+        let is_unexplained = differs && inputs.iter().all(|input| loss(*input).is_none());
+        let seen_until = if comparison.mode == LookupMode::Served && !differs { at } else { logged };
+        let mut dependence = Dependence::No;
+        for input in inputs.iter().copied() {
+            let Some(&(view, Some(reached))) = self.inputs.get(input) else { continue };
+            let key_sources = self.repeated.inputs().get(input).into_iter().flat_map(|input| &input.key_sources);
+            let mut of_keys = key_sources.filter_map(|source| Some((loss(*source)?, self.inputs.get(*source)?.0)));
+            let lost_key = of_keys.find(|(loss, _)| differs || *loss != RowLoss::OtherErasure);
+            let is_erasure = |loss: &RowLoss| matches!(loss, RowLoss::Erasure | RowLoss::OtherErasure);
+            let lost = loss(input).filter(|loss| reached.has_erased || !is_erasure(loss)).map(|loss| (loss, view));
+            let why = match verdict(input).map_or(Verdict::NotAffected, |found| found.verdict) {
+                Verdict::Affected if comparison.is_settled => return Dependence::Yes,
+                Verdict::Affected => DIFFERS.to_owned(),
+                Verdict::Possibly(doubt) => doubt.to_string(),
+                Verdict::NotAffected if seen_until < reached.since => continue,
+                Verdict::NotAffected => match lost.or(lost_key) {
+                    Some((loss, view)) => lost_rows(loss, view),
+                    None if is_unexplained => DIFFERS.to_owned(),
+                    None => continue,
+                },
+            };
+            dependence = Dependence::Undecided(why);
+        }
+        dependence
+    }
+}

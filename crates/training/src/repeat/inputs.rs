@@ -1,0 +1,79 @@
+//! What the columns of a service are read from.
+
+use std::{collections::BTreeSet, ops::Range};
+
+use lineate_node::{OnDemandInput, ServicePlan, ViewPlan};
+use lineate_types::{Aggregate, DurationUs, TimestampUs};
+
+/// The rows of a view, or its events in one window.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LookupInput {
+    /// The position of the view in the plan.
+    pub view: usize,
+    /// The positions of the inputs that its keys come from.
+    pub key_sources: Vec<usize>,
+    /// How long before a lookup its window ends.
+    pub(super) offset: DurationUs,
+    /// How long a row counts after its event time. `None` means forever.
+    reach: Option<DurationUs>,
+}
+
+impl LookupInput {
+    /// The least event time of a row that can count at a time.
+    pub(super) fn oldest(&self, at: TimestampUs) -> TimestampUs {
+        self.reach.map_or(TimestampUs::MIN, |reach| at.saturating_sub(reach))
+    }
+
+    /// Those of some ascending times at which an event is in the window.
+    pub(super) fn times_with(&self, event_time: TimestampUs, times: &[i64]) -> Range<usize> {
+        let start = times.partition_point(|at| TimestampUs(*at).saturating_sub(self.offset) <= event_time);
+        start..times.partition_point(|at| self.oldest(TimestampUs(*at)) <= event_time)
+    }
+}
+
+/// Returns the inputs of a service, and for each column of its output the positions of those that it depends on.
+pub(super) fn of(plan: &ServicePlan) -> (Vec<LookupInput>, Vec<Vec<usize>>) {
+    let mut inputs = Vec::new();
+    let mut of_columns = vec![Vec::new(); plan.output.fields().len() + plan.hidden.len()];
+    for (number, view) in plan.views.iter().enumerate() {
+        let mut key_sources = Vec::new();
+        for from in &view.key_features {
+            key_sources.push(add(&mut inputs, input(from.view, &from.source, from.feature.name(), Vec::new())));
+        }
+        for (position, stored) in view.positions().zip(view.features.fields().iter()) {
+            let own = add(&mut inputs, input(number, view, stored.name(), key_sources.clone()));
+            if let Some(of_column) = of_columns.get_mut(position) {
+                *of_column = [own].into_iter().chain(key_sources.iter().copied()).collect();
+            }
+        }
+    }
+    let computed = plan.on_demand.iter().flat_map(|on_demand| &on_demand.columns);
+    for (position, column) in (plan.stored_features()..).zip(computed) {
+        let stored = column.inputs.iter().filter_map(|input| match input {
+            OnDemandInput::Feature(feature) => of_columns.get(*feature),
+            OnDemandInput::Request(_) | OnDemandInput::Time => None,
+        });
+        let all: BTreeSet<usize> = stored.flatten().copied().collect();
+        if let Some(of_column) = of_columns.get_mut(position) {
+            *of_column = all.into_iter().collect();
+        }
+    }
+    of_columns.truncate(plan.output.fields().len());
+    (inputs, of_columns)
+}
+
+/// The input of a feature, which is given by its stored name.
+fn input(view: usize, plan: &ViewPlan, stored: &str, key_sources: Vec<usize>) -> LookupInput {
+    let feature = plan.view.features.iter().find(|feature| feature.column.as_str() == stored);
+    let aggregate = feature.and_then(|feature| plan.view.aggregate(feature.name.as_str()));
+    let offset = aggregate.and_then(|aggregate| aggregate.offset).unwrap_or(DurationUs(0));
+    LookupInput { view, key_sources, offset, reach: aggregate.map_or(plan.view.ttl, Aggregate::reach) }
+}
+
+/// Returns the position of an input, which is added if it is new.
+fn add(inputs: &mut Vec<LookupInput>, input: LookupInput) -> usize {
+    inputs.iter().position(|known| *known == input).unwrap_or_else(|| {
+        inputs.push(input);
+        inputs.len() - 1
+    })
+}

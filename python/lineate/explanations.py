@@ -1,0 +1,170 @@
+"""What a model got for a prediction, and the predictions that used some rows."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+import pyarrow as pa
+
+from . import _wire
+from ._client import Client
+from ._connection import Retry
+from ._times import Time, from_us, to_us
+from .errors import LineateError, UnavailableError
+
+_PREDICTIONS = pa.schema(
+    {
+        "prediction_id": pa.string(),
+        "as_of": pa.timestamp("us", "UTC"),
+        "model": pa.string(),
+        "features": pa.list_(pa.string()),
+    }
+)
+_UNDECIDED = _PREDICTIONS.append(pa.field("reason", pa.string()))
+_Read = TypeVar("_Read", "ExplainedFeature", "Explanation")
+
+
+@dataclass(frozen=True)
+class ExplainedFeature:
+    """A value that a model got, and where it came from. Values are those of JSON, so a time is text."""
+
+    value: Any
+    """The logged value."""
+    matches: bool | None
+    """Whether a repeated lookup has this value. `None` if that cannot be known."""
+    withdrawn: bool | None
+    """Whether it came from rows that are withdrawn by now. `None` if that cannot be known."""
+    loads: list[str]
+    """The loads with its rows."""
+    files: list[str]
+    """The files of `loads` and `input_loads`."""
+    input_loads: list[str]
+    """The loads that those were computed from."""
+    possible_loads: list[str]
+    """The loads that the lineage neither ties to it nor clears."""
+    pushes: list[str]
+    """The views whose pushed rows it came from."""
+    sources: list[str]
+    """Data in other systems, such as the offsets of a topic."""
+    left_out: int
+    """How many entries these lists lack, at least."""
+    view: str | None
+    """Its view. `None` for an on-demand feature."""
+    status: str | None
+    """For the value of one row: `present`, `null`, `absent`, `deleted` or `expired`."""
+    event_time: str | None
+    """The event time of that row."""
+    expression: str | None
+    """The expression of an on-demand feature."""
+    inputs: list[str]
+    """The stored features and the values of the request that this uses."""
+    repeated: Any
+    """The value of the repeated lookup, if `matches` is false."""
+    unknown: list[str]
+    """Why something cannot be known."""
+
+
+@dataclass(frozen=True)
+class Explanation:
+    """A logged prediction: its model, and each value with the loads and files behind it."""
+
+    prediction_id: str
+    """Its id."""
+    as_of: Time
+    """The time of its lookup."""
+    model: str
+    """The version of the model, `project/name@vN`."""
+    aliases: list[str]
+    """The aliases of this version at `as_of`."""
+    output: Any
+    """What it predicted."""
+    service: str
+    """The version of the service."""
+    keys: dict[str, Any]
+    """The keys that were looked up."""
+    request: dict[str, Any]
+    """The other values that were sent."""
+    approvals: list[dict[str, Any]]
+    """The approvals of the version at `as_of`."""
+    logged_at: Time
+    """When it was logged."""
+    later_rows: int
+    """How many rows with its id were written later. The first one counts."""
+    log_withdrawn: bool
+    """Whether its row was withdrawn from the log."""
+    other_models: list[str]
+    """Other models that have logged the same id."""
+    mode: str
+    """`served`, unless a lookup of the past in another mode has more of the logged values."""
+    features: dict[str, ExplainedFeature]
+    """By name, in the order of the service."""
+
+
+@dataclass(frozen=True)
+class RecalledPredictions:
+    """The logged predictions that used some rows, in no particular order."""
+
+    predictions: pa.Table
+    """Has the columns `prediction_id`, `as_of`, `model`, and the `features` that came from the rows."""
+    undecided: pa.Table
+    """The predictions of which the store cannot tell, with a further column `reason`."""
+    searched: int
+    """How many predictions were searched."""
+    incomplete: list[str]
+    """Why further predictions may have used the rows."""
+
+    @property
+    def all_clear(self) -> bool:
+        """Whether no logged prediction can have used the rows."""
+        return not (self.predictions.num_rows or self.undecided.num_rows or self.incomplete)
+
+
+def explain(client: Client, prediction_id: str, model: str) -> Explanation:
+    """`model` is a node, or empty."""
+    project, _, name = client.reference(model.removeprefix("model:")).rpartition("/")
+    request = _wire.ExplainRequest(prediction_id=prediction_id, project=project or client.project or "", model=name)
+    document = json.loads(client.connection.read("Explanations.Explain", request).json)
+    features = {column: _read(ExplainedFeature, one) for column, one in document["features"].items()}
+    times = {time: from_us(to_us(document[time]) or 0) for time in ("as_of", "logged_at")}
+    return _read(Explanation, document | times | {"features": features})
+
+
+def recall(client: Client, node: str, since_us: int | None) -> RecalledPredictions:
+    """Begins again while the server is unavailable."""
+    request = _wire.RecallPredictionsRequest(node=client.node(node), since_us=since_us)
+    retry = Retry(client.connection)
+    while True:
+        try:
+            return _receive(client, request)
+        except LineateError as error:
+            retry.wait_if_unavailable(error)
+
+
+def _receive(client: Client, request: Any) -> RecalledPredictions:
+    sure, undecided = [_PREDICTIONS.empty_table()], [_UNDECIDED.empty_table()]
+    for part in client.connection.stream("Explanations.RecallPredictions", request):
+        sure.append(_table(part.predictions).drop_columns("reason"))
+        undecided.append(_table(part.undecided))
+        if part.HasField("summary"):
+            tables = (pa.concat_tables(sure), pa.concat_tables(undecided))
+            return RecalledPredictions(*tables, part.summary.searched, list(part.summary.incomplete))
+    raise UnavailableError("the list of predictions has ended early")
+
+
+def _table(predictions: Any) -> pa.Table:
+    columns = {
+        "prediction_id": [one.prediction_id for one in predictions],
+        "as_of": [one.as_of_us for one in predictions],
+        "model": [one.model for one in predictions],
+        "features": [list(one.features) for one in predictions],
+        "reason": [one.reason for one in predictions],
+    }
+    return pa.table(columns, schema=_UNDECIDED)
+
+
+def _read(kind: type[_Read], document: dict[str, Any]) -> _Read:
+    """Ignores what later servers add."""
+    return kind(**{field.name: document[field.name] for field in dataclasses.fields(kind)})
