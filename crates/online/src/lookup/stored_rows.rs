@@ -26,7 +26,7 @@ use crate::{
     row::{PackedRow, RowHeader, RowLayout},
     row_files::{Basis, UsableFiles},
     skyline::{Contender, FOREVER, LOOKBACK, Skyline},
-    table::{HotHistory, KeyRows, Winner},
+    table::{HotHistory, HotRows, KeyRows, Winner},
 };
 
 /// The keys that are read first. Rows are only counted once they are read, so their size decides how many follow at a time.
@@ -131,7 +131,7 @@ impl Online {
         moment: &Moment,
     ) -> Result<Vec<Option<PackedRow>>> {
         let (reservation, withdrawn) = if moment.is_now {
-            self.hot().make_room_for_keys(keys.len(), moment.at);
+            self.hot().make_room_for_entries(keys.len() * HotRows::KEY_BYTES, moment.at);
             // Under one lock, because the reservation tells which withdrawals an entry was read without.
             let mut table = history.write();
             let reservation =

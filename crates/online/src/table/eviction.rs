@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use hashbrown::HashTable;
 use lineate_types::{DurationUs, TimestampUs};
 
-use super::{HotRows, HotTable, Table};
+use super::{HotTable, Table};
 
 /// The rounds of the hand that an entry can survive without a lookup, if it takes long to read again.
 pub(super) const SPARED_ROUNDS: u8 = 3;
@@ -26,14 +26,8 @@ pub(super) struct Swept<E> {
 }
 
 impl HotTable {
-    /// Makes room for the entries of some keys, or at least for some of them.
-    pub(crate) fn make_room_for_keys(&self, keys: usize, now: TimestampUs) {
-        self.make_room((keys * HotRows::KEY_BYTES).min(self.budget.largest()), now);
-    }
-
-    /// Like [`Self::make_room_for_keys`], for the entries of a table of events, which are larger.
-    pub(crate) fn make_room_for_trees<'k>(&self, keys: impl Iterator<Item = &'k [u8]>, now: TimestampUs) {
-        let bytes: usize = keys.map(super::events::bytes_of_empty_entry).sum();
+    /// Makes room for new entries that take so many bytes together, or at least for some of them.
+    pub(crate) fn make_room_for_entries(&self, bytes: usize, now: TimestampUs) {
         self.make_room(bytes.min(self.budget.largest()), now);
     }
 

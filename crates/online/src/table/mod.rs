@@ -58,7 +58,7 @@ use crate::{
 };
 
 pub(crate) use change::{Change, ChangeKind, Replacement, Source, ranges_of};
-pub(crate) use events::{EventTable, KeyedEvent, Origin, without_columns};
+pub(crate) use events::{EventTable, KeyedEvent, Origin, bytes_of_empty_entry, without_columns};
 pub use events::{bytes_per_event, bytes_per_key};
 pub(crate) use hot_rows::{CachedRow, Floors, HotRows, Stamp};
 pub(crate) use id::TableId;

@@ -20,7 +20,7 @@ use crate::{
     moment::Moment,
     row::PackedRow,
     row_files::{Basis, UsableFiles},
-    table::{EventTable, Origin},
+    table::{EventTable, Origin, bytes_of_empty_entry},
 };
 
 /// The most rows of a run that are sorted while the rows of the state are locked.
@@ -87,7 +87,8 @@ impl Online {
         found: &mut [Option<PackedRow>],
         moment: &Moment,
     ) -> Result<()> {
-        self.hot().make_room_for_trees(keys.iter().map(|key| key.bytes), moment.at);
+        let entry_bytes: usize = keys.iter().map(|key| bytes_of_empty_entry(key.bytes)).sum();
+        self.hot().make_room_for_entries(entry_bytes, moment.at);
         let reserve = |key: &KeyRef<'_>| table.write().reserve(key.bytes, self.hot().hash(key.bytes));
         let reserved: Vec<_> = keys.iter().filter_map(|key| Some((*key, reserve(key)?))).collect();
         self.read_reserved(table, &reserved, moment)?;

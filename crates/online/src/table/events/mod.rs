@@ -24,7 +24,7 @@ use lineate_types::{
 };
 
 use self::trees::EventTrees;
-pub(super) use self::trees::bytes_of_empty_entry;
+pub(crate) use self::trees::bytes_of_empty_entry;
 use super::{TableId, budget::Budget, coverage::Untouched, lock::TableLock};
 use crate::row::{PackedRow, RowHeader, RowLayout};
 

@@ -420,7 +420,7 @@ impl Entry {
 }
 
 /// The memory of the entry of a key whose events are still to be read.
-pub(in crate::table) fn bytes_of_empty_entry(key: &[u8]) -> usize {
+pub(crate) fn bytes_of_empty_entry(key: &[u8]) -> usize {
     ENTRY_BYTES + key.len() + EventTree::default().bytes()
 }
 

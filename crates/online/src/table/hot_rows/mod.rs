@@ -86,7 +86,7 @@ const FETCHED_TOGETHER: usize = 8;
 
 impl HotRows {
     /// The approximate memory of a key without rows.
-    pub(super) const KEY_BYTES: usize = ENTRY_BYTES + 64;
+    pub(crate) const KEY_BYTES: usize = ENTRY_BYTES + 64;
 
     /// An empty table that does not know of any rows yet.
     pub(super) fn new(shards: usize, budget: Arc<Budget>) -> Self {
