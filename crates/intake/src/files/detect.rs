@@ -142,8 +142,16 @@ fn format_of_text(head: &[u8]) -> Result<FileFormat> {
             // Some databases write names in brackets.
             Some(_) => Ok(FileFormat::Csv),
         },
+        [b'/', b'/', ..] | [b'`', b'`', b'`', ..] if continues_with_object(text) => Err(Error::Format(
+            "the file is json with a comment or a code fence in its first line; remove all lines that are not json".into(),
+        )),
         _ => Ok(FileFormat::Csv),
     }
+}
+
+/// Whether the second line begins like a JSON object.
+fn continues_with_object(text: &[u8]) -> bool {
+    text.split(|byte| *byte == b'\n').nth(1).is_some_and(|line| line.starts_with(b"{\""))
 }
 
 /// What a file is, if it is not text. A header can begin like a magic number: `PARENT_ID` and `ORCID` do.
@@ -168,5 +176,19 @@ fn refused(head: &[u8]) -> Option<&'static str> {
             Some("of an unknown file format; expected parquet, arrow, avro, json, csv or xlsx")
         }
         None => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_below_a_comment_is_not_taken_for_csv() {
+        for first in ["// exported today", "```json"] {
+            let refusal = format_of_text(format!("{first}\n{{\"id\": 1}}\n").as_bytes()).expect_err(first);
+            assert!(refusal.to_string().contains("remove all lines that are not json"), "{refusal}");
+        }
+        assert_eq!(format_of_text(b"// exported today\nid,name\n").ok(), Some(FileFormat::Csv));
     }
 }
