@@ -136,13 +136,13 @@ services:
 """
 
 
-def test_certify_and_its_script_name_an_overflow_and_added_sql(server, store, capsys):
+def test_certify_and_its_script_name_only_the_overflow(server, store, capsys):
     store.apply(UNCERTIFIED, quiet=True)
     spine = pa.table({"u": [1], "event_timestamp": [AT], "since": [START], "doc": ['{"a": "b"}']})
     (row,) = store.training_set(spine, "partly", name="partly").to_arrow().to_pylist()
     assert [row[name] for name in ("overflow", "midnights", "field", "days", "more")] == [None, 4, "b", 4, 101]
 
-    directory, named = server.directory / "partly", ["overflow", "midnights", "field"]
+    directory, named = server.directory / "partly", ["overflow"]
     run = server.client.run("dataset", "certify", "partly", "--output", directory, "--format", "json")
     assert (run.code, json.loads(run.stdout)["not_recomputed_columns"]) == (1, named)
     with mock.patch("sys.argv", ["leaks.py"]):

@@ -172,7 +172,11 @@ impl Client {
         without_corrections: bool,
         on_progress: impl FnMut(Progress),
     ) -> Result<VerifyReport> {
-        let request = VerifyDatasetRequest { dataset: self.reference(dataset), without_corrections };
+        let request = VerifyDatasetRequest {
+            dataset: self.reference(dataset),
+            without_corrections,
+            with_additions: without_corrections,
+        };
         let verify = || {
             let (mut datasets, request) = (service!(self, datasets_client::DatasetsClient), request.clone());
             async move { datasets.verify(request).await }

@@ -232,6 +232,13 @@ fn of_value(cause: &ArrowError) -> String {
 
 /// Describes an error about columns. An unknown name that needs its double quotes was probably meant as text.
 fn of_schema(cause: &SchemaError) -> String {
+    // The engine adds the parameter of a lambda to the columns, as one of a table with such a name.
+    if let SchemaError::AmbiguousReference { field } = cause
+        && field.relation.as_ref().is_some_and(|relation| relation.table().starts_with("lambda_"))
+    {
+        let name = &field.name;
+        return format!("the parameter `{name}` of a lambda has the name of a column, so rename the parameter");
+    }
     let SchemaError::FieldNotFound { field, valid_fields } = cause else { return cause.to_string() };
     // The command line only keeps the line breaks of a message that are followed by an indentation.
     let cause = cause

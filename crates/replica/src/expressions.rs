@@ -57,6 +57,8 @@ pub struct Review {
     pub differs_only: Option<&'static str>,
     /// The cases in which the latest revision differs from the second and the third: "for a float beside a decimal".
     pub since_second: Option<&'static str>,
+    /// The cases in which it differs from the fourth.
+    pub since_fourth: Option<&'static str>,
 }
 
 /// An expression that can be evaluated.
@@ -104,7 +106,9 @@ pub fn check_in(
 /// Reviews an expression. One that cannot be compiled counts as corrected.
 #[doc(hidden)]
 pub fn review(compile: Option<CompileExpression>, text: &str, columns: &[(String, DataType)]) -> Review {
-    let compiled = compile.and_then(|compile| compile(text, &schema_of(columns, Revision::LATEST)).ok());
+    let compiled_in = |revision| compile?(text, &schema_of(columns, revision)).ok();
+    // The latest revision refuses some forms that stored definitions can have.
+    let compiled = compiled_in(Revision::LATEST).or_else(|| compiled_in(Revision::FOURTH));
     compiled
         .map_or(Review { is_corrected: true, ..Review::default() }, |compiled| compiled.expression.review())
 }
@@ -118,8 +122,10 @@ pub fn with_revision(columns: &Schema, revision: Revision) -> SchemaRef {
 /// The revision that [`with_revision`] has set, or else the latest one.
 #[doc(hidden)]
 pub fn revision_of(columns: &Schema) -> Revision {
-    let named = columns.metadata().get(REVISION_KEY).and_then(|number| Revision::new(number.parse().ok()?));
-    named.unwrap_or(Revision::LATEST)
+    match columns.metadata().get(REVISION_KEY).and_then(|number| number.parse::<u32>().ok()) {
+        Some(number) if number == Revision::CHECKER.number() => Revision::CHECKER,
+        number => number.and_then(Revision::new).unwrap_or(Revision::LATEST),
+    }
 }
 
 /// How often an expression of a feature has failed for a row in this process, so that its value was null.

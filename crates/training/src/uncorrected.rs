@@ -17,13 +17,15 @@ use crate::{
     worker::Worker,
 };
 
-/// Returns the on-demand features of a verified training set that have the recorded values without the corrections, too.
+/// Returns the on-demand features of a verified training set that have the recorded values without the corrections, too. `revision` is
+/// how the checker reads them.
 ///
 /// # Errors
 /// Those of [`verify`](crate::verify()).
 pub async fn equal_without_corrections(
     node: &Node,
     dataset: DatasetState,
+    revision: Revision,
     progress: OnProgress,
 ) -> Result<Vec<String>> {
     let title = format!("{}@v{}", dataset.draft.name, dataset.version);
@@ -31,13 +33,14 @@ pub async fn equal_without_corrections(
     let progress = node.tasks().list_work("verification", Some(project), title).following(progress);
     let joiner = node.clone();
     node.tasks()
-        .work(|cancellation| async move { compare(joiner, dataset, progress, cancellation).await })
+        .work(|cancellation| async move { compare(joiner, dataset, revision, progress, cancellation).await })
         .await
 }
 
 async fn compare(
     node: Node,
     dataset: DatasetState,
+    revision: Revision,
     progress: OnProgress,
     cancellation: Cancellation,
 ) -> Result<Vec<String>> {
@@ -46,7 +49,7 @@ async fn compare(
     let own = node.definitions().service_plan(Some(&dataset.draft.project), &name)?;
     let snapshot = node.reads().snapshot(Some(dataset.draft.snapshot), &histories(&own)).await?;
     let repeat = move || -> Result<Vec<String>> {
-        let service = without_corrections(&own, &node.definitions().expression_engine());
+        let service = without_corrections(&own, revision, &node.definitions().expression_engine());
         if service.returned_on_demand().next().is_none() {
             return Ok(Vec::new());
         }
@@ -69,18 +72,22 @@ async fn compare(
     tokio::task::spawn_blocking(repeat).await?
 }
 
-/// The service in the first revision. It lacks the expressions that this revision refuses, and those that use them.
-fn without_corrections(plan: &ServicePlan, engine: &impl ExpressionEngine) -> ServiceDefinition {
+/// The service in a revision without corrections. It lacks the expressions that this revision refuses, and those that use them.
+fn without_corrections(
+    plan: &ServicePlan,
+    revision: Revision,
+    engine: &impl ExpressionEngine,
+) -> ServiceDefinition {
     let stored = plan.output.fields().iter().take(plan.stored_features()).chain(&plan.hidden);
     let stored = stored.filter_map(|field| Some((field.name().clone(), lineate_type(field)?)));
     let sent = plan.request_columns().iter();
     let sent = sent.map(|(name, data_type)| (name.to_string(), data_type.clone()));
     let time = (OnDemandFeature::AS_OF.to_owned(), DataType::Timestamp);
     let mut known: BTreeMap<String, DataType> = stored.chain(sent).chain([time]).collect();
-    let mut service = ServiceDefinition { revision: Revision::FIRST, ..plan.service.clone() };
+    let mut service = ServiceDefinition { revision, ..plan.service.clone() };
     if let Some(on_demand) = &mut service.on_demand {
         on_demand.features.retain_mut(|feature| {
-            let Some(expression) = with_own_type(feature, &known, engine) else { return false };
+            let Some(expression) = with_own_type(feature, &known, revision, engine) else { return false };
             feature.expression = expression;
             known.entry(feature.name.to_string()).or_insert_with(|| feature.data_type.clone());
             true
@@ -89,16 +96,17 @@ fn without_corrections(plan: &ServicePlan, engine: &impl ExpressionEngine) -> Se
     service
 }
 
-/// The expression of a feature, written so that it has the type of the feature in the first revision. `None` if there is no such form.
+/// The expression of a feature, written so that it has the type of the feature in a revision. `None` if there is no such form.
 fn with_own_type(
     feature: &OnDemandFeature,
     known: &BTreeMap<String, DataType>,
+    revision: Revision,
     engine: &impl ExpressionEngine,
 ) -> Option<String> {
     let inputs = feature.inputs.iter().map(|name| Some((name.clone(), known.get(name)?.clone())));
     let inputs = inputs.collect::<Option<Vec<_>>>()?;
     let fits = |text: &str| {
-        engine.check(Revision::FIRST, text, &inputs).is_ok_and(|found| found.data_type == feature.data_type)
+        engine.check(revision, text, &inputs).is_ok_and(|found| found.data_type == feature.data_type)
     };
     if fits(&feature.expression) {
         return Some(feature.expression.clone());

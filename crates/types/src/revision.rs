@@ -22,8 +22,14 @@ impl Revision {
     pub const SECOND: Self = Self(2);
     /// The revision of new names and of rules at level 8.
     pub const THIRD: Self = Self(3);
-    /// The revision of ad hoc queries and checks, and from level 9 on of new names and of rules.
-    pub const LATEST: Self = Self(4);
+    /// The revision of new names and of rules at the levels 9 to 11.
+    pub const FOURTH: Self = Self(4);
+    /// The revision of ad hoc queries and checks, and from level 12 on of new names and of rules.
+    pub const LATEST: Self = Self(5);
+    /// How the checker of a certificate reads the expressions of later revisions: like the first, but with the added SQL. No definition
+    /// has it. Internal.
+    #[doc(hidden)]
+    pub const CHECKER: Self = Self(0);
 
     /// The revision with this number. `None` if this release does not know it.
     pub fn new(number: u32) -> Option<Self> {
@@ -35,10 +41,10 @@ impl Revision {
         self.0
     }
 
-    /// Whether it is [`Self::FIRST`].
+    /// Whether it lacks all corrections, as [`Self::FIRST`] does.
     #[inline]
     pub const fn is_first(self) -> bool {
-        self.0 == Self::FIRST.0
+        self.0 <= Self::FIRST.0
     }
 }
 

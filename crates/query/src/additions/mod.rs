@@ -5,7 +5,9 @@
 //!
 //! Invariants:
 //! - release 0.10 refuses each form, so no stored definition changes its values, and a definition with one needs level 11;
-//! - only the fourth revision and later ones have them.
+//! - only the fourth revision and later ones have them;
+//! - the checker of certificates has each form that an expression can use (`added_sql.py` in `lineate-evidence`). `dataset certify` predicts
+//!   its results with [`Revision::CHECKER`].
 
 pub(crate) mod as_of;
 mod function;
@@ -52,7 +54,7 @@ pub(crate) fn rewrite_statement(statement: &mut Statement, revision: Revision) -
 /// # Errors
 /// One of them is misused, or the revision does not have them.
 pub(crate) fn rewrite(tree: &mut (impl Visit + VisitMut), revision: Revision) -> Result<()> {
-    if revision <= Revision::THIRD {
+    if (Revision::FIRST..=Revision::THIRD).contains(&revision) {
         return find(&*tree, added_name).map_or(Ok(()), |name| {
             Err(Error::Invalid(format!(
                 "`{name}` needs revision 4, but the definition has revision {revision}; run `lineate apply --upgrade`"
@@ -64,7 +66,7 @@ pub(crate) fn rewrite(tree: &mut (impl Visit + VisitMut), revision: Revision) ->
         Err(error) => ControlFlow::Break(error),
     };
     visit_expressions_mut(tree, replace).break_value().map_or(Ok(()), Err)?;
-    rewrites::guard_epochs(tree)
+    if revision == Revision::FOURTH { rewrites::guard_epochs(tree) } else { Ok(()) }
 }
 
 /// Whether a statement can have an added form. Any comparison with a far date counts, because only types show whether it is a time.

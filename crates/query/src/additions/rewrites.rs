@@ -159,7 +159,7 @@ pub(super) fn is_far_time(part: &Expr) -> bool {
 }
 
 /// Makes `epoch` fail for an interval with years, if a tree has an added form that makes intervals. They can come through columns and lists.
-/// Its other forms have been replaced before.
+/// Its other forms have been replaced before. Only the fourth revision needs this.
 ///
 /// # Errors
 /// As [`replace`].

@@ -8,7 +8,7 @@
 //! - a correction never changes the name of a column;
 //! - the values of a released revision never change. [`first_revision`] has the rules that only it uses. The second one
 //!   lacks two corrections of subqueries: [`relational::SameNames`], and telling `a + b` from `a - b` in keys. See [`Rules`] for what the
-//!   fourth one adds.
+//!   fourth and the fifth add.
 
 mod first_revision;
 pub(crate) mod optional_seconds;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 use datafusion::{
     common::{
         DFSchema,
-        tree_node::{TreeNode, TreeNodeRecursion},
+        tree_node::{Transformed, TreeNode, TreeNodeRecursion},
     },
     execution::{SessionState, SessionStateBuilder, SessionStateDefaults},
     logical_expr::{Expr, LogicalPlan, Operator, ScalarUDF, simplify::SimplifyContext},
@@ -60,6 +60,11 @@ impl Rules {
     /// Whether a float stays one beside a decimal, and a constant keeps its digits. Types are then only final after planning.
     pub(crate) fn keep_floats(self) -> bool {
         self.revision > Revision::THIRD
+    }
+
+    /// Whether the `epoch` and the fractions of intervals are corrected, and the hours of a duration are refused.
+    fn correct_interval_parts(self) -> bool {
+        self.revision > Revision::FOURTH
     }
 
     /// Whether `%` and the conversion of doubles are also corrected for decimals of 256 bits.
@@ -146,6 +151,10 @@ pub(crate) fn simplified(
         .with_schema(Arc::new(schema.clone()))
         .with_config_options(engine.config().options().clone());
     let simplifier = ExprSimplifier::new(context.build());
+    if rules.revision == Revision::CHECKER {
+        let read = planned.transform_up(|part| scalar::as_in_checker(part, schema).map(Transformed::yes))?;
+        return Ok(simplifier.simplify(simplifier.coerce(read.data, schema)?)?);
+    }
     if rules.revision.is_first() {
         return first_revision::simplified(&simplifier, planned, schema);
     }

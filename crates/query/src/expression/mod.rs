@@ -42,7 +42,9 @@ fn engine(rules: Rules) -> &'static SessionState {
     const REVISIONS: usize = Revision::LATEST.number() as usize;
     static ENGINES: [[OnceLock<SessionState>; 2]; REVISIONS] =
         [const { [const { OnceLock::new() }; 2] }; REVISIONS];
-    ENGINES[rules.revision.number() as usize - 1][usize::from(rules.is_wide)].get_or_init(|| {
+    // The checker of certificates has the engine of the first revision.
+    let position = rules.revision.max(Revision::FIRST).number() as usize - 1;
+    ENGINES[position][usize::from(rules.is_wide)].get_or_init(|| {
         let functions = long_texts::bounded(SessionStateDefaults::default_scalar_functions());
         corrections::for_expressions(rules, statement::config(), functions).build()
     })
@@ -106,7 +108,7 @@ fn compiled(text: &str, columns: &SchemaRef) -> Result<CompiledExpression> {
     let found = computed.data_type(&columns)?;
     let data_type = match found {
         // A difference with a constant time or a date. A node that only knows the first revision could not compile it.
-        ArrowType::Duration(TimeUnit::Nanosecond) if !revision.is_first() => DataType::Duration,
+        ArrowType::Duration(TimeUnit::Nanosecond) if revision != Revision::FIRST => DataType::Duration,
         _ => type_of(&found, keeps_unsigned).ok_or_else(|| wrong_type(&found))?,
     };
     let physical = cast(computed, &columns, arrow_type(&data_type))?;
@@ -261,8 +263,9 @@ impl Expression for Computed {
                 schema,
             )?)
         };
-        let (first, latest) = (read(Revision::FIRST), read(Revision::LATEST));
-        let since_second = match read(Revision::THIRD) != latest {
+        let (first, fourth, latest) = (read(Revision::FIRST), read(Revision::FOURTH), read(Revision::LATEST));
+        let since_fourth = (fourth != latest).then_some("for the hours or seconds of a duration or an interval");
+        let since_second = match read(Revision::THIRD) != fourth {
             true if planned(Rules::of(Revision::LATEST), text, schema)
                 .is_ok_and(|it| corrections::has_long_number(&it)) =>
             {
@@ -275,9 +278,10 @@ impl Expression for Computed {
             false => self.wide.as_ref().map(|_| "for quotients from 10^21 on"),
         };
         Review {
-            since_second,
+            since_second: since_second.or(since_fourth),
+            since_fourth,
             warnings: warnings().into_iter().flatten().collect(),
-            is_corrected: first != latest,
+            is_corrected: latest.is_none() || first != latest,
             differs_only: first.zip(latest).and_then(|(first, latest)| {
                 corrections::rare_difference(engine(Rules::of(Revision::FIRST)), &first, latest, schema)
             }),
@@ -341,6 +345,7 @@ mod tests {
             ("CAST(NULL AS BIGINT[2000000000]) IS NULL", "no fixed length"),
             ("repeat('x', 30000) || repeat('y', 30000) || country", "a constant becomes a text of"),
             ("any_match([amount], a -> any_match([a], b -> a = b))", "a lambda must be short"),
+            ("any_match([amount], amount -> amount > 1)", "parameter `amount` of a lambda has the name of a column"),
             ("any_match([country], code -> repeat(code, 30000) = '')", "a lambda must be short"),
             ("NULL", "use CAST"),
             ("amount amount", "not one expression"),

@@ -1,4 +1,4 @@
-//! Tells from its words and the types of its columns whether the latest revision could change a query of the second or the third.
+//! Tells from its words and the types of its columns whether the latest revision could change a query of the second or a later one.
 //!
 //! Only an executor can plan a query, and `show`, the console and monitors must not start one for each view. So this errs on the side of a
 //! warning.
@@ -19,6 +19,9 @@ const EXACT_CALLS: &str = "abs and as by case cast coalesce count decimal else e
 /// What gives several values one type, other than an operator or a function.
 const UNITING: &str = "case union intersect except values in any all some between using natural asof [ {";
 const UNITING_CALLS: &str = "coalesce ifnull nvl nvl2 nullif greatest least struct named_struct lag lead";
+/// The units of intervals with months, and the parts that are shorter than a day, as the engine spells them.
+const LONG_UNITS: &str = "c cent cents century centuries dec decs decade decades y yr yrs year years mon mons month months";
+const SHORT_UNITS: &str = "h hr hour m min minute s sec second ms msec msecond millisecond us usec usecond microsecond nanosecond";
 const OPERATORS: [&str; 8] = ["+", "-", "*", "%", "^", "<", ">", "/"];
 
 /// Says what a revision could get wrong in a query, unless the latest one gives the same values.
@@ -30,11 +33,20 @@ pub(super) fn difference(catalog: &Catalog, revision: Revision, derived: &Derive
         let names = words.iter().copied().chain(input.columns.iter().map(|(_, column)| column.as_str()));
         types.extend(names.filter_map(|name| Some(view.stored_column(name)?.1)));
     }
-    if has_split_number(&words) {
+    let before_fourth = (revision < Revision::FOURTH).then(|| until_fourth(revision, &words, &types)).flatten();
+    before_fourth.or_else(|| {
+        has_interval_part(&words, &types)
+            .then_some("in which its query could take wrong hours or seconds from a duration or an interval")
+    })
+}
+
+/// Says what the second or the third revision could get wrong, and the fourth does not.
+fn until_fourth(revision: Revision, words: &[&str], types: &[DataType]) -> Option<&'static str> {
+    if has_split_number(words) {
         return Some("in which a number such as 1_000 is read as 1");
     }
-    let has_subquery = revision == Revision::SECOND && has_revised_subquery(&words);
-    match (has_subquery, has_mixed_numbers(&words, &types)) {
+    let has_subquery = revision == Revision::SECOND && has_revised_subquery(words);
+    match (has_subquery, has_mixed_numbers(words, types)) {
         (true, true) => {
             Some("in which its subqueries could have wrong results, and a float could be rounded")
         }
@@ -44,6 +56,33 @@ pub(super) fn difference(catalog: &Catalog, revision: Revision, derived: &Derive
             .contains(&"nvl2")
             .then_some("in which `nvl2` could return the type of the value that it tests"),
     }
+}
+
+/// Whether a query could take the `epoch` of a year, or a part that is shorter than a day from a duration or an interval.
+fn has_interval_part(words: &[&str], columns: &[DataType]) -> bool {
+    let is_in = |word: &str, list: &str| list.split(' ').any(|listed| listed == word);
+    let is_digit = |letter: char| letter.is_ascii_digit();
+    let is_short = |word: &str| is_in(word, SHORT_UNITS) || is_in(word.trim_end_matches('s'), SHORT_UNITS);
+    let bare: Vec<&str> = words.iter().copied().filter(|word| !is_in(word, "' \"")).collect();
+    let parts: Vec<&str> = bare
+        .windows(3)
+        .filter_map(|three| match three {
+            ["extract" | "date_part" | "datepart", "(", unit] => Some(*unit),
+            [unit @ ("hour" | "minute" | "second"), "(", _] => Some(*unit),
+            _ => None,
+        })
+        .collect();
+    let has_interval = has_any(words, &["age", "interval"]);
+    let has_months =
+        words.contains(&"age") || words.iter().any(|word| is_in(word.trim_start_matches(is_digit), LONG_UNITS));
+    let subtracts = |pair: &[&str]| matches!(pair, ["-", next] if *next != "interval" && !next.starts_with(is_digit));
+    let has_duration = words.windows(2).any(subtracts)
+        || columns.iter().any(|column| has_type(column, |inner| *inner == DataType::Duration));
+    parts.into_iter().any(|part| match part {
+        "epoch" => has_interval && has_months,
+        "hour" | "minute" | "second" => has_duration,
+        other => is_short(other) && (has_duration || has_interval),
+    })
 }
 
 /// Whether the parser could take the rest of a number for an alias.
@@ -187,6 +226,20 @@ mod tests {
             ("select n from t, lateral (select a.n from u a join u b on true where b.n = t.n)", true),
         ] {
             assert_eq!(has_revised_subquery(&words(&sql.to_lowercase())), is_revised, "{sql}");
+        }
+    }
+
+    #[test]
+    fn only_parts_of_durations_and_intervals_could_differ() {
+        for (sql, column, is_revised) in [
+            ("select hour(b - a)", "timestamp", true),
+            ("select date_part('minutes', waited)", "duration", true),
+            ("select extract(ms from age(b, a))", "timestamp", true),
+            ("select extract(epoch from interval '1year')", "timestamp", true),
+            ("select extract(hour from t) from v where t > now() - interval '1 year'", "timestamp", false),
+            ("select extract(epoch from b - a), day(b - a), a + interval '1 day'", "timestamp", false),
+        ] {
+            assert_eq!(has_interval_part(&words(sql), &[column.parse().expect(column)]), is_revised, "{sql}");
         }
     }
 

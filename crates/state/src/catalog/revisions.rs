@@ -46,6 +46,11 @@ pub trait ExpressionEngine {
         None
     }
 
+    /// Like [`Self::since_second`], for the fourth revision.
+    fn since_fourth(&self, _text: &str, _columns: &[(String, DataType)]) -> Option<&'static str> {
+        None
+    }
+
     /// What is probably not meant as it is written.
     fn warnings(&self, text: &str, columns: &[(String, DataType)]) -> Vec<String>;
 }
@@ -79,7 +84,8 @@ impl Revising {
     /// The latest revision that a store of some level accepts.
     pub fn latest_at(level: Level) -> Revision {
         match level {
-            _ if level >= Level::MIXED_NUMBERS => Revision::LATEST,
+            _ if level >= Level::GOVERNANCE => Revision::LATEST,
+            _ if level >= Level::MIXED_NUMBERS => Revision::FOURTH,
             _ if level >= Level::REMAINING_ROWS => Revision::THIRD,
             _ if level >= Level::REVISIONS => Revision::SECOND,
             _ => Revision::FIRST,
@@ -246,7 +252,7 @@ impl Reviewer<'_> {
     fn is_corrected(self, revision: Revision, text: &str, columns: &[(String, DataType)]) -> bool {
         match revision.is_first() {
             true => self.engine.is_corrected(text, columns),
-            false => self.engine.since_second(text, columns).is_some(),
+            false => self.differs_only(revision, text, columns).is_some(),
         }
     }
 
@@ -257,9 +263,10 @@ impl Reviewer<'_> {
         text: &str,
         columns: &[(String, DataType)],
     ) -> Option<&'static str> {
-        match revision.is_first() {
-            true => self.engine.differs_only(text, columns),
-            false => self.engine.since_second(text, columns),
+        match revision {
+            Revision::FIRST => self.engine.differs_only(text, columns),
+            Revision::FOURTH => self.engine.since_fourth(text, columns),
+            _ => self.engine.since_second(text, columns),
         }
     }
 

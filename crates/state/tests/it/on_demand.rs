@@ -158,9 +158,9 @@ fn a_revision_is_only_stored_from_its_level_on() {
         host.apply(Command::Define(define)) == Reply::Done
     };
     assert!(!define(Level::REVISIONS, Revision::THIRD));
-    assert!(!define(Level::REMAINING_ROWS, Revision::LATEST));
-    assert!(define(Level::MIXED_NUMBERS, Revision::LATEST));
-    let latest = [Level::WATCHES, Level::REVISIONS, Level::REMAINING_ROWS, Level::MIXED_NUMBERS]
-        .map(Revising::latest_at);
-    assert_eq!(latest.map(Revision::number), [1, 2, 3, 4]);
+    assert!(!define(Level::REMAINING_ROWS, Revision::FOURTH));
+    assert!(!define(Level::RANKING_FEATURES, Revision::LATEST));
+    assert!(define(Level::GOVERNANCE, Revision::LATEST));
+    let levels = [Level::WATCHES, Level::REVISIONS, Level::REMAINING_ROWS, Level::MIXED_NUMBERS, Level::GOVERNANCE];
+    assert_eq!(levels.map(Revising::latest_at).map(Revision::number), [1, 2, 3, 4, 5]);
 }

@@ -16,7 +16,7 @@ use lineate_client::{
     v1::{Dataset, Target, View},
 };
 use lineate_evidence::{
-    archive::{EVIDENCE, LEAK_SCRIPTS, WINDOWS_SCRIPT},
+    archive::{EVIDENCE, LEAK_SCRIPTS, SQL_SCRIPT, WINDOWS_SCRIPT},
     certificate::{DatasetEvidence, Obstacle, RowTally},
 };
 use lineate_types::{ErrorKind, HasKind, Revision, TimestampUs};
@@ -307,8 +307,8 @@ fn begin(directory: &Path) -> Result<TempDir, Error> {
 /// Writes the evidence and the scripts, and returns the bytes of the evidence.
 async fn write_evidence(client: &Client, dataset: &str, directory: &Path) -> Result<Vec<u8>, Error> {
     let files = evidence::collect(client, &format!("dataset:{dataset}"), false).await?;
-    let scripts =
-        LEAK_SCRIPTS.into_iter().chain([WINDOWS_SCRIPT]).map(|(name, content)| (name, content.as_bytes()));
+    let scripts = LEAK_SCRIPTS.into_iter().chain([WINDOWS_SCRIPT, SQL_SCRIPT]);
+    let scripts = scripts.map(|(name, content)| (name, content.as_bytes()));
     for (name, content) in
         files.iter().map(|file| (file.name.as_str(), file.content.as_slice())).chain(scripts)
     {
@@ -356,11 +356,11 @@ impl Report for Certified {
             self.directory.join("leaks.py").display()
         ));
         page.note(&format!("it needs: pip install {PACKAGES}"));
-        page.note("for SQL expressions, as in `where` or on-demand features, also: pip install datafusion");
+        page.note("for SQL expressions, as in `where` or on-demand features, also: pip install datafusion tzdata");
         if !self.not_recomputed.is_empty() {
             let columns = self.not_recomputed.join(", ");
             page.note(&format!(
-                "it lacks the store's corrections and additions to SQL, so these columns are not recomputed: {columns}"
+                "it lacks the store's corrections to SQL, so these columns are not recomputed: {columns}"
             ));
         }
         if !self.were_rows_hashed {
@@ -423,8 +423,9 @@ mod tests {
 
     #[test]
     fn every_package_that_the_script_imports_is_named() {
-        let own = "bisect collections contextlib copy dataclasses datetime decimal fractions heapq math pathlib re struct sys typing verify hashes windows";
-        let lines = LEAK_SCRIPTS.iter().chain([&WINDOWS_SCRIPT]).flat_map(|(_, script)| script.lines());
+        let own = "bisect calendar collections contextlib copy dataclasses datetime decimal fractions functools heapq json math pathlib re \
+                   struct sys typing zoneinfo added_sql verify hashes windows";
+        let lines = LEAK_SCRIPTS.iter().chain([&WINDOWS_SCRIPT, &SQL_SCRIPT]).flat_map(|(_, script)| script.lines());
         let imports = lines.filter(|line| line.starts_with("import ") || line.starts_with("from "));
         let modules = imports.filter_map(|line| line.split([' ', '.']).nth(1));
         let missing: Vec<&str> = modules

@@ -58,7 +58,7 @@ fn check_equal(corrected: &Corrected<'_>, directory: &Path, evidence: &DatasetEv
     let compile = |text: &str, revision| Computed::new(text, revision, &corrected.inputs, &columns, &renamed);
     let (plain, own, result) = match corrected.origin {
         Origin::OnDemand(column) | Origin::Joined(column) => {
-            (compile(corrected.text, Revision::FIRST)?, None, Some(column))
+            (compile(corrected.text, Revision::CHECKER)?, None, Some(column))
         }
         Origin::Aggregates { revision, .. } => {
             // What is only counted can have a type that no feature has.
@@ -66,7 +66,7 @@ fn check_equal(corrected: &Corrected<'_>, directory: &Path, evidence: &DatasetEv
             let mut texts = [corrected.text, &counted].into_iter();
             let (text, own) =
                 texts.find_map(|text| Some((text, compile(text, Revision::new(revision)?)?)))?;
-            (compile(text, Revision::FIRST)?, Some(own), None)
+            (compile(text, Revision::CHECKER)?, Some(own), None)
         }
     };
     let needed = own.iter().chain([&plain]).flat_map(|computed| &computed.stored).map(String::as_str);

@@ -28,6 +28,10 @@ impl ExpressionEngine for Engine {
         expressions::review(self.0, text, columns).since_second
     }
 
+    fn since_fourth(&self, text: &str, columns: &[(String, DataType)]) -> Option<&'static str> {
+        expressions::review(self.0, text, columns).since_fourth
+    }
+
     fn warnings(&self, text: &str, columns: &[(String, DataType)]) -> Vec<String> {
         expressions::review(self.0, text, columns).warnings
     }

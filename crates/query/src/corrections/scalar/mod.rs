@@ -11,6 +11,7 @@ mod exact_constants;
 mod far_times;
 mod final_types;
 mod float_literals;
+mod interval_parts;
 mod kernel;
 mod long_numbers;
 mod magnitudes;
@@ -53,7 +54,7 @@ pub(super) use names::without_added_calls;
 pub(super) use ordering::LateKeys;
 pub(super) use overloads::overloaded;
 pub(super) use simplifier::{LateLists, late_lists};
-pub(super) use times::UTC;
+pub(super) use times::{UTC, as_in_checker};
 
 use super::Rules;
 
@@ -210,10 +211,13 @@ struct Corrector<'s> {
 impl TreeNodeRewriter for Corrector<'_> {
     type Node = Expr;
 
-    fn f_down(&mut self, part: Expr) -> Rewritten {
+    fn f_down(&mut self, mut part: Expr) -> Rewritten {
         if let Some(number) = LongNumber::of(&part) {
             self.operand_types.push(None);
             return Ok(Transformed::yes(Expr::Literal(number.value()?, None)));
+        }
+        if self.rules.correct_interval_parts() {
+            interval_parts::allow_remainder(&mut part, self.schema);
         }
         let mut first = None;
         if let Expr::BinaryExpr(both) = &part {
@@ -233,6 +237,8 @@ impl TreeNodeRewriter for Corrector<'_> {
         let Some(first) = self.operand_types.pop().flatten() else { return Ok(Transformed::no(part)) };
         let part = ordering::correct(part, &first, self.schema)?;
         let part = patterns::correct(part, &first)?;
+        let part =
+            if self.rules.correct_interval_parts() { interval_parts::correct(part, self.schema)? } else { part };
         let part = times::correct(part, &first, self.schema)?;
         let part = decimals::correct(part, &first, self.rules);
         let part = simplifier::protect(part, &first, self.schema)?;

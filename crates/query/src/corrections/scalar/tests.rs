@@ -92,6 +92,24 @@ async fn the_first_revision_keeps_its_values() {
 }
 
 #[tokio::test]
+async fn the_fourth_revision_keeps_its_parts_of_intervals() {
+    let row = row().await;
+    for (sql, value, is_revised) in [
+        ("extract(epoch FROM INTERVAL '1 year')", "31104000.0", true),
+        ("hour(t - signup)", "38734", true),
+        ("extract(millisecond FROM t - date_trunc('minute', t))", "10900", true),
+        ("extract(epoch FROM INTERVAL '11 months')", "28512000.0", false),
+        ("extract(epoch FROM t - signup) + hour(t)", "139444232.9", false),
+    ] {
+        let compiled = compile(sql, &with_revision(&row.schema(), Revision::FOURTH)).expect(sql);
+        let values =
+            compiled.expression.evaluate(&row.project(&compiled.inputs).expect("has them")).expect(sql);
+        let since_fourth = compiled.expression.review().since_fourth;
+        assert_eq!((text(&values).as_str(), since_fourth.is_some()), (value, is_revised), "{sql}");
+    }
+}
+
+#[tokio::test]
 async fn a_review_says_if_only_rare_values_differ() {
     let columns = row().await.schema();
     for (sql, differs_only) in [

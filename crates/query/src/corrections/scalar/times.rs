@@ -62,15 +62,44 @@ pub(super) fn correct(mut part: Expr, first: &DataType, schema: &DFSchema) -> En
                 _ => {}
             }
         }
-        Expr::ScalarFunction(call) if call.name() == "date_part" => {
-            if let [Expr::Literal(unit, _), value] = call.args.as_mut_slice() {
-                let unit = unit.to_string().to_lowercase();
-                return Ok(correct_part(unit.trim_matches(['\'', '"']), value, schema)?.unwrap_or(part));
+        other => {
+            if let Some((unit, value)) = part_and_value(other) {
+                return Ok(correct_part(&unit, value, schema)?.unwrap_or(part));
             }
         }
-        _ => {}
     }
     Ok(part)
+}
+
+/// The two corrections that the checker of a certificate makes in `added_sql.py`, before types are coerced: an `epoch` keeps the fraction of
+/// a duration, and the added functions of the calendar read the clocks of a zone.
+pub(in crate::corrections) fn as_in_checker(mut part: Expr, schema: &DFSchema) -> EngineResult<Expr> {
+    if let Some((unit, value)) = part_and_value(&mut part)
+        && unit == "epoch"
+        && matches!(value.get_type(schema)?, DataType::Duration(_))
+    {
+        return Ok(correct_part(&unit, value, schema)?.unwrap_or(part));
+    }
+    if let Expr::ScalarFunction(call) = &mut part
+        && ["age", "date", "date_diff"].contains(&call.name())
+    {
+        for argument in &mut call.args {
+            if matches!(argument.get_type(schema)?, DataType::Timestamp(_, Some(zone)) if !is_utc(&zone)) {
+                replace(argument, |time| to_local_time().call(vec![time]));
+            }
+        }
+    }
+    Ok(part)
+}
+
+/// The operands of a call of `date_part`. The unit is in lower case.
+pub(super) fn part_and_value(part: &mut Expr) -> Option<(String, &mut Expr)> {
+    let Expr::ScalarFunction(call) = part else { return None };
+    if call.name() != "date_part" {
+        return None;
+    }
+    let [Expr::Literal(unit, _), value] = call.args.as_mut_slice() else { return None };
+    Some((unit.to_string().trim_matches(['\'', '"']).to_lowercase(), value))
 }
 
 /// Returns what replaces `date_part` of a duration, or corrects its argument. The engine loses the fraction of more than two seconds.
@@ -83,7 +112,7 @@ fn correct_part(unit: &str, value: &mut Expr, schema: &DFSchema) -> EngineResult
             replace(value, |value| Canonical::Value.call(value));
             return Ok(None);
         }
-        // The engine would count 360 days for a year.
+        // The engine would count 360 days for a year. From the fifth revision on, such a call has been replaced.
         DataType::Interval(_)
             if unit == "epoch"
                 && contains(

@@ -1,0 +1,530 @@
+"""The SQL that the store adds to DataFusion: docs/expressions.md written again. A part of leaks.py.
+
+An expression is translated to one that DataFusion can plan. Only the added forms change, and all other words stay.
+What DataFusion cannot express becomes a call of a function in this file, which computes one row at a time.
+
+Of the store's corrections, it only has two: the `epoch` of a duration keeps its fraction, and `date`, `date_diff`
+and `age` read the clocks of a zone. `lineate dataset certify` predicts the results, so it must know of any other.
+"""
+
+import calendar
+import datetime
+import functools
+import json
+import math
+import re
+import zoneinfo
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+
+DAY_US = 86_400_000_000
+EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.timezone.utc)
+
+# Times, as microseconds
+
+UNITS_US = {"day": DAY_US, "hour": 3_600_000_000, "minute": 60_000_000, "second": 1_000_000}
+UNITS_US |= {"millisecond": 1_000, "microsecond": 1}
+UNITS_OF_MONTHS = {"year": 12, "quarter": 3, "month": 1}
+# The calendar repeats after 400 years, which have so many days.
+CYCLE_DAYS = 146_097
+CALENDAR_YEARS = range(-262_143, 262_143)
+# The store keeps the offset that a zone has at the end of 2099.
+FIRST_CHANGE_US, LAST_CHANGE_US = -100_000 * DAY_US, 47_482 * DAY_US
+LARGEST_LOCAL_US = 8 * 10**18
+
+
+def civil(time: int) -> tuple[int, int] | None:
+    """The months since the year 0, and the day of the month. None outside of the calendar, as for infinity."""
+    cycles, days = divmod(time // DAY_US, CYCLE_DAYS)
+    date = EPOCH + datetime.timedelta(days=days)
+    year = date.year + 400 * cycles
+    return (12 * year + date.month - 1, date.day) if year in CALENDAR_YEARS else None
+
+
+def date_diff(unit: str, start: int, end: int) -> int | None:
+    first, last, unit = civil(start), civil(end), unit.lower().rstrip("s")
+    if first is None or last is None:
+        return None
+    if unit in UNITS_OF_MONTHS:
+        return last[0] // UNITS_OF_MONTHS[unit] - first[0] // UNITS_OF_MONTHS[unit]
+    if unit == "week":
+        return math.trunc((end // DAY_US - start // DAY_US) / 7)
+    return end // UNITS_US[unit] - start // UNITS_US[unit]
+
+
+def age(end: int, start: int) -> tuple[int, int, int] | None:
+    """Months, days and nanoseconds. A borrowed month is that of the earlier time."""
+    earlier, later = sorted((start, end))
+    first, last, sign = civil(earlier), civil(later), 1 if start <= end else -1
+    if first is None or last is None:
+        return None
+    months = last[0] - first[0]
+    days, rest = divmod((last[1] - first[1]) * DAY_US + later % DAY_US - earlier % DAY_US, DAY_US)
+    if days < 0:
+        year, month = divmod(first[0], 12)
+        months, days = months - 1, days + calendar.monthrange(2000 + year % 400, month + 1)[1]
+    return sign * months, sign * days, sign * rest * 1_000
+
+
+@functools.lru_cache(maxsize=1024)
+def zone_named(name: str) -> datetime.tzinfo:
+    if found := re.fullmatch(r"([+-])([0-9]{2})(?::?([0-9]{2}))?", name):
+        offset = datetime.timedelta(hours=int(found[2]), minutes=int(found[3] or 0))
+        return datetime.timezone(-offset if found[1] == "-" else offset)
+    return zoneinfo.ZoneInfo(name)
+
+
+def offset_us(zone: str, instant: int) -> int:
+    time = EPOCH + datetime.timedelta(microseconds=min(max(instant, FIRST_CHANGE_US), LAST_CHANGE_US))
+    offset = time.astimezone(zone_named(zone)).utcoffset() or datetime.timedelta()
+    return offset // datetime.timedelta(microseconds=1)
+
+
+def in_calendar(time: int) -> int:
+    if abs(time) >= LARGEST_LOCAL_US:
+        raise ValueError("the time is outside of the calendar")
+    return time
+
+
+def reading_in(zone: str, instant: int) -> int:
+    """What the clocks of a zone show."""
+    return in_calendar(instant) + offset_us(zone, instant)
+
+
+def instant_in(zone: str, reading: int) -> int:
+    """When the clocks of a zone last show a time. Fails if they skip it."""
+    candidates = (in_calendar(reading) - offset_us(zone, reading + days * DAY_US) for days in (-1, 0, 1))
+    return max(instant for instant in candidates if instant + offset_us(zone, instant) == reading)
+
+
+def rounded(number: float) -> int:
+    """Halves go away from zero."""
+    return math.trunc(number) + math.trunc(2 * math.fmod(number, 1))
+
+
+def multiply_interval(interval: tuple[int, int, int], factor: float) -> tuple[int, int, int]:
+    """A fraction of a month becomes days, and that of a day microseconds."""
+    if not abs(factor) < 2**53:
+        raise ValueError("the factor is too large")
+    months, days, nanoseconds = interval
+    all_months = months * factor
+    all_days = days * factor + math.fmod(all_months, 1) * 30
+    if abs((all_days - rounded(all_days)) * DAY_US) < 0.5:
+        all_days = rounded(all_days)
+    if factor.is_integer():
+        nanoseconds *= int(factor)
+    else:
+        nanoseconds = 1_000 * rounded(math.fmod(all_days, 1) * DAY_US + float(nanoseconds) / 1e3 * factor)
+    return math.trunc(all_months), math.trunc(all_days), nanoseconds
+
+
+# Numbers
+
+
+def log1p(number: float) -> float:
+    # NumPy has the results that `math` refuses, but can round others differently.
+    with np.errstate(all="ignore"):
+        return math.log1p(number) if number > -1 else float(np.log1p(number))
+
+
+def width_bucket(value: float, low: float, high: float, count: int) -> int:
+    if low > high:
+        value, low, high = -value, -low, -high
+    if not (0 < count < 2**31 and low < high and math.isfinite((high - low) * count)) or math.isnan(value):
+        raise ValueError("the buckets or the value are invalid")
+    if not low <= value < high:
+        return 0 if value < low else count + 1
+    return min(int(count * (value - low) / (high - low)) + 1, count)
+
+
+# JSON. Each value is the text that it has in its document.
+
+
+def refuse_constant(name: str) -> None:
+    raise ValueError(f"{name} is not JSON")
+
+
+DECODER = json.JSONDecoder(parse_int=str, parse_float=str, parse_constant=refuse_constant)
+JSON_SPACE = " \t\n\r"
+SEPARATOR = re.compile(f"[{JSON_SPACE},:]*")
+STEP = re.compile(r'\."([^"\\]*)"|\.([^.\["*][^.\[]*)|\[(#-0*[1-9][0-9]*|[+-]?[0-9]+)\]')
+MOST_STEPS = 64
+
+
+def checked(document: str) -> str:
+    DECODER.decode(document)
+    return document.strip(JSON_SPACE)
+
+
+def json_valid(document: str) -> bool:
+    try:
+        checked(document)
+    except ValueError:
+        return False
+    return True
+
+
+def members(value: str) -> Iterator[str]:
+    """The items of a valid array, or the keys and values of an object in turn."""
+    end = 1
+    while (gap := SEPARATOR.match(value, end)) and gap.end() < len(value) - 1:
+        _, end = DECODER.raw_decode(value, gap.end())
+        yield value[gap.end() : end]
+
+
+def json_text(value: str) -> str | None:
+    """Fails for half of a surrogate pair."""
+    if value.startswith('"'):
+        return str(json.loads(value)).encode().decode()
+    return None if value == "null" else value
+
+
+def steps_of(path: str) -> list[str | int]:
+    steps: list[str | int] = []
+    end = 1
+    while found := STEP.match(path, end):
+        steps.append(int(found[3].lstrip("#")) if found[3] else found[2] or found[1])
+        end = found.end()
+    if not path.startswith("$") or end < len(path) or len(steps) > MOST_STEPS:
+        raise ValueError(f"{path} is no path")
+    return steps
+
+
+def follow(document: str, steps: list[str | int]) -> str | None:
+    value = checked(document)
+    for step in steps:
+        if not value.startswith("[" if isinstance(step, int) else "{"):
+            return None
+        parts = list(members(value))
+        if isinstance(step, int):
+            inner = parts[step] if -len(parts) <= step < len(parts) else None
+        else:
+            inner = dict(zip(map(json_text, parts[::2]), parts[1::2], strict=True)).get(step)
+        if inner is None:
+            return None
+        value = inner
+    return value
+
+
+def json_field(document: str, key: str) -> str | None:
+    return follow(document, steps_of(key) if key[:2] in ("$", "$.", "$[") else [key])
+
+
+def json_extract(document: str, key: str) -> str | None:
+    return follow(document, steps_of(key) if key[:1] in ("", "$", "/") else [key])
+
+
+def json_items(document: str) -> int:
+    value = checked(document)
+    return sum(1 for _ in members(value)) if value.startswith("[") else 0
+
+
+# The functions that DataFusion gets
+
+TEXT, INTEGER, FLOAT, BOOLEAN = pa.string(), pa.int64(), pa.float64(), pa.bool_()
+INTERVAL = pa.month_day_nano_interval()
+# Each has the types of its parameters and of its result. A null argument gives null, and an exception fails the row.
+FUNCTIONS: dict[str, tuple[Callable[..., Any], list[pa.DataType], pa.DataType]] = {
+    "age": (age, [INTEGER, INTEGER], INTERVAL),
+    "date_diff": (date_diff, [TEXT, INTEGER, INTEGER], INTEGER),
+    "instant_in": (instant_in, [TEXT, INTEGER], pa.timestamp("us", "UTC")),
+    "reading_in": (reading_in, [TEXT, INTEGER], pa.timestamp("us")),
+    "multiply_interval": (multiply_interval, [INTERVAL, FLOAT], INTERVAL),
+    "sign": (lambda number: (number > 0) - (number < 0), [FLOAT], INTEGER),
+    "isinf": (math.isinf, [FLOAT], BOOLEAN),
+    "isfinite": (math.isfinite, [FLOAT], BOOLEAN),
+    "log1p": (log1p, [FLOAT], FLOAT),
+    "width_bucket": (width_bucket, [FLOAT, FLOAT, FLOAT, INTEGER], INTEGER),
+    "lower_half": (lambda md5: int.from_bytes(bytes.fromhex(md5)[8:], "little"), [TEXT], pa.decimal128(20, 0)),
+    "json_extract": (json_extract, [TEXT, TEXT], TEXT),
+    "json_field": (json_field, [TEXT, TEXT], TEXT),
+    "json_item": (lambda document, index: follow(document, [index]), [TEXT, INTEGER], TEXT),
+    "json_items": (json_items, [TEXT], INTEGER),
+    "json_text": (json_text, [TEXT], TEXT),
+    "json_valid": (json_valid, [TEXT], BOOLEAN),
+}
+ENGINE_TYPES = {TEXT: "Utf8", INTEGER: "Int64", FLOAT: "Float64", INTERVAL: "Interval(MonthDayNano)"}
+
+
+def for_columns(function: Callable[..., Any], result: pa.DataType) -> Callable[..., pa.Array]:
+    def compute(*columns: pa.Array) -> pa.Array:
+        rows = zip(*(column.to_pylist() for column in columns), strict=True)
+        return pa.array([None if None in row else function(*row) for row in rows], result)
+
+    return compute
+
+
+def planned(rows: pa.Table, sql: str) -> Any:
+    """The query for the values of a translated expression."""
+    import datafusion
+
+    config = datafusion.SessionConfig().with_target_partitions(1)
+    if LAMBDA_ARROW in sql:
+        config = config.set("datafusion.sql_parser.dialect", "duckdb")
+    engine = datafusion.SessionContext(config)
+    for name, (function, parameters, result) in FUNCTIONS.items():
+        if f"{name}(" in sql:
+            engine.register_udf(datafusion.udf(for_columns(function, result), parameters, result, "immutable", name))
+    engine.from_arrow(rows, name="labels")
+    return engine.sql(f"SELECT {sql} AS value FROM labels")
+
+
+# Translating
+
+TOKEN = re.compile(
+    r"""(?P<gap>(?:\s|--[^\n]*|/\*.*?\*/)*)
+    (?P<text>e'(?:[^'\\]|\\.|'')*' | '(?:[^']|'')*' | "(?:[^"]|"")*" | `[^`]*` | (?P<tag>\$\w*\$).*?(?P=tag)
+    | (?:at|with|without)\s+time\s+zone\b | (?:[0-9][0-9_]*\.?[0-9_]*|\.[0-9]+)(?:e[+-]?[0-9]+)? | \w+
+    | ->> | -> | :: | \|\| | \S | \Z)""",
+    re.IGNORECASE | re.DOTALL | re.VERBOSE,
+)
+BRACKETS = {"(": ")", "[": "]", "{": "}", "case": "end"}
+# The words that can stand between operands.
+KEYWORDS = set("all and any as between both distinct else escape for from ilike in is leading like not or".split())
+KEYWORDS |= set("placing regexp rlike similar some then to trailing when xor".split())
+# The operators that bind like the arrows of JSON.
+PRODUCTS = {"*", "/", "%", "||", "->", "->>"}
+TYPE_ENDINGS = {"precision", "unsigned", "varying", "with time zone", "without time zone"}
+INTERVAL_UNIT = re.compile(r"(year|month|week|day|hour|minute|(milli|micro|nano)?second)s?")
+TAKES_LAMBDA = re.compile(r"(array_|list_)?any_match|(array|list)_(filter|first|transform)")
+LAMBDA_ARROW = " /* lambda */ ->"
+PARTS = {name: name for name in "year quarter month week day hour minute second".split()}
+PARTS |= {"dayofweek": "dow", "dayofyear": "doy"}
+EPOCHS = (["epoch", "from"], ["epoch", ","])
+PER_SECOND = {"s": 1, "ms": 10**3, "us": 10**6, "ns": 10**9}
+# A constant time in a year that nanoseconds do not reach needs a type with fewer digits.
+DATED = re.compile(r"[\s(]*'([0-9]{4})-[0-9]{2}-[^']*'[\s)]*")
+NANOSECOND_YEARS = range(1677, 2263)
+TIMESTAMP = re.compile(r"^\s*timestamp(tz)?\b(?!\s*\()", re.IGNORECASE)
+
+
+@dataclass
+class Token:
+    """A word, a constant or an operator, or a bracket with all that it encloses."""
+
+    text: str
+    """As it is written, with the spaces and comments before it."""
+    key: str
+    """In lower case, and without them."""
+    inner: list["Token"] = field(default_factory=list)
+    closing: str = ""
+
+
+def tokens_of(expression: str) -> list[Token]:
+    opened = [Token("", "")]
+    for found in TOKEN.finditer(expression):
+        token = Token(found[0], " ".join(found["text"].lower().split()))
+        if token.key == BRACKETS.get(opened[-1].key):
+            opened.pop().closing = token.text
+        elif token.key:
+            opened[-1].inner.append(token)
+            opened += [token] if token.key in BRACKETS else []
+    return opened[0].inner
+
+
+def split(tokens: list[Token], *separators: str) -> list[list[Token]]:
+    parts: list[list[Token]] = [[]]
+    for token in tokens:
+        if token.key in separators:
+            parts.append([])
+        else:
+            parts[-1].append(token)
+    return parts
+
+
+def call(name: str, *arguments: str) -> str:
+    """Calls one of FUNCTIONS."""
+    pairs = zip(arguments, FUNCTIONS[name][1], strict=True)
+    return f" {name}(" + ", ".join(f"arrow_cast({sql}, '{ENGINE_TYPES[kind]}')" for sql, kind in pairs) + ")"
+
+
+def holding(kind: str, value: str) -> str:
+    """A type as it is written, or `TIMESTAMP(6)` if the value needs that."""
+    found = DATED.fullmatch(value)
+    return TIMESTAMP.sub(r"\g<0>(6)", kind) if found and int(found[1]) not in NANOSECOND_YEARS else kind
+
+
+class Translator:
+    """Translates the tokens of one level of brackets, from left to right. The methods return SQL."""
+
+    def __init__(self, tokens: list[Token], columns: pa.Schema, is_in_lambda: bool = False):
+        self.tokens, self.columns, self.is_in_lambda = tokens[::-1], columns, is_in_lambda
+
+    def next_key(self) -> str:
+        return self.tokens[-1].key if self.tokens else ""
+
+    def nested(self, tokens: list[Token]) -> str:
+        return Translator(tokens, self.columns, self.is_in_lambda).rest()
+
+    def type_of(self, sql: str) -> pa.DataType:
+        return planned(self.columns.empty_table(), sql).schema().field(0).type
+
+    def take(self) -> str:
+        token = self.tokens.pop()
+        return token.text + self.nested(token.inner) + token.closing
+
+    def rest(self) -> str:
+        """The operators that bind less than `*` only separate the products."""
+        sql = ""
+        while key := self.next_key():
+            is_operand = key not in KEYWORDS and re.match(r"""[\w'"`$(\[{]|\.[0-9]""", key)
+            sql += self.product() if is_operand else self.take()
+        return sql
+
+    def product(self) -> str:
+        sql = self.factor()
+        while self.next_key() in PRODUCTS and len(self.tokens) > 1:
+            operator, right = self.tokens.pop(), self.factor()
+            if operator.key in ("->", "->>"):
+                sql = self.json("json_field", sql, right, is_text=operator.key == "->>")
+            elif operator.key == "*" and self.is_interval(sql):
+                sql = call("multiply_interval", sql, right)
+            elif operator.key == "*" and self.is_interval(right):
+                sql = call("multiply_interval", right, sql)
+            else:
+                sql += operator.text + right
+        return sql
+
+    def factor(self) -> str:
+        if self.next_key() in ("-", "+"):
+            return self.take() + self.factor()
+        sql = self.operand()
+        while self.next_key() == "at time zone":
+            operator = self.take()
+            is_constant, zone = self.next_key().startswith("'"), self.operand()
+            sql = sql + operator + zone if is_constant and zone.endswith("'") else self.in_zone(zone, sql)
+        return sql
+
+    def operand(self) -> str:
+        sql = self.primary()
+        while self.next_key() in ("[", ".", "::"):
+            if self.next_key() == "[":
+                sql += self.take()
+            elif self.next_key() == ".":
+                sql += self.take() + self.take()
+            else:
+                operator, name, kind = self.take(), self.next_key(), self.take()
+                while self.next_key() in {"(", *TYPE_ENDINGS}:
+                    kind += self.take()
+                is_json = name in ("json", "jsonb")
+                sql = call("json_extract", sql, "'$'") if is_json else sql + operator + holding(kind, sql)
+        return sql
+
+    def primary(self) -> str:
+        token = self.tokens[-1]
+        if token.key == "[" and token.inner and self.is_in_lambda:
+            # Between brackets, DataFusion takes the parameter of a lambda for a column.
+            return f" make_array({self.nested(self.tokens.pop().inner)})"
+        sql = self.take()
+        if not re.match(r'[^\W0-9]|"', token.key) or token.key in {"case", *KEYWORDS}:
+            return sql
+        if token.key == "interval" and re.match(r"['0-9.]", self.next_key()):
+            return sql + self.take() + (self.take() if INTERVAL_UNIT.fullmatch(self.next_key()) else "")
+        if self.next_key() == "(":
+            sql = self.function(token.key.strip('"'), self.tokens[-1].inner) or sql + self.take()
+        while self.next_key() in TYPE_ENDINGS:
+            sql += self.take()
+        if self.next_key().startswith("'"):
+            constant = self.take()
+            return holding(sql, constant) + constant
+        return sql
+
+    def function(self, name: str, inner: list[Token]) -> str | None:
+        """Takes the arguments of a call. None if they stay, because the function is not an added one."""
+        if name in ("cast", "try_cast"):
+            value, kind = split(inner, "as")
+            sql, is_json = self.nested(value), kind[0].key in ("json", "jsonb")
+            translated = f" {name}({sql} AS {holding(self.nested(kind), sql)})"
+            translated = call("json_extract", sql, "'$'") if is_json else translated
+        elif name in ("extract", "date_part", "datepart") and [one.key.strip("'\"") for one in inner[:2]] in EPOCHS:
+            translated = self.epoch(self.nested(inner[2:]))
+        elif TAKES_LAMBDA.fullmatch(name):
+            translated = self.with_lambda(name, *split(inner, ","))
+        elif name in ADDED:
+            translated = ADDED[name](self, *(self.nested(argument) for argument in split(inner, ",")))
+        else:
+            return None
+        self.tokens.pop()
+        return translated
+
+    def with_lambda(self, name: str, items: list[Token], function: list[Token]) -> str:
+        parameter, _, *body = function if function[1].key == "->" else function[1:]
+        sql, is_quoted = self.nested(items), parameter.key.startswith('"')
+        item = pa.field(parameter.text.strip()[1:-1] if is_quoted else parameter.key, self.type_of(sql).value_type)
+        columns = pa.schema([item, *(column for column in self.columns if column.name != item.name)])
+        return f" {name}({sql}, {parameter.text}{LAMBDA_ARROW} {Translator(body, columns, True).rest()})"
+
+    def is_interval(self, sql: str) -> bool:
+        return "interval" in sql.lower() and bool(pa.types.is_interval(self.type_of(sql)))
+
+    def json(self, function: str, document: str, key: str, is_text: bool = False) -> str:
+        value = call("json_item" if pa.types.is_integer(self.type_of(key)) else function, document, key)
+        return call("json_text", value) if is_text else value
+
+    def json_length(self, document: str, path: str | None = None) -> str:
+        return call("json_items", self.json("json_extract", document, path) if path else document)
+
+    def epoch(self, value: str) -> str:
+        kind = self.type_of(value)
+        if not pa.types.is_duration(kind):
+            return f" date_part('epoch', {value})"
+        return f" (CAST(CAST({value} AS BIGINT) AS DOUBLE) / {PER_SECOND[kind.unit]}.0)"
+
+    def clock(self, time: str) -> str:
+        """A time without a zone. After `AT TIME ZONE`, that is the local one."""
+        is_local = getattr(self.type_of(time), "tz", None) not in (None, "UTC", "+00:00")
+        return f"arrow_cast({f'to_local_time({time})' if is_local else time}, 'Timestamp(Microsecond, None)')"
+
+    def date_diff(self, unit: str, start: str, end: str) -> str:
+        return call("date_diff", unit, self.clock(start), self.clock(end))
+
+    def in_zone(self, zone: str, time: str) -> str:
+        function = "reading_in" if getattr(self.type_of(time), "tz", None) else "instant_in"
+        return call(function, zone, f"arrow_cast({time}, 'Timestamp(Microsecond, None)')")
+
+    def regexp_extract(self, text: str, pattern: str, group: str = "0") -> str:
+        """All of the text is replaced: by a group of the first match, or else by nothing."""
+        whole = f"'^(?s:.*?)(' || ({pattern}) || ')(?s:.*)|^(?s:.*)'"
+        return f" regexp_replace({text}, {whole}, '${{' || (CAST({group} AS TINYINT UNSIGNED) + 1) || '}}')"
+
+
+def part_of_time(part: str) -> Callable[..., str]:
+    return lambda _, time: f" date_part('{part}', {time})"
+
+
+def as_written(name: str) -> Callable[..., str]:
+    return lambda _, *arguments: call(name, *arguments)
+
+
+# Each gets the translator and the translated arguments.
+ADDED: dict[str, Callable[..., str]] = {
+    "age": lambda own, end, start: call("age", own.clock(end), own.clock(start)),
+    "date": lambda own, time: f" CAST({own.clock(time)} AS DATE)",
+    "date_diff": Translator.date_diff,
+    "datediff": Translator.date_diff,
+    "if": lambda _, condition, one, other: f" CASE WHEN {condition} THEN {one} ELSE {other} END",
+    "json_array_length": Translator.json_length,
+    "json_extract": lambda own, document, path: own.json("json_extract", document, path),
+    "json_extract_string": lambda own, document, path: own.json("json_extract", document, path, is_text=True),
+    "md5_number_lower": lambda _, text: call("lower_half", f"md5({text})"),
+    "mod": lambda _, dividend, divisor: f" (({dividend}) % ({divisor}))",
+    "regexp_extract": Translator.regexp_extract,
+    "timezone": Translator.in_zone,
+    **{name: part_of_time(part) for name, part in PARTS.items()},
+    **{name: as_written(name) for name in ("isfinite", "isinf", "json_valid", "log1p", "sign", "width_bucket")},
+}
+
+
+@functools.lru_cache(maxsize=16)
+def translated(expression: str, columns: tuple[pa.Field, ...]) -> str:
+    return Translator(tokens_of(expression), pa.schema(columns)).rest()
+
+
+def evaluate(rows: pa.Table, expression: str, revision: int) -> pa.ChunkedArray:
+    """The values of an expression. It fails if one row does. The first revision has no additions or corrections."""
+    sql = translated(expression, tuple(rows.schema)) if revision > 1 else expression
+    return planned(rows, sql).to_arrow_table()["value"]
