@@ -170,6 +170,45 @@ def test_the_claims_know_targets_lists_and_hidden_features():
     assert run.effects["Withdraw", "named a set with its model"] == run.effects["Promote", "refused"] == 1
 
 
+def test_explanations_follow_copies_lists_and_erasures():
+    shape = {"has_created": False, "has_extra": False}
+    setup = runs.Setup(shape, shape | {"identity": "id"}, "pay", "256MiB", is_governed=True)
+    load, explain, recall = (OPERATIONS[name] for name in ("Load", "Explain", "RecallPredictions"))
+
+    def paid(card, pid, amount):
+        return {"card": card, "shop": 71, "time": -1, "pid": pid, "amount": amount}
+
+    operations = [
+        # Card 1 has the peers 2 and 3, once its second payment is released.
+        load("pay", [paid(1, "a", 12), paid(1, "b", 83)], None),
+        load("pay", [paid(2, "c", 10)], None),
+        load("limits", [{"card": 2, "time": -1, "amount": 20}], None),
+        OPERATIONS["ChangeSchema"]("limits", "widened"),
+        OPERATIONS["Fill"](None),
+        OPERATIONS["Release"]("pay", 85),
+        OPERATIONS["Refresh"]("grade", 0, False, 0),
+        OPERATIONS["Predict"]("cards", True),
+        OPERATIONS["Predict"]("shops"),
+        OPERATIONS["Withdraw"](2, "limits"),
+        explain(7, 0),
+        recall(2, "limits"),
+        OPERATIONS["Erase"]("card", 2),
+        OPERATIONS["Restart"](True),
+        explain(7, 0),
+        explain(7, 1),
+        explain(8, 0),
+        recall(1, "pay"),
+    ]
+
+    run = runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
+
+    assert run.error is None
+    explained = ["through a fill", "through a refresh", "listed rows of limits", "withdrawn", "differs", "erased"]
+    recalled = ["through a computed load", "after a withdrawal", "agreed", "after an erasure", "erased"]
+    wanted = [("Explain", effect) for effect in explained] + [("RecallPredictions", effect) for effect in recalled]
+    assert [effect for effect in wanted if not run.effects[effect]] == []
+
+
 def test_watched_files_equal_the_model():
     shape = {"has_created": True, "has_extra": False}
     setup = runs.Setup(shape, shape | {"identity": "id"}, "pay", "256MiB", {"view": "pay", "known": "source"})

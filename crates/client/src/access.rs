@@ -42,7 +42,8 @@ impl Client {
         token: GrantToken,
         expires_us: Option<i64>,
     ) -> Result<Granted> {
-        let (granted, _) = self.grant_role(caller, GrantedRole::Ordered(role), &[], token, expires_us).await?;
+        let (granted, _) =
+            self.grant_role(caller, GrantedRole::Ordered(role), &[], token, expires_us).await?;
         Ok(granted)
     }
 
@@ -61,7 +62,8 @@ impl Client {
     ) -> Result<(Granted, Vec<String>)> {
         // An older server ignores them. It refuses the role `serve`, but would grant another one for the whole project.
         if role != GrantedRole::Serve && !services.is_empty() {
-            let why = format!("the role `{role}` is for whole projects; only the role `serve` takes services");
+            let why =
+                format!("the role `{role}` is for whole projects; only the role `serve` takes services");
             return Err(tonic::Status::invalid_argument(why).into());
         }
         let new = match token {
@@ -98,7 +100,8 @@ impl Client {
     /// This client may not do that, there is nothing to end, a server is too old, or it is unavailable.
     pub async fn govern(&self, project: &str, keep: Option<DurationUs>) -> Result<GovernReply> {
         let keep_us = keep.map(|keep| keep.0);
-        let request = GovernRequest { project: project.to_owned(), keep_us, stop: keep.is_none(), position: None };
+        let request =
+            GovernRequest { project: project.to_owned(), keep_us, stop: keep.is_none(), position: None };
         let change = Change::new(self, "govern", &request)?;
         change
             .send(|attempt, position| {

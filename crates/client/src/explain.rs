@@ -36,10 +36,11 @@ impl Client {
         let mut failures = retry.begin();
         loop {
             let mut explanations = service!(self, explanations_client::ExplanationsClient);
-            let files = match Live::begin(explanations.archive(self.explain_request(prediction_id, model))).await {
-                Ok(parts) => files_of(parts, &mut on_progress).await,
-                Err(error) => Err(error),
-            };
+            let files =
+                match Live::begin(explanations.archive(self.explain_request(prediction_id, model))).await {
+                    Ok(parts) => files_of(parts, &mut on_progress).await,
+                    Err(error) => Err(error),
+                };
             match files {
                 Ok(files) => return Ok(files),
                 Err(error) => retry.pause_or_fail(&mut failures, error).await?,
@@ -71,6 +72,10 @@ impl Client {
     fn explain_request(&self, prediction_id: &str, model: Option<&str>) -> ExplainRequest {
         let model = model.unwrap_or_default();
         let named = model.trim_start_matches("model:").split_once('/').map_or("", |(project, _)| project);
-        ExplainRequest { prediction_id: prediction_id.to_owned(), project: self.listed(named), model: model.to_owned() }
+        ExplainRequest {
+            prediction_id: prediction_id.to_owned(),
+            project: self.listed(named),
+            model: model.to_owned(),
+        }
     }
 }

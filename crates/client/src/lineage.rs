@@ -1,10 +1,10 @@
 //! The lineage graph.
 
 use lineate_proto::v1::{
-    Approval, ApproveForRequest, ApproveRequest, CheckRowHashesRequest, Checkpoint, DiffReply, DiffRequest, EraseRequest,
-    EraseRowsRequest, Erasure, HashedRows, Link, LinkRequest, NodeDetail, Progress, RecallReply,
-    RecallRequest, RecordRowHashesRequest, Removal, RemoveRequest, RetireRequest, Retirement, RowErasure,
-    ShowNodeRequest, TraceReply, TraceRequest, VerifyReport, VerifyRequest,
+    Approval, ApproveForRequest, ApproveRequest, CheckRowHashesRequest, Checkpoint, DiffReply, DiffRequest,
+    EraseRequest, EraseRowsRequest, Erasure, HashedRows, Link, LinkRequest, NodeDetail, Progress,
+    RecallReply, RecallRequest, RecordRowHashesRequest, Removal, RemoveRequest, RetireRequest, Retirement,
+    RowErasure, ShowNodeRequest, TraceReply, TraceRequest, VerifyReport, VerifyRequest,
 };
 
 use crate::{

@@ -78,7 +78,8 @@ impl Token {
 
     /// The value of the header `authorization`.
     fn header(&self) -> Result<MetadataValue<Ascii>> {
-        let mut header: MetadataValue<Ascii> = format!("Bearer {}", self.text).parse().map_err(|_| Error::Token)?;
+        let mut header: MetadataValue<Ascii> =
+            format!("Bearer {}", self.text).parse().map_err(|_| Error::Token)?;
         header.set_sensitive(true);
         Ok(header)
     }
@@ -185,7 +186,8 @@ mod tests {
         assert!(matches!(Token::from_file(&path), Err(Error::File { .. })));
         let write = |text: &str| std::fs::write(&path, text).expect("writes");
         write("first\n");
-        let mut credentials = Credentials::new(Some(&Token::from_file(&path).expect("a token"))).expect("a header");
+        let mut credentials =
+            Credentials::new(Some(&Token::from_file(&path).expect("a token"))).expect("a header");
         let mut sent = || {
             let request = credentials.call(Request::new(())).expect("passes");
             request.metadata().get("authorization").expect("is set").to_str().expect("is text").to_owned()

@@ -24,7 +24,9 @@ use axum::{
 };
 use lineate_service::App;
 
-use pages::{actions, checks, explain, feature, home, lineage, lookup, node, operations, profile, rows, search, sql};
+use pages::{
+    actions, checks, explain, feature, home, lineage, lookup, node, operations, profile, rows, search, sql,
+};
 #[doc(hidden)]
 pub use sign_in::SignInPage;
 use visit::handler;

@@ -39,8 +39,15 @@ impl SignInPage {
 
     /// Says why a person is not signed in. `again` is the address for another attempt.
     pub fn refusal(status: StatusCode, why: &str, again: Option<&str>) -> Self {
-        let links = again.map(|address| ("Sign in again".to_owned(), address.to_owned())).into_iter().collect();
-        Self { status, title: "Not signed in", paragraphs: vec![words::visible(why)], links, ..Self::default() }
+        let links =
+            again.map(|address| ("Sign in again".to_owned(), address.to_owned())).into_iter().collect();
+        Self {
+            status,
+            title: "Not signed in",
+            paragraphs: vec![words::visible(why)],
+            links,
+            ..Self::default()
+        }
     }
 
     /// Adds a link to the address at which a browser asks for a token of `access grant`.
@@ -54,7 +61,9 @@ impl SignInPage {
     pub fn signed_out() -> Self {
         Self {
             title: "Signed out",
-            paragraphs: vec!["You have signed out of Lineate. You may still be signed in at your provider.".to_owned()],
+            paragraphs: vec![
+                "You have signed out of Lineate. You may still be signed in at your provider.".to_owned(),
+            ],
             links: vec![("Sign in again".to_owned(), "signin".to_owned())],
             ..Self::default()
         }

@@ -69,7 +69,9 @@ fn read_token(text: &str) -> Result<Token, Error> {
     let Some(path) = text.strip_prefix('@') else { return Ok(Token::new(text)?) };
     crate::local_path::check(path).map_err(Error::Usage)?;
     match Token::from_file(path) {
-        Err(lineate_client::Error::File { path, source }) => Err(Error::File { action: "read", path, source }),
+        Err(lineate_client::Error::File { path, source }) => {
+            Err(Error::File { action: "read", path, source })
+        }
         token => Ok(token?),
     }
 }

@@ -78,13 +78,13 @@ pub use work::{
     low_priority::{lower_priority, spawn_computation, spawn_low_priority},
     running::{Listed, RunningWork},
 };
+pub use write::{
+    InputRows, Push, Pusher, RecentNotices, Upload, UploadSink, Uploads, WithdrawRequest, Written,
+};
 #[doc(hidden)]
 pub use {
     work::slots::{Slot, Slots},
     write::LATER_ROW,
-};
-pub use write::{
-    InputRows, Push, Pusher, RecentNotices, Upload, UploadSink, Uploads, WithdrawRequest, Written,
 };
 
 /// Expressions of on-demand features. `lineate-query` compiles them, and the program passes the compiler to the node.

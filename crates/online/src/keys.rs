@@ -11,7 +11,10 @@ use lineate_replica::{Error, Result};
 use lineate_segment::schema::EntityKeys;
 use lineate_types::{EntityKey, KeyValue, Name};
 
-use crate::{hashed_keys::HashedKeys, plan::{LookedUp, LookupPlan}};
+use crate::{
+    hashed_keys::HashedKeys,
+    plan::{LookedUp, LookupPlan},
+};
 
 /// The encoded keys of the entities of a lookup.
 #[derive(Debug)]
@@ -41,7 +44,10 @@ impl LookupKeys {
         &'k self,
         object: &'k LookedUp,
     ) -> impl Iterator<Item = (&'k Name, impl Iterator<Item = &'k [u8]>)> {
-        object.entities.iter().map(move |(entity, maker)| (entity, self.built(*maker).iter().map(|(key, _)| key)))
+        object
+            .entities
+            .iter()
+            .map(move |(entity, maker)| (entity, self.built(*maker).iter().map(|(key, _)| key)))
     }
 
     /// The first key of the only entity.

@@ -87,7 +87,8 @@ impl LookedUp {
     /// `planned` has one element per view of the service.
     fn all(service: &ServicePlan, planned: &[PlannedView]) -> Vec<Self> {
         let of_views = |title: String, views: &[(&ViewPlan, &PlannedView)]| {
-            let sent = views.iter().filter(|(view, _)| view.key_features.is_empty() && !view.view.keys.is_empty());
+            let sent =
+                views.iter().filter(|(view, _)| view.key_features.is_empty() && !view.view.keys.is_empty());
             Self {
                 title,
                 views: views.iter().map(|(view, _)| view.view.id).collect(),
@@ -95,10 +96,13 @@ impl LookedUp {
                 entities: sent.map(|(view, planned)| (view.view.entity.clone(), planned.keys)).collect(),
             }
         };
-        let (views, project): (Vec<_>, _) = (service.views.iter().zip(planned).collect(), &service.service.project);
+        let (views, project): (Vec<_>, _) =
+            (service.views.iter().zip(planned).collect(), &service.service.project);
         match service.service.version {
             // No service has this version.
-            0 => views.iter().map(|one| of_views(format!("view:{project}/{}", one.0.view), &[*one])).collect(),
+            0 => {
+                views.iter().map(|one| of_views(format!("view:{project}/{}", one.0.view), &[*one])).collect()
+            }
             _ => vec![of_views(format!("service:{project}/{}", service.service), &views)],
         }
     }

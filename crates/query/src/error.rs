@@ -237,7 +237,9 @@ fn of_schema(cause: &SchemaError) -> String {
         && field.relation.as_ref().is_some_and(|relation| relation.table().starts_with("lambda_"))
     {
         let name = &field.name;
-        return format!("the parameter `{name}` of a lambda has the name of a column, so rename the parameter");
+        return format!(
+            "the parameter `{name}` of a lambda has the name of a column, so rename the parameter"
+        );
     }
     let SchemaError::FieldNotFound { field, valid_fields } = cause else { return cause.to_string() };
     // The command line only keeps the line breaks of a message that are followed by an indentation.

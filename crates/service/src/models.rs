@@ -121,8 +121,18 @@ pub fn show(app: &App, request: &ShowModelRequest) -> Result<Model> {
     let state = app.served_model(&request.model)?;
     if app.only_serves(&state.draft.project) {
         // It gets what it needs to pull the files, and nothing about the training.
-        let Model { project, name, version, record, files, commit_time_us, aliases, .. } = message(app, &state)?;
-        return Ok(Model { project, name, version, record, files, commit_time_us, aliases, ..Model::default() });
+        let Model { project, name, version, record, files, commit_time_us, aliases, .. } =
+            message(app, &state)?;
+        return Ok(Model {
+            project,
+            name,
+            version,
+            record,
+            files,
+            commit_time_us,
+            aliases,
+            ..Model::default()
+        });
     }
     let (evaluations, gates) = (gates::evaluations(app, &state.record), gates::reports(app, &state)?);
     Ok(Model { evaluations, gates, ..message(app, &state)? })

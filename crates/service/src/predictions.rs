@@ -129,7 +129,11 @@ pub async fn find_with_rows(
 }
 
 /// Returns the row of an id that counts in a log, and all its rows. `None` if it has none but tombstones.
-pub(crate) async fn rows_in(app: &App, log: &ViewDefinition, id: &str) -> Result<Option<(CommittedRow, LoggedRows)>> {
+pub(crate) async fn rows_in(
+    app: &App,
+    log: &ViewDefinition,
+    id: &str,
+) -> Result<Option<(CommittedRow, LoggedRows)>> {
     let key = [id.to_owned()];
     let (committed, mut left_out) = key_rows::as_committed(app, log, &key).await?;
     let mut rows: Vec<LoggedRow> = committed.iter().map(logged_row).collect();

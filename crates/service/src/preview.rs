@@ -81,7 +81,12 @@ pub async fn run(
     let (service, warnings) = (&plan.service().service, datasets::warnings(plan.service(), labels.mode));
     trace::about("service", service.name.as_str());
     // The service need not be applied, so it has no version.
-    app.record_scan(Action::Query, &service.project, &format!("service:{}/{}", service.project, service.name)).await?;
+    app.record_scan(
+        Action::Query,
+        &service.project,
+        &format!("service:{}/{}", service.project, service.name),
+    )
+    .await?;
     let listed =
         app.node().tasks().list_work("preview", Some(service.project.clone()), service.name.to_string());
     let (node, app) = (app.node().clone(), app.clone());

@@ -57,7 +57,11 @@ pub async fn start(app: &App, request: StartRunRequest) -> Result<Run> {
 }
 
 /// The parameters that say which columns a run has read of its views. `inputs` begin with the nodes of `sent`.
-fn read_columns(app: &App, inputs: &[(NodeRef, InputRole)], sent: &[RunInput]) -> Result<BTreeMap<String, String>> {
+fn read_columns(
+    app: &App,
+    inputs: &[(NodeRef, InputRole)],
+    sent: &[RunInput],
+) -> Result<BTreeMap<String, String>> {
     if sent.iter().all(|input| input.columns.is_empty()) {
         return Ok(BTreeMap::new());
     }
@@ -68,12 +72,15 @@ fn read_columns(app: &App, inputs: &[(NodeRef, InputRole)], sent: &[RunInput]) -
         if node.kind == Some(Kind::View) {
             let known = read.entry(impact::columns_parameter(&node)).or_insert_with(|| Some(BTreeSet::new()));
             match known {
-                Some(columns) if !input.columns.is_empty() => columns.extend(input.columns.iter().map(String::as_str)),
+                Some(columns) if !input.columns.is_empty() => {
+                    columns.extend(input.columns.iter().map(String::as_str))
+                }
                 _ => *known = None,
             }
         }
     }
-    let listed = read.into_iter().filter_map(|(name, columns)| Some((name, Vec::from_iter(columns?).join(", "))));
+    let listed =
+        read.into_iter().filter_map(|(name, columns)| Some((name, Vec::from_iter(columns?).join(", "))));
     Ok(listed.collect())
 }
 

@@ -72,7 +72,10 @@ pub fn follow_sources(app: &App, sources: Sources) {
 pub fn follow_providers(app: &App, providers: Option<Arc<Providers>>) {
     let Some(providers) = providers else { return };
     for console in providers.consoles().iter().filter(|console| console.has_weak_secret()) {
-        tracing::warn!(provider = console.provider(), "a client secret is so short that cookies could be forged");
+        tracing::warn!(
+            provider = console.provider(),
+            "a client secret is so short that cookies could be forged"
+        );
     }
     app.set_providers(providers.clone());
     let (app, stop) = (app.downgrade(), app.stop().clone());

@@ -116,7 +116,11 @@ impl Console {
         set_cookie(COOKIE, "", DurationUs(0))
     }
 
-    pub(crate) fn new(provider: Arc<Provider>, fetcher: Arc<Fetcher>, options: &ConsoleOptions) -> Result<Self, String> {
+    pub(crate) fn new(
+        provider: Arc<Provider>,
+        fetcher: Arc<Fetcher>,
+        options: &ConsoleOptions,
+    ) -> Result<Self, String> {
         let url = base_url("console.url", &format!("{}/", options.url.trim_end_matches('/')))?;
         let secret = String::from_utf8(keys::read(&options.client_secret_file)?).unwrap_or_default();
         let secret = secret.trim_start_matches('\u{feff}').trim().to_owned();
@@ -127,7 +131,8 @@ impl Console {
             ));
         }
         let asked = options.scopes.iter().flat_map(|scope| scope.split_whitespace());
-        let scopes: Vec<&str> = std::iter::once("openid").chain(asked.filter(|scope| *scope != "openid")).collect();
+        let scopes: Vec<&str> =
+            std::iter::once("openid").chain(asked.filter(|scope| *scope != "openid")).collect();
         // None of them has a line break.
         let material = format!("{}\n{}\n{}\n{secret}", provider.name, provider.issuer, provider.audience);
         Ok(Self {
@@ -149,7 +154,8 @@ impl Console {
 
     /// Whether the cookies that a browser gets from `host` reach this console. Cookies do not tell ports apart.
     pub fn is_at(&self, host: &str) -> bool {
-        Url::parse(&format!("{}://{host}", self.url.scheme())).is_ok_and(|asked| asked.host() == self.url.host())
+        Url::parse(&format!("{}://{host}", self.url.scheme()))
+            .is_ok_and(|asked| asked.host() == self.url.host())
     }
 
     /// The address at which a sign-in with this provider begins, and then leads to the page `next`.
@@ -165,9 +171,17 @@ impl Console {
     ///
     /// # Errors
     /// The provider has not answered since the server started, or has no page for signing in.
-    pub async fn begin(&self, next: &str, flow_cookie: Option<&str>, now: TimestampUs) -> Result<Departure, Refusal> {
+    pub async fn begin(
+        &self,
+        next: &str,
+        flow_cookie: Option<&str>,
+        now: TimestampUs,
+    ) -> Result<Departure, Refusal> {
         let mut location = self.endpoints(now).await?.authorization.clone().ok_or_else(|| {
-            Refusal::Invalid(format!("the provider `{}` names no `authorization_endpoint` with https://", self.provider()))
+            Refusal::Invalid(format!(
+                "the provider `{}` names no `authorization_endpoint` with https://",
+                self.provider()
+            ))
         })?;
         let is_own = |value: &&str| value.len() == RANDOM_TEXT_BYTES && URL_SAFE_NO_PAD.decode(value).is_ok();
         let browser = flow_cookie.filter(is_own).map_or_else(random_text, |value| Ok(value.to_owned()))?;
@@ -188,14 +202,22 @@ impl Console {
             .append_pair("nonce", &flow.nonce)
             .append_pair("code_challenge", &URL_SAFE_NO_PAD.encode(digest(&SHA256, flow.verifier.as_bytes())))
             .append_pair("code_challenge_method", "S256");
-        Ok(Departure { location: location.into(), set_cookie: set_cookie(FLOW_COOKIE, &browser, FLOW_LIFETIME) })
+        Ok(Departure {
+            location: location.into(),
+            set_cookie: set_cookie(FLOW_COOKIE, &browser, FLOW_LIFETIME),
+        })
     }
 
     /// Finishes a sign-in that any node has begun.
     ///
     /// # Errors
     /// Another browser began it, or too long ago; the provider refuses the person or the code; its token is invalid; or it does not answer.
-    pub async fn finish(&self, callback: &Callback, flow_cookie: Option<&str>, now: TimestampUs) -> Result<Login, Refusal> {
+    pub async fn finish(
+        &self,
+        callback: &Callback,
+        flow_cookie: Option<&str>,
+        now: TimestampUs,
+    ) -> Result<Login, Refusal> {
         let sealed = callback.state.split_once('.').zip(flow_cookie);
         let flow = sealed.and_then(|((_, sealed), browser)| self.flows.open::<Flow>(sealed, browser));
         let Some(flow) = flow.filter(|flow| now.0 < flow.expires_us) else {
@@ -203,17 +225,32 @@ impl Console {
             return Err(Refusal::Invalid(why.to_owned()));
         };
         if callback.iss.as_ref().is_some_and(|issuer| *issuer != self.provider.issuer) {
-            return Err(Refusal::Invalid(format!("the answer is not from the provider `{}`", self.provider())));
+            return Err(Refusal::Invalid(format!(
+                "the answer is not from the provider `{}`",
+                self.provider()
+            )));
         }
         let Some(code) = &callback.code else {
-            let why = callback.error_description.as_deref().or(callback.error.as_deref()).unwrap_or("it sent no code");
-            return Err(Refusal::Invalid(format!("the provider `{}` has refused: {}", self.provider(), shown(why))));
+            let why = callback
+                .error_description
+                .as_deref()
+                .or(callback.error.as_deref())
+                .unwrap_or("it sent no code");
+            return Err(Refusal::Invalid(format!(
+                "the provider `{}` has refused: {}",
+                self.provider(),
+                shown(why)
+            )));
         };
         let token = self.exchange(code, &flow.verifier, now).await?;
         let verified = self.provider.verify(&Unverified::parse(&token)?, now).await?;
         let claim = |name: &str| verified.claims.get(name).and_then(Value::as_str);
-        if claim("nonce") != Some(flow.nonce.as_str()) || claim("azp").is_some_and(|client| client != self.client.id) {
-            return Err(Refusal::Invalid("the token of the provider is for another sign-in; sign in again".to_owned()));
+        if claim("nonce") != Some(flow.nonce.as_str())
+            || claim("azp").is_some_and(|client| client != self.client.id)
+        {
+            return Err(Refusal::Invalid(
+                "the token of the provider is for another sign-in; sign in again".to_owned(),
+            ));
         }
         Ok(Login { identity: verified.identity, location: format!("{}{}", self.url, flow.next) })
     }
@@ -224,7 +261,8 @@ impl Console {
     /// The groups do not fit into a cookie.
     pub fn begin_session(&self, identity: &Identity, now: TimestampUs) -> Result<String, Refusal> {
         let prefix = self.provider.group_prefix();
-        let groups = identity.groups.iter().filter_map(|group| group.strip_prefix(&prefix)).map(str::to_owned);
+        let groups =
+            identity.groups.iter().filter_map(|group| group.strip_prefix(&prefix)).map(str::to_owned);
         let expires_us = identity.expires.min(now.saturating_add(SESSION_LIFETIME)).0;
         let session = Session { user: identity.user.clone(), groups: groups.collect(), expires_us };
         let value = format!("{SESSION_PREFIX}{}", self.sessions.seal(&session, "")?);
@@ -253,7 +291,9 @@ impl Console {
     /// Exchanges a code for an ID token.
     async fn exchange(&self, code: &str, verifier: &str, now: TimestampUs) -> Result<String, Refusal> {
         let Ok(_permit) = self.exchanges.try_acquire() else {
-            return Err(Refusal::Unavailable(format!("too many sign-ins at once (limit {EXCHANGES}); retry later")));
+            return Err(Refusal::Unavailable(format!(
+                "too many sign-ins at once (limit {EXCHANGES}); retry later"
+            )));
         };
         let (endpoints, redirect_uri) = (self.endpoints(now).await?, self.redirect_uri());
         let form = [
@@ -263,7 +303,10 @@ impl Console {
             ("code_verifier", verifier),
         ];
         let unavailable = |why: String| {
-            Refusal::Unavailable(format!("the provider `{}` is not available: {why}; retry later", self.provider()))
+            Refusal::Unavailable(format!(
+                "the provider `{}` is not available: {why}; retry later",
+                self.provider()
+            ))
         };
         let (status, body) = self.fetcher.post(&endpoints, &self.client, &form).await.map_err(unavailable)?;
         let response: TokenResponse = serde_json::from_slice(&body).unwrap_or_default();
@@ -275,7 +318,10 @@ impl Console {
                     _ => "sign in again",
                 };
                 let provider = self.provider();
-                Err(Refusal::Invalid(format!("the provider `{provider}` refuses the code ({}); {advice}", shown(&error))))
+                Err(Refusal::Invalid(format!(
+                    "the provider `{provider}` refuses the code ({}); {advice}",
+                    shown(&error)
+                )))
             }
             _ => Err(unavailable(format!("it answers {status} without an ID token"))),
         }
@@ -286,7 +332,9 @@ impl Console {
         if keys.endpoints().is_none() {
             keys.renew(now).await?;
         }
-        Ok(keys.endpoints().expect("invariant: a console uses discovery, which stores the endpoints before the keys"))
+        Ok(keys
+            .endpoints()
+            .expect("invariant: a console uses discovery, which stores the endpoints before the keys"))
     }
 
     fn redirect_uri(&self) -> String {
@@ -295,7 +343,8 @@ impl Console {
 
     /// The part of a page's address after that of the console. It is empty, which is the home page, if `next` leads anywhere else.
     fn page(&self, next: &str) -> String {
-        let page = self.url.join(next.strip_prefix('/').unwrap_or(next)).ok().filter(|_| !next.starts_with("//"));
+        let page =
+            self.url.join(next.strip_prefix('/').unwrap_or(next)).ok().filter(|_| !next.starts_with("//"));
         let own = page.as_ref().and_then(|page| page.as_str().strip_prefix(self.url.as_str()));
         own.filter(|own| own.len() <= NEXT_BYTES).unwrap_or_default().to_owned()
     }

@@ -30,7 +30,12 @@ struct Entry {
 
 impl Cache {
     pub(crate) fn get(&self, token: Hash, now: TimestampUs) -> Option<Arc<Identity>> {
-        self.0.read().by_token.get(&token).filter(|entry| entry.is_valid(now)).map(|entry| entry.identity.clone())
+        self.0
+            .read()
+            .by_token
+            .get(&token)
+            .filter(|entry| entry.is_valid(now))
+            .map(|entry| entry.identity.clone())
     }
 
     pub(crate) fn insert(&self, token: Hash, identity: Arc<Identity>, validity: Validity, now: TimestampUs) {

@@ -67,8 +67,9 @@ impl Fetcher {
     /// Reads the discovery document (OpenID Connect Discovery 1.0, section 4).
     pub(crate) async fn discover(&self) -> Result<Endpoints, String> {
         let address = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
-        let document: Discovery = serde_json::from_slice(&self.get(&address).await?)
-            .map_err(|cause| format!("{address} is not a discovery document: {}", shown(&cause.to_string())))?;
+        let document: Discovery = serde_json::from_slice(&self.get(&address).await?).map_err(|cause| {
+            format!("{address} is not a discovery document: {}", shown(&cause.to_string()))
+        })?;
         if document.issuer != self.issuer {
             return Err(format!(
                 "the provider calls itself `{}`; `issuer` must be exactly that",
@@ -79,7 +80,10 @@ impl Fetcher {
         let supports = |method: &str| methods.iter().any(|known| known == method);
         Ok(Endpoints {
             keys: self.endpoint(&document.jwks_uri).ok_or_else(|| {
-                format!("the provider has its keys at `{}`, which is not an https:// address", shown(&document.jwks_uri))
+                format!(
+                    "the provider has its keys at `{}`, which is not an https:// address",
+                    shown(&document.jwks_uri)
+                )
             })?,
             authorization: document.authorization_endpoint.and_then(|text| self.endpoint(&text)),
             token: document.token_endpoint.and_then(|text| self.endpoint(&text)),
@@ -90,7 +94,9 @@ impl Fetcher {
     pub(crate) async fn get(&self, address: &str) -> Result<Vec<u8>, String> {
         match send(self.client.get(address)).await.map_err(|why| format!("{address} {why}"))? {
             (StatusCode::OK, body) => Ok(body),
-            (status, _) if status.is_redirection() => Err(format!("{address} redirects, which is not followed")),
+            (status, _) if status.is_redirection() => {
+                Err(format!("{address} redirects, which is not followed"))
+            }
             (status, _) => Err(format!("{address} answers {status}")),
         }
     }
@@ -102,10 +108,12 @@ impl Fetcher {
         client: &ClientCredentials,
         form: &[(&str, &str)],
     ) -> Result<(StatusCode, Vec<u8>), String> {
-        let address = endpoints.token.as_ref().ok_or("the provider names no `token_endpoint` with https://")?;
+        let address =
+            endpoints.token.as_ref().ok_or("the provider names no `token_endpoint` with https://")?;
         let request = self.client.post(address.clone());
         let request = if endpoints.wants_secret_in_form {
-            let mut fields = vec![("client_id", client.id.as_str()), ("client_secret", client.secret.as_str())];
+            let mut fields =
+                vec![("client_id", client.id.as_str()), ("client_secret", client.secret.as_str())];
             fields.extend_from_slice(form);
             request.form(&fields)
         } else {

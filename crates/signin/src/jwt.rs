@@ -51,9 +51,12 @@ pub(crate) fn install_cryptography() {
 impl<'a> Unverified<'a> {
     pub(crate) fn parse(token: &'a str) -> Result<Self, Refusal> {
         let parsed = insecure_decode::<Claims>(token).ok();
-        let Some(parsed) = parsed.filter(|parsed| matches!(parsed.header.alg, Algorithm::RS256 | Algorithm::ES256))
+        let Some(parsed) =
+            parsed.filter(|parsed| matches!(parsed.header.alg, Algorithm::RS256 | Algorithm::ES256))
         else {
-            return Err(Refusal::Invalid("the token is not a JWT that is signed with RS256 or ES256".to_owned()));
+            return Err(Refusal::Invalid(
+                "the token is not a JWT that is signed with RS256 or ES256".to_owned(),
+            ));
         };
         Ok(Self { token, algorithm: parsed.header.alg, key_id: parsed.header.kid, claims: parsed.claims })
     }
@@ -67,7 +70,12 @@ impl<'a> Unverified<'a> {
     }
 
     /// Returns the claims, or `None` if none of the keys has signed the token.
-    pub(crate) fn verify(&self, keys: &KeySet, issuer: &str, audience: &str) -> Result<Option<Claims>, Refusal> {
+    pub(crate) fn verify(
+        &self,
+        keys: &KeySet,
+        issuer: &str,
+        audience: &str,
+    ) -> Result<Option<Claims>, Refusal> {
         let mut rules = Validation::new(self.algorithm);
         // By default, a token without an issuer or an audience passes.
         rules.set_required_spec_claims(&["iss", "aud", "exp", "sub"]);
@@ -108,7 +116,9 @@ fn explain(kind: &ErrorKind, issuer: &str, audience: &str) -> Refusal {
             "the token is not valid yet; compare the clocks of the provider and the server".to_owned()
         }
         ErrorKind::InvalidIssuer => format!("the token is from another issuer than `{issuer}`"),
-        ErrorKind::InvalidAudience => format!("the token is for another audience; ask the provider for `{audience}`"),
+        ErrorKind::InvalidAudience => {
+            format!("the token is for another audience; ask the provider for `{audience}`")
+        }
         _ => "the token is not a valid JWT".to_owned(),
     })
 }

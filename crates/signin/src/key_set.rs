@@ -88,12 +88,15 @@ impl Key {
                 let modulus = number("n").filter(|modulus| MODULUS_BYTES.contains(&modulus.len()))?;
                 ("RS256", Algorithm::RS256, DecodingKey::from_rsa_raw_components(&modulus, &number("e")?))
             }
-            ("EC", Some("P-256")) => {
-                ("ES256", Algorithm::ES256, DecodingKey::from_ec_components(unpadded("x")?, unpadded("y")?).ok()?)
-            }
+            ("EC", Some("P-256")) => (
+                "ES256",
+                Algorithm::ES256,
+                DecodingKey::from_ec_components(unpadded("x")?, unpadded("y")?).ok()?,
+            ),
             _ => return None,
         };
-        let is_for_this = text("use").is_none_or(|usage| usage == "sig") && text("alg").is_none_or(|own| own == name);
+        let is_for_this =
+            text("use").is_none_or(|usage| usage == "sig") && text("alg").is_none_or(|own| own == name);
         is_for_this.then(|| Self { id: text("kid").map(str::to_owned), algorithm, key })
     }
 }

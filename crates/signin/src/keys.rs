@@ -67,7 +67,13 @@ impl Keys {
                 Some(Arc::new(keys))
             }
         };
-        Ok(Self { provider, source, current: RwLock::new(current), endpoints: RwLock::new(None), last: Arc::default() })
+        Ok(Self {
+            provider,
+            source,
+            current: RwLock::new(current),
+            endpoints: RwLock::new(None),
+            last: Arc::default(),
+        })
     }
 
     pub(crate) fn current(&self) -> Option<Arc<KeySet>> {

@@ -38,9 +38,15 @@ pub(crate) fn base_url(setting: &str, text: &str) -> Result<Url, String> {
     // The parser would drop spaces and control characters, and tokens are compared with the text.
     let url = Url::parse(text).ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_graphic()));
     let Some(url) = url.filter(is_protected) else {
-        return Err(format!("`{setting}` must begin with https://; http:// is only for localhost, 127.0.0.1 and [::1]"));
+        return Err(format!(
+            "`{setting}` must begin with https://; http:// is only for localhost, 127.0.0.1 and [::1]"
+        ));
     };
-    if url.query().is_some() || url.fragment().is_some() || !url.username().is_empty() || url.password().is_some() {
+    if url.query().is_some()
+        || url.fragment().is_some()
+        || !url.username().is_empty()
+        || url.password().is_some()
+    {
         return Err(format!("`{setting}` must not have a query, a fragment, a user or a password"));
     }
     Ok(url)

@@ -95,12 +95,16 @@ impl Providers {
                 return Err("another provider has this name".to_owned());
             }
             if other.issuer == issuer && other.audience == audience {
-                return Err(format!("`{}` has the same `issuer` and `audience`; remove one of the two", other.name));
+                return Err(format!(
+                    "`{}` has the same `issuer` and `audience`; remove one of the two",
+                    other.name
+                ));
             }
         }
         let (source, fetcher) = match keys_file {
             Some(_) if console.is_some() => {
-                return Err("`console` needs discovery, which `keys_file` turns off; remove one of the two".to_owned());
+                return Err("`console` needs discovery, which `keys_file` turns off; remove one of the two"
+                    .to_owned());
             }
             Some(path) => (Source::File(path), None),
             None => {
@@ -123,7 +127,10 @@ impl Providers {
         let issuer = token.issuer()?;
         let named = self.providers.iter().filter(|provider| provider.issuer == issuer);
         named.min_by_key(|provider| !token.is_for(&provider.audience)).map(Arc::as_ref).ok_or_else(|| {
-            Refusal::Invalid(format!("the token is from the issuer `{}`, which is not in the setting `oidc`", shown(issuer)))
+            Refusal::Invalid(format!(
+                "the token is from the issuer `{}`, which is not in the setting `oidc`",
+                shown(issuer)
+            ))
         })
     }
 

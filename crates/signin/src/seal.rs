@@ -16,13 +16,16 @@ impl Seal {
     /// Derives a key. All nodes with the same `material` get the same one.
     pub(crate) fn new(purpose: &'static str, material: &[u8]) -> Self {
         let key = UnboundKey::new(&CHACHA20_POLY1305, &blake3::derive_key(purpose, material));
-        Self(LessSafeKey::new(key.expect("invariant: BLAKE3 derives 32 bytes, which is the length of this key")))
+        Self(LessSafeKey::new(
+            key.expect("invariant: BLAKE3 derives 32 bytes, which is the length of this key"),
+        ))
     }
 
     /// Seals a value, which only opens with the same `context`.
     pub(crate) fn seal(&self, value: &impl Serialize, context: &str) -> Result<String, Refusal> {
         let nonce: [u8; NONCE_LEN] = random()?;
-        let mut bytes = serde_json::to_vec(value).expect("invariant: sealed values have only texts and numbers");
+        let mut bytes =
+            serde_json::to_vec(value).expect("invariant: sealed values have only texts and numbers");
         self.0
             .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(context), &mut bytes)
             .expect("invariant: sealing fails only for hundreds of gigabytes");

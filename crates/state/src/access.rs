@@ -110,7 +110,8 @@ impl CallerAccess {
 
     /// Whether it has the role `audit` or `operate` for all projects.
     pub fn audits_everywhere(&self) -> bool {
-        self.everywhere == Some(AccessRole::Operate) || self.audit.as_ref().is_some_and(|audit| audit.everywhere)
+        self.everywhere == Some(AccessRole::Operate)
+            || self.audit.as_ref().is_some_and(|audit| audit.everywhere)
     }
 
     /// The single projects for which it was granted `audit`.
@@ -142,10 +143,16 @@ impl CallerAccess {
 
     /// The roles as they were granted: first those for all projects, then by project. In each place, the ordered role comes first.
     pub fn roles(&self) -> Vec<ScopedRole> {
-        let scoped = |role, project: Option<&Name>| ScopedRole { role, project: project.cloned(), services: Vec::new() };
+        let scoped = |role, project: Option<&Name>| ScopedRole {
+            role,
+            project: project.cloned(),
+            services: Vec::new(),
+        };
         let mut roles = Vec::new();
         roles.extend(self.everywhere.map(|role| scoped(GrantedRole::Ordered(role), None)));
-        roles.extend(self.projects.iter().map(|(project, role)| scoped(GrantedRole::Ordered(*role), Some(project))));
+        roles.extend(
+            self.projects.iter().map(|(project, role)| scoped(GrantedRole::Ordered(*role), Some(project))),
+        );
         if self.audit.as_ref().is_some_and(|audit| audit.everywhere) {
             roles.push(scoped(GrantedRole::Audit, None));
         }
@@ -371,6 +378,8 @@ pub(crate) fn check_services(services: usize) -> Result<()> {
     let most = limits::CALLER_SERVICES;
     match services <= most {
         true => Ok(()),
-        false => Err(Error::ResourceExhausted(format!("a caller can have the role `serve` for {most} services"))),
+        false => {
+            Err(Error::ResourceExhausted(format!("a caller can have the role `serve` for {most} services")))
+        }
     }
 }

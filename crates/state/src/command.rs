@@ -267,7 +267,7 @@ pub enum Command {
         hash: Hash,
     },
     /// Records that the agent approves of a model version for an alias. Since level 12.
-    #[n(45)]
+    #[n(42)]
     ApproveFor(#[n(0)] ApproveFor),
 }
 

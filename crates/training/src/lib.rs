@@ -57,7 +57,8 @@ pub use queries::is_query;
 pub use recall::{ChangedDataset, Corrections, Recall, Uncompared, recall, uncompared};
 #[doc(hidden)]
 pub use repeat::{
-    InputRead, InputVerdict, LoggedLookups, LookupComparison, LookupInput, LookupMode, RepeatedLookups, RowLoss,
+    InputRead, InputVerdict, LoggedLookups, LookupComparison, LookupInput, LookupMode, RepeatedLookups,
+    RowLoss,
 };
 pub use row_erasure::{
     ErasureReport, RowsOfDataset, RowsOfKeys, count_rows, erase_entities, erase_rows, erase_rows_again,

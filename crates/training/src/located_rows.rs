@@ -32,7 +32,11 @@ impl LocatedInDataset {
     ///
     /// # Errors
     /// A file is damaged, an erasure or a removal has taken it since the search, or `take` fails.
-    pub fn read(&self, node: &Node, take: &mut dyn FnMut(RecordBatch) -> lineate_node::Result<()>) -> Result<()> {
+    pub fn read(
+        &self,
+        node: &Node,
+        take: &mut dyn FnMut(RecordBatch) -> lineate_node::Result<()>,
+    ) -> Result<()> {
         let draft = &self.dataset.draft;
         let files: Vec<(Hash, u64)> = match draft.files.is_empty() {
             // Without stored rows, the labels are all that it has.
@@ -44,7 +48,8 @@ impl LocatedInDataset {
             let rows = usize::try_from(rows).expect("invariant: addresses have 64 bits");
             if !self.among(first, rows).is_empty() {
                 node.files().ensure_intact(&file)?;
-                read += self.read_file(&StoredSpine::open(node.files().blobs().as_ref(), &file)?, first, take)?;
+                read +=
+                    self.read_file(&StoredSpine::open(node.files().blobs().as_ref(), &file)?, first, take)?;
             }
             first += rows;
         }
@@ -85,6 +90,8 @@ impl LocatedInDataset {
     /// Those among `count` rows from `first` on.
     fn among(&self, first: usize, count: usize) -> &[usize] {
         let before = |end: usize| self.rows.partition_point(|row| *row < end);
-        self.rows.get(before(first)..before(first + count)).expect("invariant: partition points ascend with their bound")
+        self.rows
+            .get(before(first)..before(first + count))
+            .expect("invariant: partition points ascend with their bound")
     }
 }

@@ -174,7 +174,8 @@ async fn search(
         let (queries, unsearched) = (titles(&counter, texts.into_keys()), titles(&counter, damaged));
         let report = ErasureReport { rows: found, queries, unsearched, ..ErasureReport::default() };
         let apart = keeping_apart(&counter, engine, &keys).await;
-        let plan = tokio::task::spawn_blocking(move || with_impact(&counter, &keys, &apart, report)).await??;
+        let plan =
+            tokio::task::spawn_blocking(move || with_impact(&counter, &keys, &apart, report)).await??;
         Ok::<_, Error>(LocatedRows { plan, views: in_views, datasets: in_datasets })
     };
     node.tasks().work(counting).await

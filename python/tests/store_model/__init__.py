@@ -5,6 +5,7 @@
 - `session`: the server and its model. `operations`: what is done to both. `comparisons`: what is asked of both.
 - `experiments`: what other rows would have changed. `claims`: what the server must name, refuse and certify.
 - `serving`: lookups by model, and the log of predictions. `watched_files`: the operations on a source.
+- `origins`: which writes a prediction depends on. `predictions`: the operations that log, explain and recall them.
 - `runs`: drawing, replaying and shrinking sequences.
 
 The server tells the model only what cannot be predicted: commit times, and the names of versions and records.

@@ -77,13 +77,24 @@ def history(view, snapshot: int = NEWEST) -> list:
     return [row for row in view.history.rows if row.commit <= snapshot < row.withdrawn]
 
 
+def winner(view, card: int | None, point: Point):
+    """The greatest row of a key, if it has any. It can be a deletion, or have expired."""
+    rows = [row for row in view.history.rows if row.card == card and point.sees(row)]
+    return max(rows, key=lambda row: rank(view.shape, row), default=None)
+
+
+def has_expired(view, row, point: Point) -> bool:
+    """Whether a row or a refresh is older than the TTL of its view."""
+    days = view.shape.ttl_days if view.shape else GRADE_TTL_DAYS if view.name == "grade" else None
+    return bool(days) and row.time < point.time - days * DAY_US
+
+
 def latest(view, card: int | None, point: Point):
     """The row of a key, `ABSENT` or `EXPIRED`."""
-    rows = [row for row in view.history.rows if row.card == card and point.sees(row)]
-    row = max(rows, key=lambda row: rank(view.shape, row), default=None)
+    row = winner(view, card, point)
     if row is None or row.deleted:
         return ABSENT
-    return EXPIRED if view.shape.ttl_days and row.time < point.time - view.shape.ttl_days * DAY_US else row
+    return EXPIRED if has_expired(view, row, point) else row
 
 
 def current(view, point: Point) -> list:
@@ -91,11 +102,16 @@ def current(view, point: Point) -> list:
     return [row for card in CARDS if (row := latest(view, card, point)) not in (ABSENT, EXPIRED)]
 
 
-def events(view, point: Point, key: str | None = None, value: int | None = None) -> list:
+def versions(view, point: Point, key: str | None = None, value: int | None = None) -> list:
     """The version of each event that counts. With a key, only rows with this value of it take part."""
     rows = [row for row in view.history.rows if (not key or row.key(key) == value) and point.sees(row)]
     last = {event_of(view.shape, row): row for row in sorted(rows, key=lambda row: rank(view.shape, row))}
-    return [row for row in last.values() if not row.deleted]
+    return list(last.values())
+
+
+def events(view, point: Point, key: str | None = None, value: int | None = None) -> list:
+    """Those of these versions that are no deletions."""
+    return [row for row in versions(view, point, key, value) if not row.deleted]
 
 
 def counted(view, key: str, value: int | None, point: Point) -> Events | None:
@@ -151,15 +167,19 @@ def lists(limits, cards: list[int] | str | None, point: Point) -> dict:
     return dict(zip(columns, (amounts, average), strict=True))
 
 
+def last_refresh(view, point: Point):
+    """The refresh that counts, if there is one."""
+    visible = filter(point.sees, view.history.rows)
+    return max(visible, key=lambda one: (one.time, one.known, one.commit), default=None)
+
+
 def derived(view, point: Point) -> dict:
     """The value, or `EXPIRED`, of each key in the refresh that counts."""
-    visible = filter(point.sees, view.history.rows)
-    refresh = max(visible, key=lambda one: (one.time, one.known, one.commit), default=None)
+    refresh = last_refresh(view, point)
     if refresh is None:
         return {}
-    is_expired = view.name == "grade" and refresh.time < point.time - GRADE_TTL_DAYS * DAY_US
     result = point.result(view, refresh)
-    return dict.fromkeys(result, EXPIRED) if is_expired else result
+    return dict.fromkeys(result, EXPIRED) if has_expired(view, refresh, point) else result
 
 
 def query(view, point: Point, profile_table: str) -> dict:

@@ -18,7 +18,7 @@ from program import module_of
 
 from . import experiments
 from .answers import NEWEST
-from .comparisons import Difference, expect, rows_of, target_arguments
+from .comparisons import Difference, _query, expect, rows_of, target_arguments
 from .definitions import WRITTEN, keys_of
 from .experiments import Source
 from .model import Reading, TrainingSet, Write
@@ -179,6 +179,15 @@ def certificate(session: Session, stored: TrainingSet) -> Iterator[str]:
         yield "accepted after an erasure"
     else:
         yield "accepted"
+
+
+def recorded_reads(session: Session) -> Iterator[str]:
+    """Each training set was downloaded when it was made. No crash, restore or erasure since may have lost that read."""
+    reads = _query(session, "SELECT DISTINCT object FROM system.reads WHERE action = 'download' AND outcome = 'allowed'")
+    downloaded = {stored.node for stored in session.model.training_sets}
+    expect("recorded reads", "the downloads that they lack", downloaded - set(reads["object"].to_pylist()), set())
+    if downloaded:
+        yield "found the reads"
 
 
 def _expect_named(

@@ -45,6 +45,9 @@ class Experiment:
             return [{view.name: {card: value for card, value in found.items() if value != answers.EXPIRED}}]
         return [{view.name: list(filter(_Altered(inf, "event", source.snapshot, self).sees, view.history.rows))}]
 
+    def seen_from(self, point: Point) -> Point:
+        return _Altered(point.time, point.mode, point.snapshot, self)
+
     def result(self, view, refresh) -> dict:
         """A refresh keeps its result unless the experiment changes it. An erasure may have changed its inputs, too."""
         if refresh not in self._results:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from math import inf
 
@@ -192,6 +193,23 @@ class Reading:
         return {self.view.name}
 
 
+@dataclass(eq=False)
+class Prediction:
+    """A row of a log, and the operation that has written it."""
+
+    id: str
+    operation: int
+    model: str
+    service: Service
+    entity: dict
+    as_of: int
+    altered: dict = field(default_factory=dict)
+    """The values that were logged in place of the served ones."""
+    precedes_erasure: bool = False
+    """If so, `service` is a copy with the rows from before that erasure."""
+    is_erased: bool = False
+
+
 @dataclass(frozen=True)
 class WatchedFile:
     """What an operation has written to a path. No other operation writes the same bytes."""
@@ -240,6 +258,9 @@ class Model:
         """For each erased entity and key, the names of the views and the nodes of the training sets that had it."""
         self.training_sets: list[TrainingSet] = []
         self.readings: list[Reading] = []
+        self.predictions: list[Prediction] = []
+        self.load_commits: dict[str, int] = {}
+        """The commit times of the loads that the server has named, by their titles."""
         self.moments: list[int] = []
         """Times at which answers have changed, or were about to."""
 
@@ -463,6 +484,14 @@ class Model:
             and one.result != answers.query(view, answers.Point(one.time), self.profile_table)
         ]
 
+    # Predictions.
+
+    def log(self, operation: int, model: str, service: Service, as_of: int, entities: dict) -> list[Prediction]:
+        """Adds and returns the predictions of a lookup. `entities` has that of each id."""
+        logged = [Prediction(name, operation, model, service, entity, as_of) for name, entity in entities.items()]
+        self.predictions += logged
+        return logged
+
     # Erasures.
 
     def is_erased(self, keys: dict, time: int) -> bool:
@@ -485,6 +514,11 @@ class Model:
         self.taken[entity, key] = self.holders_of(entity, key)
         for stored in self.training_sets:
             stored.erase(entity, key)
+        intact = [one for one in self.predictions if not one.precedes_erasure]
+        for prediction, service in zip(intact, deepcopy([one.service for one in intact]), strict=True):
+            prediction.service, prediction.precedes_erasure = service, True
+        for prediction in self.predictions:
+            prediction.is_erased |= prediction.entity.get(entity) == key
         for history in (view.history for name in WRITTEN for view in self.histories(name)):
             history.had_rows |= bool(history.rows)
             history.is_erased |= any(row.key(entity) == key for row in history.rows)

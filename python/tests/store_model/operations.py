@@ -687,13 +687,15 @@ class Compare:
         yield "compared"
 
 
-@operation(0, "verified")
+@operation(0, "verified", "found the reads")
 class Verify:
     """Ends each run."""
 
     def run(self, session):
         expect("verify", "the store", session.store.verify().findings, [])
         yield "verified"
+        if session.setup.is_governed:
+            yield from claims.recorded_reads(session)
 
 
 def _any_view(random: Random) -> str:

@@ -25,6 +25,7 @@ from .operations import (
     TrainOnView,
     Verify,
 )
+from .predictions import OF_PREDICTIONS
 from .session import Session, Setup
 from .upgrades import Upgrade
 from .watched_files import OF_SOURCES
@@ -38,6 +39,8 @@ AT_THE_END = (Diff,) * 8 + (Rehash,) * 2
 """Those that look back over a whole run."""
 SOURCES_FROM = 1000
 """Half of the seeds from this one on have a source. Those of CI are below it, since each wait for a source is slow."""
+GOVERNED_EVERY = 5
+"""The seeds that are multiples of this govern the project, so that all reads are recorded."""
 
 
 @dataclass
@@ -73,14 +76,15 @@ def explore(seed: int, steps: int) -> Run:
     pay["shop_name"] = random.choice(["shop", "shop", "seller"])
     table = random.choice(["pay__events", "pay__events", "pay__history", "pay"])
     setup = Setup(limits, pay, table, cache_bytes=random.choice(["256MiB", "256MiB", "4KiB"]))
-    of_claims, of_source = Random(f"claims {seed}"), Random(f"source {seed}")
+    setup.is_governed = seed % GOVERNED_EVERY == 0
+    of_source = Random(f"source {seed}")
     if seed >= SOURCES_FROM and of_source.random() < 0.5:
         view = of_source.choice(WRITTEN)
         has_created = getattr(setup, view)["has_created"]
         # Without an identity, `arrival` gives rows the moment of their reading, which the model cannot know.
         known = of_source.choice(["arrival", "source"]) if getattr(setup, view).get("identity") else "source"
         setup.source = {"view": view, "known": known if has_created else None}
-    return _run(setup, lambda session: enumerate(_draw(session, random, of_claims, of_source, steps)))
+    return _run(setup, lambda session: enumerate(_draw(session, seed, random, of_source, steps)))
 
 
 def replay(text: str) -> Run:
@@ -133,14 +137,15 @@ def _parts(items: list) -> Iterator[list]:
         yield from (items[start : start + size] for start in range(0, len(items), size))
 
 
-def _draw(session: Session, random: Random, of_claims: Random, of_source: Random, steps: int) -> Iterator[object]:
+def _draw(session: Session, seed: int, random: Random, of_source: Random, steps: int) -> Iterator[object]:
     """A step can have several operations: its comparison seals all rows, and operations must meet unsealed ones.
 
     Each seed favours other kinds, so that rare combinations are frequent in some runs. Operations that change no rows
-    are drawn with `of_claims`, so that a new one leaves the writes of each seed as they are. Those of a source are
-    drawn with `of_source`.
+    are drawn with `of_claims`, so that a new one leaves the writes of each seed as they are. Those of a source and
+    of predictions have their own numbers, too.
     """
-    apart = BEFORE_COMPARING + AFTER_COMPARING + AT_THE_END + OF_SOURCES
+    of_claims, of_predictions = Random(f"claims {seed}"), Random(f"predictions {seed}")
+    apart = BEFORE_COMPARING + AFTER_COMPARING + AT_THE_END + OF_SOURCES + OF_PREDICTIONS
     kinds = [kind for kind in OPERATIONS.values() if kind not in apart]
     weights = [kind.weight * random.choice([1, 1, 3]) for kind in kinds]
     longest_step = random.choice([1, 3, 6, 6])
@@ -153,6 +158,8 @@ def _draw(session: Session, random: Random, of_claims: Random, of_source: Random
             while session.model.watch and of_source.random() < 0.4:
                 (kind,) = of_source.choices(OF_SOURCES, [kind.weight for kind in OF_SOURCES])
                 yield from filter(None, [kind.draw(session, of_source)])
+        if of_predictions.random() < 0.4:
+            yield from filter(None, (kind.draw(session, of_predictions) for kind in OF_PREDICTIONS))
         yield from filter(None, (kind.draw(session, of_claims) for kind in BEFORE_COMPARING))
         yield Compare.draw(session, random)
         yield from filter(None, (kind.draw(session, of_claims) for kind in AFTER_COMPARING))
@@ -169,13 +176,16 @@ def _run(setup: Setup, operations: Callable[[Session], Iterable[Numbered]]) -> R
                 session.start()
                 shapes = {"limits": Shape(**setup.limits), "pay": Shape(**setup.pay)}
                 session.define(shapes, shapes)
+                if setup.is_governed:
+                    session.server.client.json("access", "govern", "bank", "--keep", "400d")
                 session.model.moments.append(session.now())
                 for number, operation in operations(session):
                     run.operations.append((number, operation))
                     session.operation = number
                     run.effects.update((type(operation).__name__, effect) for effect in operation.run(session))
-                    session.settled = comparisons.present_lookups(session)
-                    session.model.moments.append(session.settled)
+                    if not isinstance(operation, OF_PREDICTIONS):
+                        session.settled = comparisons.present_lookups(session)
+                        session.model.moments.append(session.settled)
                     session.operation = number + 1
                 run.lacked_rows = session.server.client.json("cluster", "status")["memory_warning"] is not None
             finally:

@@ -52,7 +52,7 @@ def served_model(session: Session, random: Random) -> Iterator[str]:
         return [answers.nulled(answers.features(service, entity, Point(time))) for entity in entities]
 
     times = {"json": to_us(reply["as_of"]), "python": to_us(features.as_of)}
-    columns = {column["name"]: list(map(_as_in_arrow, column["values"])) for column in reply["columns"]}
+    columns = {column["name"]: list(map(as_in_arrow, column["values"])) for column in reply["columns"]}
     found = [dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True)]
     expect_rows("lookup by model", alias, found, wanted(times["json"]))
 
@@ -61,7 +61,8 @@ def served_model(session: Session, random: Random) -> Iterator[str]:
     attempts = [ask(session.server.address, "/v1/predictions", request).json for _ in range(2)]
     expect("predictions", attempts, [attempt.get("duplicate") for attempt in attempts], [False, True])
     log = store.log_predictions(version)
-    log.add(features, rows, rows=rows, request_id=f"python{session.operation}")
+    ids = {"json": attempts[0]["prediction_ids"]}
+    ids["python"] = log.add(features, rows, rows=rows, request_id=f"python{session.operation}")
     log.close()
     logged = rows_of(store.history(log.view).to_arrow())
     for route, time in times.items():
@@ -71,10 +72,12 @@ def served_model(session: Session, random: Random) -> Iterator[str]:
         written = [row for row in logged if row["request_id"] == f"{route}{session.operation}"]
         written = [{name: row[name] for name in expected[0]} for row in sorted(written, key=lambda row: row["output"])]
         expect_rows("predictions", f"{log.view} from {route}", written, expected)
+        predicted = {name: entities[row] for name, row in zip(ids[route], rows, strict=True)}
+        model.log(session.operation, version, service, time, predicted)
     yield "served a model"
 
 
-def _as_in_arrow(value: object) -> object:
+def as_in_arrow(value: object) -> object:
     """A map is a list of its entries, whose order counts."""
     return list(value.items()) if isinstance(value, dict) else value
 

@@ -30,6 +30,7 @@ class Setup:
     cache_bytes: str
     source: dict | None = None
     """The `view` that watches files, and its `known`."""
+    is_governed: bool = False
 
 
 class Session:

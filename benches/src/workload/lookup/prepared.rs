@@ -144,7 +144,8 @@ async fn read_response(from: &mut Connection, scratch: &mut Vec<u8>) -> io::Resu
     loop {
         scratch.clear();
         from.read_until(b'\n', scratch).await?;
-        let size = usize::from_str_radix(String::from_utf8_lossy(scratch).trim_end(), 16).map_err(io::Error::other)?;
+        let size = usize::from_str_radix(String::from_utf8_lossy(scratch).trim_end(), 16)
+            .map_err(io::Error::other)?;
         scratch.resize(size + 2, 0);
         from.read_exact(scratch).await?;
         total += size;

@@ -64,7 +64,8 @@ pub(in crate::workload) async fn run(bench: &Bench) -> Result<Section> {
     let issuer = Issuer::new()?;
     let server = start(bench, &issuer).await?;
     let callers = grant(&server, &issuer).await?;
-    let mut section = Section { title: "Lookups with a signed token in a governed project".into(), ..Section::default() };
+    let mut section =
+        Section { title: "Lookups with a signed token in a governed project".into(), ..Section::default() };
     let headings = ["way", "caller", "lookups a second", "us of the server", "us of the client"];
     let mut table = Table::new("Lookups of one entity in a closed loop", &headings);
     for (protocol, wire) in PROTOCOLS {
@@ -72,14 +73,18 @@ pub(in crate::workload) async fn run(bench: &Bench) -> Result<Section> {
         let runs = take_turns(bench, &server, &callers, wire).await?;
         for (caller, runs) in callers.iter().zip(&runs) {
             let figure = |of: fn(&Run) -> f64| cell(Spread::of(runs.iter().map(of)));
-            let figures = [figure(|run| run.per_second), figure(|run| run.server_us), figure(|run| run.client_us)];
+            let figures =
+                [figure(|run| run.per_second), figure(|run| run.server_us), figure(|run| run.client_us)];
             table.row([protocol.to_owned(), caller.name.to_owned()].into_iter().chain(figures));
         }
         for (caller, signed) in callers.iter().zip(&runs).skip(1) {
             let pairs = signed.iter().zip(runs.first().into_iter().flatten());
             // The Rust client needs as much time as the server, and shares the processors with it.
             let (what, ratios) = match wire {
-                Some(_) => ("lookups a second", Spread::of(pairs.map(|(own, plain)| own.per_second / plain.per_second))),
+                Some(_) => (
+                    "lookups a second",
+                    Spread::of(pairs.map(|(own, plain)| own.per_second / plain.per_second)),
+                ),
                 None => (
                     "lookups in a second of the server's processor time",
                     Spread::of(pairs.map(|(own, plain)| plain.server_us / own.server_us)),
@@ -115,7 +120,8 @@ async fn start(bench: &Bench, issuer: &Issuer) -> Result<Server> {
     let variables = [("LINEATE_CONFIG", settings.as_str())];
     let server = Server::start_with(&bench.lineate, &bench.scratch, definitions, &variables).await?;
     let yaml = fs::read_to_string(definitions).map_err(Error::file(definitions))?;
-    let copy = write("governed.yaml", yaml.replace(&format!("project: {PLAIN}"), &format!("project: {GOVERNED}")))?;
+    let copy =
+        write("governed.yaml", yaml.replace(&format!("project: {PLAIN}"), &format!("project: {GOVERNED}")))?;
     server::define(server.client(), &copy).await?;
     for project in [PLAIN, GOVERNED] {
         server::ingest(&in_project(server.client(), project), &bench.payments).await?;
@@ -126,10 +132,12 @@ async fn start(bench: &Bench, issuer: &Issuer) -> Result<Server> {
 
 /// Governs one project, and returns the callers, the one with a plain token first.
 async fn grant(server: &Server, issuer: &Issuer) -> Result<[Caller; 3]> {
-    let token_of = |granted: Granted| granted.token.ok_or_else(|| Error::Wrong("a grant without a token".into()));
+    let token_of =
+        |granted: Granted| granted.token.ok_or_else(|| Error::Wrong("a grant without a token".into()));
     let admin = server.client().grant_access("admin", AccessRole::Operate, GrantToken::New, None).await?;
     let admin = connect(server, &token_of(admin)?).await?;
-    let plain = in_project(&admin, PLAIN).grant_access("reader", AccessRole::Read, GrantToken::New, None).await?;
+    let plain =
+        in_project(&admin, PLAIN).grant_access("reader", AccessRole::Read, GrantToken::New, None).await?;
     let governed = in_project(&admin, GOVERNED);
     governed.grant_access("group:jobs:analysts", AccessRole::Read, GrantToken::Never, None).await?;
     let services = ["fraud_model".to_owned()];
@@ -146,7 +154,12 @@ async fn grant(server: &Server, issuer: &Issuer) -> Result<[Caller; 3]> {
 }
 
 /// The runs of each caller. Each turn begins with another one, and the first turn only warms the server up.
-async fn take_turns(bench: &Bench, server: &Server, callers: &[Caller], wire: Option<Wire>) -> Result<Vec<Vec<Run>>> {
+async fn take_turns(
+    bench: &Bench,
+    server: &Server,
+    callers: &[Caller],
+    wire: Option<Wire>,
+) -> Result<Vec<Vec<Run>>> {
     let mut runs: Vec<Vec<Run>> = callers.iter().map(|_| Vec::new()).collect();
     for turn in 0..=bench.scale.runs {
         let mut order: Vec<_> = callers.iter().zip(&mut runs).collect();
@@ -173,7 +186,9 @@ async fn measure(bench: &Bench, server: &Server, caller: &Caller, wire: Option<W
                 Wire::Http => &server.serving.address,
                 Wire::Resp => &server.resp,
             };
-            let target = Prepared::open(wire, address, CONNECTIONS, caller.token.reveal(), caller.service, asked).await?;
+            let target =
+                Prepared::open(wire, address, CONNECTIONS, caller.token.reveal(), caller.service, asked)
+                    .await?;
             (watch()?, closed(CONNECTIONS).run(&Arc::new(target)).await, DEPTH as f64)
         }
         None => {
@@ -210,7 +225,8 @@ fn in_project(client: &Client, project: &str) -> Client {
 impl Issuer {
     fn new() -> Result<Self> {
         let (algorithm, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
-        let document = EcdsaKeyPair::generate_pkcs8(algorithm, &random).map_err(|cause| Error::program("ring", cause))?;
+        let document = EcdsaKeyPair::generate_pkcs8(algorithm, &random)
+            .map_err(|cause| Error::program("ring", cause))?;
         let key = EcdsaKeyPair::from_pkcs8(algorithm, document.as_ref(), &random);
         Ok(Self { key: key.map_err(|cause| Error::program("ring", cause))?, random })
     }
@@ -218,7 +234,8 @@ impl Issuer {
     fn public_keys(&self) -> Value {
         // A point is a tag, and then x and y.
         let point: &[u8] = self.key.public_key().as_ref();
-        let [x, y] = [1..33, 33..65].map(|range| URL_SAFE_NO_PAD.encode(point.get(range).unwrap_or_default()));
+        let [x, y] =
+            [1..33, 33..65].map(|range| URL_SAFE_NO_PAD.encode(point.get(range).unwrap_or_default()));
         json!({"keys": [{"kty": "EC", "crv": "P-256", "kid": "one", "x": x, "y": y}]})
     }
 
@@ -227,10 +244,12 @@ impl Issuer {
         let expires_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() + 3_600;
         let others = (1..GROUPS).map(|number| format!("00000000-0000-4000-8000-{number:012}"));
         let groups: Vec<String> = others.chain([group.to_owned()]).collect();
-        let claims = json!({"iss": ISSUER, "aud": "lineate", "sub": subject, "exp": expires_s, "groups": groups});
+        let claims =
+            json!({"iss": ISSUER, "aud": "lineate", "sub": subject, "exp": expires_s, "groups": groups});
         let parts = [json!({"alg": "ES256", "kid": "one"}), claims];
         let message = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
-        let signature = self.key.sign(&self.random, message.as_bytes()).map_err(|cause| Error::program("ring", cause))?;
+        let signature =
+            self.key.sign(&self.random, message.as_bytes()).map_err(|cause| Error::program("ring", cause))?;
         Ok(Token::new(&format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature)))?)
     }
 }

@@ -63,7 +63,12 @@ mod tests {
         let exponents: Vec<f64> = (-50..=50).map(|step| f64::from(step) / 50.0).collect();
         let mut powers = exponents.clone();
         exp2_of_each(&mut powers);
-        assert!(exponents.iter().zip(powers).all(|(exponent, power)| exp2(*exponent).to_bits() == power.to_bits()));
+        assert!(
+            exponents
+                .iter()
+                .zip(powers)
+                .all(|(exponent, power)| exp2(*exponent).to_bits() == power.to_bits())
+        );
     }
 
     #[test]

@@ -37,7 +37,10 @@ impl Weights {
 
     /// The term of each event.
     pub(crate) fn terms(&self) -> impl Iterator<Item = Term> {
-        self.products.iter().zip(&self.half_lives).map(|(product, half_lives)| Term::of(*product, *half_lives))
+        self.products
+            .iter()
+            .zip(&self.half_lives)
+            .map(|(product, half_lives)| Term::of(*product, *half_lives))
     }
 
     /// Fills totals with the terms of the events, and returns the half-lives that they are relative to. `None` if they do not fit.
@@ -47,7 +50,9 @@ impl Weights {
             return None;
         }
         let events = self.products.iter().zip(&self.half_lives);
-        totals.fill_floats(events.map(|(product, half_lives)| (*product, (half_lives - origin) as i32))).then_some(origin)
+        totals
+            .fill_floats(events.map(|(product, half_lives)| (*product, (half_lives - origin) as i32)))
+            .then_some(origin)
     }
 
     /// Calls `answer` with the result of each label, given the events in its window and what [`Self::sum_up`] made of all events.

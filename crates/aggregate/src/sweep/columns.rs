@@ -144,6 +144,7 @@ fn bins(word_type: WordType, words: &[i64]) -> (Vec<u32>, Vec<i64>) {
     let bin = |word: &i64| bin_of(word_type.float(*word));
     let bin_in = |row: usize| bin(words.get(row).expect(NUMBERED));
     let bytes: Vec<[u8; 8]> = words.iter().map(|word| bin(word).to_ne_bytes()).collect();
-    let Dictionary { numbers, rows } = Dictionary::of(bytes.iter().map(<[u8; 8]>::as_slice)).sorted_by(bin_in);
+    let Dictionary { numbers, rows } =
+        Dictionary::of(bytes.iter().map(<[u8; 8]>::as_slice)).sorted_by(bin_in);
     (numbers, rows.iter().map(|row| bin_in(*row as usize)).collect())
 }

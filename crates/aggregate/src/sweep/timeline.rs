@@ -107,7 +107,8 @@ impl Timeline {
         let new = spare.first_mut().expect(SEARCHED);
         new.bounds.clear();
         new.bounds.extend(bounds);
-        let is_same = |known: &Search| known.bounds.first() == new.bounds.first() && known.bounds == new.bounds;
+        let is_same =
+            |known: &Search| known.bounds.first() == new.bounds.first() && known.bounds == new.bounds;
         if let Some(search) = known.iter().position(is_same) {
             return search;
         }

@@ -80,7 +80,8 @@ impl Events {
         let is_on_time = versions.iter().all(|version| version.visible <= version.time && !version.deleted);
         if is_on_time && (ids.is_none() || versions.is_sorted_by(|a, b| a.time < b.time)) {
             let seen = versions.partition_point(|version| Some(&version.time) < labels.last());
-            let event = |&Version { time, row, .. }: &Version| Event { time, row, from_label: 0, until_label: NEVER };
+            let event =
+                |&Version { time, row, .. }: &Version| Event { time, row, from_label: 0, until_label: NEVER };
             self.events.extend(versions.iter().take(seen).map(event));
             return &mut self.events;
         }

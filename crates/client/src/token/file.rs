@@ -45,7 +45,8 @@ impl TokenFile {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if version.is_some() && (version != last.version || last.at.elapsed() >= REREAD_PAUSE) {
             (last.version, last.at) = (version, Instant::now());
-            if let Some(header) = read(&self.path).ok().and_then(|text| Token::new(&text).ok()?.header().ok()) {
+            if let Some(header) = read(&self.path).ok().and_then(|text| Token::new(&text).ok()?.header().ok())
+            {
                 last.header = header;
             }
         }

@@ -345,7 +345,8 @@ pub(super) async fn upload(app: &Scope, uri: &str) -> Result<Vec<(String, u64)>>
     let mut files: Vec<(String, Parts)> = below.map(|file| (file.path, file.parts)).collect();
     if files.is_empty() {
         // The source can be a single file.
-        files.extend(newest(app, directory).await?.map(|(_, parts)| (file_name(directory).to_owned(), parts)));
+        files
+            .extend(newest(app, directory).await?.map(|(_, parts)| (file_name(directory).to_owned(), parts)));
     }
     let mut uploads = Vec::new();
     for (path, of_file) in files {

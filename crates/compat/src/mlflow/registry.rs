@@ -665,7 +665,8 @@ pub(super) async fn download_uri(request: &Request) -> MlflowReply {
     let (app, version) = (&request.app, find_version(request).await?);
     let origin = version.origin()?;
     // Its source can gain files after an approval.
-    let is_reviewed = app.existing_project()?.is_some_and(|project| gates::has_approvers(app, &project, &version.name));
+    let is_reviewed =
+        app.existing_project()?.is_some_and(|project| gates::has_approvers(app, &project, &version.name));
     let uri = match origin.own.clone().filter(|_| is_reviewed) {
         Some(own) => own,
         None => artifacts::uri_of_version(app, origin).await?,

@@ -34,7 +34,8 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
     let id = visit.field("prediction").trim();
     let Some(project) = visit.parsed::<Name>("project", "the name of a project")? else {
         let nothing = || Block::quiet("No project that you can read logs predictions.");
-        let section = Section::new("Find a prediction", form(&visit.app, id).map_or_else(nothing, Block::from));
+        let section =
+            Section::new("Find a prediction", form(&visit.app, id).map_or_else(nothing, Block::from));
         return Ok(Reply::Page(Page::new("Explain a prediction").place("search").main(section)));
     };
     let found = explain::prediction(&visit.app, &project, id, visit.field("near")).await?;
@@ -63,7 +64,8 @@ pub(super) fn button(text: &str, model: &str, id: &str) -> Cell {
 /// The section of a load or seal that leads to its predictions. The search reads all logs, so it waits for a click.
 pub(super) fn of_rows(app: &App, project: &Name, node: &str) -> Option<Section> {
     let form = Form::get("explain", "List the predictions").hidden("load", node);
-    let text = Block::quiet("The logged predictions that used these rows, also through windows and computed loads.");
+    let text =
+        Block::quiet("The logged predictions that used these rows, also through windows and computed loads.");
     (!predictions::logs(app, project).is_empty()).then(|| Section::new("Predictions", text).and(form))
 }
 
@@ -90,11 +92,17 @@ fn explained(found: &Explanation) -> Page {
         found.features.iter().flat_map(|feature| &feature.origins.withdrawn_in).map(String::as_str).collect();
     let withdrawn = (!withdrawn.is_empty()).then(|| {
         let views = Vec::from_iter(withdrawn).join(", ");
-        Notice::warning(format!("Rows of {views} were withdrawn, or computed from withdrawn rows. This prediction used them."))
+        Notice::warning(format!(
+            "Rows of {views} were withdrawn, or computed from withdrawn rows. This prediction used them."
+        ))
     });
-    let others = found.other_models.iter().map(|model| vec![model.as_str().into(), button("Explain", model, &found.prediction_id)]);
-    let others = (!found.other_models.is_empty())
-        .then(|| Section::new("Other models with this id", Table::new(&["Model", "Prediction"]).rows(others)));
+    let others = found
+        .other_models
+        .iter()
+        .map(|model| vec![model.as_str().into(), button("Explain", model, &found.prediction_id)]);
+    let others = (!found.other_models.is_empty()).then(|| {
+        Section::new("Other models with this id", Table::new(&["Model", "Prediction"]).rows(others))
+    });
     let (id, project) = (found.prediction_id.as_str(), &found.project);
     let command = format!("lineate explain --project {project} -- {}", words::for_shell(id));
     Page::new(&words::cut(id, 80))
@@ -132,7 +140,9 @@ fn row(found: &Explanation, feature: &ExplainedFeature) -> Vec<Cell> {
         .map(|time| Cell::from(words::span(found.as_of.0.abs_diff(time.0))).hint(&time.to_string()));
     let stored = feature.view.as_deref().zip(feature.feature.as_ref());
     let (name, from) = match stored {
-        Some((view, name)) => (Cell::link(&feature.name, links::feature(view, name.as_str())), Cell::node(view)),
+        Some((view, name)) => {
+            (Cell::link(&feature.name, links::feature(view, name.as_str())), Cell::node(view))
+        }
         None => (feature.name.as_str().into(), Cell::code(feature.expression.as_deref().unwrap_or_default())),
     };
     let history = stored.zip(feature.key.clone()).map(|((view, name), key)| {
@@ -188,8 +198,10 @@ async fn recalled(visit: &Visit) -> Result<Page> {
     };
     sure.truncate(LISTED);
     let incomplete = summary.into_iter().flat_map(|summary| summary.incomplete);
-    let incomplete = incomplete.map(|why| Notice::warning(Cell::message(&format!("there may be more: {why}"))));
-    let undecided = (open > 0).then(|| Section::new("Cannot be decided", table(undecided)).beside(Cell::number(open)));
+    let incomplete =
+        incomplete.map(|why| Notice::warning(Cell::message(&format!("there may be more: {why}"))));
+    let undecided =
+        (open > 0).then(|| Section::new("Cannot be decided", table(undecided)).beside(Cell::number(open)));
     let command = format!("lineate recall {} --predictions", words::for_shell(node));
     Ok(Page::new("Predictions")
         .about(Cell::from("Rows of").and(Cell::link(node, links::node(node))))
@@ -198,7 +210,10 @@ async fn recalled(visit: &Visit) -> Result<Page> {
         .notices(incomplete)
         .wide(Section::new("Used these rows", table(sure)))
         .wide(undecided)
-        .elsewhere(Section::commands(&command, &format!("store.recall_predictions({})", words::for_python(node)))))
+        .elsewhere(Section::commands(
+            &command,
+            &format!("store.recall_predictions({})", words::for_python(node)),
+        )))
 }
 
 fn table(mut predictions: Vec<Prediction>) -> Table {

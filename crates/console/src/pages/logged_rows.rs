@@ -30,7 +30,8 @@ pub(super) fn section(logged: &LoggedRows) -> Option<Section> {
             false => Cell::joined(values, ", ").or("none"),
         };
         let mark = row.is_withdrawn.then(|| Cell::badge("withdrawn", Tone::Bad));
-        let order = if row.counts { Cell::badge("counts", Tone::Good) } else { Cell::quiet("does not count") };
+        let order =
+            if row.counts { Cell::badge("counts", Tone::Good) } else { Cell::quiet("does not count") };
         vec![Cell::time(row.written).and(order).and(mark), content]
     };
     let table = Table::new(&["Written", "Values that differ"]).at_most(logged.rows.len());

@@ -51,7 +51,8 @@ impl Lookup {
     fn of(visit: &Visit) -> Result<Self> {
         let subject = Subject::named(&visit.app, visit.field("name"), "service")?;
         let service = subject.service(&visit.app)?;
-        let sent = visit.fields_after(KEY_FIELD).map(|(name, value)| (name.to_owned(), Some(value.to_owned())));
+        let sent =
+            visit.fields_after(KEY_FIELD).map(|(name, value)| (name.to_owned(), Some(value.to_owned())));
         Ok(Self { subject, service, sent: sent.collect(), at: None })
     }
 
@@ -68,7 +69,8 @@ impl Lookup {
 
     fn shown(&self, answer: &Answer) -> LookedUp {
         let (at, mode) = (self.at.unwrap_or(TimestampUs(answer.reply.as_of_us)), answer.reply.mode.as_str());
-        let found: BTreeMap<&str, FeatureValue<'_>> = answer.of_entity(0).map(|value| (value.name, value)).collect();
+        let found: BTreeMap<&str, FeatureValue<'_>> =
+            answer.of_entity(0).map(|value| (value.name, value)).collect();
         let rows = self.service.features.iter().map(|feature| self.row(feature, &found, at, mode));
         let table = Table::new(&["Feature", "Value", "Status", "Age", "From", "History"])
             .at_most(self.service.features.len());

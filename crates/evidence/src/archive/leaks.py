@@ -10,7 +10,8 @@ other value in the training set is named. Rows without a created time are assume
 were known are computed again, and so is what is computed on demand. The query of a derived view is not run again, and the output says so.
 A hidden feature is not in the training set. It is computed from the rows for the keys and the expressions that use it.
 A target is a label, and is meant to come from after its time. It is compared with what the rows say for that later time.
-The store corrects some results of DataFusion. A column that corrected.txt lists, and that DataFusion computes otherwise, is named as not recomputed.
+The store adds SQL to DataFusion, which added_sql.py computes again. It also corrects some results of DataFusion.
+A column that corrected.txt lists, and that DataFusion computes otherwise, is named as not recomputed.
 It does not pass: if nothing else is wrong, the exit code is 2.
 VKEY is the public key that you trust, as for verify.py.
 """
@@ -22,6 +23,7 @@ import pathlib
 import re
 import sys
 
+import added_sql
 import blake3
 import cbor2
 import duckdb
@@ -45,7 +47,7 @@ KNOWN_SINCE = {
 # The newest rules for training sets that this script knows, and how many fields of a view.
 CONTRACT, VIEW_FIELDS = 2, 18
 # The newest revision of definitions that it knows.
-REVISION = 4
+REVISION = 5
 # Later than all times, and earlier.
 NEVER, ALWAYS = 2**63 - 1, -(2**63)
 # Types of expressions that Arrow does not know by their names.
@@ -261,19 +263,17 @@ def known_rows(dataset: dict, labels: pa.Table, view: list, keys: list, rows: pa
         return found.to_arrow_table()["found"].combine_chunks()
 
 
-def on_demand(labels: pa.Table, expression: str, kind: pa.DataType) -> pa.ChunkedArray:
+def on_demand(labels: pa.Table, expression: str, kind: pa.DataType, revision: int) -> pa.ChunkedArray:
     """Computes a feature from the columns beside it, with DataFusion as it is published. A row for which that fails has no value."""
-    import datafusion
-
-    engine = datafusion.SessionContext(datafusion.SessionConfig().with_target_partitions(1))
-    engine.from_arrow(labels, name="labels")
     try:
-        return engine.sql(f"SELECT {expression} AS value FROM labels").to_arrow_table()["value"].cast(kind)
+        return added_sql.evaluate(labels, expression, revision).cast(kind)
+    except ImportError:
+        raise
     except Exception as error:  # It has no type of its own.
         if len(labels) == 0:
             raise NotComputable(f"{expression} cannot be computed here: {error}") from error
     half = len(labels) // 2
-    parts = [on_demand(part, expression, kind) for part in (labels[:half], labels[half:])] if half else [pa.chunked_array([[None]], kind)]
+    parts = [on_demand(part, expression, kind, revision) for part in (labels[:half], labels[half:])] if half else [pa.chunked_array([[None]], kind)]
     return pa.chunked_array([chunk for part in parts for chunk in part.chunks], kind)
 
 
@@ -314,8 +314,8 @@ def pooled(values: pa.Array, lengths: list[int | None], pooling: int) -> pa.Arra
 class Events:
     """The rows of a view of events, as one view of aggregates reads them."""
 
-    def __init__(self, view: list, rows: pa.Table):
-        self.view, self.rows, self.computed = view, rows, {}
+    def __init__(self, view: list, rows: pa.Table, revision: int):
+        self.view, self.rows, self.revision, self.computed = view, rows, revision, {}
         self.stored = {name: name for name, _ in columns(view)} | {feature: column for feature, _, column in view[9]}
 
     def column(self, name: str) -> pa.Array:
@@ -354,8 +354,8 @@ class Events:
         text, kind = (f"CASE WHEN ({text}) IS NOT NULL THEN true END", pa.bool_()) if is_only_counted else (text, arrow_type(kind))
         if text not in self.computed:
             rows = pa.table({"__row": np.arange(len(self.rows))} | {name: self.column(name) for name in inputs})
-            on_demand(rows[:0], text, kind)
-            self.computed[text] = windows.plain(on_demand(rows, text, kind))
+            on_demand(rows[:0], text, kind, self.revision)
+            self.computed[text] = windows.plain(on_demand(rows, text, kind, self.revision))
         return self.computed[text]
 
     def aggregate(self, form: list, timelines: list[windows.Timeline], labels: int) -> pa.Array:
@@ -457,7 +457,7 @@ class Expected:
         if aggregates := optional(view, 14):
             name, version, forms = aggregates
             if (alias, period) not in self.matched:
-                events = Events(self.views[name, version], rows)
+                events = Events(self.views[name, version], rows, revision(view))
                 self.matched[alias, period] = events, events.timelines(dataset, *self.with_keys(keys), events.ties(view))
             events, timelines = self.matched[alias, period]
             return events.aggregate(forms[place], timelines, len(self.labels))
@@ -519,27 +519,27 @@ def differing(column: pa.ChunkedArray, expected: pa.ChunkedArray, what: str) -> 
     return f"{len(places)} values are not {what}, the first in row {places[0]}" if places else "some bits differ"
 
 
-def computed(labels: pa.Table, column, feature: list) -> pa.ChunkedArray:
+def computed(labels: pa.Table, column, feature: list, revision: int) -> pa.ChunkedArray:
     """The values that an on-demand feature must have. `column` returns the values of an input."""
     name, expression, form, inputs = feature[:4]
     rows = pa.table({"__label": np.arange(len(labels))} | {one: column(one) for one in inputs})
     if AS_OF in inputs:
         expression = CALLS.sub(lambda found: found[1] or quoted(AS_OF), expression)
     if optional(feature, 4):
-        on_demand(rows[:0], expression, arrow_type(form))
-        return on_demand(rows, expression, arrow_type(form))
+        on_demand(rows[:0], expression, arrow_type(form), revision)
+        return on_demand(rows, expression, arrow_type(form), revision)
     kind = getattr(labels[name].type, "storage_type", labels[name].type)
-    on_demand(rows[:0], expression, kind)
+    on_demand(rows[:0], expression, kind, revision)
     # Rows that fail should be beside each other, because they are found by halving.
     order = np.argsort(labels[name].is_null().to_numpy(), kind="stable")
-    return on_demand(rows.take(order), expression, kind).take(pa.array(np.argsort(order)))
+    return on_demand(rows.take(order), expression, kind, revision).take(pa.array(np.argsort(order)))
 
 
 class Hidden:
     """The hidden features of a service. Expressions get all other inputs from the training set, where they are checked."""
 
     def __init__(self, expected: Expected, service: list):
-        self.expected, self.values = expected, {}
+        self.expected, self.revision, self.values = expected, revision(service, 5), {}
         self.stored = {f"{feature[2]}__{feature[3]}": feature[2:4] for feature in service[3] if optional(feature, 5)}
         self.computed = {feature[0]: feature for feature in on_demand_features(service) if optional(feature, 4)}
 
@@ -550,7 +550,7 @@ class Hidden:
             return labels[self.expected.evidence.dataset[5][2] if name == AS_OF else name]
         if name not in self.values:
             is_stored = name in self.stored
-            self.values[name] = self.expected.values(*self.stored[name]) if is_stored else computed(labels, self.column, self.computed[name])
+            self.values[name] = self.expected.values(*self.stored[name]) if is_stored else computed(labels, self.column, self.computed[name], self.revision)
         return self.values[name]
 
     def used_by(self, feature: list) -> dict[str, str]:
@@ -598,7 +598,7 @@ def check(evidence: Evidence) -> int:
                 return False
             print(f"{name}: {differing(labels[name], values, what)}")
         if may_differ:
-            print(f"{name}: not recomputed with the store's corrections and additions to SQL, which could explain that")
+            print(f"{name}: not recomputed with the store's corrections to SQL, which could explain that")
             undecided.append(name)
         return True
 
@@ -625,7 +625,7 @@ def check(evidence: Evidence) -> int:
         what, inputs = f"the result of {feature[1]}", hidden.used_by(feature)
         certain = "; ".join([f"every value is {what}", *(f"of its hidden input {name}, {expected.certain(alias)}" for name, alias in inputs.items())])
         has_corrections = revision(service, 5) > 1 or any(map(expected.has_corrections, inputs.values()))
-        wrong += is_wrong(feature[0], lambda: computed(labels, hidden.column, feature), certain, what, has_corrections)
+        wrong += is_wrong(feature[0], lambda: computed(labels, hidden.column, feature, hidden.revision), certain, what, has_corrections)
     expect(not unchecked, f"the service has no features {', '.join(sorted(unchecked))}")
     expect(not undecided or wrong > len(undecided), f"{', '.join(undecided)}; all other columns are right")
     return wrong

@@ -97,14 +97,16 @@ pub fn record(record: &Record, context: RecordContext<'_>) -> Map<String, Value>
             "model": node(model),
             "previous": previous.as_ref().map(node),
         }),
-        Record::Assertion(Assertion { about, predicate, value, replaces, review: Some(review), .. }) => json!({
-            "about": node(about),
-            "predicate": predicate.as_str(),
-            "value": value.as_ref().map(text),
-            "replaces": replaces.as_ref().map(node),
-            "alias": review.alias.as_str(),
-            "approvers": review.approvers.iter().map(text).collect::<Vec<_>>(),
-        }),
+        Record::Assertion(Assertion { about, predicate, value, replaces, review: Some(review), .. }) => {
+            json!({
+                "about": node(about),
+                "predicate": predicate.as_str(),
+                "value": value.as_ref().map(text),
+                "replaces": replaces.as_ref().map(node),
+                "alias": review.alias.as_str(),
+                "approvers": review.approvers.iter().map(text).collect::<Vec<_>>(),
+            })
+        }
         Record::Assertion(Assertion { about, predicate, value, replaces, .. }) => json!({
             "about": node(about),
             "predicate": predicate.as_str(),

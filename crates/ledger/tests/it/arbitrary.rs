@@ -268,7 +268,16 @@ fn assertion() -> impl Strategy<Value = Record> {
         .prop_map(|(alias, approvers)| lineate_ledger::record::Review { alias, approvers });
     (name(), hash(), name(), said, sealed(), foreign(), option::of(review)).prop_map(
         |(project, about, predicate, (value, replaces), principal, foreign, review)| {
-            Record::Assertion(Assertion { project, about, predicate, value, replaces, principal, foreign, review })
+            Record::Assertion(Assertion {
+                project,
+                about,
+                predicate,
+                value,
+                replaces,
+                principal,
+                foreign,
+                review,
+            })
         },
     )
 }

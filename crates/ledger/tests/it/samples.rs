@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use lineate_ledger::{
     Commitment, Record, SealedText,
     record::{
-        Access, AccessAction, Algorithms, Artifact, Assertion, Certainty, Collection, Column, ColumnLink, Dataset, Erasure,
-        Evaluation, File, Foreign, Format, Genesis, Input, InputRole, Link, Load, Model, PreviousLog,
-        Promotion, Role, Run, RunEvent, RunState, ScopedRole, Seal, Service, SigningKey, Source, SourceFile, Spine, View,
+        Access, AccessAction, Algorithms, Artifact, Assertion, Certainty, Collection, Column, ColumnLink,
+        Dataset, Erasure, Evaluation, File, Foreign, Format, Genesis, Input, InputRole, Link, Load, Model,
+        PreviousLog, Promotion, Role, Run, RunEvent, RunState, ScopedRole, Seal, Service, SigningKey, Source,
+        SourceFile, Spine, View,
     },
 };
 use lineate_types::{AccessRole, GrantedRole, Hash, MatchMode, Name, TimestampUs};

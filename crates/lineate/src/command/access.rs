@@ -313,7 +313,8 @@ impl Report for CallerListing {
         if self.governed.is_empty() {
             return;
         }
-        let mut table = Table::new([("GOVERNED", Side::Left), ("KEEPS READS", Side::Left), ("SINCE", Side::Left)]);
+        let mut table =
+            Table::new([("GOVERNED", Side::Left), ("KEEPS READS", Side::Left), ("SINCE", Side::Left)]);
         for GovernedProject { project, keep_us, since_us } in &self.governed {
             table.row([project.clone(), DurationUs(*keep_us).to_string(), number::time(*since_us)]);
         }
@@ -344,7 +345,13 @@ fn callers_table(callers: &[Caller]) -> Table {
             (false, true) => "token",
             (false, false) => "certificate",
         };
-        table.row([caller.name.clone(), roles(caller), known_by.to_owned(), end(caller), caller.granted_by.clone()]);
+        table.row([
+            caller.name.clone(),
+            roles(caller),
+            known_by.to_owned(),
+            end(caller),
+            caller.granted_by.clone(),
+        ]);
     }
     table
 }
@@ -450,7 +457,11 @@ mod tests {
 
     #[test]
     fn all_roles_of_a_project_are_shown_with_their_services() {
-        let role = |role: &str, services: Vec<String>| CallerRole { role: role.into(), project: "credit".into(), services };
+        let role = |role: &str, services: Vec<String>| CallerRole {
+            role: role.into(),
+            project: "credit".into(),
+            services,
+        };
         let both = vec![role("audit", Vec::new()), role("serve", vec!["limits".into(), "scoring".into()])];
         let caller = Caller { roles: both, ..Caller::default() };
         assert_eq!(roles(&caller), "audit credit, serve credit/limits, serve credit/scoring");

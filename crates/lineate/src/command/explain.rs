@@ -74,14 +74,16 @@ pub(crate) async fn run(
     let Arguments { prediction, model, output: path, force } = arguments;
     let Some(path) = path else {
         let document = serde_json::from_str(&client.explain(&prediction, model.as_deref()).await?);
-        let document = document.map_err(|cause| Error::Input(format!("the explanation is damaged: {cause}")))?;
+        let document =
+            document.map_err(|cause| Error::Input(format!("the explanation is damaged: {cause}")))?;
         output.report(&Explained(document))?;
         return Ok(Outcome::Done);
     };
     let file = OutputFile::new(path.clone(), force);
     file.check_place(None)?;
     let mut bar = Bar::saying("explaining");
-    let files = client.explanation_archive(&prediction, model.as_deref(), |progress| bar.show(&progress)).await?;
+    let files =
+        client.explanation_archive(&prediction, model.as_deref(), |progress| bar.show(&progress)).await?;
     drop(bar);
     let files = archive::complete(files.into_iter().map(|(name, content)| File { name, content }).collect());
     let bytes = file.write(|archive| archive::write(&files, archive))?;
@@ -95,13 +97,18 @@ impl Report for Explained {
         let title = format!("{} predicted {}", text(&all["model"]), all["output"]);
         page.title(&title, &format!("as of {}", text(&all["as_of"])));
         let pairs = |values: &Value| {
-            let pairs = values.as_object().into_iter().flatten().map(|(name, value)| format!("{name}={}", text(value)));
+            let pairs = values
+                .as_object()
+                .into_iter()
+                .flatten()
+                .map(|(name, value)| format!("{name}={}", text(value)));
             pairs.collect::<Vec<_>>().join(", ")
         };
         let approvals: Vec<String> = items(&all["approvals"]).iter().map(approval).collect();
         let past = format!("a later one for this time, in mode `{}`", text(&all["mode"]));
         let later = all["later_rows"].as_u64().filter(|rows| *rows > 0);
-        let later = later.map(|rows| format!("{} with this id; the first one counts", number::counted(rows, "more row")));
+        let later = later
+            .map(|rows| format!("{} with this id; the first one counts", number::counted(rows, "more row")));
         let others = joined(&all["other_models"], usize::MAX);
         page.facts([
             ("aliases", or_none(joined(&all["aliases"], usize::MAX))),
@@ -111,15 +118,24 @@ impl Report for Explained {
             ("request", pairs(&all["request"])),
             ("lookup", if all["mode"] == "served" { String::new() } else { past }),
             ("written later", later.unwrap_or_default()),
-            ("its row", if all["log_withdrawn"] == true { "was withdrawn from the log" } else { "" }.to_owned()),
-            ("same id", if others.is_empty() { others } else { format!("{others}; choose one with --model") }),
+            (
+                "its row",
+                if all["log_withdrawn"] == true { "was withdrawn from the log" } else { "" }.to_owned(),
+            ),
+            (
+                "same id",
+                if others.is_empty() { others } else { format!("{others}; choose one with --model") },
+            ),
         ]);
         page.gap();
         let features = || all["features"].as_object().into_iter().flatten();
-        let mut table = Table::new(["FEATURE", "VALUE", "CHECK", "LOADS", "FILES"].map(|title| (title, Side::Left)));
+        let mut table =
+            Table::new(["FEATURE", "VALUE", "CHECK", "LOADS", "FILES"].map(|title| (title, Side::Left)));
         for (name, feature) in features() {
             let value = match feature["status"].as_str() {
-                Some(status @ ("absent" | "deleted" | "expired")) if feature["value"].is_null() => status.to_owned(),
+                Some(status @ ("absent" | "deleted" | "expired")) if feature["value"].is_null() => {
+                    status.to_owned()
+                }
                 _ => text(&feature["value"]),
             };
             let (loads, files) = (joined(&feature["loads"], NAMED), joined(&feature["files"], NAMED));
@@ -148,7 +164,9 @@ impl Report for Written {
         if !self.is_signed {
             page.line(evidence::NOT_SIGNED);
         }
-        page.note("verify.py in it checks what the store stated; that is no proof of what the model computed");
+        page.note(
+            "verify.py in it checks what the store stated; that is no proof of what the model computed",
+        );
     }
 
     fn json(&self) -> Value {

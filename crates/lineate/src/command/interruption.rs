@@ -134,9 +134,9 @@ impl Unfinished {
                 | cluster::Command::Remove(_)
                 | cluster::Command::Lead(_),
             ) => always("it may have taken effect; see `lineate cluster status`"),
-            Command::Access(access::Command::Grant(_) | access::Command::Revoke(_) | access::Command::Govern(_)) => {
-                always("it may have taken effect; see `lineate access list`")
-            }
+            Command::Access(
+                access::Command::Grant(_) | access::Command::Revoke(_) | access::Command::Govern(_),
+            ) => always("it may have taken effect; see `lineate access list`"),
             Command::Model(
                 model::Command::Register(_) | model::Command::Promote(_) | model::Command::RemoveAlias(_),
             ) => always("it may have taken effect; see `lineate model list`"),

@@ -43,7 +43,11 @@ pub(super) async fn run(
         if !part.predictions.is_empty() {
             // It would be drawn between the lines.
             bar = None;
-            output.text(&format!("{}{}", std::mem::take(&mut opening), sure.lines(&part.predictions, is_json)))?;
+            output.text(&format!(
+                "{}{}",
+                std::mem::take(&mut opening),
+                sure.lines(&part.predictions, is_json)
+            ))?;
         }
         waiting.write_all(undecided.lines(&part.undecided, is_json).as_bytes())?;
         if let Some((bar, progress)) = bar.as_mut().zip(part.progress) {
@@ -53,7 +57,9 @@ pub(super) async fn run(
     }
     drop(bar);
     let Some(Summary { searched, incomplete }) = summary else {
-        return Err(Error::Input("the list of predictions has ended early; run the command again".to_owned()));
+        return Err(Error::Input(
+            "the list of predictions has ended early; run the command again".to_owned(),
+        ));
     };
     let is_all_clear = sure.count == 0 && undecided.count == 0 && incomplete.is_empty();
     match is_json {
@@ -94,7 +100,8 @@ impl List {
                 lines += if self.count == 0 { "\n    " } else { ",\n    " };
                 lines += &json_text(&entry, false);
             } else {
-                lines += &plain(&format!("{prediction_id}  {as_of}  {model}  {}  {reason}", features.join(", ")));
+                lines +=
+                    &plain(&format!("{prediction_id}  {as_of}  {model}  {}  {reason}", features.join(", ")));
                 lines.push('\n');
             }
             self.count += 1;

@@ -74,7 +74,11 @@ struct Written {
     directory: PathBuf,
 }
 
-pub(crate) async fn run(arguments: Arguments, client: &Client, output: &mut Output) -> Result<Outcome, Error> {
+pub(crate) async fn run(
+    arguments: Arguments,
+    client: &Client,
+    output: &mut Output,
+) -> Result<Outcome, Error> {
     let Arguments { entity: entities, output: directory } = arguments;
     let failed = |source| Error::File { action: "write", path: directory.clone(), source };
     let mut draft = Draft::begin(&directory).map_err(failed)?;
@@ -96,9 +100,11 @@ pub(crate) async fn run(arguments: Arguments, client: &Client, output: &mut Outp
 impl Draft {
     fn begin(target: &Path) -> io::Result<Self> {
         check_unused(target)?;
-        let beside = target.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let beside =
+            target.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
         fs::create_dir_all(beside)?;
-        let hidden = lineate_os::temporary_directory().prefix(".lineate-").suffix(".part").tempdir_in(beside)?;
+        let hidden =
+            lineate_os::temporary_directory().prefix(".lineate-").suffix(".part").tempdir_in(beside)?;
         let root = hidden.path().join("report");
         lineate_os::create_private_directory(&root)?;
         for directory in DIRECTORIES {
@@ -148,27 +154,43 @@ fn check_unused(target: &Path) -> io::Result<()> {
 fn place(root: &Path, path: &str) -> io::Result<PathBuf> {
     let is_plain = |name: &str| {
         name.starts_with(|first: char| first.is_ascii_lowercase())
-            && name.chars().all(|next| next.is_ascii_lowercase() || next.is_ascii_digit() || "_@.".contains(next))
+            && name
+                .chars()
+                .all(|next| next.is_ascii_lowercase() || next.is_ascii_digit() || "_@.".contains(next))
     };
     match path.split_once('/') {
         None if [READS, SUMMARY].contains(&path) => Ok(root.join(path)),
         Some((directory, name)) if DIRECTORIES.contains(&directory) && is_plain(name) => {
             Ok(root.join(directory).join(name))
         }
-        _ => Err(io::Error::new(ErrorKind::InvalidData, format!("the server sent the file `{path}`, which no report has"))),
+        _ => Err(io::Error::new(
+            ErrorKind::InvalidData,
+            format!("the server sent the file `{path}`, which no report has"),
+        )),
     }
 }
 
 /// The content of `report.json`.
 fn document(summary: &PersonReport) -> Value {
-    let PersonReport { entities, created_us, views, datasets, reads, models, queries, not_searched, incomplete } = summary;
-    let part = |part: &Part| {
-        json!({"name": part.name, "file": number::text_or_null(&part.path), "rows": part.rows, "withheld": part.withheld})
-    };
+    let PersonReport {
+        entities,
+        created_us,
+        views,
+        datasets,
+        reads,
+        models,
+        queries,
+        not_searched,
+        incomplete,
+    } = summary;
+    let part = |part: &Part| json!({"name": part.name, "file": number::text_or_null(&part.path), "rows": part.rows, "withheld": part.withheld});
     let view = |view: &Part| {
         let mut shown = part(view);
         if let Value::Object(members) = &mut shown {
-            members.insert("retention".to_owned(), json!(view.retention_us.map(|kept| DurationUs(kept).to_string())));
+            members.insert(
+                "retention".to_owned(),
+                json!(view.retention_us.map(|kept| DurationUs(kept).to_string())),
+            );
         }
         shown
     };
@@ -194,7 +216,8 @@ fn rows(parts: &[Part]) -> u64 {
 impl Report for Written {
     fn text(&self, page: &mut Page) {
         let PersonReport { views, datasets, reads, models, incomplete, .. } = &self.summary;
-        let title = format!("{} written to {}", number::counted(rows(views), "row"), self.directory.display());
+        let title =
+            format!("{} written to {}", number::counted(rows(views), "row"), self.directory.display());
         page.verdict(true, &title, "");
         let mut table = Table::new([("ROWS", Side::Right), ("FILE", Side::Left)]);
         let files = || views.iter().chain(datasets).filter(|part| part.rows > 0);
@@ -207,7 +230,9 @@ impl Report for Written {
         let withheld: u64 = files().map(|part| part.withheld).sum();
         if withheld > 0 {
             let rows = number::counted(withheld, "row");
-            page.note(&format!("values that may be those of other people are left out of {rows}; see __withheld"));
+            page.note(&format!(
+                "values that may be those of other people are left out of {rows}; see __withheld"
+            ));
         }
         page.note(&format!("{SUMMARY} says what was not searched"));
         if !incomplete.is_empty() {
@@ -231,8 +256,13 @@ mod tests {
     #[test]
     fn no_path_leads_out_of_the_directory() {
         let root = Path::new("out");
-        assert_eq!(place(root, "views/a@v1.ndjson").expect("is inside"), root.join("views").join("a@v1.ndjson"));
-        for path in ["", "a", "/views/a", "../a", "views/..", "views/a/../../b", "views/", "views/a\\b", "views/c:a"] {
+        assert_eq!(
+            place(root, "views/a@v1.ndjson").expect("is inside"),
+            root.join("views").join("a@v1.ndjson")
+        );
+        for path in
+            ["", "a", "/views/a", "../a", "views/..", "views/a/../../b", "views/", "views/a\\b", "views/c:a"]
+        {
             assert!(place(root, path).is_err(), "{path}");
         }
     }

@@ -225,11 +225,13 @@ fn only_auditors_learn_who_was_granted_what() {
     ];
     assert_eq!(values(&auditor, changes), expected);
     let address = guarded.server.address.to_string();
-    let arguments = ["sql", changes, "--format", "json", "--addr", address.as_str(), "--token", reader.as_str()];
+    let arguments =
+        ["sql", changes, "--format", "json", "--addr", address.as_str(), "--token", reader.as_str()];
     let message = refused(&run_in(guarded.place.path(), &arguments, ""), "permission_denied");
     assert!(message.contains("needs the role `audit`"), "{message}");
 
-    let records = values(&reader, "SELECT id AS x FROM system.lineage_nodes WHERE kind = 'access' ORDER BY entry");
+    let records =
+        values(&reader, "SELECT id AS x FROM system.lineage_nodes WHERE kind = 'access' ORDER BY entry");
     assert_eq!(records.len(), expected.len() + 1);
     let last = records.last().expect("a record");
     assert!(by_operator(&format!("show {last}")).json().to_string().contains("scorer"));

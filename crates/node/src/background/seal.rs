@@ -129,7 +129,8 @@ impl Sealer {
         let RunKey { history, run: number } = key;
         let schema = self.replica.rows().schema(run.summary.view)?.clone();
         // A copy of events and a log of reads have no records. So no erasure would find the hash of their rows, which must not be stored.
-        let is_unrecorded = ReadLog::owns(history) || self.replica.meta().catalog().every_copy().any(|copy| copy.history == history);
+        let is_unrecorded = ReadLog::owns(history)
+            || self.replica.meta().catalog().every_copy().any(|copy| copy.history == history);
         let lease = blobs.lease();
         let writer = lease.clone();
         let streamed = run.summary.streamed.iter().flatten().filter(|_| !is_unrecorded);

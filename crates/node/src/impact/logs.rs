@@ -10,7 +10,8 @@ use lineate_types::{ServiceDefinition, ServiceFeature, ViewDefinition, ViewId};
 use super::columns::{self, Columns};
 
 /// The features of a log that describe a prediction, and have no values of other views.
-const DESCRIBING: [&str; 4] = [LogLayout::MODEL, LogLayout::SERVICE, LogLayout::REQUEST_ID, LogLayout::LOOKED_UP_AT];
+const DESCRIBING: [&str; 4] =
+    [LogLayout::MODEL, LogLayout::SERVICE, LogLayout::REQUEST_ID, LogLayout::LOOKED_UP_AT];
 
 /// Features of some views.
 pub(super) type Features = BTreeMap<ViewId, Columns>;
@@ -25,11 +26,19 @@ pub(super) struct LogSources {
 
 impl LogSources {
     /// Takes time in proportion to the square of the number of service versions, and locks nothing meanwhile.
-    pub(super) fn of(catalog: &Catalog, view: &ViewDefinition, log: PredictionLog<'_>, models: Vec<Node>) -> Self {
+    pub(super) fn of(
+        catalog: &Catalog,
+        view: &ViewDefinition,
+        log: PredictionLog<'_>,
+        models: Vec<Node>,
+    ) -> Self {
         // The services of other projects count for the columns that none of its own project has.
-        let (mut own, mut logged): (BTreeMap<String, Features>, BTreeMap<String, Features>) = Default::default();
+        let (mut own, mut logged): (BTreeMap<String, Features>, BTreeMap<String, Features>) =
+            Default::default();
         for service in catalog.every_service() {
-            let Some((_, features)) = log.service(catalog, &format!("{}/{service}", service.project)) else { continue };
+            let Some((_, features)) = log.service(catalog, &format!("{}/{service}", service.project)) else {
+                continue;
+            };
             let found = if service.project == view.project { &mut own } else { &mut logged };
             for (column, feature) in features {
                 add(found.entry(feature.name.to_string()).or_default(), &behind_column(service, &column));
@@ -41,7 +50,10 @@ impl LogSources {
 
     /// The versions of the model whose log a view is.
     pub(super) fn models_of(meta: &Meta, view: &ViewDefinition) -> Vec<Node> {
-        let models = meta.ledger().entries_of(Kind::Model).filter_map(|entry| meta.ledger().graph().node(entry.record));
+        let models = meta
+            .ledger()
+            .entries_of(Kind::Model)
+            .filter_map(|entry| meta.ledger().graph().node(entry.record));
         let writes_to_it = |model: &Node| {
             model.project.as_ref() == Some(&view.project)
                 && model.name.as_ref().is_some_and(|name| PredictionLog::name_for(name) == view.name.as_str())
@@ -52,7 +64,9 @@ impl LogSources {
     /// Whether one of some columns of the log is an output of the model: a feature that is no column of a service.
     pub(super) fn has_output(&self, view: &ViewDefinition, wanted: &Columns) -> bool {
         wanted.iter().any(|column| {
-            view.feature(column).is_some() && !DESCRIBING.contains(&column.as_str()) && !self.logged.contains_key(column)
+            view.feature(column).is_some()
+                && !DESCRIBING.contains(&column.as_str())
+                && !self.logged.contains_key(column)
         })
     }
 

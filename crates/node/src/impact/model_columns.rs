@@ -121,7 +121,8 @@ impl ModelColumns {
             }
             let near = node.meta().read().ledger().graph().node(id);
             let Some(near) = near else { continue };
-            let read_columns = if near.kind == Some(Kind::Run) { read_columns(node, id) } else { ReadColumns::new() };
+            let read_columns =
+                if near.kind == Some(Kind::Run) { read_columns(node, id) } else { ReadColumns::new() };
             self.visit(&node.meta().read(), &near, &reach, &read_columns, &mut walk);
             if let Reach::Columns(wanted, _) = &reach {
                 self.leave_log(node, id, wanted, registered, &mut walk);
@@ -134,7 +135,14 @@ impl ModelColumns {
         walk.found
     }
 
-    fn visit(&mut self, meta: &Meta, near: &GraphNode, reach: &Reach, read_columns: &ReadColumns, walk: &mut Walk) {
+    fn visit(
+        &mut self,
+        meta: &Meta,
+        near: &GraphNode,
+        reach: &Reach,
+        read_columns: &ReadColumns,
+        walk: &mut Walk,
+    ) {
         let Some(kind) = near.kind else { return };
         walk.models.extend((kind == Kind::Model).then(|| near.clone()));
         let edges = match reach {
@@ -145,7 +153,9 @@ impl ModelColumns {
         if let (Reach::Columns(wanted, _), Some(view)) = (reach, dependencies.view(meta, near.id)) {
             // The tables of a view also have columns of the store, such as `__deleted`.
             let stored = wanted.iter().filter(|column| view.stored_column(column).is_some());
-            walk.found.columns.extend(stored.map(|column| (view.project.clone(), view.name.clone(), column.clone())));
+            walk.found
+                .columns
+                .extend(stored.map(|column| (view.project.clone(), view.name.clone(), column.clone())));
         }
         let names = edges.iter().filter(|(dependency, _)| *dependency == Dependency::Names);
         let views = names.flat_map(|(_, far)| dependencies.named_views(meta, *far));
@@ -155,7 +165,9 @@ impl ModelColumns {
         for (dependency, far) in edges {
             let Some(far) = meta.ledger().graph().node(far) else { continue };
             if matches!(far.kind, Some(Kind::View)) && dependencies.view(meta, far.id).is_none() {
-                walk.found.unknown.insert((far.project.clone(), format!("the definition of {} is lost", far.title())));
+                walk.found
+                    .unknown
+                    .insert((far.project.clone(), format!("the definition of {} is lost", far.title())));
             }
             let Some(passed) = visit.passed(dependency, &far) else { continue };
             visit.note_input(dependency, &far, walk);
@@ -189,9 +201,11 @@ impl ModelColumns {
             }
         }
         if sources.has_output(view, wanted) {
-            let earlier: Vec<Hash> = sources.models.iter().filter(|model| model.seq < before).map(|model| model.id).collect();
+            let earlier: Vec<Hash> =
+                sources.models.iter().filter(|model| model.seq < before).map(|model| model.id).collect();
             if earlier.is_empty() {
-                let reason = format!("no model is recorded for the outputs in view:{}/{}", view.project, view.name);
+                let reason =
+                    format!("no model is recorded for the outputs in view:{}/{}", view.project, view.name);
                 walk.found.unknown.insert((Some(view.project.clone()), reason));
             }
             for model in earlier {
@@ -230,8 +244,12 @@ impl Visit<'_> {
             // The inputs of a computed view say all about it.
             Dependency::SharesRows | Dependency::Stores if is_computed => None,
             Dependency::SharesRows => self.mapped(far, columns::shared),
-            Dependency::Computed => self.mapped(far, |to, wanted, from| sources(columns::computed(from, to), wanted)),
-            Dependency::Filled => self.mapped(far, |to, wanted, from| sources(columns::copied(from, to), wanted)),
+            Dependency::Computed => {
+                self.mapped(far, |to, wanted, from| sources(columns::computed(from, to), wanted))
+            }
+            Dependency::Filled => {
+                self.mapped(far, |to, wanted, from| sources(columns::copied(from, to), wanted))
+            }
             Dependency::Serves => self.served(far),
             Dependency::Target => {
                 let features = target_features(self.meta, self.near.id, far.id);
@@ -258,8 +276,13 @@ impl Visit<'_> {
             let reason = format!("a run has read {}, whose columns the store does not know", far.title());
             walk.found.unknown.insert((far.project.clone(), reason));
         }
-        let is_data = matches!(kind, Kind::Dataset | Kind::View | Kind::Service | Kind::Source) || is_rows(kind);
-        if is_data && dependency != Dependency::CouldRead && !walk.trained.contains(model) && !self.is_only_tested(far) {
+        let is_data =
+            matches!(kind, Kind::Dataset | Kind::View | Kind::Service | Kind::Source) || is_rows(kind);
+        if is_data
+            && dependency != Dependency::CouldRead
+            && !walk.trained.contains(model)
+            && !self.is_only_tested(far)
+        {
             walk.trained.insert(*model);
         }
     }
@@ -271,7 +294,8 @@ impl Visit<'_> {
             Ok(_) => return false,
             Err(_) => return true,
         };
-        let roles: Vec<InputRole> = inputs.iter().filter(|input| input.record == far.id).map(|input| input.role).collect();
+        let roles: Vec<InputRole> =
+            inputs.iter().filter(|input| input.record == far.id).map(|input| input.role).collect();
         roles == [InputRole::Test]
     }
 
@@ -294,7 +318,8 @@ impl Visit<'_> {
     /// The columns that the near run says it has read of the far view. `None` if it does not say, or names one that the view lacks.
     fn declared(&self, far: &GraphNode) -> Option<Reach> {
         let (view, read) = (self.view(far)?, self.read_columns.get(&columns_parameter(far))?);
-        let are_known = read.iter().all(|column| column.starts_with("__") || view.stored_column(column).is_some());
+        let are_known =
+            read.iter().all(|column| column.starts_with("__") || view.stored_column(column).is_some());
         // The id of an event decides which of its versions counts.
         let ids = view.id_features().into_iter().flatten().map(Name::to_string);
         are_known.then(|| with_keys(view, read.iter().cloned().chain(ids).collect(), Loads::OfReader))
@@ -304,11 +329,17 @@ impl Visit<'_> {
     fn served(&self, far: &GraphNode) -> Option<Reach> {
         let wanted = (self.near.project.as_ref(), self.near.name.as_ref(), self.near.version);
         let mut services = self.catalog.every_service();
-        let Some(service) = services.find(|one| (Some(&one.project), Some(&one.name), Some(one.version)) == wanted) else {
+        let Some(service) =
+            services.find(|one| (Some(&one.project), Some(&one.name), Some(one.version)) == wanted)
+        else {
             return self.whole(far);
         };
         let view = self.view(far)?;
-        Some(with_keys(view, columns::served(service, |_| true).remove(&view.id).unwrap_or_default(), Loads::OfReader))
+        Some(with_keys(
+            view,
+            columns::served(service, |_| true).remove(&view.id).unwrap_or_default(),
+            Loads::OfReader,
+        ))
     }
 
     /// The columns of the far view behind the wanted ones of the near view. `map` gets the near view, these columns, and the far view.
@@ -327,7 +358,10 @@ impl Visit<'_> {
     /// Whether the far record has rows of a view that the near one names, too. That edge says which columns it has read.
     fn is_of_named_view(&self, far: &GraphNode) -> bool {
         far.kind.is_some_and(is_rows)
-            && self.dependencies.history_of(self.meta, far.id).is_some_and(|history| self.named.contains(&history))
+            && self
+                .dependencies
+                .history_of(self.meta, far.id)
+                .is_some_and(|history| self.named.contains(&history))
     }
 
     fn view(&self, node: &GraphNode) -> Option<&ViewDefinition> {

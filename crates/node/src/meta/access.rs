@@ -222,7 +222,8 @@ mod tests {
 
     #[test]
     fn users_and_groups_name_their_provider_and_no_certificate_has_their_names() {
-        for good in ["user:corp:auth0|17", "user:jobs:system:serviceaccount:a:b", "group:corp:/Prüfer Süd"] {
+        for good in ["user:corp:auth0|17", "user:jobs:system:serviceaccount:a:b", "group:corp:/Prüfer Süd"]
+        {
             assert!(check_name(good).is_ok() && !AccessGrant::is_name(good), "{good}");
         }
         for bad in ["user:ann", "user::ann", "group:corp:", "group:corp:a\nb", "team:corp:a"] {

@@ -279,7 +279,15 @@ impl KeyCount {
 fn write_id(id: &mut String, read: Read<'_>, kind: Kind, object: &str) {
     id.clear();
     id.push(char::from(b'0' + kind as u8));
-    id.extend([read.action.as_str(), "\n", read.project.as_str(), "\n", object, "\n", read.caller.0.as_str()]);
+    id.extend([
+        read.action.as_str(),
+        "\n",
+        read.project.as_str(),
+        "\n",
+        object,
+        "\n",
+        read.caller.0.as_str(),
+    ]);
 }
 
 #[cfg(test)]

@@ -63,5 +63,6 @@ impl Action {
 
 /// The key of the rows that say who has read an entity key with this tag.
 pub(crate) fn key_of_tag(tag: &Hash) -> EntityKey {
-    EntityKey::encode(&[KeyValue::Bytes(tag.as_bytes())]).expect("invariant: a hash is far shorter than a key may be")
+    EntityKey::encode(&[KeyValue::Bytes(tag.as_bytes())])
+        .expect("invariant: a hash is far shorter than a key may be")
 }

@@ -56,8 +56,11 @@ impl RecordedReads {
     /// The columns of `system.reads`.
     pub fn schema() -> SchemaRef {
         let texts = ["caller", "action", "project", "object", "outcome"].map(|name| (name, DataType::Utf8));
-        let columns = [("time", timestamp_type())].into_iter().chain(texts).chain([("requests", DataType::Int64)]);
-        Arc::new(Schema::new(columns.map(|(name, data_type)| Field::new(name, data_type, true)).collect::<Vec<_>>()))
+        let columns =
+            [("time", timestamp_type())].into_iter().chain(texts).chain([("requests", DataType::Int64)]);
+        Arc::new(Schema::new(
+            columns.map(|(name, data_type)| Field::new(name, data_type, true)).collect::<Vec<_>>(),
+        ))
     }
 
     /// Those of [`Self::schema`], and `certain`.
@@ -103,7 +106,8 @@ impl RecordedReads {
                 let ids = stored.column(0).as_binary::<i32>().iter();
                 let of_keys: Vec<Option<i64>> = ids.map(|id| certain.get(id?).copied()).collect();
                 let (outcomes, by_key) = (stored.column(5).as_string::<i32>(), stored.column(7).as_boolean());
-                let may_include = |row: usize| outcomes.value(row) == "allowed" && !(is_complete && by_key.value(row));
+                let may_include =
+                    |row: usize| outcomes.value(row) == "allowed" && !(is_complete && by_key.value(row));
                 let wanted = of_keys.iter().enumerate().map(|(row, own)| own.is_some() || may_include(row));
                 let wanted = BooleanArray::from(wanted.collect::<Vec<bool>>());
                 let all = stored.column(6).as_primitive::<Int64Type>().values().iter();
@@ -111,7 +115,9 @@ impl RecordedReads {
                 let mut columns = self.shown(project, &stored, &mut names)?;
                 columns.pop();
                 columns.push(Arc::new(Int64Array::from_iter_values(requests)));
-                columns.push(Arc::new(BooleanArray::from(of_keys.iter().map(Option::is_some).collect::<Vec<bool>>())));
+                columns.push(Arc::new(BooleanArray::from(
+                    of_keys.iter().map(Option::is_some).collect::<Vec<bool>>(),
+                )));
                 take(filter_record_batch(&RecordBatch::try_new(schema.clone(), columns)?, &wanted)?)
             })?;
         }
@@ -119,7 +125,12 @@ impl RecordedReads {
     }
 
     /// The reads that had one of some keys, each with the number of these requests.
-    fn reads_of_keys(&self, log: &ReadLog, project: &Name, keys: &EntityKeys) -> Result<HashMap<ReadId, i64>> {
+    fn reads_of_keys(
+        &self,
+        log: &ReadLog,
+        project: &Name,
+        keys: &EntityKeys,
+    ) -> Result<HashMap<ReadId, i64>> {
         let (tags_of, mut tags) = (self.replica.key_tagger()?, Vec::new());
         for ((_, entity), keys) in keys.iter().filter(|((of, _), _)| of == project) {
             let of_entity = tags_of(project, entity);
@@ -155,12 +166,19 @@ impl RecordedReads {
     }
 
     /// Converts stored reads to the columns of [`Self::schema`]. `names` has those of the agents that were met.
-    fn shown(&self, project: &Name, stored: &RecordBatch, names: &mut HashMap<Hash, String>) -> Result<Vec<ArrayRef>> {
+    fn shown(
+        &self,
+        project: &Name,
+        stored: &RecordBatch,
+        names: &mut HashMap<Hash, String>,
+    ) -> Result<Vec<ArrayRef>> {
         let mut callers: Vec<String> = Vec::with_capacity(stored.num_rows());
         for agent in stored.column(2).as_binary::<i32>().iter() {
             let agent = agent.and_then(|agent| <[u8; 32]>::try_from(agent).ok()).ok_or_else(damaged)?;
             let agent = Hash::from_bytes(agent);
-            callers.push(names.entry(agent).or_insert_with(|| self.replica.shown_text(Commitment(agent))).clone());
+            callers.push(
+                names.entry(agent).or_insert_with(|| self.replica.shown_text(Commitment(agent))).clone(),
+            );
         }
         let callers: ArrayRef = Arc::new(StringArray::from(callers));
         let projects: ArrayRef = Arc::new(StringArray::from(vec![project.as_str(); stored.num_rows()]));
@@ -173,9 +191,15 @@ impl RecordedReads {
 ///
 /// # Errors
 /// A segment is damaged.
-pub(super) fn was_full(replica: &Replica, project: &Name, since: TimestampUs, up_to: TimestampUs) -> Result<bool> {
+pub(super) fn was_full(
+    replica: &Replica,
+    project: &Name,
+    since: TimestampUs,
+    up_to: TimestampUs,
+) -> Result<bool> {
     let Some(log) = log_of(replica, project) else { return Ok(false) };
-    let (rows, mut found) = (open(replica, &log.keys, Some(vec![key_of_tag(&BUFFER_FULL)]), since, up_to)?, 0);
+    let (rows, mut found) =
+        (open(replica, &log.keys, Some(vec![key_of_tag(&BUFFER_FULL)]), since, up_to)?, 0);
     rows.read(0..limits::BUCKETS, &KEY_COLUMNS, Some(1), &mut |batch| {
         found += batch.num_rows();
         Ok(())
@@ -195,8 +219,10 @@ fn open(
     since: TimestampUs,
     up_to: TimestampUs,
 ) -> Result<ViewRows> {
-    let versions = if tags.is_some() { WantedVersions::All } else { WantedVersions::LatestAt(TimestampUs::MAX) };
-    let wanted = WantedRows { versions, keys: tags, event_times: TimeRange { min: since, max: TimestampUs::MAX } };
+    let versions =
+        if tags.is_some() { WantedVersions::All } else { WantedVersions::LatestAt(TimestampUs::MAX) };
+    let wanted =
+        WantedRows { versions, keys: tags, event_times: TimeRange { min: since, max: TimestampUs::MAX } };
     ViewRows::open(replica, view.clone(), up_to, wanted, &Arc::default())
 }
 

@@ -105,7 +105,8 @@ impl ReadRecorder {
     pub fn note_refusal(&self, read: Read<'_>) {
         if self.records(read.project) {
             // The object need not exist, so its title comes from the caller.
-            let is_title = read.object.len() <= OBJECT_BYTES && read.object.bytes().all(|b| b.is_ascii_graphic());
+            let is_title =
+                read.object.len() <= OBJECT_BYTES && read.object.bytes().all(|b| b.is_ascii_graphic());
             let project = format!("project:{}", read.project);
             self.count(Read { object: if is_title { read.object } else { &project }, ..read }, Kind::Refused);
         }

@@ -101,7 +101,9 @@ impl Part {
                     ..ReadRow::of_scan(Read { caller, action: *action, project, object }, *time, *agent)
                 };
                 row.log(project);
-                keys.extend(tags(group, &tags_of).into_iter().map(|(tag, count)| (tag, row.id, row.time, count)));
+                keys.extend(
+                    tags(group, &tags_of).into_iter().map(|(tag, count)| (tag, row.id, row.time, count)),
+                );
                 reads.push(row);
             }
             // The tags come first. Without them, a read by key would seem to be about other entities.
@@ -173,7 +175,8 @@ impl KeyRows {
 
     /// Canonical rows of the view of keys, without those of keys that were erased since they were read.
     pub(super) fn batch(&self, erasures: &RowErasures, schema: &ViewSchema) -> Result<RecordBatch> {
-        let is_erased = |tag: &Hash, time: TimestampUs| erasures.key(tag).is_some_and(|key| key.covers_late(time));
+        let is_erased =
+            |tag: &Hash, time: TimestampUs| erasures.key(tag).is_some_and(|key| key.covers_late(time));
         let rows: Vec<_> = self.0.iter().filter(|(tag, _, time, _)| !is_erased(tag, *time)).collect();
         let columns: Vec<ArrayRef> = vec![
             Arc::new(BinaryArray::from_iter_values(rows.iter().map(|row| row.0.as_bytes()))),

@@ -93,7 +93,12 @@ async fn agents_of(replica: &Replica, project: &Name, reads: &[ReadRow]) -> Resu
 }
 
 /// Returns the encoded request of the writing `agent`, and its rows. `readers` has the agent of each read.
-fn prepare(replica: &Replica, part: &Part, readers: &[Hash], agent: Hash) -> Result<(Vec<u8>, PreparedWrite)> {
+fn prepare(
+    replica: &Replica,
+    part: &Part,
+    readers: &[Hash],
+    agent: Hash,
+) -> Result<(Vec<u8>, PreparedWrite)> {
     let (log, erasures, unsealed_bytes) = {
         let rows = replica.rows();
         (rows.read_logs().get(&part.project).cloned(), rows.erasures().clone(), rows.unsealed_bytes())

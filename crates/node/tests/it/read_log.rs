@@ -49,7 +49,8 @@ fn look_up(node: &Node, caller: &str, ids: &[String]) {
 
 async fn scan(node: &Node, caller: &str) {
     let (caller, project) = (Principal(caller.into()), project());
-    let read = Read { caller: &caller, action: Action::Query, project: &project, object: "view:p/counters@v1" };
+    let read =
+        Read { caller: &caller, action: Action::Query, project: &project, object: "view:p/counters@v1" };
     node.read_recorder().record_scan(read).await.expect("is committed");
 }
 
@@ -60,10 +61,12 @@ async fn reads(node: &Node, about: Option<&str>) -> Vec<String> {
         let mut sums: BTreeMap<String, i64> = BTreeMap::new();
         let mut take = |batch: RecordBatch| -> Result<(), Error> {
             for row in 0..batch.num_rows() {
-                let mut words = [1, 2, 4, 5].map(|at| batch.column(at).as_string::<i32>().value(row)).to_vec();
+                let mut words =
+                    [1, 2, 4, 5].map(|at| batch.column(at).as_string::<i32>().value(row)).to_vec();
                 let certain = batch.column_by_name("certain").map(|certain| certain.as_boolean().value(row));
                 words.extend(certain.map(|certain| if certain { "certain" } else { "possible" }));
-                *sums.entry(words.join(" ")).or_default() += batch.column(6).as_primitive::<Int64Type>().value(row);
+                *sums.entry(words.join(" ")).or_default() +=
+                    batch.column(6).as_primitive::<Int64Type>().value(row);
             }
             Ok(())
         };
@@ -157,7 +160,8 @@ async fn a_full_buffer_counts_requests_without_keys_and_is_remembered() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_reads_of_a_follower_count_once_and_are_sent_when_it_stops() {
     let mut cluster = Cluster::of(3, 1 << 20, None).await;
-    until("level 12", || cluster.nodes.iter().all(|node| node.meta().read().level() >= Level::GOVERNANCE)).await;
+    until("level 12", || cluster.nodes.iter().all(|node| node.meta().read().level() >= Level::GOVERNANCE))
+        .await;
     cluster.lead(async |node| govern(&node, Some(DAY_US)).await).await;
     let follower = cluster.nodes.iter().find(|node| !node.health().log().leads).expect("a follower").clone();
     until("the governing", || follower.read_recorder().records(&project())).await;
@@ -165,7 +169,8 @@ async fn the_reads_of_a_follower_count_once_and_are_sent_when_it_stops() {
     assert_eq!(reads(&follower, None).await, ["bob query view:p/counters@v1 allowed 1"]);
     look_up(&follower, "ann", &["a".to_owned()]);
     cluster.stop_node(follower.cluster().peer()).await;
-    let expected = ["ann lookup service:p/s@v1 allowed certain 1", "bob query view:p/counters@v1 allowed possible 1"];
+    let expected =
+        ["ann lookup service:p/s@v1 allowed certain 1", "bob query view:p/counters@v1 allowed possible 1"];
     for node in &cluster.nodes {
         assert_eq!(reads(node, Some("a")).await, expected);
     }

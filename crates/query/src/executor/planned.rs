@@ -266,7 +266,9 @@ fn tables_of(plan: &LogicalPlan) -> Result<BTreeMap<usize, Vec<String>>> {
                 let (table, statistics) =
                     (provider.downcast_ref::<Table>(), provider.downcast_ref::<functions::Statistics>());
                 if let Some(table) = table {
-                    let view = table.view().map(|view| (view.id, view.features.iter().map(|one| one.name.clone()).collect()));
+                    let view = table
+                        .view()
+                        .map(|view| (view.id, view.features.iter().map(|one| one.name.clone()).collect()));
                     tables.insert(table.number(), view);
                 }
                 plans.extend(table.and_then(Table::labels).cloned());

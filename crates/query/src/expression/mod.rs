@@ -264,7 +264,8 @@ impl Expression for Computed {
             )?)
         };
         let (first, fourth, latest) = (read(Revision::FIRST), read(Revision::FOURTH), read(Revision::LATEST));
-        let since_fourth = (fourth != latest).then_some("for the hours or seconds of a duration or an interval");
+        let since_fourth =
+            (fourth != latest).then_some("for the hours or seconds of a duration or an interval");
         let since_second = match read(Revision::THIRD) != fourth {
             true if planned(Rules::of(Revision::LATEST), text, schema)
                 .is_ok_and(|it| corrections::has_long_number(&it)) =>
@@ -345,7 +346,10 @@ mod tests {
             ("CAST(NULL AS BIGINT[2000000000]) IS NULL", "no fixed length"),
             ("repeat('x', 30000) || repeat('y', 30000) || country", "a constant becomes a text of"),
             ("any_match([amount], a -> any_match([a], b -> a = b))", "a lambda must be short"),
-            ("any_match([amount], amount -> amount > 1)", "parameter `amount` of a lambda has the name of a column"),
+            (
+                "any_match([amount], amount -> amount > 1)",
+                "parameter `amount` of a lambda has the name of a column",
+            ),
             ("any_match([country], code -> repeat(code, 30000) = '')", "a lambda must be short"),
             ("NULL", "use CAST"),
             ("amount amount", "not one expression"),

@@ -94,7 +94,12 @@ impl SqlEngine for Engine {
 impl Engine {
     pub(super) fn start(node: Node, timeouts: SqlTimeouts, resources: Resources) -> Result<Self> {
         let executors = Executors::start(node.clone(), resources)?;
-        Ok(Self { served: ServedNode::new(node), executors, slots: Slots::new(limits::SQL_QUERIES), timeouts })
+        Ok(Self {
+            served: ServedNode::new(node),
+            executors,
+            slots: Slots::new(limits::SQL_QUERIES),
+            timeouts,
+        })
     }
 
     async fn planned(&self, query: Query) -> Result<PlannedQuery> {
@@ -166,7 +171,11 @@ impl Engine {
         let named = qualifiers(&query.statement);
         let named = projects.iter().filter(|project| named.contains(project.as_str()));
         let unnamed = query.project.iter().chain(&default).filter(|project| projects.contains(*project));
-        named.chain(unnamed).chain(&projects).find(|project| (query.may_read)(Some(*project)).is_ok()).cloned()
+        named
+            .chain(unnamed)
+            .chain(&projects)
+            .find(|project| (query.may_read)(Some(*project)).is_ok())
+            .cloned()
     }
 
     /// Ends a request when the time of a query is over.

@@ -98,9 +98,14 @@ impl Exchange<'_> {
                     }
                     ToHost::Warnings(warnings) => required(session.derivation.as_ref())?.warn(warnings),
                     ToHost::PassedKeys(keys) => *required(session.derivation.as_ref())?.passed_keys() = keys,
-                    ToHost::Inputs(tables) => session
-                        .inputs()
-                        .extend(tables.into_iter().filter_map(|(table, columns)| Some(lineate_node::sql::QueryInput { columns, ..self.tables.get(table)?.input()? }))),
+                    ToHost::Inputs(tables) => {
+                        session.inputs().extend(tables.into_iter().filter_map(|(table, columns)| {
+                            Some(lineate_node::sql::QueryInput {
+                                columns,
+                                ..self.tables.get(table)?.input()?
+                            })
+                        }))
+                    }
                     ToHost::Ended { failure, is_idle } => return Ok(Ended { failure, is_idle }),
                 }
             }
@@ -144,7 +149,8 @@ impl Exchange<'_> {
                 return Err(Error::Invalid(format!("the query reads tables in more than {SCANS} places")));
             }
             Call::Plan(request) => {
-                let (source, size) = tables::scan(self.session, required(self.tables.get(request.table))?.as_ref(), request)?;
+                let (source, size) =
+                    tables::scan(self.session, required(self.tables.get(request.table))?.as_ref(), request)?;
                 let (shown, counts_reads) = (source.to_string(), source.reads().is_some());
                 let info = ScanInfo { number: self.scans.len(), shown, size, counts_reads };
                 self.scans.push(source);

@@ -147,8 +147,12 @@ impl Session {
     /// # Errors
     /// The caller audits no project.
     pub(crate) fn check_auditor(&self) -> Result<()> {
-        let without_caller = || Err("checks and derived views cannot read the tables for auditors".to_owned());
-        self.caller.as_ref().map_or_else(without_caller, |caller| caller.check_auditor()).map_err(Error::Forbidden)
+        let without_caller =
+            || Err("checks and derived views cannot read the tables for auditors".to_owned());
+        self.caller
+            .as_ref()
+            .map_or_else(without_caller, |caller| caller.check_auditor())
+            .map_err(Error::Forbidden)
     }
 
     /// Records that the query is about to read an input, if its project is governed. Blocks until that is committed.
@@ -167,7 +171,12 @@ impl Session {
         }
         let (recorder, object) = (recorder.clone(), input.node.clone());
         self.served.wait(async move {
-            let read = Read { caller: caller.principal(), action: Action::Query, project: &project, object: &object };
+            let read = Read {
+                caller: caller.principal(),
+                action: Action::Query,
+                project: &project,
+                object: &object,
+            };
             recorder.record_scan(read).await
         })??;
         self.recorded().insert(recorded);
@@ -191,7 +200,9 @@ impl Session {
     /// The caller may not read it.
     pub(crate) fn project_of(&self, named: &Qualified) -> Result<Name> {
         let project = named.project()?;
-        (self.may_read)(Some(&project)).inspect_err(|_| self.note_refusal(&project)).map_err(Error::Forbidden)?;
+        (self.may_read)(Some(&project))
+            .inspect_err(|_| self.note_refusal(&project))
+            .map_err(Error::Forbidden)?;
         Ok(project)
     }
 

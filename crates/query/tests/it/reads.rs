@@ -37,14 +37,20 @@ async fn a_query_counts_once_for_each_table_and_only_auditors_see_it() {
     for (caller, statement) in [
         ("direct", "SELECT temp FROM flights.weather WHERE origin = 'JFK'"),
         ("planned", "SELECT max(temp) FROM flights.weather__history WHERE origin = 'JFK'"),
-        ("scan", "SELECT count(*) FROM flights.weather AS a, flights.weather__history AS b WHERE a.temp < b.temp"),
+        (
+            "scan",
+            "SELECT count(*) FROM flights.weather AS a, flights.weather__history AS b WHERE a.temp < b.temp",
+        ),
         ("set", "SELECT * FROM flights.late__dataset"),
         ("other", "SELECT * FROM hotels.prices"),
     ] {
         store.ask(of(caller, None, statement)).await.expect(statement);
     }
     store.engine.plan(of("unread", None, "SELECT * FROM flights.weather")).await.expect("plans");
-    let refused = Query { may_read: Arc::new(|_| Err("no role".into())), ..of("eve", None, "SELECT * FROM flights.weather") };
+    let refused = Query {
+        may_read: Arc::new(|_| Err("no role".into())),
+        ..of("eve", None, "SELECT * FROM flights.weather")
+    };
     store.ask(refused).await.expect_err("is refused");
 
     let reads = "SELECT caller, action, project, object, outcome, requests FROM system.reads ORDER BY caller";

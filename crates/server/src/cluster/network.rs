@@ -19,8 +19,8 @@ use lineate_node::{
 };
 use lineate_proto::peer::{
     CancelQueryRequest, FetchRequest, FindUsesReply, FindUsesRequest, FindVoidRequest, HistoryKeys,
-    KeepRequest, LookUpRequest, NoteBackupRequest, PromiseRequest, ReadReply, ReadRequest, RecordReadsRequest, ReportReply,
-    ReportRequest, peers_client::PeersClient,
+    KeepRequest, LookUpRequest, NoteBackupRequest, PromiseRequest, ReadReply, ReadRequest,
+    RecordReadsRequest, ReportReply, ReportRequest, peers_client::PeersClient,
 };
 use lineate_service::{Error, Result, access::node_name};
 use lineate_state::level::Release;

@@ -16,11 +16,12 @@ mod upload;
 
 use axum::routing::post;
 use lineate_proto::v1::{
-    access_server::AccessServer, admin_server::AdminServer, approvals_server::ApprovalsServer, backups_server::BackupsServer,
-    catalog_server::CatalogServer, checks_server::ChecksServer, datasets_server::DatasetsServer,
-    derived_views_server::DerivedViewsServer, explanations_server::ExplanationsServer,
-    ledger_server::LedgerServer, lineage_server::LineageServer,
-    models_server::ModelsServer, online_server::OnlineServer, reports_server::ReportsServer, roles_server::RolesServer, governance_server::GovernanceServer,
+    access_server::AccessServer, admin_server::AdminServer, approvals_server::ApprovalsServer,
+    backups_server::BackupsServer, catalog_server::CatalogServer, checks_server::ChecksServer,
+    datasets_server::DatasetsServer, derived_views_server::DerivedViewsServer,
+    explanations_server::ExplanationsServer, governance_server::GovernanceServer,
+    ledger_server::LedgerServer, lineage_server::LineageServer, models_server::ModelsServer,
+    online_server::OnlineServer, reports_server::ReportsServer, roles_server::RolesServer,
     row_hashes_server::RowHashesServer, runs_server::RunsServer, serving_server::ServingServer,
     sources_server::SourcesServer, store_server::StoreServer,
 };

@@ -40,30 +40,40 @@ pub(super) fn routes() -> Router<App> {
 }
 
 /// Sends a browser to a provider.
-async fn begin(State(app): State<App>, Query(wanted): Query<Wanted>, uri: Uri, headers: HeaderMap) -> Response {
+async fn begin(
+    State(app): State<App>,
+    Query(wanted): Query<Wanted>,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Response {
     let Some(providers) = providers_of(&app) else { return not_set_up() };
     let host = uri.authority().map(|host| host.as_str()).or_else(|| headers.get(header::HOST)?.to_str().ok());
-    let named = providers.consoles().iter().find(|console| wanted.provider.as_deref() == Some(console.provider()));
+    let named =
+        providers.consoles().iter().find(|console| wanted.provider.as_deref() == Some(console.provider()));
     let console = match (named, providers.consoles()) {
         (Some(console), _) => console,
         (None, [only]) if host.is_some_and(|host| only.is_at(host)) => only,
         // The cookie must come from the host to which the provider sends the browser back.
         (None, [only]) => return Redirect::to(&only.entrance(&wanted.next)).into_response(),
         (None, several) => {
-            let choices = several.iter().map(|console| (console.provider().to_owned(), console.entrance(&wanted.next)));
+            let choices =
+                several.iter().map(|console| (console.provider().to_owned(), console.entrance(&wanted.next)));
             return SignInPage::choice(choices.collect()).or_token(with_token("./")).into_response();
         }
     };
     match console.begin(&wanted.next, cookie(&headers, FLOW_COOKIE), app.now()).await {
         Ok(departure) => redirect_with(departure.set_cookie, &departure.location),
-        Err(refusal) => refusal_page(&refusal, &console.entrance(&wanted.next)).or_token(with_token("./")).into_response(),
+        Err(refusal) => {
+            refusal_page(&refusal, &console.entrance(&wanted.next)).or_token(with_token("./")).into_response()
+        }
     }
 }
 
 /// Takes a browser back from its provider, and gives it the cookie.
 async fn finish(State(app): State<App>, Query(callback): Query<Callback>, headers: HeaderMap) -> Response {
     let Some(providers) = providers_of(&app) else { return not_set_up() };
-    let Some(console) = providers.consoles().iter().find(|console| console.provider() == callback.provider()) else {
+    let Some(console) = providers.consoles().iter().find(|console| console.provider() == callback.provider())
+    else {
         return refuse(&Refusal::Invalid("this store has not begun this sign-in; sign in again".to_owned()));
     };
     let login = match console.finish(&callback, cookie(&headers, FLOW_COOKIE), app.now()).await {
@@ -73,7 +83,8 @@ async fn finish(State(app): State<App>, Query(callback): Query<Callback>, header
     let groups = match app.granted_groups(&login.identity.groups).await {
         Ok(groups) => groups,
         Err(error) => {
-            return SignInPage::refusal(http_status(error.kind()), &error.to_string(), Some(AGAIN)).into_response();
+            return SignInPage::refusal(http_status(error.kind()), &error.to_string(), Some(AGAIN))
+                .into_response();
         }
     };
     match console.begin_session(&Identity { groups, ..login.identity }, app.now()) {
@@ -105,7 +116,8 @@ fn providers_of(app: &App) -> Option<&Arc<Providers>> {
 
 /// In HTTP/2, each cookie can have a header of its own.
 fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    let texts = headers.get_all(header::COOKIE).into_iter().map(|value| std::str::from_utf8(value.as_bytes()));
+    let texts =
+        headers.get_all(header::COOKIE).into_iter().map(|value| std::str::from_utf8(value.as_bytes()));
     texts.flatten().find_map(|text| cookie_in(text, name))
 }
 
@@ -126,7 +138,8 @@ fn refuse(refusal: &Refusal) -> Response {
 
 fn refusal_page(refusal: &Refusal, again: &str) -> SignInPage {
     tracing::debug!(%refusal, "a browser was not signed in");
-    let status = if refusal.is_unavailable() { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::BAD_REQUEST };
+    let status =
+        if refusal.is_unavailable() { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::BAD_REQUEST };
     SignInPage::refusal(status, &refusal.to_string(), Some(again))
 }
 

@@ -122,7 +122,8 @@ impl Caller {
     /// Whether it has what a request needs in a project.
     pub(crate) fn meets_in(&self, need: Need, project: &Name) -> bool {
         self.has(|access| {
-            access.role_in(project) >= Some(need.role()) || (need.accepts_audit() && access.audits_in(project))
+            access.role_in(project) >= Some(need.role())
+                || (need.accepts_audit() && access.audits_in(project))
         })
     }
 
@@ -187,9 +188,9 @@ impl Caller {
     pub(crate) fn is_known_among(&self, callers: &Callers) -> bool {
         match &self.roles {
             Roles::None | Roles::All | Roles::BeforeGrants => false,
-            Roles::Granted(agent, before) => {
-                callers.get(agent).is_some_and(|access| before.token.is_none() || access.token == before.token)
-            }
+            Roles::Granted(agent, before) => callers
+                .get(agent)
+                .is_some_and(|access| before.token.is_none() || access.token == before.token),
             Roles::SignedIn(signed) => signed.agents.iter().any(|agent| callers.contains_key(agent)),
         }
     }
@@ -285,7 +286,10 @@ mod tests {
             ["own", "brief", "over", "other"].map(reads)
         };
         let (early, late) = (at(10), at(50));
-        assert_eq!((readable(&early), readable(&late)), ([true, true, false, false], [true, false, false, false]));
+        assert_eq!(
+            (readable(&early), readable(&late)),
+            ([true, true, false, false], [true, false, false, false])
+        );
         assert_eq!(early.groups(), ["group:c:brief"]);
         assert!(late.groups().is_empty());
 

@@ -101,9 +101,8 @@ pub async fn govern(app: &App, request: GovernRequest) -> Result<GovernReply> {
 }
 
 fn service(name: &str) -> Result<Name> {
-    Name::new(name).map_err(|cause| {
-        Error::Invalid(format!("service {cause}; name it without its project and version"))
-    })
+    Name::new(name)
+        .map_err(|cause| Error::Invalid(format!("service {cause}; name it without its project and version")))
 }
 
 /// Those of some services in some projects that have no version, as `project/name`.

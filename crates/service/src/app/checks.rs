@@ -114,7 +114,8 @@ impl App {
     pub(super) fn find_model(&self, wanted: &NodeRef) -> Result<Option<ModelState>> {
         let meta = self.node().meta().read();
         let node = meta.resolve(wanted)?;
-        let versions = node.project.zip(node.name).map(|(project, name)| meta.model_versions(&project, &name));
+        let versions =
+            node.project.zip(node.name).map(|(project, name)| meta.model_versions(&project, &name));
         Ok(versions.into_iter().flatten().find(|state| state.record == node.id).cloned())
     }
 

@@ -78,7 +78,9 @@ impl App {
         error: NodeError,
     ) -> Error {
         match project.filter(|project| error.kind() == ErrorKind::NotFound && self.only_serves(project)) {
-            Some(project) => NodeError::NotFound(format!("service `{project}/{service}` does not exist")).into(),
+            Some(project) => {
+                NodeError::NotFound(format!("service `{project}/{service}` does not exist")).into()
+            }
             None => error.into(),
         }
     }

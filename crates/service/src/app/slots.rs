@@ -45,7 +45,8 @@ impl App {
     /// The project whose slot a request takes: the named one, or else the default one. It is always one in which the caller has a role,
     /// so a team cannot take the slots of another one.
     fn slot_owner(&self, named: Option<Name>) -> Option<Name> {
-        let (caller, default) = (self.caller(), self.node().meta().read().catalog().default_project().cloned());
+        let (caller, default) =
+            (self.caller(), self.node().meta().read().catalog().default_project().cloned());
         let is_own = |project: &Name| caller.has_in(AccessRole::Read, project) || caller.serves_in(project);
         named.into_iter().chain(default).find(is_own).or_else(|| {
             let readable = caller.first_project_with(Need::Role(AccessRole::Read));

@@ -40,7 +40,9 @@ pub async fn apply_definitions(app: &App, definitions: &authored::Definitions) -
     app.for_writing()?.check_project(&definitions.project)?;
     let (handle, guard) = (app.node().definitions(), governed::guard(app, definitions));
     let (requester, revising) = (Requester::from(app.principal()), handle.revising(false).await?);
-    handle.apply_guarded(requester, definitions.clone(), Intent::Apply, revising, Arc::new(|_| ()), guard).await?;
+    handle
+        .apply_guarded(requester, definitions.clone(), Intent::Apply, revising, Arc::new(|_| ()), guard)
+        .await?;
     Ok(())
 }
 

@@ -24,7 +24,9 @@ pub(crate) fn guard(app: &App, file: &Definitions) -> PlanGuard {
         let governed = app.node().meta().read().governed().get(&project).map(|governed| governed.keep_us);
         let Some(keep) = governed.map(DurationUs) else { return Ok(()) };
         let review = PlanReview { app: &app, project: &project, keep, before, plan };
-        review.check(&in_file).map_err(|error| NodeError::Query { kind: error.kind(), why: error.to_string() })
+        review
+            .check(&in_file)
+            .map_err(|error| NodeError::Query { kind: error.kind(), why: error.to_string() })
     })
 }
 
@@ -79,7 +81,9 @@ impl PlanReview<'_> {
             }
         }
         let mut shorter = self.plan.shorter_retentions.iter();
-        shorter.try_for_each(|shorter| self.check_operator(&format!("shortens the retention of `{}`", shorter.view)))
+        shorter.try_for_each(|shorter| {
+            self.check_operator(&format!("shortens the retention of `{}`", shorter.view))
+        })
     }
 
     fn check_log(&self, old: Option<&ViewDefinition>, new: &ViewDefinition) -> Result<()> {
@@ -88,7 +92,10 @@ impl PlanReview<'_> {
             return Err(refusal(new, "must keep its rows; leave its keys, times and features as they are"));
         }
         if matches!(self.watch_after(&format!("source:{name}")), Some(Watch::Source(_))) {
-            return Err(refusal(new, "cannot have a `source`; log them with `log_predictions`, or push them"));
+            return Err(refusal(
+                new,
+                "cannot have a `source`; log them with `log_predictions`, or push them",
+            ));
         }
         let view_watch = format!("view:{name}");
         let rules_before = old.and_then(|_| self.before.watch(self.project, &view_watch));
@@ -98,9 +105,8 @@ impl PlanReview<'_> {
         match old {
             Some(old) if only_grows(old, new) => Ok(()),
             Some(_) => self.check_operator(&format!("changes more of the log `{name}` than adding features")),
-            None if is_shorter(new.retention, Some(keep)) || is_shorter(new.ttl, Some(keep)) => {
-                self.check_operator(&format!("gives the new log `{name}` a `retention` or `ttl` below {keep}"))
-            }
+            None if is_shorter(new.retention, Some(keep)) || is_shorter(new.ttl, Some(keep)) => self
+                .check_operator(&format!("gives the new log `{name}` a `retention` or `ttl` below {keep}")),
             None if is_plain(new) => Ok(()),
             None => self.check_operator(&format!("defines the log `{name}` with more than features")),
         }
@@ -133,7 +139,15 @@ fn is_shorter(new: Option<DurationUs>, old: Option<DurationUs>) -> bool {
 /// Whether a version shows all that an earlier one does, under the same names and for at least as long.
 fn only_grows(old: &ViewDefinition, new: &ViewDefinition) -> bool {
     let ViewDefinition { id, version, ttl, retention, revision, .. } = *old;
-    let as_old = ViewDefinition { id, version, ttl, retention, revision, features: old.features.clone(), ..new.clone() };
+    let as_old = ViewDefinition {
+        id,
+        version,
+        ttl,
+        retention,
+        revision,
+        features: old.features.clone(),
+        ..new.clone()
+    };
     as_old == *old
         && old.features.iter().all(|feature| new.features.contains(feature))
         && !is_shorter(new.ttl, ttl)

@@ -44,7 +44,12 @@ pub(crate) async fn held_view(app: &App, log: &ViewDefinition) -> Result<ViewDef
 ///
 /// # Errors
 /// They are invalid, `guard` refuses them, or they would remove rows at once.
-pub(crate) async fn apply(app: &App, file: authored::Definitions, version: u64, guard: PlanGuard) -> Result<bool> {
+pub(crate) async fn apply(
+    app: &App,
+    file: authored::Definitions,
+    version: u64,
+    guard: PlanGuard,
+) -> Result<bool> {
     let definitions = app.node().definitions();
     let revising = definitions.revising(false).await?;
     // In a later catalog, the file could drop a column. That is no reason for `guard` to refuse the caller.
@@ -89,7 +94,8 @@ fn held_definition(app: &App, catalog: &Catalog, log: &ViewDefinition) -> Result
         return Err(cannot(&format!("there is a view `{held}` or a feature `{BROKEN_RULES}`")));
     }
     let broken = Name::new(BROKEN_RULES).expect("invariant: lower-case letters and `_` are a name");
-    let broken = authored::Feature { from: Some(FROM_RULES.to_owned()), ..feature(broken, &DataType::String) };
+    let broken =
+        authored::Feature { from: Some(FROM_RULES.to_owned()), ..feature(broken, &DataType::String) };
     let features = newest.features.iter().map(|stored| feature(stored.name.clone(), &stored.data_type));
     let of_log = as_authored(app, catalog, newest);
     let view = authored::View {

@@ -54,6 +54,7 @@ pub fn evaluate(app: &App, request: EvaluateModelRequest) -> Result<Events<Evalu
     work::run(
         app,
         |progress| async move {
+            worker.record_scan_of_dataset(crate::reads::Action::Query, &request.test).await?;
             let (caller, draft) = (worker.clone(), &request.model.draft);
             let (project, name) = (draft.project.clone(), draft.name.clone());
             options.approving_groups = blocking(move || approving_groups(&caller, &project, &name)).await?;
@@ -76,6 +77,7 @@ pub(super) async fn try_all(app: &App, model: &str) -> Result<CheckReport> {
     {
         let Watch::Monitor(monitor) = &defined.watch else { continue };
         if let Some(gate) = monitor.gate.as_ref().filter(|_| monitor.model == model.draft.name) {
+            app.record_scan(crate::reads::Action::Query, &defined.project, &super::title(defined)).await?;
             let trial = try_one(app, model.clone(), monitor.alias.clone(), gate.clone(), None).await?;
             let result = super::with_definition(message(trial.result), defined);
             results.push(with_approvers(app, result, defined).await?);
@@ -215,7 +217,11 @@ struct MissingApproval {
 }
 
 /// Returns the agent of the caller, and the approval that its promotion lacks. The state machine checks the same. Blocks.
-fn missing_approval(app: &App, model: &ModelState, alias: &Name) -> Result<(Option<Hash>, Option<MissingApproval>)> {
+fn missing_approval(
+    app: &App,
+    model: &ModelState,
+    alias: &Name,
+) -> Result<(Option<Hash>, Option<MissingApproval>)> {
     let promoter = app.node().access().agent(app.principal())?;
     let check = app.node().meta().read().check_approval(model, alias, promoter)?;
     let ApprovalCheck::Missing(why) = check else { return Ok((promoter, None)) };

@@ -22,7 +22,7 @@ use lineate_state::{
     meta::DatasetState,
 };
 use lineate_training::{DatasetRequest, LabelOptions};
-use lineate_types::{BucketRange, Hash, MatchMode, Name, VersionedName, limits};
+use lineate_types::{BucketRange, Hash, MatchMode, Name, Revision, VersionedName, limits};
 
 use crate::{
     App, Error, Result, blocking,
@@ -53,13 +53,14 @@ pub fn show(app: &App, named: &str) -> Result<Dataset> {
 
 /// Verifies a training set. Streams progress, then the report.
 pub fn verify(app: &App, named: &str) -> Result<Events<VerifyDatasetEvent>> {
-    verify_with(app, &VerifyDatasetRequest { dataset: named.to_owned(), without_corrections: false })
+    verify_with(app, &VerifyDatasetRequest { dataset: named.to_owned(), ..VerifyDatasetRequest::default() })
 }
 
 /// Like [`verify`], with the options of a request. Internal.
 #[doc(hidden)]
 pub fn verify_with(app: &App, request: &VerifyDatasetRequest) -> Result<Events<VerifyDatasetEvent>> {
     let (named, without_corrections) = (request.dataset.as_str(), request.without_corrections);
+    let revision = if request.with_additions { Revision::CHECKER } else { Revision::FIRST };
     trace::about("dataset", named);
     let reference = parse::reference("dataset", named)?;
     let (project, name) = (app.project(reference.project)?, reference.name);
@@ -74,7 +75,13 @@ pub fn verify_with(app: &App, request: &VerifyDatasetRequest) -> Result<Events<V
             worker.note_summary(&found.dataset.draft.project, &title_of_dataset(&found.dataset));
             let equal_without_corrections = match without_corrections && found.verified {
                 true => {
-                    lineate_training::equal_without_corrections(node, found.dataset.clone(), progress).await?
+                    lineate_training::equal_without_corrections(
+                        node,
+                        found.dataset.clone(),
+                        revision,
+                        progress,
+                    )
+                    .await?
                 }
                 false => Vec::new(),
             };

@@ -39,6 +39,7 @@ pub async fn archive(app: &App, request: &ExplainRequest) -> Result<Events<Evide
         File { name: EXPLANATION.to_owned(), content },
         File { name: EXPLANATION_SALT.to_owned(), content: format!("{}\n", hex::encode(salt)).into_bytes() },
     ];
-    let (model, record) = (ledger::entry(app, &NodeRef::Id(model.id))?, ledger::entry(app, &NodeRef::Id(record))?);
+    let (model, record) =
+        (ledger::entry(app, &NodeRef::Id(model.id))?, ledger::entry(app, &NodeRef::Id(record))?);
     evidence::with_record(app, permit, model, record, files).await
 }

@@ -116,7 +116,8 @@ impl Explanation {
                 "self_approved": one.self_approved,
             })
         };
-        let features: Map<String, Value> = self.features.iter().map(|one| (one.name.clone(), one.to_json())).collect();
+        let features: Map<String, Value> =
+            self.features.iter().map(|one| (one.name.clone(), one.to_json())).collect();
         json!({
             "prediction_id": self.prediction_id,
             "as_of": self.as_of.to_string(),
@@ -139,7 +140,8 @@ impl Explanation {
 
 impl ExplainedFeature {
     fn to_json(&self) -> Value {
-        let Origins { loads, input_loads, possible_loads, files, pushes, sources, left_out, .. } = &self.origins;
+        let Origins { loads, input_loads, possible_loads, files, pushes, sources, left_out, .. } =
+            &self.origins;
         json!({
             "value": self.value,
             "matches": self.matches,
@@ -169,7 +171,8 @@ impl Origins {
         self.input_loads.extend(other.input_loads.clone());
         self.possible_loads.extend(other.possible_loads.clone());
         self.input_loads.retain(|load, _| !self.loads.contains_key(load));
-        self.possible_loads.retain(|load, _| !self.loads.contains_key(load) && !self.input_loads.contains_key(load));
+        self.possible_loads
+            .retain(|load, _| !self.loads.contains_key(load) && !self.input_loads.contains_key(load));
         self.files.extend(other.files.clone());
         self.pushes.extend(other.pushes.iter().cloned());
         self.sources.extend(other.sources.iter().cloned());

@@ -64,7 +64,10 @@ mod tests {
         let (ids, commits) = (["a", "a", "a", "b", "c", "c", "c"], [5, 1, 3, 2, 7, 7, 9]);
         let columns: [(&str, ArrayRef); 4] = [
             ("id", Arc::new(StringArray::from(ids.to_vec()))),
-            (DELETED_COLUMN, Arc::new(BooleanArray::from(vec![false, true, false, true, false, false, false]))),
+            (
+                DELETED_COLUMN,
+                Arc::new(BooleanArray::from(vec![false, true, false, true, false, false, false])),
+            ),
             (COMMIT_TIME_COLUMN, Arc::new(TimestampMicrosecondArray::from(commits.to_vec()))),
             (ORDINAL_COLUMN, Arc::new(Int64Array::from(vec![10, 11, 12, 13, 15, 14, 0]))),
         ];
@@ -76,7 +79,8 @@ mod tests {
                 found.push(first.push(&rows.slice(0, 0)).expect("fits"));
             }
             found.extend(first.finish());
-            let ordinals = found.iter().flat_map(|rows| rows.column(3).as_primitive::<Int64Type>().values().to_vec());
+            let ordinals =
+                found.iter().flat_map(|rows| rows.column(3).as_primitive::<Int64Type>().values().to_vec());
             assert_eq!(ordinals.collect::<Vec<_>>(), [12, 14], "batches of {size}");
         }
     }

@@ -54,7 +54,8 @@ impl LoggedService {
         };
         let taken: BTreeSet<&Name> = columns.values().map(|feature| &feature.name).collect();
         let is_output = |name: &&Name| {
-            !taken.contains(*name) && (name.as_str() == LogLayout::OUTPUT || name.as_str().starts_with("output_"))
+            !taken.contains(*name)
+                && (name.as_str() == LogLayout::OUTPUT || name.as_str().starts_with("output_"))
         };
         Ok(Ok(Self {
             features: plan.output.fields().iter().map(|field| logged(field.name())).collect(),
@@ -79,20 +80,23 @@ impl LoggedService {
             }
         }
         let corrections = app.node().time().clock_corrections();
-        let logged = times_in(rows, COMMIT_TIME_COLUMN).into_iter().map(|time| corrections.commit_time_at(time));
+        let logged =
+            times_in(rows, COMMIT_TIME_COLUMN).into_iter().map(|time| corrections.commit_time_at(time));
         Ok(LoggedLookups::new(sent, times, logged.collect(), values)?)
     }
 
     /// The prediction in the first row.
     pub(super) fn output(&self, rows: &RecordBatch) -> Value {
-        let has_value = |name: &&Name| rows.column_by_name(name.as_str()).is_some_and(|column| column.is_valid(0));
+        let has_value =
+            |name: &&Name| rows.column_by_name(name.as_str()).is_some_and(|column| column.is_valid(0));
         self.outputs.iter().find(has_value).map_or(Value::Null, |name| cell(rows, name.as_str(), 0))
     }
 }
 
 /// The values of a column of times that is never null.
 pub(super) fn times_in(rows: &RecordBatch, name: &str) -> Vec<TimestampUs> {
-    let column = rows.column_by_name(name).and_then(|column| column.as_primitive_opt::<TimestampMicrosecondType>());
+    let column =
+        rows.column_by_name(name).and_then(|column| column.as_primitive_opt::<TimestampMicrosecondType>());
     column.into_iter().flat_map(|times| times.values().iter().copied()).map(TimestampUs).collect()
 }
 

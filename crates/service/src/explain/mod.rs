@@ -30,12 +30,7 @@ use lineate_training::{InputRead, LoggedLookups, LookupMode, RepeatedLookups, Ro
 use lineate_types::{EntityKey, ErrorKind, HasKind, KeyValue, Name, NodeRef, TimestampUs, ViewDefinition};
 use serde_json::Value;
 
-use crate::{
-    App, Error, Result, blocking, lineage, lookup,
-    messages::parse,
-    predictions,
-    reads::Action,
-};
+use crate::{App, Error, Result, blocking, lineage, lookup, messages::parse, predictions, reads::Action};
 pub use archive::archive;
 pub use document::{ExplainedFeature, Explanation, Origins};
 use logged::{LoggedService, cell, text};
@@ -85,7 +80,8 @@ pub async fn prediction(app: &App, project: &Name, id: &str, near: &str) -> Resu
     let mut candidates = Vec::new();
     for log in predictions::logs(app, project) {
         let found = predictions::rows_in(app, &log, id).await?;
-        candidates.extend(found.map(|(first, rows)| (logged::model(&log, &first.values, 0), first, rows, log)));
+        candidates
+            .extend(found.map(|(first, rows)| (logged::model(&log, &first.values, 0), first, rows, log)));
     }
     candidates.sort_by_cached_key(|(model, first, ..)| {
         let service = text(&first.values, LogLayout::SERVICE, 0);
@@ -168,11 +164,14 @@ fn features(
     let view_of = |input: usize| Some(plan.views.get(repeated.inputs().get(input)?.view)?.view.clone());
     let views: Vec<Arc<ViewDefinition>> = (0..repeated.inputs().len()).filter_map(view_of).collect();
     let mut search = OriginSearch::new(app, &views);
-    let reads = repeated.rows_behind(lookup, mode, &mut |input, time, place| search.add(input, time, place))?;
+    let reads =
+        repeated.rows_behind(lookup, mode, &mut |input, time, place| search.add(input, time, place))?;
     let of_inputs = search.finish()?;
     let (mut features, mut keys) = (Vec::new(), EntityKeys::new());
     for (view, read) in views.iter().zip(&reads) {
-        keys.entry((view.project.clone(), view.entity.clone())).or_default().extend(read.keys.iter().cloned());
+        keys.entry((view.project.clone(), view.entity.clone()))
+            .or_default()
+            .extend(read.keys.iter().cloned());
     }
     let has_withdrawals = !app.node().meta().read().withdrawals().is_empty();
     for (column, field) in fields.iter().enumerate() {
@@ -205,16 +204,21 @@ fn features(
         let stored = plan.service.returned_features().nth(column);
         let computed = plan.service.computed_with(field.name());
         let computed = if stored.is_some() { &[][..] } else { computed.as_slice() };
-        let (value, is_single) = (logged.unwrap_or_default(), stored.is_some_and(|one| one.pooling.is_none()));
+        let (value, is_single) =
+            (logged.unwrap_or_default(), stored.is_some_and(|one| one.pooling.is_none()));
         let has_row = is_single && view.is_some_and(|view| view.aggregates().is_none());
         let is_stored = |name: &&String| computed.iter().all(|step| step.name.as_str() != name.as_str());
-        let used: BTreeSet<&String> = computed.iter().flat_map(|step| &step.inputs).filter(is_stored).collect();
+        let used: BTreeSet<&String> =
+            computed.iter().flat_map(|step| &step.inputs).filter(is_stored).collect();
         features.push(ExplainedFeature {
             name: field.name().clone(),
             status: read.filter(|_| has_row && loss.is_none()).map(|read| status(read, &value)),
             value,
             matches,
-            repeated: again.get(column).filter(|_| matches == Some(false)).map(|all| values::json(field, all, 0)),
+            repeated: again
+                .get(column)
+                .filter(|_| matches == Some(false))
+                .map(|all| values::json(field, all, 0)),
             withdrawn,
             event_time: read.and_then(|read| read.winner).map(|winner| winner.event_time),
             view: view.map(|view| format!("view:{}/{view}", view.project)),
@@ -232,7 +236,9 @@ fn features(
 /// Says why it cannot be known which rows of a view a lookup has used.
 fn lost_rows(loss: RowLoss, view: &ViewDefinition) -> String {
     match loss {
-        RowLoss::OtherErasure => format!("an erasure has since removed rows of {view}, perhaps some that were used"),
+        RowLoss::OtherErasure => {
+            format!("an erasure has since removed rows of {view}, perhaps some that were used")
+        }
         RowLoss::Retention => format!("a retention has since removed rows of {view} that could count"),
         RowLoss::Erasure => format!("the rows of its key in {view} were erased since"),
         RowLoss::Removal => format!("{view} was removed"),
@@ -276,11 +282,15 @@ fn standing(app: &App, model: &str, at: TimestampUs) -> Result<(Vec<String>, Vec
 
 fn aliases_at(meta: &Meta, model: &Node, at: TimestampUs) -> Vec<String> {
     let (graph, Some(name)) = (meta.ledger().graph(), &model.name) else { return Vec::new() };
-    let users = graph.edges(model.id, Direction::Down, At::Time(at)).filter_map(|edge| graph.node(edge.target));
-    let given: BTreeSet<Name> =
-        users.filter(|user| user.kind == Some(Kind::Promotion)).filter_map(|promotion| promotion.name).collect();
+    let users =
+        graph.edges(model.id, Direction::Down, At::Time(at)).filter_map(|edge| graph.node(edge.target));
+    let given: BTreeSet<Name> = users
+        .filter(|user| user.kind == Some(Kind::Promotion))
+        .filter_map(|promotion| promotion.name)
+        .collect();
     let has_it = |alias: &&Name| {
-        let wanted = NodeRef::Alias { project: model.project.clone(), model: name.clone(), alias: (*alias).clone() };
+        let wanted =
+            NodeRef::Alias { project: model.project.clone(), model: name.clone(), alias: (*alias).clone() };
         graph.resolve(&wanted, None, At::Time(at)).is_ok_and(|found| found.id == model.id)
     };
     given.iter().filter(has_it).map(Name::to_string).collect()

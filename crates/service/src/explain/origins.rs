@@ -102,7 +102,8 @@ impl Commits {
     fn of(app: &App, history: HistoryId) -> Self {
         let unsealed = {
             let rows = app.node().rows().read();
-            rows.history(history).and_then(|rows| rows.unsealed().map(|(_, run)| run.summary.first_commit).min())
+            rows.history(history)
+                .and_then(|rows| rows.unsealed().map(|(_, run)| run.summary.first_commit).min())
         };
         let meta = app.node().meta().read();
         let loads = meta.loads().filter(|(_, load)| load.history == history);
@@ -140,7 +141,8 @@ impl UsedRows {
             } else {
                 origins.doubts.insert("some rows come from a project that you cannot read".to_owned());
             }
-            origins.may_be_withdrawn |= load.verdict != Verdict::Affected && withdrawals.is_withdrawn(&load.node.id);
+            origins.may_be_withdrawn |=
+                load.verdict != Verdict::Affected && withdrawals.is_withdrawn(&load.node.id);
         }
         let seals = impact.of_kind(Kind::Seal).into_iter().filter(|seal| seal.verdict == Verdict::Affected);
         let seals = seals.filter(|seal| !self.seals.contains(&seal.node.id));
@@ -154,7 +156,9 @@ impl UsedRows {
             origins.withdrawn_in.insert(self.view.to_string());
         } else if let Some(doubt) = verdict.doubt() {
             origins.may_be_withdrawn = true;
-            origins.doubts.insert(format!("rows of {} were possibly made from withdrawn ones: {doubt}", self.view));
+            origins
+                .doubts
+                .insert(format!("rows of {} were possibly made from withdrawn ones: {doubt}", self.view));
         }
         self.add_sources(app, &impact, &mut origins)?;
         Ok(origins)
@@ -170,7 +174,9 @@ impl UsedRows {
             }
         }
         let mut sources = impact.of_kind(Kind::Source);
-        sources.retain(|one| one.verdict == Verdict::Affected && (is_computed || !unused.contains(&one.node.id)));
+        sources.retain(|one| {
+            one.verdict == Verdict::Affected && (is_computed || !unused.contains(&one.node.id))
+        });
         origins.left_out = sources.len().saturating_sub(NAMED_SOURCES);
         for id in sources.into_iter().skip(origins.left_out).map(|source| source.node.id) {
             // The files behind a query are among the others.

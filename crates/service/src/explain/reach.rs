@@ -57,13 +57,17 @@ impl Reach {
         let impact = impact::downstream(app.node().meta(), Origin::Records(&records));
         let mut reach = Self { histories: BTreeMap::new(), incomplete: impact.incomplete() };
         for history in &start.pushed_to {
-            reach.rows(*history, *start.commits.start()).pushes.push((start.commits.clone(), Verdict::Affected));
+            reach
+                .rows(*history, *start.commits.start())
+                .pushes
+                .push((start.commits.clone(), Verdict::Affected));
         }
         reach.add_seals(app, &impact, &start)?;
         let meta = app.node().meta().read();
         // A run that has written to a view does not say which rows.
         for (view, verdict) in impact.written_views() {
-            let Some(view) = meta.catalog().view_by_id(*view).filter(|view| view.computation.is_none()) else {
+            let Some(view) = meta.catalog().view_by_id(*view).filter(|view| view.computation.is_none())
+            else {
                 continue;
             };
             let rows = reach.rows(view.history, *start.commits.start());
@@ -116,7 +120,10 @@ impl Reach {
     fn add_seals(&mut self, app: &App, impact: &Impact, start: &Start) -> Result<()> {
         let histories: BTreeMap<Hash, HistoryId> = {
             let meta = app.node().meta().read();
-            meta.catalog().every_view().filter_map(|view| Some((meta.view_record(view.id)?, view.history))).collect()
+            meta.catalog()
+                .every_view()
+                .filter_map(|view| Some((meta.view_record(view.id)?, view.history)))
+                .collect()
         };
         for reached in impact.of_kind(Kind::Seal) {
             let id = reached.node.id;
@@ -163,7 +170,8 @@ impl Start {
         let is_fed = |other: &&ViewDefinition| {
             other.project == *project && (other.name == *view || holds_rows_of(other) == Some(view.as_str()))
         };
-        let pushed_to: BTreeSet<HistoryId> = meta.catalog().every_view().filter(is_fed).map(|fed| fed.history).collect();
+        let pushed_to: BTreeSet<HistoryId> =
+            meta.catalog().every_view().filter(is_fed).map(|fed| fed.history).collect();
         records.extend(meta.records_withdrawn_by(&Withdrawal {
             at: TimestampUs::MAX,
             rows: WithdrawnRows::Pushed { views: Vec::new(), first: *commits.start(), last: *up_to },
@@ -172,7 +180,8 @@ impl Start {
         })?);
         if last.is_none() {
             let loads = meta.loads().map(|(_, load)| load);
-            let loads = loads.filter(|load| pushed_to.contains(&load.history) && commits.contains(&load.commit_time));
+            let loads =
+                loads.filter(|load| pushed_to.contains(&load.history) && commits.contains(&load.commit_time));
             records.extend(loads.map(|load| load.record));
         }
         Ok(Self { records, pushed_to, commits })

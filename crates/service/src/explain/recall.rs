@@ -24,7 +24,9 @@ use lineate_proto::v1::{
 use lineate_segment::{run::batch_bytes, schema::COMMIT_TIME_COLUMN};
 use lineate_state::catalog::{Catalog, watches::holds_rows_of};
 use lineate_training::{InputVerdict, LookupComparison, LookupMode, RepeatedLookups, RowLoss};
-use lineate_types::{ErrorKind, HasKind, Name, ServiceDefinition, TimestampUs, ViewDefinition, Withdrawals, limits};
+use lineate_types::{
+    ErrorKind, HasKind, Name, ServiceDefinition, TimestampUs, ViewDefinition, Withdrawals, limits,
+};
 use prost::Message;
 use tokio::runtime::Handle;
 
@@ -98,7 +100,12 @@ pub async fn recall_predictions(
         // The logs of a project only name services of another one if they have their columns.
         if is_own(&catalog, &reach, &log) || may_have_reached(&catalog, &reach, &log) {
             app.record_scan_of_view(Action::Query, &log).await?;
-            let opening = app.node().reads().open_rows(Arc::new(log.clone()), up_to, WantedRows::EVERYTHING, Arc::default());
+            let opening = app.node().reads().open_rows(
+                Arc::new(log.clone()),
+                up_to,
+                WantedRows::EVERYTHING,
+                Arc::default(),
+            );
             // A decision was made, even if its row was withdrawn.
             logs.push((log, opening.await?.without(Withdrawals::default())));
         }
@@ -106,7 +113,8 @@ pub async fn recall_predictions(
     let app = app.clone();
     Ok(read_ahead(&app.clone(), permit, move |send| {
         let (message, incomplete) = (RecalledPredictions::default(), BTreeSet::new());
-        let mut search = Search { app, catalog, reach, up_to, send, message, message_bytes: 0, searched: 0, incomplete };
+        let mut search =
+            Search { app, catalog, reach, up_to, send, message, message_bytes: 0, searched: 0, incomplete };
         search.note_missing(&logs);
         for (log, rows) in &logs {
             search.read(log, rows)?;
@@ -135,7 +143,8 @@ fn is_own(catalog: &Catalog, reach: &Reach, log: &ViewDefinition) -> bool {
 fn may_have_reached(catalog: &Catalog, reach: &Reach, view: &ViewDefinition) -> bool {
     let Some(log) = PredictionLog::of(view) else { return false };
     reached_services(catalog, reach).into_iter().any(|service| {
-        let logged = log.service(catalog, &format!("{}/{service}", service.project)).map(|(_, logged)| logged.len());
+        let logged =
+            log.service(catalog, &format!("{}/{service}", service.project)).map(|(_, logged)| logged.len());
         logged.is_some() && logged == LogLayout::columns_of(catalog, service).map(|columns| columns.len())
     })
 }
@@ -145,7 +154,9 @@ impl Search<'_> {
     fn note_missing(&mut self, searched: &[(ViewDefinition, ViewRows)]) {
         let Self { app, catalog, reach, incomplete, .. } = self;
         incomplete.extend(reach.incomplete.map(|doubt| doubt.to_string()));
-        let logs = catalog.every_view().filter(|view| PredictionLog::of(view).is_some() && holds_rows_of(view).is_none());
+        let logs = catalog
+            .every_view()
+            .filter(|view| PredictionLog::of(view).is_some() && holds_rows_of(view).is_none());
         let newest: BTreeMap<_, _> = logs.map(|log| (log.history, log)).collect();
         for log in newest.into_values().filter(|log| may_have_reached(catalog, reach, log)) {
             let title = format!("{}/{log}", log.project);
@@ -154,13 +165,17 @@ impl Search<'_> {
                 continue;
             }
             if searched.iter().all(|(other, _)| other.history != log.history) {
-                incomplete.insert(format!("{title} was removed or replaced, so its predictions were not searched"));
+                incomplete
+                    .insert(format!("{title} was removed or replaced, so its predictions were not searched"));
                 continue;
             }
             let lost = app.node().rows().read().history(log.history).map(|rows| (rows.removal, rows.erased));
             let (removal, erased) = lost.unwrap_or_default();
             if let Some(removal) = removal.filter(|removal| reach.since() < removal.before) {
-                incomplete.insert(format!("the retention of {title} has removed predictions from before {}", removal.before));
+                incomplete.insert(format!(
+                    "the retention of {title} has removed predictions from before {}",
+                    removal.before
+                ));
             }
             if erased.is_some_and(|erased| reach.since() < app.time_of(erased.at)) {
                 incomplete.insert(format!("predictions of {title} were erased"));
@@ -213,7 +228,12 @@ impl Search<'_> {
         self.flush()
     }
 
-    fn judge_service(&mut self, log: &ViewDefinition, service: &LoggedService, rows: RecordBatch) -> Result<()> {
+    fn judge_service(
+        &mut self,
+        log: &ViewDefinition,
+        service: &LoggedService,
+        rows: RecordBatch,
+    ) -> Result<()> {
         if service.plan.views.iter().all(|view| self.reach.in_view(&view.view).is_none()) {
             return Ok(());
         }
@@ -238,7 +258,9 @@ impl Search<'_> {
                     halvings += 1;
                     waiting.extend([rows.slice(0, half), rows.slice(half, count - half)]);
                 }
-                Err(error) => self.add_undecided(log, &rows, &format!("the lookup cannot be repeated: {error}"))?,
+                Err(error) => {
+                    self.add_undecided(log, &rows, &format!("the lookup cannot be repeated: {error}"))?
+                }
             }
         }
         Ok(())
@@ -256,18 +278,23 @@ impl Search<'_> {
         let inputs: Vec<_> = views.map(|plan| (&*plan.view, self.reach.in_view(&plan.view))).collect();
         let is_reached = |input: &usize| inputs.get(*input).is_some_and(|(_, reached)| reached.is_some());
         let columns = plan.output.fields().iter().enumerate();
-        let columns: Vec<_> = columns.filter(|(column, _)| repeated.inputs_of(*column).iter().any(is_reached)).collect();
+        let columns: Vec<_> =
+            columns.filter(|(column, _)| repeated.inputs_of(*column).iter().any(is_reached)).collect();
         let read = columns.iter().flat_map(|(column, _)| repeated.inputs_of(*column));
-        let read: BTreeSet<usize> = read.filter_map(|input| Some(repeated.inputs().get(*input)?.view)).collect();
+        let read: BTreeSet<usize> =
+            read.filter_map(|input| Some(repeated.inputs().get(*input)?.view)).collect();
         let (comparisons, mut verdicts) = (repeated.compare(&lookups)?, BTreeMap::new());
         for view in read {
             verdicts.extend(match plan.views.get(view).and_then(|plan| self.reach.in_view(&plan.view)) {
-                Some(reached) => repeated.verdicts(&lookups, &comparisons, view, Some(&|time| reached.verdict(time)))?,
+                Some(reached) => {
+                    repeated.verdicts(&lookups, &comparisons, view, Some(&|time| reached.verdict(time)))?
+                }
                 None => repeated.verdicts(&lookups, &comparisons, view, None)?,
             });
         }
         let (judged, mut found) = (Judged { repeated, inputs, comparisons, verdicts }, Vec::new());
-        for (row, (at, logged)) in lookups.times().iter().zip(times_in(rows, COMMIT_TIME_COLUMN)).enumerate() {
+        for (row, (at, logged)) in lookups.times().iter().zip(times_in(rows, COMMIT_TIME_COLUMN)).enumerate()
+        {
             let (mut sure, mut possible, mut reason) = (Vec::new(), Vec::new(), String::new());
             for (column, field) in &columns {
                 match judged.dependence(row, *column, *at, logged) {
@@ -289,14 +316,22 @@ impl Search<'_> {
 
     fn add_undecided(&mut self, log: &ViewDefinition, rows: &RecordBatch, why: &str) -> Result<()> {
         for (row, at) in times_in(rows, LogLayout::TIME).into_iter().enumerate() {
-            self.add(log, rows, row, Prediction { as_of_us: at.0, reason: why.to_owned(), ..Prediction::default() })?;
+            self.add(
+                log,
+                rows,
+                row,
+                Prediction { as_of_us: at.0, reason: why.to_owned(), ..Prediction::default() },
+            )?;
         }
         Ok(())
     }
 
     fn add(&mut self, log: &ViewDefinition, rows: &RecordBatch, row: usize, found: Prediction) -> Result<()> {
-        let found =
-            Prediction { prediction_id: text(rows, LogLayout::KEY, row), model: logged::model(log, rows, row), ..found };
+        let found = Prediction {
+            prediction_id: text(rows, LogLayout::KEY, row),
+            model: logged::model(log, rows, row),
+            ..found
+        };
         self.message_bytes += found.encoded_len();
         match found.reason.is_empty() {
             true => self.message.predictions.push(found),
@@ -324,11 +359,14 @@ impl Judged<'_> {
         let mut dependence = Dependence::No;
         for input in inputs.iter().copied() {
             let Some(&(view, Some(reached))) = self.inputs.get(input) else { continue };
-            let key_sources = self.repeated.inputs().get(input).into_iter().flat_map(|input| &input.key_sources);
-            let mut of_keys = key_sources.filter_map(|source| Some((loss(*source)?, self.inputs.get(*source)?.0)));
+            let key_sources =
+                self.repeated.inputs().get(input).into_iter().flat_map(|input| &input.key_sources);
+            let mut of_keys =
+                key_sources.filter_map(|source| Some((loss(*source)?, self.inputs.get(*source)?.0)));
             let lost_key = of_keys.find(|(loss, _)| differs || *loss != RowLoss::OtherErasure);
             let is_erasure = |loss: &RowLoss| matches!(loss, RowLoss::Erasure | RowLoss::OtherErasure);
-            let lost = loss(input).filter(|loss| reached.has_erased || !is_erasure(loss)).map(|loss| (loss, view));
+            let lost =
+                loss(input).filter(|loss| reached.has_erased || !is_erasure(loss)).map(|loss| (loss, view));
             let why = match verdict(input).map_or(Verdict::NotAffected, |found| found.verdict) {
                 Verdict::Affected if comparison.is_settled => return Dependence::Yes,
                 Verdict::Affected => DIFFERS.to_owned(),

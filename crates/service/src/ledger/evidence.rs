@@ -247,7 +247,10 @@ impl Collection {
         let mut found = Vec::new();
         for edge in graph.edges(described.record, Direction::Down, at) {
             let Some(entry) = ledger.entry(&edge.target) else { continue };
-            let is_explanation = || graph.node(entry.record).and_then(|node| node.detail).as_deref() == Some(Assertion::EXPLANATION);
+            let is_explanation = || {
+                graph.node(entry.record).and_then(|node| node.detail).as_deref()
+                    == Some(Assertion::EXPLANATION)
+            };
             let is_description = match (edge.role, entry.kind) {
                 (Role::About, Kind::Assertion) if is_explanation() => self.explanation == Some(entry.seq),
                 (Role::About, Kind::Assertion | Kind::Erasure | Kind::Link | Kind::RunEvent) => true,

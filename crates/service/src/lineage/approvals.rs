@@ -21,7 +21,9 @@ pub(crate) fn as_of(app: &App, node: &Hash, as_of: Option<TimestampUs>) -> Resul
         let graph = ledger.graph();
         let is_wanted = |entry: &Entry| {
             as_of.is_none_or(|as_of| entry.commit_time <= as_of)
-                && graph.node(entry.record).is_some_and(|node| node.detail.as_deref() == Some(Assertion::APPROVAL))
+                && graph
+                    .node(entry.record)
+                    .is_some_and(|node| node.detail.as_deref() == Some(Assertion::APPROVAL))
         };
         for entry in graph.assertions_about(node).filter(is_wanted).take(limits::SHOWN_RECORDS) {
             if let Record::Assertion(approval) = ledger.record_of(&entry)? {
@@ -41,7 +43,8 @@ pub(super) fn with_warning(app: &App, record: &Hash) -> Result<(RecordedApproval
     let (entry, approval, authors, warning) = {
         let meta = app.node().meta().read();
         let ledger = meta.ledger();
-        let (Some(entry), Some(Record::Assertion(approval))) = (ledger.entry(record), ledger.record(record)?) else {
+        let (Some(entry), Some(Record::Assertion(approval))) = (ledger.entry(record), ledger.record(record)?)
+        else {
             return Err(Error::Stopped(format!("approval {record} is missing after it was recorded")));
         };
         let (authors, warning) = (meta.authors(&approval.about), warning(&meta, &entry, &approval)?);
@@ -84,14 +87,19 @@ fn warning(meta: &Meta, entry: &Entry, approval: &Assertion) -> Result<Option<St
     let aliases = meta.catalog().aliases_with_approvers(&model.project, &model.name);
     let Some(alias) = approval.approved_alias().filter(|alias| aliases.contains(alias)) else {
         return Ok(aliases.first().map(|alias| {
-            format!("this approval does not count for the gate of `{alias}`, because it is not for that alias")
+            format!(
+                "this approval does not count for the gate of `{alias}`, because it is not for that alias"
+            )
         }));
     };
     let approvers = meta.catalog().approvers(&model.project, &model.name, alias);
     if let Some(objection) = meta.objection_to(entry, approval, approvers)? {
-        return Ok(Some(format!("this approval does not count for the gate of `{alias}`, because {objection}")));
+        return Ok(Some(format!(
+            "this approval does not count for the gate of `{alias}`, because {objection}"
+        )));
     }
-    let unbound = "the version was registered without files, so this approval does not fix which files are deployed";
+    let unbound =
+        "the version was registered without files, so this approval does not fix which files are deployed";
     Ok(model.artifact.is_none().then(|| unbound.to_owned()))
 }
 

@@ -1,9 +1,9 @@
 //! The lineage graph: tracing it from a node, and the nodes as messages.
 
+pub(crate) mod approvals;
 #[doc(hidden)]
 pub mod columns;
 pub mod diff;
-pub(crate) mod approvals;
 pub mod files;
 pub mod flow;
 pub mod links;

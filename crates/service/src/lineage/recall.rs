@@ -125,7 +125,11 @@ fn doubt_if_rejected(app: &App, Corrections { project, view, .. }: &Corrections)
 
 /// The rows that a request is about, and their records unless it names a view; the named one is last. `now` is a time up to which all
 /// rows can be read.
-pub(crate) fn corrections(app: &App, request: &RecallRequest, now: TimestampUs) -> Result<(Corrections, Vec<Hash>)> {
+pub(crate) fn corrections(
+    app: &App,
+    request: &RecallRequest,
+    now: TimestampUs,
+) -> Result<(Corrections, Vec<Hash>)> {
     let wanted = lineage::checked_node(app, &request.node)?;
     let since = parse::time(request.since_us);
     let clock_corrections = app.node().time().clock_corrections();

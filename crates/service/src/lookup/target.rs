@@ -136,7 +136,11 @@ async fn of_model(app: &App, wanted: &NodeRef, at: At, time: Moment, by_serve: b
     let version = version_at(&app.node().meta().read(), wanted, at)?;
     // The default project can have changed since the first check.
     let is_served = |project: &&Name| by_serve && app.caller().serves_in(project);
-    version.project.iter().filter(|project| !is_served(project)).try_for_each(|other| app.check_project(other))?;
+    version
+        .project
+        .iter()
+        .filter(|project| !is_served(project))
+        .try_for_each(|other| app.check_project(other))?;
     let model = match app.served_models().get(&version.id) {
         Some(known) => known,
         None => {

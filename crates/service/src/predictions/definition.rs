@@ -81,7 +81,10 @@ impl Log {
             return Ok(None);
         }
         if !present.is_none_or(has_retention) {
-            let why = format!("`retention` differs from that of `{}`; leave it out, or change it with another role", self.name);
+            let why = format!(
+                "`retention` differs from that of `{}`; leave it out, or change it with another role",
+                self.name
+            );
             let allowed = app.for_writing().and_then(|writer| writer.check_project(&self.project));
             allowed.map_err(|error| Error::Forbidden(format!("{why}: {error}")))?;
         }

@@ -64,7 +64,8 @@ impl Predictions {
         let reader = app.with_role(AccessRole::Read);
         let project = reader.project_of_lookup(reference.project, &reference.name.name, false)?;
         let plan = app.node().definitions().service_plan(project.as_ref(), &reference.name);
-        let plan = plan.map_err(|error| app.without_other_services(project.as_ref(), &reference.name, error))?;
+        let plan =
+            plan.map_err(|error| app.without_other_services(project.as_ref(), &reference.name, error))?;
         let columns = LogLayout::columns_of(&app.catalog(), &plan.service)
             .ok_or_else(|| lineate_node::Error::NotFound(format!("a view of `{service}` was removed")))?;
         if own.num_rows() != values.num_rows() {
@@ -154,7 +155,8 @@ impl Destination {
         let retention = Some(retention).filter(|text| !text.is_empty()).map(str::parse::<DurationUs>);
         let retention =
             retention.transpose().map_err(|cause| Error::Invalid(format!("retention: {cause}")))?;
-        let found = app.with_role(AccessRole::Write).served_model(model.strip_prefix("model:").unwrap_or(model))?;
+        let found =
+            app.with_role(AccessRole::Write).served_model(model.strip_prefix("model:").unwrap_or(model))?;
         let (project, name) = (found.draft.project, found.draft.name);
         let model = format!("{project}/{name}@v{}", found.version);
         Ok(Self { model, log: Log { project, name: LogLayout::view_of(&name), retention } })

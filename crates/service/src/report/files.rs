@@ -38,7 +38,11 @@ impl<'a> Lines<'a> {
 
     /// # Errors
     /// `send` fails.
-    pub(super) fn write(&mut self, batch: &RecordBatch, send: &mut SendEvent<'_>) -> lineate_node::Result<()> {
+    pub(super) fn write(
+        &mut self,
+        batch: &RecordBatch,
+        send: &mut SendEvent<'_>,
+    ) -> lineate_node::Result<()> {
         let mut text = String::new();
         for row in 0..batch.num_rows() {
             text.push_str(&self.line(batch, row).to_string());
@@ -77,13 +81,19 @@ impl<'a> Lines<'a> {
 pub(super) fn of_view(catalog: &Catalog, view: &ViewDefinition, own_project: &Name) -> String {
     let versions = catalog.view_versions(&view.project, &view.name);
     let is_newest = versions.last().is_some_and(|newest| newest.history == view.history);
-    let name = if is_newest && !is_device(view.name.as_str()) { view.name.to_string() } else { view.to_string() };
+    let name =
+        if is_newest && !is_device(view.name.as_str()) { view.name.to_string() } else { view.to_string() };
     path("views", &name, &view.project, own_project)
 }
 
 /// The file of a training set.
 pub(super) fn of_dataset(dataset: &DatasetState, own_project: &Name) -> String {
-    path("datasets", &format!("{}@v{}", dataset.draft.name, dataset.version), &dataset.draft.project, own_project)
+    path(
+        "datasets",
+        &format!("{}@v{}", dataset.draft.name, dataset.version),
+        &dataset.draft.project,
+        own_project,
+    )
 }
 
 /// Names have only lower-case letters, digits and `_`, so no two paths are equal on any file system.

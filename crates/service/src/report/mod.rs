@@ -157,7 +157,15 @@ impl LocatedReport {
             .zip(plan.datasets)
             .map(|(located, count)| {
                 let path = (count.rows > 0).then(|| files::of_dataset(&located.dataset, &person.project));
-                (located, Part { name: count.name, path: path.unwrap_or_default(), rows: count.rows, ..Part::default() })
+                (
+                    located,
+                    Part {
+                        name: count.name,
+                        path: path.unwrap_or_default(),
+                        rows: count.rows,
+                        ..Part::default()
+                    },
+                )
             })
             .collect();
         views.retain(|(located, _)| app.audits(&located.view.project));
@@ -211,7 +219,8 @@ impl LocatedReport {
         reads.about_in(&projects, &person.keys, &mut |batch| lines.write(&batch, send))?;
         summary.reads = lines.rows;
         for (located, part) in views {
-            let mut lines = Lines::new(&part.path, Others::in_view(&app, &catalog, &person.keys, &located.view));
+            let mut lines =
+                Lines::new(&part.path, Others::in_view(&app, &catalog, &person.keys, &located.view));
             located.read(&mut |batch| lines.write(&batch, send))?;
             app.metrics().rows_read(lines.rows);
             summary.views.push(Part { withheld: lines.withheld, ..part });

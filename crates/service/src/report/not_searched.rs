@@ -9,10 +9,12 @@ use lineate_types::{DurationUs, Name, ViewDefinition};
 use crate::App;
 
 /// For rows that were found, and that the caller does not get.
-pub(super) const NOT_AUDITED: &str = "a project that you do not audit has rows of the person; ask an auditor of the whole store";
+pub(super) const NOT_AUDITED: &str =
+    "a project that you do not audit has rows of the person; ask an auditor of the whole store";
 
 /// For reads that were answered, and could not be committed.
-pub(super) const READS_WAIT: &str = "the latest reads could not be recorded yet; free space on the disk of the leader, and repeat the report";
+pub(super) const READS_WAIT: &str =
+    "the latest reads could not be recorded yet; free space on the disk of the leader, and repeat the report";
 
 /// What no erasure finds, and the reads that no report has.
 const LIMITS: [&str; 6] = [
@@ -30,7 +32,12 @@ pub(super) fn in_rows_of_others(dataset: &str) -> String {
 }
 
 /// What follows from the definitions and the settings of the person's projects, and then the limits of every search.
-pub(super) fn limits(app: &App, catalog: &Catalog, keys: &EntityKeys, projects: &BTreeSet<Name>) -> Vec<String> {
+pub(super) fn limits(
+    app: &App,
+    catalog: &Catalog,
+    keys: &EntityKeys,
+    projects: &BTreeSet<Name>,
+) -> Vec<String> {
     let mut limits = BTreeSet::new();
     let governed = app.node().access().governed();
     for (project, entity) in keys.keys() {
@@ -49,7 +56,9 @@ pub(super) fn limits(app: &App, catalog: &Catalog, keys: &EntityKeys, projects: 
         limits.insert(match governed.get(project) {
             Some(governed) => {
                 let (since, kept) = (app.time_of(governed.since), DurationUs(governed.keep_us));
-                format!("reads in project {project} from before it was governed ({since}), or older than {kept}")
+                format!(
+                    "reads in project {project} from before it was governed ({since}), or older than {kept}"
+                )
             }
             None => format!("reads in project {project}, which are not recorded because it is not governed"),
         });
@@ -58,11 +67,23 @@ pub(super) fn limits(app: &App, catalog: &Catalog, keys: &EntityKeys, projects: 
 }
 
 /// Whether a view stores rows by a key that has all key columns of an entity and more, and these are no second key of the view.
-fn has_key_unsearched(app: &App, catalog: &Catalog, view: &ViewDefinition, project: &Name, entity: &Name) -> bool {
+fn has_key_unsearched(
+    app: &App,
+    catalog: &Catalog,
+    view: &ViewDefinition,
+    project: &Name,
+    entity: &Name,
+) -> bool {
     let Ok(defined) = catalog.entity(project, entity) else { return false };
     view.project == *project
         && view.aggregates().is_none()
         && view.keys.len() > defined.keys.len()
         && defined.keys.iter().all(|key| view.keys.iter().any(|own| own.name == key.name))
-        && app.node().erasures().row_eraser().foreign_keys(view).iter().all(|key| key.entity() != (project, entity))
+        && app
+            .node()
+            .erasures()
+            .row_eraser()
+            .foreign_keys(view)
+            .iter()
+            .all(|key| key.entity() != (project, entity))
 }

@@ -23,7 +23,9 @@ use lineate_state::{
     catalog::{Catalog, sources::rejects_of},
     command::CreateDataset,
 };
-use lineate_types::{EntityKey, KeyMapping, KeyType, Name, ServiceDefinition, ServiceFeature, ViewDefinition};
+use lineate_types::{
+    EntityKey, KeyMapping, KeyType, Name, ServiceDefinition, ServiceFeature, ViewDefinition,
+};
 
 use crate::App;
 
@@ -67,11 +69,24 @@ enum Owner {
 impl<'a> Others<'a> {
     /// For a table that has no values of others.
     pub(super) fn none(app: &'a App, catalog: &'a Catalog, keys: &'a EntityKeys) -> Self {
-        Self { app, catalog, keys, subjects: Vec::new(), log: None, values: BTreeSet::new(), is_unambiguous: true }
+        Self {
+            app,
+            catalog,
+            keys,
+            subjects: Vec::new(),
+            log: None,
+            values: BTreeSet::new(),
+            is_unambiguous: true,
+        }
     }
 
     /// For the rows of a view, under the names that users see.
-    pub(super) fn in_view(app: &'a App, catalog: &'a Catalog, keys: &'a EntityKeys, view: &'a ViewDefinition) -> Self {
+    pub(super) fn in_view(
+        app: &'a App,
+        catalog: &'a Catalog,
+        keys: &'a EntityKeys,
+        view: &'a ViewDefinition,
+    ) -> Self {
         let (mut others, log) = (Self::none(app, catalog, keys), PredictionLog::of(view));
         if log.is_none() && rejects_of(view).is_none() {
             return others;
@@ -80,11 +95,21 @@ impl<'a> Others<'a> {
         others.subjects = others.subject(view, own_key, true, BTreeSet::new()).into_iter().collect();
         let names = view.features.iter().map(|feature| feature.name.to_string());
         let values = names.filter(|name| ![LogLayout::MODEL, LogLayout::SERVICE].contains(&name.as_str()));
-        Self { log: log.map(|log| (log, BTreeMap::new())), values: values.collect(), is_unambiguous: false, ..others }
+        Self {
+            log: log.map(|log| (log, BTreeMap::new())),
+            values: values.collect(),
+            is_unambiguous: false,
+            ..others
+        }
     }
 
     /// For the rows of a training set.
-    pub(super) fn in_dataset(app: &'a App, catalog: &'a Catalog, keys: &'a EntityKeys, draft: &CreateDataset) -> Self {
+    pub(super) fn in_dataset(
+        app: &'a App,
+        catalog: &'a Catalog,
+        keys: &'a EntityKeys,
+        draft: &CreateDataset,
+    ) -> Self {
         let others = Self::none(app, catalog, keys);
         let names: BTreeSet<&str> = draft.columns.iter().map(|column| column.name.as_str()).collect();
         let wanted = (&draft.project, &draft.service, draft.service_version);
@@ -114,7 +139,8 @@ impl<'a> Others<'a> {
         let title = self.logged_service(batch, row);
         let logged = self.log.as_ref().zip(title).and_then(|((_, services), title)| services.get(title));
         let subjects = self.subjects.iter().chain(logged.into_iter().flatten());
-        let owners: Vec<(&Subject, Owner)> = subjects.map(|one| (one, one.owner(self.keys, batch, row))).collect();
+        let owners: Vec<(&Subject, Owner)> =
+            subjects.map(|one| (one, one.owner(self.keys, batch, row))).collect();
         let has = |is_sent: bool, wanted: Owner| {
             owners.iter().any(|(subject, owner)| subject.is_sent == is_sent && *owner == wanted)
         };
@@ -142,8 +168,13 @@ impl<'a> Others<'a> {
     }
 
     /// The subjects of a service, one for each alias. `column_of` returns the name that one of its columns has in the table.
-    fn of_service(&self, service: &ServiceDefinition, column_of: &dyn Fn(&str) -> Option<String>) -> Vec<Subject> {
-        let aliases: BTreeMap<&Name, &ServiceFeature> = service.features.iter().map(|one| (&one.alias, one)).collect();
+    fn of_service(
+        &self,
+        service: &ServiceDefinition,
+        column_of: &dyn Fn(&str) -> Option<String>,
+    ) -> Vec<Subject> {
+        let aliases: BTreeMap<&Name, &ServiceFeature> =
+            service.features.iter().map(|one| (&one.alias, one)).collect();
         let mut subjects = Vec::new();
         for (alias, feature) in aliases {
             let Some(view) = self.catalog.view_by_id(feature.view) else { continue };
@@ -183,7 +214,9 @@ impl<'a> Others<'a> {
         self.keys.keys().any(|(project, entity)| {
             let mut layouts: BTreeSet<Vec<&String>> = BTreeSet::new();
             for key in foreign.iter().filter(|key| key.entity() == (project, entity)) {
-                if key.is_in_messages() || key.fields().any(|field| matches!(field.data_type(), DataType::List(_))) {
+                if key.is_in_messages()
+                    || key.fields().any(|field| matches!(field.data_type(), DataType::List(_)))
+                {
                     return true;
                 }
                 layouts.insert(key.fields().map(|field| field.name()).collect());
@@ -197,7 +230,9 @@ impl Subject {
     fn owner(&self, keys: &EntityKeys, batch: &RecordBatch, row: usize) -> Owner {
         match self.key_in(batch, row) {
             Some(None) => Owner::Nobody,
-            Some(Some(key)) if keys.get(&self.entity).is_some_and(|keys| keys.contains(&key)) => Owner::Person,
+            Some(Some(key)) if keys.get(&self.entity).is_some_and(|keys| keys.contains(&key)) => {
+                Owner::Person
+            }
             Some(Some(_)) | None => Owner::Other,
         }
     }
@@ -209,7 +244,8 @@ impl Subject {
             let value = batch.column_by_name(name)?.slice(row, 1);
             values.push((cast(&value, &arrow_type(&key_type.data_type())).ok()?, *key_type));
         }
-        let columns: Vec<(&ArrayRef, KeyType)> = values.iter().map(|(value, key_type)| (value, *key_type)).collect();
+        let columns: Vec<(&ArrayRef, KeyType)> =
+            values.iter().map(|(value, key_type)| (value, *key_type)).collect();
         let key = KeyColumns::new(&columns).ok()?.key(0);
         key.ok()
     }

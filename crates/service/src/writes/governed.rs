@@ -18,7 +18,9 @@ pub(super) fn check_load(app: &App, project: Option<&Name>, view: &Name) -> Resu
     // The write says so if nothing is defined.
     let Ok(project) = app.node().meta().read().catalog().project(project) else { return Ok(()) };
     match governed_log(app, &project, view) {
-        Some(log) => Err(refusal(&log, "takes no loads or fills; log them with `log_predictions`, or push them")),
+        Some(log) => {
+            Err(refusal(&log, "takes no loads or fills; log them with `log_predictions`, or push them"))
+        }
         None => Ok(()),
     }
 }
@@ -27,10 +29,16 @@ pub(super) fn check_load(app: &App, project: Option<&Name>, view: &Name) -> Resu
 pub(super) fn check_withdrawal(app: &App, rows: &WithdrawnRows) -> Result<()> {
     for view in views_of(app, rows) {
         if let Some(log) = governed_log(app, &view.project, &view.name) {
-            return Err(refusal(&log, "cannot be withdrawn or replaced; only an erasure or a retention removes its rows"));
+            return Err(refusal(
+                &log,
+                "cannot be withdrawn or replaced; only an erasure or a retention removes its rows",
+            ));
         }
         if is_governed(app, &view.project) {
-            let why = format!("project `{}` is governed, so only an operator withdraws or replaces rows", view.project);
+            let why = format!(
+                "project `{}` is governed, so only an operator withdraws or replaces rows",
+                view.project
+            );
             app.check_operator(&view.project, &why)?;
         }
     }
@@ -56,7 +64,10 @@ pub(super) fn check_batch(app: &App, pusher: &Pusher, push: &Push) -> Result<Opt
         return Ok(None);
     };
     if let Some(original) = holds_rows_of(&log) {
-        return Err(refusal(&log, &format!("only gets the rows that the store holds; write to `{original}`")));
+        return Err(refusal(
+            &log,
+            &format!("only gets the rows that the store holds; write to `{original}`"),
+        ));
     }
     // The mark of tombstones is the last column.
     let marks = push.rows().and_then(|rows| rows.columns().last()?.as_boolean_opt());

@@ -88,15 +88,16 @@ where
     });
     let in_flight = if is_session { IN_FLIGHT } else { 1 };
     let (mut sent, mut sent_warnings) = (SentNotices(BTreeSet::new()), SentNotices(BTreeSet::new()));
-    let acks = in_order(preparing.buffered(READY_AHEAD), app.clone(), pusher, in_flight).map(move |written| {
-        let ((sequence, layout, warnings), Written { commit_time, rows, repeated, notices }) = written?;
-        app.metrics().rows_written(if repeated { 0 } else { rows });
-        let (commit_time_us, notices) = (
-            app.time_us(commit_time),
-            all_notices(sent.retain_unsent(notices), sent_warnings.retain_unsent(warnings)),
-        );
-        Ok(layout.encode(&PushAck { sequence, rows, duplicate: repeated, commit_time_us, notices }))
-    });
+    let acks =
+        in_order(preparing.buffered(READY_AHEAD), app.clone(), pusher, in_flight).map(move |written| {
+            let ((sequence, layout, warnings), Written { commit_time, rows, repeated, notices }) = written?;
+            app.metrics().rows_written(if repeated { 0 } else { rows });
+            let (commit_time_us, notices) = (
+                app.time_us(commit_time),
+                all_notices(sent.retain_unsent(notices), sent_warnings.retain_unsent(warnings)),
+            );
+            Ok(layout.encode(&PushAck { sequence, rows, duplicate: repeated, commit_time_us, notices }))
+        });
     acks.boxed()
 }
 

@@ -13,7 +13,9 @@ use super::{
     mock::{Key, Mock, claims},
     now, options,
 };
-use crate::{COOKIE, Callback, ConsoleOptions, FLOW_COOKIE, Identity, ProviderOptions, Providers, cookie_in, is_signed};
+use crate::{
+    COOKIE, Callback, ConsoleOptions, FLOW_COOKIE, Identity, ProviderOptions, Providers, cookie_in, is_signed,
+};
 
 /// It is only named: no request goes there.
 const CONSOLE: &str = "https://db.example.com/store/";
@@ -28,8 +30,10 @@ fn node(mock: &Mock, secret: &str) -> Providers {
     let file = NamedTempFile::new().expect("a file");
     fs::write(&file, format!("{secret}\n")).expect("writes");
     let scopes = vec!["groups".to_owned(), "openid".to_owned()];
-    let console = ConsoleOptions { url: CONSOLE.to_owned(), client_secret_file: file.path().to_owned(), scopes };
-    Providers::new(vec![ProviderOptions { console: Some(console), ..options(&mock.issuer) }]).expect("is valid")
+    let console =
+        ConsoleOptions { url: CONSOLE.to_owned(), client_secret_file: file.path().to_owned(), scopes };
+    Providers::new(vec![ProviderOptions { console: Some(console), ..options(&mock.issuer) }])
+        .expect("is valid")
 }
 
 fn fields(query: &str) -> BTreeMap<String, String> {
@@ -45,8 +49,16 @@ async fn begin(node: &Providers, next: &str, cookie: Option<&str>) -> Begun {
 impl Begun {
     /// Makes the provider answer the code with a token, and returns the query with which the browser comes back.
     fn answer(&self, mock: &Mock, key: &Key, mut changes: Value) -> Callback {
-        changes.as_object_mut().expect("an object").entry("nonce").or_insert_with(|| json!(self.query["nonce"]));
-        mock.answer("/token", 200, json!({"id_token": key.sign(&claims(&mock.issuer, &changes))}).to_string());
+        changes
+            .as_object_mut()
+            .expect("an object")
+            .entry("nonce")
+            .or_insert_with(|| json!(self.query["nonce"]));
+        mock.answer(
+            "/token",
+            200,
+            json!({"id_token": key.sign(&claims(&mock.issuer, &changes))}).to_string(),
+        );
         self.callback(json!({"code": "the-code", "iss": mock.issuer}))
     }
 
@@ -64,7 +76,11 @@ async fn a_browser_begins_on_one_node_and_comes_back_to_another() {
     let begun = begin(&first, "/node?name=view:a", None).await;
     let sent = ["tenant", "client_id", "scope", "redirect_uri"].map(|name| begun.query[name].as_str());
     assert_eq!(sent, ["1", "lineate", "openid groups", "https://db.example.com/store/signin/done"]);
-    assert_eq!(begin(&first, "/", Some(&begun.cookie)).await.cookie, begun.cookie, "another tab spoils nothing");
+    assert_eq!(
+        begin(&first, "/", Some(&begun.cookie)).await.cookie,
+        begun.cookie,
+        "another tab spoils nothing"
+    );
 
     let callback = begun.answer(&mock, &key, json!({"groups": ["analysts"]}));
     assert_eq!(callback.provider(), "corp");
@@ -79,7 +95,8 @@ async fn a_browser_begins_on_one_node_and_comes_back_to_another() {
     assert!(set_cookie.ends_with("; Path=/; Max-Age=3600; Secure; HttpOnly; SameSite=Lax"), "{set_cookie}");
     let value = cookie_in(&set_cookie, COOKIE).expect("is set");
     let expires = after(start, 3_600);
-    let expected = Identity { user: "user:corp:ann".into(), groups: vec!["group:corp:analysts".into()], expires };
+    let expected =
+        Identity { user: "user:corp:ann".into(), groups: vec!["group:corp:analysts".into()], expires };
     assert!(is_signed(value));
     assert_eq!(*first.verify(value, start).await.expect("is valid"), expected);
     assert_invalid(first.verify(value, expires).await, "has expired");
@@ -97,7 +114,8 @@ async fn only_the_browser_that_began_can_finish_with_its_own_token() {
     let key = Key::new("one");
     let mock = Mock::start(&key).await;
     let node = node(&mock, "secret");
-    let (begun, other, console) = (begin(&node, "", None).await, begin(&node, "", None).await, &node.consoles()[0]);
+    let (begun, other, console) =
+        (begin(&node, "", None).await, begin(&node, "", None).await, &node.consoles()[0]);
     let (callback, own) = (begun.answer(&mock, &key, json!({})), Some(begun.cookie.as_str()));
     for (cookie, time) in [(None, now()), (Some(other.cookie.as_str()), now()), (own, after(now(), 900))] {
         assert_invalid(console.finish(&callback, cookie, time).await, "began in another browser");

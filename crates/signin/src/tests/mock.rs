@@ -89,7 +89,8 @@ impl Mock {
         let router: Router = Router::new().fallback(move |uri: Uri, body: String| {
             let mut state = state.lock();
             state.requests.push((uri.path().to_owned(), body));
-            let (status, text) = state.answers.get(uri.path()).cloned().unwrap_or((StatusCode::NOT_FOUND, String::new()));
+            let (status, text) =
+                state.answers.get(uri.path()).cloned().unwrap_or((StatusCode::NOT_FOUND, String::new()));
             std::future::ready((status, [(LOCATION, "/moved")], text))
         });
         tokio::spawn(async move { axum::serve(listener, router).await });

@@ -140,7 +140,10 @@ async fn keys_are_fetched_once_a_minute_at_most_and_a_removed_one_ends() {
     mock.answer("/keys", 200, key_set(&[&new]));
     for (seconds, is_cached) in [(359, true), (360, false)] {
         refresh(&providers, after(start, seconds)).await;
-        assert_eq!(providers.cached(Hash::of(old_token.as_bytes()), after(start, seconds)).is_some(), is_cached);
+        assert_eq!(
+            providers.cached(Hash::of(old_token.as_bytes()), after(start, seconds)).is_some(),
+            is_cached
+        );
     }
     assert_invalid(providers.verify(&old_token, after(start, 360)).await, UNKNOWN_KEY);
     assert_eq!(mock.requests("/keys").len(), 3);
@@ -154,7 +157,8 @@ async fn keys_are_kept_during_an_outage_and_awaited_before_the_first_answer() {
     let token_of = |subject: &str| key.sign(&claims(&mock.issuer, &json!({"sub": subject})));
     mock.answer(DISCOVERY, 503, String::new());
     for seconds in [0, 4] {
-        let refusal = providers.verify(&token_of("ann"), after(start, seconds)).await.expect_err("has no keys");
+        let refusal =
+            providers.verify(&token_of("ann"), after(start, seconds)).await.expect_err("has no keys");
         assert!(refusal.is_unavailable(), "{refusal}");
     }
     assert_eq!(mock.requests(DISCOVERY).len(), 1);
@@ -163,7 +167,10 @@ async fn keys_are_kept_during_an_outage_and_awaited_before_the_first_answer() {
     for (seconds, status, text) in [(400, 503, ""), (800, 200, "<html>")] {
         mock.answer("/keys", status, text.to_owned());
         refresh(&providers, after(start, seconds)).await;
-        providers.verify(&token_of(&format!("user{seconds}")), after(start, seconds)).await.expect("is valid");
+        providers
+            .verify(&token_of(&format!("user{seconds}")), after(start, seconds))
+            .await
+            .expect("is valid");
     }
     assert_eq!(mock.requests("/keys").len(), 3);
 }
@@ -186,7 +193,10 @@ async fn keys_come_only_from_where_the_issuer_says_and_within_bounds() {
     ] {
         mock.discover(&changes);
         let providers = Providers::new(vec![options(issuer)]).expect("is valid");
-        assert!(providers.verify(&token, now()).await.is_err_and(|refusal| refusal.is_unavailable()), "{changes}");
+        assert!(
+            providers.verify(&token, now()).await.is_err_and(|refusal| refusal.is_unavailable()),
+            "{changes}"
+        );
     }
     assert!(mock.requests("/moved").is_empty() && mock.requests("/keys").is_empty());
 }
@@ -208,7 +218,10 @@ fn a_wrong_setting_is_named() {
     };
     let renamed = ProviderOptions { name: Name::new("other").expect("a name"), ..valid.clone() };
     for (providers, expected) in [
-        (vec![options("http://login.example.com")], "provider `corp` of `oidc`: `issuer` must begin with https://"),
+        (
+            vec![options("http://login.example.com")],
+            "provider `corp` of `oidc`: `issuer` must begin with https://",
+        ),
         (vec![options("http://localhost.example.com")], "`issuer` must begin with https://"),
         (vec![options("https://login.example.com?tenant=1")], "must not have a query"),
         (vec![ProviderOptions { audience: String::new(), ..valid.clone() }], "`audience`"),
@@ -220,7 +233,10 @@ fn a_wrong_setting_is_named() {
         (vec![with_console("http://db.example.com", "secret")], "`console.url` must begin with https://"),
         (vec![with_console("https://db.example.com", "two\nlines")], "must have one line"),
         (
-            vec![ProviderOptions { keys_file: Some("keys".into()), ..with_console("https://db.example.com", "secret") }],
+            vec![ProviderOptions {
+                keys_file: Some("keys".into()),
+                ..with_console("https://db.example.com", "secret")
+            }],
             "`console` needs discovery",
         ),
     ] {

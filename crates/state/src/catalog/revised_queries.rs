@@ -20,8 +20,10 @@ const EXACT_CALLS: &str = "abs and as by case cast coalesce count decimal else e
 const UNITING: &str = "case union intersect except values in any all some between using natural asof [ {";
 const UNITING_CALLS: &str = "coalesce ifnull nvl nvl2 nullif greatest least struct named_struct lag lead";
 /// The units of intervals with months, and the parts that are shorter than a day, as the engine spells them.
-const LONG_UNITS: &str = "c cent cents century centuries dec decs decade decades y yr yrs year years mon mons month months";
-const SHORT_UNITS: &str = "h hr hour m min minute s sec second ms msec msecond millisecond us usec usecond microsecond nanosecond";
+const LONG_UNITS: &str =
+    "c cent cents century centuries dec decs decade decades y yr yrs year years mon mons month months";
+const SHORT_UNITS: &str =
+    "h hr hour m min minute s sec second ms msec msecond millisecond us usec usecond microsecond nanosecond";
 const OPERATORS: [&str; 8] = ["+", "-", "*", "%", "^", "<", ">", "/"];
 
 /// Says what a revision could get wrong in a query, unless the latest one gives the same values.
@@ -33,7 +35,8 @@ pub(super) fn difference(catalog: &Catalog, revision: Revision, derived: &Derive
         let names = words.iter().copied().chain(input.columns.iter().map(|(_, column)| column.as_str()));
         types.extend(names.filter_map(|name| Some(view.stored_column(name)?.1)));
     }
-    let before_fourth = (revision < Revision::FOURTH).then(|| until_fourth(revision, &words, &types)).flatten();
+    let before_fourth =
+        (revision < Revision::FOURTH).then(|| until_fourth(revision, &words, &types)).flatten();
     before_fourth.or_else(|| {
         has_interval_part(&words, &types)
             .then_some("in which its query could take wrong hours or seconds from a duration or an interval")
@@ -73,9 +76,10 @@ fn has_interval_part(words: &[&str], columns: &[DataType]) -> bool {
         })
         .collect();
     let has_interval = has_any(words, &["age", "interval"]);
-    let has_months =
-        words.contains(&"age") || words.iter().any(|word| is_in(word.trim_start_matches(is_digit), LONG_UNITS));
-    let subtracts = |pair: &[&str]| matches!(pair, ["-", next] if *next != "interval" && !next.starts_with(is_digit));
+    let has_months = words.contains(&"age")
+        || words.iter().any(|word| is_in(word.trim_start_matches(is_digit), LONG_UNITS));
+    let subtracts =
+        |pair: &[&str]| matches!(pair, ["-", next] if *next != "interval" && !next.starts_with(is_digit));
     let has_duration = words.windows(2).any(subtracts)
         || columns.iter().any(|column| has_type(column, |inner| *inner == DataType::Duration));
     parts.into_iter().any(|part| match part {

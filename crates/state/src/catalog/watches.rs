@@ -246,8 +246,17 @@ impl Watch {
                     list("limits", monitor.limits.iter().map(limit).collect()),
                     list("ignore", monitor.ignore.clone()),
                 ];
-                if let Some(Gate { test, test_version, label, expect, slices, uses, group, split, approvers }) =
-                    &monitor.gate
+                if let Some(Gate {
+                    test,
+                    test_version,
+                    label,
+                    expect,
+                    slices,
+                    uses,
+                    group,
+                    split,
+                    approvers,
+                }) = &monitor.gate
                 {
                     lines.extend([
                         Some(format!("gate: `{label}` of {test}@v{test_version}")),

@@ -80,7 +80,9 @@ impl Meta {
                 batch.delete(layout::caller(&caller));
                 Arc::make_mut(&mut self.callers).remove(&caller);
             }
-            AccessChange::RevokeRole { caller, project } => self.revoke_roles(origin, caller, &project, batch)?,
+            AccessChange::RevokeRole { caller, project } => {
+                self.revoke_roles(origin, caller, &project, batch)?
+            }
             AccessChange::NameReader { reader, project } => {
                 self.check_level(Level::GOVERNANCE, "recording a reader")?;
                 if !self.ledger.graph().contains(reader) {
@@ -118,19 +120,27 @@ impl Meta {
     ) -> Result<()> {
         let access = self.granted(origin, caller, signed_in, grant)?;
         // A new token or expiry affects all roles of the caller, so the auditors of its other projects must see it, too.
-        let is_renewed = |before: &CallerAccess| (before.token, before.expires) != (access.token, access.expires);
+        let is_renewed =
+            |before: &CallerAccess| (before.token, before.expires) != (access.token, access.expires);
         let roles = match self.callers.get(&caller).is_some_and(is_renewed) {
             true => access.roles(),
             false => grant.alone(origin.agent, origin.now).roles(),
         };
-        let record = Access { expires: access.expires, ..origin.record_of(AccessAction::Grant, caller, roles) };
+        let record =
+            Access { expires: access.expires, ..origin.record_of(AccessAction::Grant, caller, roles) };
         self.record_access(record, batch)?;
         self.store_caller(caller, access, batch);
         Ok(())
     }
 
     /// What a caller may do after a grant. Access that has expired counts as none.
-    fn granted(&self, origin: Origin, caller: Hash, signed_in: bool, grant: &RoleGrant) -> Result<CallerAccess> {
+    fn granted(
+        &self,
+        origin: Origin,
+        caller: Hash,
+        signed_in: bool,
+        grant: &RoleGrant,
+    ) -> Result<CallerAccess> {
         let Origin { now, agent, .. } = origin;
         let RoleGrant { role, token, replaces_token, expires, .. } = *grant;
         if self.callers.is_empty() && signed_in {
@@ -140,7 +150,9 @@ impl Meta {
                     .into(),
             ));
         }
-        if self.callers.is_empty() && (role.ordered() != Some(AccessRole::Operate) || !grant.projects.is_empty()) {
+        if self.callers.is_empty()
+            && (role.ordered() != Some(AccessRole::Operate) || !grant.projects.is_empty())
+        {
             return Err(Error::Invalid(
                 "the first access must be that of an operator (`--role operate`, for all projects), or no caller could grant any \
                  more"
@@ -190,7 +202,13 @@ impl Meta {
     }
 
     /// Revokes the roles of a caller for a project. Only a role for all projects allows granting, so no operator is lost.
-    fn revoke_roles(&mut self, origin: Origin, caller: Hash, project: &Name, batch: &mut KvBatch) -> Result<()> {
+    fn revoke_roles(
+        &mut self,
+        origin: Origin,
+        caller: Hash,
+        project: &Name,
+        batch: &mut KvBatch,
+    ) -> Result<()> {
         self.check_level(Level::REMAINING_ROWS, "revoking the role for one project")?;
         let mut access = self.caller(&caller)?.clone();
         let (lost, kept): (Vec<ScopedRole>, Vec<ScopedRole>) =
@@ -216,7 +234,13 @@ impl Meta {
     }
 
     /// Governs a project, or ends that. Nothing is recorded if it is governed in this way already.
-    fn govern(&mut self, origin: Origin, project: Name, keep_us: Option<i64>, batch: &mut KvBatch) -> Result<()> {
+    fn govern(
+        &mut self,
+        origin: Origin,
+        project: Name,
+        keep_us: Option<i64>,
+        batch: &mut KvBatch,
+    ) -> Result<()> {
         self.check_level(Level::GOVERNANCE, "governing a project")?;
         let most = limits::KEPT_READS_DAYS;
         if keep_us.is_some_and(|keep_us| !(1..=most * DAY_US).contains(&keep_us)) {
@@ -235,7 +259,8 @@ impl Meta {
         if before.map(|before| before.keep_us) == keep_us {
             return Ok(());
         }
-        let record = Access { governed: Some(project.clone()), keep_us, ..origin.record(AccessAction::Govern) };
+        let record =
+            Access { governed: Some(project.clone()), keep_us, ..origin.record(AccessAction::Govern) };
         self.record_access(record, batch)?;
         if let Some(keep_us) = keep_us {
             let governed = Governed { keep_us, since: before.map_or(origin.now, |before| before.since) };

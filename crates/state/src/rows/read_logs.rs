@@ -46,7 +46,12 @@ impl ReadLog {
         ];
         let keys = [("read", DataType::Bytes), ("requests", DataType::Int64)];
         let id = FIRST_ID + 2 * number;
-        Self { keep, reads: view(id, "reads", "read", &reads), keys: view(id + 1, "read_keys", "tag", &keys), number }
+        Self {
+            keep,
+            reads: view(id, "reads", "read", &reads),
+            keys: view(id + 1, "read_keys", "tag", &keys),
+            number,
+        }
     }
 }
 
@@ -108,7 +113,10 @@ fn view(id: u32, title: &str, key: &str, features: &[(&str, DataType)]) -> Arc<V
         created_time: None,
         ttl: None,
         naive_times_are_utc: false,
-        features: features.iter().map(|(text, data_type)| Feature::new(name(text), data_type.clone())).collect(),
+        features: features
+            .iter()
+            .map(|(text, data_type)| Feature::new(name(text), data_type.clone()))
+            .collect(),
         sources: None,
         retention: None,
         identity: None,

@@ -51,7 +51,14 @@ fn raise(host: &mut Host, level: Level) {
 /// A role in the project `p`, without a token.
 fn in_p(role: GrantedRole, services: &[&str]) -> RoleGrant {
     let services = services.iter().copied().map(name).collect();
-    RoleGrant { role, projects: [name("p")].into(), services, token: None, replaces_token: false, expires: None }
+    RoleGrant {
+        role,
+        projects: [name("p")].into(),
+        services,
+        token: None,
+        replaces_token: false,
+        expires: None,
+    }
 }
 
 fn grant_role(host: &mut Host, caller: u8, signed_in: bool, grant: RoleGrant) -> Reply {
@@ -70,7 +77,11 @@ fn recorded(host: &Host) -> Vec<String> {
         let mut words = vec![access.action.to_string()];
         words.extend(access.caller.map(|caller| caller.0.as_bytes()[0].to_string()));
         for scoped in &access.roles {
-            words.push(format!("{}:{}", scoped.role, scoped.project.as_ref().map_or("*", |name| name.as_str())));
+            words.push(format!(
+                "{}:{}",
+                scoped.role,
+                scoped.project.as_ref().map_or("*", |name| name.as_str())
+            ));
             words.extend(scoped.services.iter().map(ToString::to_string));
         }
         words.extend(access.governed.map(|project| project.to_string()));
@@ -85,7 +96,9 @@ fn every_change_is_recorded_from_level_12_on() {
     let mut host = with_operator();
     raise(&mut host, Level::RANKING_FEATURES);
     apply(&mut host, Grant { projects: [name("q")].into(), ..grant(TRAINER, AccessRole::Write) });
-    for reply in [grant_role(&mut host, TRAINER, false, in_p(GrantedRole::Audit, &[])), govern(&mut host, Some(5))] {
+    for reply in
+        [grant_role(&mut host, TRAINER, false, in_p(GrantedRole::Audit, &[])), govern(&mut host, Some(5))]
+    {
         assert!(refusal(reply).to_string().contains("needs level 12"));
     }
     assert!(recorded(&host).is_empty());
@@ -121,7 +134,8 @@ fn every_change_is_recorded_from_level_12_on() {
     assert_eq!(recorded(&host), expected);
 
     // It has caused no record, and its name can be erased all the same.
-    let erase = Erase { about: hash(TRAINER), texts: [hash(TRAINER)].into(), rewritten: Vec::new(), order: None };
+    let erase =
+        Erase { about: hash(TRAINER), texts: [hash(TRAINER)].into(), rewritten: Vec::new(), order: None };
     assert!(matches!(host.apply(Command::Erase(erase)), Reply::Erased { record: Some(_) }));
 }
 

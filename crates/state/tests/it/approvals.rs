@@ -35,7 +35,10 @@ fn store(level: Level) -> Host {
     let raise = RaiseLevel { level, release: "0.12.0".into(), nodes: [(1, level)].into() };
     assert_eq!(host.apply(Command::RaiseLevel(raise)), Reply::Done);
     for who in ["trainer", "ann", "bob", GROUP] {
-        assert_eq!(send(&mut host, who, Command::RegisterAgent { tag: Hash::of(who.as_bytes()) }), Reply::Done);
+        assert_eq!(
+            send(&mut host, who, Command::RegisterAgent { tag: Hash::of(who.as_bytes()) }),
+            Reply::Done
+        );
     }
     for run in 0..3 {
         let register = RegisterModel {
@@ -57,7 +60,8 @@ fn store(level: Level) -> Host {
 }
 
 fn gate(host: &mut Host, approvers: &[&str]) -> Reply {
-    let gate = json!({"test": "holdout@v1", "label": "bad", "expect": ["auc >= 0.7"], "approvers": approvers});
+    let gate =
+        json!({"test": "holdout@v1", "label": "bad", "expect": ["auc >= 0.7"], "approvers": approvers});
     let file = json!({"project": "p", "monitors": [{"model": "m@prod", "gate": gate}]});
     let mut file: Definitions = serde_json::from_value(file).expect("definitions");
     let agents = approvers.iter().map(|who| ((*who).to_owned(), agent(who)));

@@ -161,6 +161,7 @@ fn a_revision_is_only_stored_from_its_level_on() {
     assert!(!define(Level::REMAINING_ROWS, Revision::FOURTH));
     assert!(!define(Level::RANKING_FEATURES, Revision::LATEST));
     assert!(define(Level::GOVERNANCE, Revision::LATEST));
-    let levels = [Level::WATCHES, Level::REVISIONS, Level::REMAINING_ROWS, Level::MIXED_NUMBERS, Level::GOVERNANCE];
+    let levels =
+        [Level::WATCHES, Level::REVISIONS, Level::REMAINING_ROWS, Level::MIXED_NUMBERS, Level::GOVERNANCE];
     assert_eq!(levels.map(Revising::latest_at).map(Revision::number), [1, 2, 3, 4, 5]);
 }

@@ -27,15 +27,16 @@ use parquet::file::metadata::ParquetMetaDataReader;
 use super::*;
 
 /// The golden tables and their hashes: three rows, with a column of every type that spines and features can have.
-const KEPT: [(&str, &str); 2] = [
+const KEPT: [(&str, &str); 3] = [
     ("training-set-v1.parquet", "b3:a6c69e710dd7511e80d28ef4082c518a3ccfad39287f376aa7fc1d0a88644a66"),
+    (
+        "training-set-v1-sampled.parquet",
+        "b3:212f5b58c2fc1ca6306397206ea7e295a0f2dd7a8ba9cc010c4240ab3a8147e2",
+    ),
     NEWEST,
 ];
 /// What this release writes.
-const NEWEST: (&str, &str) = (
-    "training-set-v1-sampled.parquet",
-    "b3:212f5b58c2fc1ca6306397206ea7e295a0f2dd7a8ba9cc010c4240ab3a8147e2",
-);
+const NEWEST: (&str, &str) = ("training-set-v1-direct.parquet", "b3:NEWHASH");
 
 fn kept_path(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/testdata").join(name)

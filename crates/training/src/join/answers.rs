@@ -7,8 +7,8 @@ use std::{
 
 use arrow::{
     array::{
-        Array, ArrayData, ArrayRef, BooleanBufferBuilder, MutableArrayData, RecordBatch, make_array, new_empty_array,
-        new_null_array,
+        Array, ArrayData, ArrayRef, BooleanBufferBuilder, MutableArrayData, RecordBatch, make_array,
+        new_empty_array, new_null_array,
     },
     buffer::{Buffer, NullBuffer},
     compute::{concat, interleave},
@@ -214,9 +214,15 @@ impl Answers {
 
 /// Returns the values at some places.
 fn values_at(parts: &[&dyn Array], places: &[(usize, usize)]) -> Result<ArrayRef> {
-    // `interleave` would fetch each element of a list by itself.
-    let is_nested = parts.first().is_some_and(|part| matches!(part.data_type(), DataType::List(_) | DataType::Map(..)));
-    if !is_nested || parts.len() > places.len() {
+    // `interleave` would fetch each text of a list, and each entry of a map, by itself. For vectors, `MutableArrayData` reserves too much.
+    let is_copied = parts.first().is_some_and(|part| match part.data_type() {
+        DataType::List(element) => matches!(element.data_type(), DataType::Utf8 | DataType::Binary),
+        DataType::Map(entries, _) => {
+            matches!(entries.data_type(), DataType::Struct(both) if both.iter().all(|field| !field.data_type().is_nested()))
+        }
+        _ => false,
+    });
+    if !is_copied || parts.len() > places.len() {
         return Ok(interleave(parts, places)?);
     }
     let parts: Vec<ArrayData> = parts.iter().map(|part| part.to_data()).collect();

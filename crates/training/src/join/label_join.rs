@@ -189,9 +189,27 @@ impl LabelJoin {
         view: &ViewPlan,
         labels: &RecordBatch,
     ) -> Result<Vec<(usize, Option<EntityKey>)>> {
+        self.keys_in(view, labels, &Room::of_fixed_size())
+    }
+
+    /// Like [`Self::keys`], but fails with `ResourceExhausted` if the lists of several labels take too much memory.
+    pub(crate) fn keys_if_they_fit(
+        &self,
+        view: &ViewPlan,
+        labels: &RecordBatch,
+    ) -> Result<Vec<(usize, Option<EntityKey>)>> {
+        self.keys_in(view, labels, &room_for(labels))
+    }
+
+    fn keys_in(
+        &self,
+        view: &ViewPlan,
+        labels: &RecordBatch,
+        room: &Room,
+    ) -> Result<Vec<(usize, Option<EntityKey>)>> {
         let labels = slice::from_ref(labels);
         let sorted = KeySets::of(&self.plan).sort(labels, &self.time_column)?;
-        let (keys, lists) = keys_of(view, labels, &sorted, &self.matcher(), &Room::of_fixed_size())?;
+        let (keys, lists) = keys_of(view, labels, &sorted, &self.matcher(), room)?;
         Ok(match &lists {
             Some(lists) => lists.owners().zip(keys).collect(),
             None => keys.into_iter().enumerate().collect(),

@@ -38,7 +38,8 @@ pub(super) fn of(plan: &ServicePlan) -> (Vec<LookupInput>, Vec<Vec<usize>>) {
     for (number, view) in plan.views.iter().enumerate() {
         let mut key_sources = Vec::new();
         for from in &view.key_features {
-            key_sources.push(add(&mut inputs, input(from.view, &from.source, from.feature.name(), Vec::new())));
+            key_sources
+                .push(add(&mut inputs, input(from.view, &from.source, from.feature.name(), Vec::new())));
         }
         for (position, stored) in view.positions().zip(view.features.fields().iter()) {
             let own = add(&mut inputs, input(number, view, stored.name(), key_sources.clone()));

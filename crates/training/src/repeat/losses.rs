@@ -45,21 +45,26 @@ impl Losses {
     pub(super) fn of(node: &Node, view: &ViewDefinition) -> Result<Self> {
         let (is_removed, with_rows) = {
             let meta = node.meta().read();
-            let events = view.aggregates().and_then(|aggregates| meta.catalog().view_by_id(aggregates.events));
+            let events =
+                view.aggregates().and_then(|aggregates| meta.catalog().view_by_id(aggregates.events));
             (!meta.catalog().histories().contains(&view.read_history()), events.unwrap_or(view).clone())
         };
         let (mut removals, mut erased_at) = (Vec::new(), None);
         let erasures = {
             let rows = node.rows().read();
             // A copy that was made later lacks the same rows as its original.
-            for history in [view.read_history(), view.recorded_history()].into_iter().filter_map(|id| rows.history(id)) {
+            for history in
+                [view.read_history(), view.recorded_history()].into_iter().filter_map(|id| rows.history(id))
+            {
                 removals.extend(history.removal);
                 erased_at = erased_at.max(history.erased.map(|erased| erased.at));
             }
             rows.erasures().clone()
         };
         let keys = match erased_at {
-            Some(_) => Some((node.erasures().read_erased_keys()?.of_entity(&view.project, &view.entity), erasures)),
+            Some(_) => {
+                Some((node.erasures().read_erased_keys()?.of_entity(&view.project, &view.entity), erasures))
+            }
             None => None,
         };
         let has_other_keys = view.read_history() != view.recorded_history()
@@ -69,7 +74,8 @@ impl Losses {
 
     pub(super) fn of_key(&self, key: &[u8]) -> KeyLosses<'_> {
         let erased_at = self.keys.as_ref().and_then(|(keys, erasures)| {
-            let gone = |number: u64| erasures.get(number).and_then(|one| one.rows_gone).unwrap_or(TimestampUs::MAX);
+            let gone =
+                |number: u64| erasures.get(number).and_then(|one| one.rows_gone).unwrap_or(TimestampUs::MAX);
             keys.erasures_of(key).into_iter().map(gone).max()
         });
         KeyLosses { view: self, erased_at }

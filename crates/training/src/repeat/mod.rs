@@ -198,7 +198,8 @@ impl RepeatedLookups {
         for view in &plan.views {
             let mut read = (*view.view).clone();
             read.history = read.read_history();
-            let opening = node.reads().open_rows(Arc::new(read), up_to, WantedRows::EVERYTHING, Arc::default());
+            let opening =
+                node.reads().open_rows(Arc::new(read), up_to, WantedRows::EVERYTHING, Arc::default());
             opened.push(opening.await?);
         }
         let node = node.clone();
@@ -401,7 +402,9 @@ impl RepeatedLookups {
             let runs = open.rows.runs_in(&buckets);
             match (&plan.events, &mut used) {
                 (Some(_), None) => {}
-                (Some(_), Some(used)) => windows::visit(plan, &inputs, &runs, &part, &visibility, &mut **used)?,
+                (Some(_), Some(used)) => {
+                    windows::visit(plan, &inputs, &runs, &part, &visibility, &mut **used)?
+                }
                 (None, used) => {
                     let found = winners::find(&plan.view, &runs, &part, &visibility)?;
                     if let Some(used) = used {
@@ -437,7 +440,12 @@ impl RepeatedLookups {
     }
 
     /// For each of some lookups, the columns whose logged values are not those of a mode.
-    fn differences(&self, lookups: &LoggedLookups, some: &[usize], mode: LookupMode) -> Result<Vec<Vec<usize>>> {
+    fn differences(
+        &self,
+        lookups: &LoggedLookups,
+        some: &[usize],
+        mode: LookupMode,
+    ) -> Result<Vec<Vec<usize>>> {
         let mut differing: Vec<Vec<usize>> = Vec::with_capacity(some.len());
         if some.is_empty() {
             return Ok(differing);

@@ -77,7 +77,9 @@ pub(super) fn visit(
         let mut versions: Vec<Version> = Vec::new();
         for cursor in &mut cursors {
             let complete = cursor.read.partition_point(|one| bound.is_none_or(|bound| one.place() < bound));
-            versions.extend(cursor.read.drain(..complete).filter(|one| one.rank.commit_time <= visibility.snapshot));
+            versions.extend(
+                cursor.read.drain(..complete).filter(|one| one.rank.commit_time <= visibility.snapshot),
+            );
         }
         versions.sort_unstable_by_key(Version::place);
         if let Some(columns) = events.id_columns() {
@@ -97,7 +99,8 @@ pub(super) fn visit(
             }
         }
         versions.sort_by_key(|one| (one.place(), one.id, Reverse(events.rank_of(one.rank, visibility))));
-        for event in versions.chunk_by(|one, next| one.place() == next.place() && one.id.is_some() && one.id == next.id)
+        for event in versions
+            .chunk_by(|one, next| one.place() == next.place() && one.id.is_some() && one.id == next.id)
         {
             let key = event.first().and_then(|version| keys.get(version.key)).expect(LISTED);
             key.visit(event, inputs, visibility, used);
@@ -118,7 +121,8 @@ impl Version {
 impl ProbedKey<'_> {
     /// Event times that cover all its windows.
     fn reach(&self, inputs: &[(usize, &LookupInput)]) -> Range<TimestampUs> {
-        let [first, last] = [self.times.first(), self.times.last()].map(|at| TimestampUs(at.copied().unwrap_or(0)));
+        let [first, last] =
+            [self.times.first(), self.times.last()].map(|at| TimestampUs(at.copied().unwrap_or(0)));
         let start = inputs.iter().map(|(_, input)| input.oldest(first)).min();
         let end = inputs.iter().map(|(_, input)| last.saturating_sub(input.offset)).max();
         start.unwrap_or(first)..end.unwrap_or(first)
@@ -151,7 +155,8 @@ impl ProbedKey<'_> {
                     });
                 }
             }
-            let around = |open: &Range<usize>| [common(open, &(0..seen.start)), common(open, &(seen.end..usize::MAX))];
+            let around =
+                |open: &Range<usize>| [common(open, &(0..seen.start)), common(open, &(seen.end..usize::MAX))];
             open = open.iter().flat_map(around).filter(|rest| !rest.is_empty()).collect();
         }
     }
@@ -170,7 +175,9 @@ impl<'a> Cursor<'a> {
         reaches: &[Range<TimestampUs>],
     ) -> Result<Self> {
         let held = run.event_times();
-        let overlaps = |reach: &Range<TimestampUs>| held.is_none_or(|held| held.min < reach.end && reach.start <= held.max);
+        let overlaps = |reach: &Range<TimestampUs>| {
+            held.is_none_or(|held| held.min < reach.end && reach.start <= held.max)
+        };
         let mut unread = VecDeque::new();
         if reaches.iter().any(overlaps) {
             for (key, (rows, reach)) in run.key_rows(keys)?.into_iter().zip(reaches).enumerate() {
@@ -216,7 +223,8 @@ impl<'a> Cursor<'a> {
 fn search(run: &dyn RowSource, mut rows: Range<u32>, time: TimestampUs) -> Result<Range<u32>> {
     while rows.len() > SEARCHED_ROWS {
         let middle = rows.start.midpoint(rows.end);
-        if run.row_times(slice::from_ref(&(middle..middle + 1)), WantedTimes::All)?.rank(0).event_time < time {
+        if run.row_times(slice::from_ref(&(middle..middle + 1)), WantedTimes::All)?.rank(0).event_time < time
+        {
             rows.start = middle + 1;
         } else {
             rows.end = middle;

@@ -58,7 +58,12 @@ pub(super) fn visit(
         for (entry, of_row) in of_rows().enumerate() {
             let Rank { commit_time, ordinal, .. } = times.rank(entry);
             for (_, probe) in of_row {
-                used(UsedRow { input, commit_time, ordinal: Some(ordinal.unsigned_abs()), probes: *probe..*probe + 1 });
+                used(UsedRow {
+                    input,
+                    commit_time,
+                    ordinal: Some(ordinal.unsigned_abs()),
+                    probes: *probe..*probe + 1,
+                });
             }
         }
     }
@@ -80,10 +85,11 @@ impl Refreshes {
                 Some(RefreshChange::Tombstones { .. }) => continue,
                 Some(RefreshChange::Result { created }) => created,
                 Some(RefreshChange::Copy { created, .. }) => Some(created),
-                Some(RefreshChange::Withdrawal) | None => None,
+                _ => None,
             };
             // Refreshes of level 2 do not say their time.
-            let event_time = load.refreshed_for.unwrap_or_else(|| meta.clock_corrections().time_of(load.commit_time));
+            let event_time =
+                load.refreshed_for.unwrap_or_else(|| meta.clock_corrections().time_of(load.commit_time));
             ranks.push(Rank { event_time, created_time, commit_time: load.commit_time, ordinal: 0 });
         }
         ranks.sort_unstable();
@@ -102,7 +108,12 @@ impl Refreshes {
             let (earlier, _) = self.0.split_at(self.0.partition_point(|rank| rank.event_time.0 <= at));
             let mut valid = earlier.iter().rev().take_while(|rank| is_valid(rank.event_time, at, visibility));
             if let Some(last) = valid.find(|rank| visibility.admits(rank, TimestampUs(at))) {
-                used(UsedRow { input, commit_time: last.commit_time, ordinal: None, probes: probe..probe + 1 });
+                used(UsedRow {
+                    input,
+                    commit_time: last.commit_time,
+                    ordinal: None,
+                    probes: probe..probe + 1,
+                });
             }
         }
     }

@@ -110,7 +110,9 @@ pub fn try_gate_with(
         node.meta().read().check_approval(model, alias, promoter).map_err(lineate_node::Error::from)?;
     judgement.findings.extend(match approval {
         ApprovalCheck::NotNeeded => None,
-        ApprovalCheck::Given(record) => Some(Finding::new(APPROVAL, State::Passed, format!("record {record}"))),
+        ApprovalCheck::Given(record) => {
+            Some(Finding::new(APPROVAL, State::Passed, format!("record {record}")))
+        }
         ApprovalCheck::Missing(why) => Some(Finding::new(APPROVAL, State::Failed, why)),
     });
     judge_lineage(node, model, on_withdrawn, &mut judgement);
@@ -296,9 +298,9 @@ fn newest_outputs<'e>(
     let meta = node.meta().read();
     for one in evaluations.rev() {
         let counts = match &gate.approvers {
-            Some(approvers) => {
-                meta.is_independent_evaluation(one, candidate, approvers).map_err(lineate_node::Error::from)?
-            }
+            Some(approvers) => meta
+                .is_independent_evaluation(one, candidate, approvers)
+                .map_err(lineate_node::Error::from)?,
             None => true,
         };
         if let Some(outputs) = models::dataset(&meta, &one.draft.outputs).filter(|_| counts) {

@@ -356,7 +356,9 @@ impl Report for Certified {
             self.directory.join("leaks.py").display()
         ));
         page.note(&format!("it needs: pip install {PACKAGES}"));
-        page.note("for SQL expressions, as in `where` or on-demand features, also: pip install datafusion tzdata");
+        page.note(
+            "for SQL expressions, as in `where` or on-demand features, also: pip install datafusion tzdata",
+        );
         if !self.not_recomputed.is_empty() {
             let columns = self.not_recomputed.join(", ");
             page.note(&format!(
@@ -425,7 +427,8 @@ mod tests {
     fn every_package_that_the_script_imports_is_named() {
         let own = "bisect calendar collections contextlib copy dataclasses datetime decimal fractions functools heapq json math pathlib re \
                    struct sys typing zoneinfo added_sql verify hashes windows";
-        let lines = LEAK_SCRIPTS.iter().chain([&WINDOWS_SCRIPT, &SQL_SCRIPT]).flat_map(|(_, script)| script.lines());
+        let lines =
+            LEAK_SCRIPTS.iter().chain([&WINDOWS_SCRIPT, &SQL_SCRIPT]).flat_map(|(_, script)| script.lines());
         let imports = lines.filter(|line| line.starts_with("import ") || line.starts_with("from "));
         let modules = imports.filter_map(|line| line.split([' ', '.']).nth(1));
         let missing: Vec<&str> = modules

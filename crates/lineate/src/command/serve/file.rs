@@ -310,7 +310,9 @@ fn parse(text: &str) -> Result<File, String> {
 }
 
 /// The settings that name files or directories.
-fn paths(File { data_dir, tls, signing, alerts, connections, oidc, .. }: &File) -> impl Iterator<Item = &PathBuf> {
+fn paths(
+    File { data_dir, tls, signing, alerts, connections, oidc, .. }: &File,
+) -> impl Iterator<Item = &PathBuf> {
     let single = [data_dir, &tls.certificate, &tls.key, &tls.authority, &signing.last_signed];
     single
         .into_iter()
@@ -377,7 +379,10 @@ mod tests {
                 "unknown setting `idle_timout` under `bounds`; did you mean `idle_timeout`?",
             ),
             ("oidc: [{isuer: x}]\n", "unknown setting `isuer` under `oidc`; did you mean `issuer`?"),
-            ("oidc: [{console: {client_secret: x}}]\n", "unknown setting `client_secret` under `oidc.console`"),
+            (
+                "oidc: [{console: {client_secret: x}}]\n",
+                "unknown setting `client_secret` under `oidc.console`",
+            ),
             (
                 "telemetry: {zzzzzz: 1}\n",
                 "unknown setting `zzzzzz` under `telemetry` (valid settings: endpoint",

@@ -52,9 +52,13 @@ impl Provider {
 
     fn into_options(self) -> Result<ProviderOptions, Error> {
         let Self { name, issuer, audience, groups_claim, keys_file, console } = self;
-        let name = Name::new(name).map_err(|cause| Error::Usage(format!("in `oidc`, the provider {cause}")))?;
-        let console =
-            console.map(|Console { url, client_secret_file, scopes }| ConsoleOptions { url, client_secret_file, scopes });
+        let name =
+            Name::new(name).map_err(|cause| Error::Usage(format!("in `oidc`, the provider {cause}")))?;
+        let console = console.map(|Console { url, client_secret_file, scopes }| ConsoleOptions {
+            url,
+            client_secret_file,
+            scopes,
+        });
         Ok(ProviderOptions { name, issuer, audience, groups_claim, keys_file, console })
     }
 }
@@ -67,6 +71,7 @@ pub(super) fn resolve(items: Vec<Provider>) -> Result<Option<Providers>, Error> 
     if items.is_empty() {
         return Ok(None);
     }
-    let options: Vec<ProviderOptions> = items.into_iter().map(Provider::into_options).collect::<Result<_, _>>()?;
+    let options: Vec<ProviderOptions> =
+        items.into_iter().map(Provider::into_options).collect::<Result<_, _>>()?;
     Providers::new(options).map(Some).map_err(Error::Usage)
 }

@@ -74,7 +74,8 @@ impl LocatedInView {
                 let marks: Vec<bool> =
                     committed.iter().map(|time| self.withdrawals.has(TimestampUs(*time))).collect();
                 let mut columns: Vec<ArrayRef> = rows.columns().iter().take(commit_time).cloned().collect();
-                columns.push(Arc::new(TimestampMicrosecondArray::from_iter_values(times).with_timezone("UTC")));
+                columns
+                    .push(Arc::new(TimestampMicrosecondArray::from_iter_values(times).with_timezone("UTC")));
                 columns.push(Arc::new(BooleanArray::from(marks)));
                 take(RecordBatch::try_new(schema.clone(), columns)?)?;
             }

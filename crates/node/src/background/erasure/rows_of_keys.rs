@@ -80,7 +80,8 @@ impl RowsOfKeys {
     /// # Errors
     /// The run cannot be read.
     pub(super) fn numbers(&self, run: &dyn RowSource) -> Result<Vec<u32>> {
-        let keys = run.keys_for(&in_order(self.keys.keys().chain(self.referring.keys())), WantedTimes::All)?;
+        let keys =
+            run.keys_for(&in_order(self.keys.keys().chain(self.referring.keys())), WantedTimes::All)?;
         let mut numbers = Vec::new();
         for (position, key) in keys.keys().iter().enumerate() {
             let entries = keys.rows_of(position).filter(|entry| self.contains(key.bytes, &keys.rank(*entry)));
@@ -129,7 +130,9 @@ impl WantedInView {
     /// The runs in memory of a history, each with at least the wanted rows, and the segments that it has at the same moment.
     fn runs(&self, replica: &Replica, history: HistoryId) -> Result<(Vec<SortedRun>, Vec<SegmentInfo>)> {
         let few_keys = match &self.own {
-            Some(RowsToErase::Listed(keys)) if self.references.is_empty() && keys.len() <= limits::LOAD_KEYS => {
+            Some(RowsToErase::Listed(keys))
+                if self.references.is_empty() && keys.len() <= limits::LOAD_KEYS =>
+            {
                 Some(in_order(keys.keys()))
             }
             _ => None,
@@ -139,7 +142,8 @@ impl WantedInView {
             let rows = replica.rows();
             let Some(history) = rows.history(history) else { return Ok((sorted, Vec::new())) };
             for (_, run) in history.unsealed() {
-                let few_rows = few_keys.as_ref().map(|keys| run.rows.sort_keys(keys.iter().copied(), LOCKED_ROWS));
+                let few_rows =
+                    few_keys.as_ref().map(|keys| run.rows.sort_keys(keys.iter().copied(), LOCKED_ROWS));
                 match few_rows.transpose()?.flatten() {
                     Some(few_rows) => sorted.push(few_rows),
                     None => unsorted.push(run.rows.unsorted()),
@@ -213,7 +217,8 @@ impl RowsToErase {
 
 /// Some keys in the order of runs, each once.
 fn in_order<'k>(keys: impl Iterator<Item = &'k Vec<u8>>) -> Vec<KeyRef<'k>> {
-    let mut keys: Vec<KeyRef<'k>> = keys.map(|key| KeyRef { bucket: Bucket::of_key(key), bytes: key }).collect();
+    let mut keys: Vec<KeyRef<'k>> =
+        keys.map(|key| KeyRef { bucket: Bucket::of_key(key), bytes: key }).collect();
     keys.sort_unstable();
     keys.dedup();
     keys
@@ -238,7 +243,9 @@ pub(super) fn search(
 ) -> Result<CountedRows> {
     let _opening = replica.blobs.pin();
     let (mut counts, keys) = (CountedRows::default(), WantedKeys::all_of(keys));
-    for view in views(replica).into_iter().filter(|view| view.copy().is_none() && !ReadLog::owns(view.history)) {
+    for view in
+        views(replica).into_iter().filter(|view| view.copy().is_none() && !ReadLog::owns(view.history))
+    {
         let Some(wanted) = WantedInView::of(replica, &view, &keys) else { continue };
         let (unsealed, segments) = wanted.runs(replica, view.history)?;
         let mut rows = 0;

@@ -4,12 +4,10 @@ use std::{borrow::Cow, collections::BTreeSet};
 
 use lineate_ledger::Commitment;
 use lineate_replica::Replica;
-use lineate_state::{
-    catalog::{
-        Change, Resolved,
-        authored::{self, Definitions},
-        watches::{Monitor, Watch, name_approver},
-    },
+use lineate_state::catalog::{
+    Change, Resolved,
+    authored::{self, Definitions},
+    watches::{Monitor, Watch, name_approver},
 };
 use lineate_types::{Hash, Principal};
 

@@ -36,21 +36,23 @@ pub(crate) async fn approve(
         replica.require_level(Level::GOVERNANCE).await?;
     }
     let node = replica.meta().resolve(wanted)?.id;
-    let answered =
-        match replica.answer_if_repeated(requester, |reply| matches!(reply, Reply::Recorded { .. })).await? {
-            Some(answered) => answered,
-            None => {
-                let texts = replica.commands.store_texts(&requester.principal, &[note.as_bytes()]).await?;
-                let [note] = *texts.commitments() else {
-                    return Err(Error::Internal("a text has no commitment".into()));
-                };
-                let approve = match for_alias {
-                    Some((alias, groups)) => Command::ApproveFor(ApproveFor { model: node, alias, note, groups }),
-                    None => Command::Approve { about: node, note },
-                };
-                replica.commands.propose_with_texts(texts, requester.position, approve).await?
-            }
-        };
+    let answered = match replica
+        .answer_if_repeated(requester, |reply| matches!(reply, Reply::Recorded { .. }))
+        .await?
+    {
+        Some(answered) => answered,
+        None => {
+            let texts = replica.commands.store_texts(&requester.principal, &[note.as_bytes()]).await?;
+            let [note] = *texts.commitments() else {
+                return Err(Error::Internal("a text has no commitment".into()));
+            };
+            let approve = match for_alias {
+                Some((alias, groups)) => Command::ApproveFor(ApproveFor { model: node, alias, note, groups }),
+                None => Command::Approve { about: node, note },
+            };
+            replica.commands.propose_with_texts(texts, requester.position, approve).await?
+        }
+    };
     match answered.reply {
         Reply::Recorded { record } => Ok(Approved { node, record }),
         other => Err(Error::Internal(format!("unexpected reply {other:?}"))),

@@ -36,7 +36,9 @@ impl AccessHandle<'_> {
     #[doc(hidden)]
     pub async fn grant_role(self, requester: Requester, caller: Principal, grant: RoleGrant) -> Result<()> {
         self.node
-            .change(|node| async move { meta::grant_role(&node.inner.replica, &requester, &caller, grant).await })
+            .change(
+                |node| async move { meta::grant_role(&node.inner.replica, &requester, &caller, grant).await },
+            )
             .await
     }
 
@@ -47,7 +49,9 @@ impl AccessHandle<'_> {
     #[doc(hidden)]
     pub async fn govern(self, requester: Requester, project: Name, keep_us: Option<i64>) -> Result<()> {
         self.node
-            .change(|node| async move { meta::govern(&node.inner.replica, &requester, project, keep_us).await })
+            .change(
+                |node| async move { meta::govern(&node.inner.replica, &requester, project, keep_us).await },
+            )
             .await
     }
 

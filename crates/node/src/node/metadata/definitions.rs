@@ -87,7 +87,7 @@ impl DefinitionsHandle<'_> {
     #[doc(hidden)]
     pub async fn revising(self, upgrade: bool) -> Result<Revising> {
         let replica = &self.node.inner.replica;
-        match replica.require_level(Level::MIXED_NUMBERS).await {
+        match replica.require_level(Level::GOVERNANCE).await {
             Err(Error::State(lineate_state::Error::Conflict(_))) if !upgrade => {}
             required => required?,
         }

@@ -250,9 +250,9 @@ impl RecordsHandle<'_> {
     ) -> Result<Approved> {
         let (requester, wanted, note) = (requester.into(), wanted.clone(), note.to_owned());
         self.node
-            .change(
-                |node| async move { meta::approve(&node.inner.replica, &requester, &wanted, &note, None).await },
-            )
+            .change(|node| async move {
+                meta::approve(&node.inner.replica, &requester, &wanted, &note, None).await
+            })
             .await
     }
 

@@ -113,7 +113,8 @@ impl Pusher {
             None => held_view.await?,
         };
         let pusher = self.clone();
-        let divided = spawn_blocking(move || pusher.divide(push, &known, &held)).await.map_err(Error::from)??;
+        let divided =
+            spawn_blocking(move || pusher.divide(push, &known, &held)).await.map_err(Error::from)??;
         Ok(Push { claim: Some(claim), ..divided })
     }
 
@@ -130,7 +131,8 @@ impl Pusher {
         let (mut parts, mut held_rows, mut notices) = (Vec::new(), Vec::new(), push.notices.clone());
         for (target, own) in self.targets.iter().zip(undivided) {
             let (view, rows, mut seen) = (&target.view, own.rows.batch(), known.clone());
-            let is_later: BooleanBuffer = keys_of(view, rows)?.into_iter().map(|key| !seen.insert(key)).collect();
+            let is_later: BooleanBuffer =
+                keys_of(view, rows)?.into_iter().map(|key| !seen.insert(key)).collect();
             if parts.is_empty() {
                 let later = rules::without(rows, &!&is_later)?;
                 notices.push(notice(view, held, later.num_rows()));
@@ -150,7 +152,12 @@ impl Pusher {
             let (bytes, most) = (command.len(), limits::COMMAND_BYTES);
             return Err(too_large(&format!("takes {bytes} bytes in its stored form; the limit is {most}")));
         }
-        Ok(Push { command: command.into(), write: PreparedWrite { agent, position, erasures, parts }, notices, ..push })
+        Ok(Push {
+            command: command.into(),
+            write: PreparedWrite { agent, position, erasures, parts },
+            notices,
+            ..push
+        })
     }
 }
 
@@ -180,7 +187,8 @@ fn written_keys(
 /// The key of each row. Keys are the first columns.
 fn keys_of(view: &ViewDefinition, rows: &RecordBatch) -> Result<Vec<EntityKey>> {
     let columns: Vec<_> = rows.columns().iter().zip(view.keys.iter().map(|key| key.key_type)).collect();
-    let keys: Option<Vec<EntityKey>> = EntityKeys::of_rows(&columns, rows.num_rows())?.all()?.into_iter().collect();
+    let keys: Option<Vec<EntityKey>> =
+        EntityKeys::of_rows(&columns, rows.num_rows())?.all()?.into_iter().collect();
     keys.ok_or_else(|| Error::Internal(format!("a canonical row of {view} has no key")))
 }
 

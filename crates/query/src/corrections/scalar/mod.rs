@@ -237,8 +237,11 @@ impl TreeNodeRewriter for Corrector<'_> {
         let Some(first) = self.operand_types.pop().flatten() else { return Ok(Transformed::no(part)) };
         let part = ordering::correct(part, &first, self.schema)?;
         let part = patterns::correct(part, &first)?;
-        let part =
-            if self.rules.correct_interval_parts() { interval_parts::correct(part, self.schema)? } else { part };
+        let part = if self.rules.correct_interval_parts() {
+            interval_parts::correct(part, self.schema)?
+        } else {
+            part
+        };
         let part = times::correct(part, &first, self.schema)?;
         let part = decimals::correct(part, &first, self.rules);
         let part = simplifier::protect(part, &first, self.schema)?;

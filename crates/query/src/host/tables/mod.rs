@@ -101,7 +101,11 @@ pub(super) fn open(
 ///
 /// # Errors
 /// The read cannot be recorded, or as [`Table::scan`].
-pub(super) fn scan(session: &Session, table: &dyn Table, request: ScanRequest) -> Result<(Arc<dyn Source>, ScanSize)> {
+pub(super) fn scan(
+    session: &Session,
+    table: &dyn Table,
+    request: ScanRequest,
+) -> Result<(Arc<dyn Source>, ScanSize)> {
     let keys = request.narrowed.as_ref().and_then(|narrowed| narrowed.keys.as_deref());
     match (table.kind(), keys, table.input()) {
         (TableKind::View(view), Some([key]), _) => session.note_key(&view, key),

@@ -19,7 +19,10 @@ pub struct CurrentCallers {
 impl CurrentCallers {
     /// As in this state, which must not change before it is observed.
     pub(crate) fn new(meta: &Meta) -> Arc<Self> {
-        Arc::new(Self { callers: RwLock::new(meta.callers().clone()), governed: RwLock::new(meta.governed().clone()) })
+        Arc::new(Self {
+            callers: RwLock::new(meta.callers().clone()),
+            governed: RwLock::new(meta.governed().clone()),
+        })
     }
 
     /// What callers may do, by their agents. Never waits.

@@ -180,7 +180,9 @@ async fn every_role_reaches_its_routes_and_no_others() {
         (Who::Ungranted, Some(cluster.signed("nobody", &[], 3_600))),
         (Who::Root, Some(cluster.root_token.clone())),
     ];
-    for role in AccessRole::ALL.map(GrantedRole::Ordered).into_iter().chain([GrantedRole::Serve, GrantedRole::Audit]) {
+    for role in
+        AccessRole::ALL.map(GrantedRole::Ordered).into_iter().chain([GrantedRole::Serve, GrantedRole::Audit])
+    {
         for project in ["shop", "other"] {
             let token = cluster.grant(&format!("caller-{}", callers.len()), role, project).await;
             callers.push((Who::Granted(role, project), token));
@@ -218,7 +220,9 @@ impl Who {
             Self::Root => true,
             Self::Granted(_, project) if is_about_shop && project != "shop" => false,
             Self::Granted(GrantedRole::Serve, _) => SERVE.contains(&route.path),
-            Self::Granted(GrantedRole::Audit, _) => is_within(AccessRole::Read) || AUDIT.contains(&route.path),
+            Self::Granted(GrantedRole::Audit, _) => {
+                is_within(AccessRole::Read) || AUDIT.contains(&route.path)
+            }
             Self::Granted(GrantedRole::Ordered(role), _) => {
                 is_within(role) || (role == AccessRole::Operate && AUDIT.contains(&route.path))
             }
@@ -247,7 +251,8 @@ impl Tester<'_> {
         let body = Bytes::from(any::pack("CreateDatasetRequest", &CreateDatasetRequest::default()));
         for route in routes::FLIGHT_ACTIONS {
             let action = Action { r#type: route.path.to_owned(), body: body.clone() };
-            let found = self.grpc("/arrow.flight.protocol.FlightService/DoAction", &action.encode_to_vec()).await;
+            let found =
+                self.grpc("/arrow.flight.protocol.FlightService/DoAction", &action.encode_to_vec()).await;
             self.compare("Flight", route.path, found, self.who.expects(route, false));
         }
     }
@@ -287,7 +292,8 @@ impl Tester<'_> {
 
     /// What is not in the table, and what is there for another protocol.
     async fn try_unknown_paths(&mut self) {
-        let expected = if self.who == Who::Stranger { Outcome::Unauthenticated } else { Outcome::Unimplemented };
+        let expected =
+            if self.who == Who::Stranger { Outcome::Unauthenticated } else { Outcome::Unimplemented };
         for path in ["/lineate.v1.Online/MadeUp", "/lineate.v1.MadeUp/Get", "/assets/a/b"] {
             let found = self.grpc(path, &[]).await;
             self.compare("gRPC", path, found, expected);
@@ -301,8 +307,10 @@ impl Tester<'_> {
 
     fn compare(&mut self, protocol: &str, path: &str, (found, answer): (Outcome, String), expected: Outcome) {
         if found != expected {
-            let (who, node, answer) = (self.who, &self.node.address, answer.chars().take(200).collect::<String>());
-            self.surprises.push(format!("{who:?}, {protocol} {path} at {node}: {found:?}, not {expected:?}: {answer}"));
+            let (who, node, answer) =
+                (self.who, &self.node.address, answer.chars().take(200).collect::<String>());
+            self.surprises
+                .push(format!("{who:?}, {protocol} {path} at {node}: {found:?}, not {expected:?}: {answer}"));
         }
     }
 
@@ -313,7 +321,8 @@ impl Tester<'_> {
         frame.extend_from_slice(message);
         let (frame, deadline) = (Bytes::from(frame), Deadline::start());
         loop {
-            let status = self.call(path, frame.clone()).await.unwrap_or_else(|| Status::unavailable("cut off"));
+            let status =
+                self.call(path, frame.clone()).await.unwrap_or_else(|| Status::unavailable("cut off"));
             let outcome = match status.code() {
                 Code::Unavailable | Code::ResourceExhausted => {
                     deadline.pause_async(format!("{path}: {status}")).await;
@@ -330,7 +339,8 @@ impl Tester<'_> {
 
     /// `None` if a connection broke.
     async fn call(&self, path: &str, frame: Bytes) -> Option<Status> {
-        let mut request = Request::post(path).header("content-type", "application/grpc").header("te", "trailers");
+        let mut request =
+            Request::post(path).header("content-type", "application/grpc").header("te", "trailers");
         if let Some(token) = self.token {
             request = request.header("authorization", format!("Bearer {token}"));
         }

@@ -73,7 +73,8 @@ struct Redis(BufReader<TcpStream>);
 
 impl Cluster {
     async fn start() -> Self {
-        let (directory, ports) = (tempfile::tempdir().expect("a directory"), ReservedPorts::new(2).expect("ports"));
+        let (directory, ports) =
+            (tempfile::tempdir().expect("a directory"), ReservedPorts::new(2).expect("ports"));
         let (key, keys_file) = (new_key(), directory.path().join("corp.jwks"));
         std::fs::write(&keys_file, key_set(&key)).expect("writes");
         let peers: BTreeMap<u16, String> =
@@ -120,7 +121,10 @@ impl Cluster {
         let first = Client::connect(&nodes[0].address).await.expect("connects");
         first.found_cluster().await.expect("founds it");
         for Member { address, .. } in &nodes {
-            eventually_async!(page(address, "/health/ready").await.starts_with("HTTP/1.1 200"), "it is ready");
+            eventually_async!(
+                page(address, "/health/ready").await.starts_with("HTTP/1.1 200"),
+                "it is ready"
+            );
         }
         fill(&first, &nodes[0]).await;
         let granted = first.grant_access("root", AccessRole::Operate, GrantToken::New, None).await;
@@ -145,8 +149,7 @@ impl Cluster {
     /// A token of `user:corp:SUBJECT` that is valid for some seconds.
     fn signed(&self, subject: &str, groups: &[String], valid_s: u64) -> String {
         let now_s = SystemTime::now().duration_since(UNIX_EPOCH).expect("is after 1970").as_secs();
-        let claims =
-            json!({"iss": ISSUER, "aud": "lineate", "sub": subject, "exp": now_s + valid_s, "groups": groups});
+        let claims = json!({"iss": ISSUER, "aud": "lineate", "sub": subject, "exp": now_s + valid_s, "groups": groups});
         let parts = [json!({"alg": "ES256"}), claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
         let content = parts.join(".");
         let signature = self.key.sign(&SystemRandom::new(), content.as_bytes()).expect("signs");
@@ -157,7 +160,11 @@ impl Cluster {
         drop(self.root);
         self.stop.cancel();
         for Member { running, .. } in self.nodes {
-            timeout(DEADLINE, running).await.expect("ends in time").expect("does not panic").expect("ends well");
+            timeout(DEADLINE, running)
+                .await
+                .expect("ends in time")
+                .expect("does not panic")
+                .expect("ends well");
         }
     }
 }
@@ -177,7 +184,11 @@ impl Member {
     async fn send(&self, token: Option<&str>, method: &str, path: &str, body: &str) -> (u16, String) {
         let mut headers = token.map_or(String::new(), |token| format!("Authorization: Bearer {token}\r\n"));
         let is_form = body.starts_with("name=");
-        headers += if is_form { "Content-Type: application/x-www-form-urlencoded" } else { "Content-Type: application/json" };
+        headers += if is_form {
+            "Content-Type: application/x-www-form-urlencoded"
+        } else {
+            "Content-Type: application/json"
+        };
         headers += "\r\n";
         let deadline = Deadline::start();
         loop {
@@ -229,12 +240,14 @@ async fn fill(client: &Client, node: &Member) {
     let (status, pushed) = node.http(None, "/v1/push/shop/sales", rows).await;
     assert_eq!(status, 200, "{pushed}");
     for (service, model) in [("shelf", "ranker"), ("secret", "hidden")] {
-        let labels = upload(client, "labels.csv", b"sku,event_timestamp,bad\na,2014-01-01T00:00:00Z,1\n").await;
+        let labels =
+            upload(client, "labels.csv", b"sku,event_timestamp,bad\na,2014-01-01T00:00:00Z,1\n").await;
         let (name, service) = (format!("of_{service}"), format!("shop/{service}"));
         let datasets = vec![format!("shop/{name}")];
         let request = CreateDatasetRequest { name, service, ..CreateDatasetRequest::default() };
         client.create_dataset(request, labels, |_| ()).await.expect("joins");
-        let request = RegisterModelRequest { name: model.into(), datasets, ..RegisterModelRequest::default() };
+        let request =
+            RegisterModelRequest { name: model.into(), datasets, ..RegisterModelRequest::default() };
         let files = vec![("model.bin".to_owned(), upload(client, "model.bin", WEIGHTS).await)];
         client.register_model(request, files).await.expect("registers");
         client.promote_model(&format!("shop/{model}@v1"), "production", None).await.expect("promotes");

@@ -18,7 +18,10 @@ async fn a_scorer_only_serves_and_an_auditor_only_plans() {
     // It may also use a service that is not defined yet.
     let in_shop = cluster.root.clone().in_project(Some(Name::new("shop").expect("a name")));
     let services = ["secrets".to_owned()];
-    in_shop.grant_role("scorer", GrantedRole::Serve, &services, GrantToken::IfMissing, None).await.expect("grants");
+    in_shop
+        .grant_role("scorer", GrantedRole::Serve, &services, GrantToken::IfMissing, None)
+        .await
+        .expect("grants");
     let auditor = cluster.grant("auditor", GrantedRole::Audit, "shop").await.expect("a token");
     // A role in another project admits it to the routes of readers.
     let both = cluster.grant("both", GrantedRole::Serve, "shop").await.expect("a token");
@@ -61,7 +64,12 @@ async fn sees_nothing_else(node: &Member, token: &str) {
         ("/v1/lookup/other/shelf", ENTITY, 403, "if you mean project `shop`"),
         ("/v1/lookup/model:hidden", ENTITY, 403, "does not exist, or was not trained"),
         ("/v1/lookup/model:hidde", ENTITY, 403, "does not exist, or was not trained"),
-        ("/get-online-features", r#"{"features": ["sales:sold"], "entities": {"sku": ["a"]}}"#, 403, "`read`"),
+        (
+            "/get-online-features",
+            r#"{"features": ["sales:sold"], "entities": {"sku": ["a"]}}"#,
+            403,
+            "`read`",
+        ),
     ] {
         let (status, answer) = node.http(Some(token), path, body).await;
         assert!(status == expected && answer.contains(why), "{path}: {status} {answer}");

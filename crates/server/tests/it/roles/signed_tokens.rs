@@ -11,12 +11,16 @@ const HGET: [&str; 3] = ["HGET", "shelf:a", "sales__sold"];
 #[tokio::test(flavor = "multi_thread")]
 async fn roles_of_a_user_and_its_groups_add_up_and_end() {
     let cluster = Cluster::start().await;
-    let groups: Vec<String> = (0..200).map(|number| format!("a-group-with-a-rather-long-name-{number}")).collect();
+    let groups: Vec<String> =
+        (0..200).map(|number| format!("a-group-with-a-rather-long-name-{number}")).collect();
     let token = cluster.signed("id|7", &groups, 3_600);
     assert!(token.len() > 8 * 1024);
     let sent = Some(token.as_str());
     let (status, answer) = cluster.nodes[0].http(sent, "/v1/lookup/shelf", ENTITY).await;
-    assert!(status == 403 && answer.contains("lineate access grant 'user:corp:id|7' --role read"), "{answer}");
+    assert!(
+        status == 403 && answer.contains("lineate access grant 'user:corp:id|7' --role read"),
+        "{answer}"
+    );
 
     let group = format!("group:corp:{}", groups[150]);
     cluster.grant(&group, GrantedRole::Ordered(AccessRole::Write), "shop").await;

@@ -152,10 +152,11 @@ impl Planner<'_> {
             .collect();
         let latest = self.engine.check(self.revising.latest, &rule.check, &columns);
         if let Err(why) = &latest
-            && self
-                .engine
-                .check(Revision::FIRST, &rule.check, &columns)
-                .is_ok_and(|first| first.data_type == DataType::Bool)
+            && [self.revising.latest.min(Revision::FOURTH), Revision::FIRST].into_iter().any(|earlier| {
+                self.engine
+                    .check(earlier, &rule.check, &columns)
+                    .is_ok_and(|read| read.data_type == DataType::Bool)
+            })
         {
             // A stored rule keeps its meaning, so that an unchanged file can still be applied.
             let stored = self.before.view_watch(view).is_some_and(|watch| watch.rules.contains(rule));
@@ -339,7 +340,9 @@ fn gate(authored: &authored::Gate) -> Result<Gate, Error> {
 fn approvers(gate: &authored::Gate) -> Result<Vec<Hash>, Error> {
     let names = gate.approver_names();
     if names.is_empty() {
-        return Err(Error::Invalid("`approvers` is empty; name one, or leave it out to need no approval".into()));
+        return Err(Error::Invalid(
+            "`approvers` is empty; name one, or leave it out to need no approval".into(),
+        ));
     }
     check_limit("approvers", names.len(), APPROVERS)?;
     match names.iter().find(|name| !is_approver(name)) {

@@ -70,7 +70,9 @@ impl Meta {
         }
         let needed = format!("it needs an approval for `{alias}` by an approver of the gate");
         Ok(ApprovalCheck::Missing(match newest_objection {
-            Some((record, objection)) => format!("{needed}, and {record} does not count, because {objection}"),
+            Some((record, objection)) => {
+                format!("{needed}, and {record} does not count, because {objection}")
+            }
             None => needed,
         }))
     }
@@ -185,7 +187,9 @@ impl Meta {
             if let Record::Erasure(erasure) = self.ledger.record_of(&entry)?
                 && !erasure.texts.is_disjoint(&nameless)
             {
-                return Ok(Some("its approver is newer than the erasure of an author's name, and may be that author"));
+                return Ok(Some(
+                    "its approver is newer than the erasure of an author's name, and may be that author",
+                ));
             }
         }
         Ok(None)

@@ -290,7 +290,9 @@ impl Meta {
     ) -> Result<()> {
         let RunToSeal { run, summary, rows, hashes, sources } = run_to_seal;
         let RunSummary { view, earlier_views, first_commit, last_commit, agents, .. } = summary;
-        if ReadLog::owns(run.history) || self.catalog.view_by_id(view).is_some_and(|view| view.copy().is_some()) {
+        if ReadLog::owns(run.history)
+            || self.catalog.view_by_id(view).is_some_and(|view| view.copy().is_some())
+        {
             return Ok(());
         }
         let (project, view) = self.project_and_record(view)?;

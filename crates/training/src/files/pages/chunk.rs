@@ -84,7 +84,13 @@ impl Chunk {
     }
 
     /// Adds a data page.
-    pub(super) fn push_data(&mut self, encoded: Vec<u8>, rows: usize, levels: usize, encoding: Encoding) -> Result<()> {
+    pub(super) fn push_data(
+        &mut self,
+        encoded: Vec<u8>,
+        rows: usize,
+        levels: usize,
+        encoding: Encoding,
+    ) -> Result<()> {
         let offset = self.bytes;
         let page = self.serialize(encoded, |buf| Page::DataPage {
             buf,
@@ -129,7 +135,8 @@ impl Chunk {
         text_bytes: Option<i64>,
     ) -> Result<(Pages, ColumnCloseResult)> {
         let rows = self.rows as i64;
-        let nulls = statistics.null_count_opt().filter(|_| self.is_nullable() && self.column.max_rep_level() == 0);
+        let nulls =
+            statistics.null_count_opt().filter(|_| self.is_nullable() && self.column.max_rep_level() == 0);
         let levels = nulls.map(|nulls| LevelHistogram::from(vec![nulls as i64, rows - nulls as i64]));
         let encodings = self.kinds.iter().map(|kind| kind.encoding).chain([Encoding::RLE]).collect();
         let metadata = ColumnChunkMetaData::builder(self.column)

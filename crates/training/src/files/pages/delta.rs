@@ -28,13 +28,19 @@ pub(super) fn put<T: Number>(page: &mut Vec<u8>, values: &[T]) {
         padding.fill(least);
         let excesses = block.map(|difference| difference.wrapping_sub(least).cast_unsigned());
         let (miniblocks, _) = excesses.as_chunks::<MINIBLOCK_VALUES>();
-        let width = |excesses: &[u64; MINIBLOCK_VALUES]| {
-            u64::BITS - excesses.iter().fold(0, |bits, excess| bits | excess).leading_zeros()
-        };
+        // Those that have only padding keep the width 0, and so have no bytes.
+        let mut widths = [0; MINIBLOCKS];
+        // parquet-rs cannot skip a miniblock without bytes if the sum of its differences overflows.
+        let narrowest = u32::from(least.unsigned_abs() >= (1 << 58) >> unused);
+        for (width, miniblock) in
+            widths.iter_mut().zip(miniblocks).take(after.len().div_ceil(MINIBLOCK_VALUES))
+        {
+            *width = narrowest
+                .max(u64::BITS - miniblock.iter().fold(0, |bits, excess| bits | excess).leading_zeros());
+        }
         put_signed(page, least);
-        page.extend(miniblocks.iter().map(|miniblock| width(miniblock) as u8));
-        // A miniblock that has only padding has the width 0, and so no bytes.
-        miniblocks.iter().for_each(|miniblock| put_packed(page, miniblock, width(miniblock)));
+        page.extend(widths.map(|width| width as u8));
+        miniblocks.iter().zip(widths).for_each(|(miniblock, width)| put_packed(page, miniblock, width));
     }
 }
 

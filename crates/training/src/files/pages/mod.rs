@@ -108,7 +108,10 @@ struct Numbers<T> {
 ///
 /// # Errors
 /// Parquet does not support the type.
-pub(super) fn writers(schema: &Schema, settings: &WriterProperties) -> Result<Option<Vec<Box<dyn ChunkWriter>>>> {
+pub(super) fn writers(
+    schema: &Schema,
+    settings: &WriterProperties,
+) -> Result<Option<Vec<Box<dyn ChunkWriter>>>> {
     let (field, columns) = (schema.field(0), ArrowSchemaConverter::new().convert(schema)?);
     let leaves = match Child::of(field.data_type()) {
         Some(children) => children.into_iter().map(|(child, leaf)| (Some((field, child)), leaf)).collect(),

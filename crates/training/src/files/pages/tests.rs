@@ -4,8 +4,8 @@ use std::{slice, sync::Arc};
 
 use arrow::{
     array::{
-        ArrayData, AsArray, Float64Array, Int64Array, ListArray, MapArray, RecordBatch, StringArray, StructArray,
-        UInt64Array, make_array,
+        ArrayData, AsArray, Float64Array, Int64Array, ListArray, MapArray, RecordBatch, StringArray,
+        StructArray, UInt64Array, make_array,
     },
     buffer::{Buffer, OffsetBuffer},
     compute::concat_batches,
@@ -202,7 +202,8 @@ fn lists_of(elements: usize, longest: u64, is_nullable: bool) -> (OffsetBuffer<i
         lengths.push(left.min((mix(lengths.len() as u64) % (longest + 1)) as usize));
         left -= lengths[lengths.len() - 1];
     }
-    let nulls = is_nullable.then(|| (0..lengths.len() as u64).map(|row| !mix(!row).is_multiple_of(7)).collect());
+    let nulls =
+        is_nullable.then(|| (0..lengths.len() as u64).map(|row| !mix(!row).is_multiple_of(7)).collect());
     (OffsetBuffer::from_lengths(lengths), nulls)
 }
 
@@ -341,7 +342,8 @@ fn other_types_and_encodings_are_left_to_the_library() {
 #[test]
 fn values_that_do_not_fit_the_column_are_rejected() {
     let schema = schema_of(&DataType::Int64, false);
-    let mut numbers = writers(&schema, &settings().build()).expect("a supported type").expect("numbers").remove(0);
+    let mut numbers =
+        writers(&schema, &settings().build()).expect("a supported type").expect("numbers").remove(0);
     let wrong: [ArrayRef; 3] = [
         Arc::new(Int64Array::from(vec![Some(1), None])),
         Arc::new(UInt64Array::from(vec![1_u64])),

@@ -23,7 +23,7 @@ use crate::files::PAGE_BYTES;
 /// The statistics have no bounds if one of them is longer, so that the footer stays small.
 const BOUND_BYTES: usize = 64;
 /// The approximate memory use of a text in a hash table, without its bytes.
-const BYTES_PER_TEXT: usize = 48;
+const BYTES_PER_TEXT: usize = 64;
 
 /// The writer for texts that repeat.
 pub(super) struct Texts {

@@ -77,18 +77,21 @@ fn changes(node: &Node, from: u64) -> Result<(Vec<Change>, Option<u64>)> {
 /// The rows that an auditor may see. Reads names from disk.
 fn rows(session: &Session, node: &Node, changes: &[Change]) -> Vec<Row> {
     let mut names: BTreeMap<Commitment, String> = BTreeMap::new();
-    let mut name = |agent: Commitment| names.entry(agent).or_insert_with(|| node.texts().shown_text(agent)).clone();
+    let mut name =
+        |agent: Commitment| names.entry(agent).or_insert_with(|| node.texts().shown_text(agent)).clone();
     let mut rows = Vec::new();
     for Change { record, time, access } in changes {
         let without_role = access.roles.is_empty().then_some(None);
         for scoped in access.roles.iter().map(Some).chain(without_role) {
-            let project = scoped.map_or(access.governed.as_ref(), |scoped: &ScopedRole| scoped.project.as_ref());
+            let project =
+                scoped.map_or(access.governed.as_ref(), |scoped: &ScopedRole| scoped.project.as_ref());
             // A role for all projects also applies in those of this auditor.
             let is_everywhere = scoped.is_some() && project.is_none();
             if !is_everywhere && !session.may_audit(project) {
                 continue;
             }
-            let services: Vec<&str> = scoped.iter().flat_map(|scoped| &scoped.services).map(Name::as_str).collect();
+            let services: Vec<&str> =
+                scoped.iter().flat_map(|scoped| &scoped.services).map(Name::as_str).collect();
             let (caller, changed_by) = (access.caller.map(&mut name), name(access.principal));
             rows.push(row![
                 *time,

@@ -96,7 +96,8 @@ fn rows_of(session: &Session, version: &Version, behind: ColumnsBehind) -> Vec<R
         let is_readable = project.is_none_or(|project| session.may_read(Some(&project)));
         reasons.insert(if is_readable { reason } else { HIDDEN.to_owned() });
     }
-    let unknown_row = |reason: String| [model.clone(), row![None::<&str>, None::<&str>, None::<&str>, reason]].concat();
+    let unknown_row =
+        |reason: String| [model.clone(), row![None::<&str>, None::<&str>, None::<&str>, reason]].concat();
     rows.extend(reasons.into_iter().map(unknown_row));
     rows
 }
