@@ -31,9 +31,9 @@ nav:
   - Sources: [sources.md, kafka.md, postgresql.md, delta-sources.md]
   - Train and serve: [training-sets.md, targets.md, models.md, serving.md, other-languages.md]
   - Monitor: [rules.md, checks.md, monitoring.md, promotion-gates.md, console.md]
-  - Audit: [lineage.md, evidence.md, erasing.md]
+  - Audit: [lineage.md, explain.md, evidence.md, audit-log.md, report.md, erasing.md]
   - Integrate: [sql.md, json-api.md, resp.md, delta.md, mlflow.md, openlineage.md, tools.md]
-  - Operate: [configuration.md, access.md, cluster.md, object-stores.md, backup.md, upgrading.md, runbook.md, performance.md]
+  - Operate: [configuration.md, access.md, sign-in.md, cluster.md, object-stores.md, backup.md, upgrading.md, runbook.md, performance.md]
   - Reference:
       - reference/commands.md
       - reference/definitions.md

@@ -183,7 +183,9 @@ def certificate(session: Session, stored: TrainingSet) -> Iterator[str]:
 
 def recorded_reads(session: Session) -> Iterator[str]:
     """Each training set was downloaded when it was made. No crash, restore or erasure since may have lost that read."""
-    reads = _query(session, "SELECT DISTINCT object FROM system.reads WHERE action = 'download' AND outcome = 'allowed'")
+    reads = _query(
+        session, "SELECT DISTINCT object FROM system.reads WHERE action = 'download' AND outcome = 'allowed'"
+    )
     downloaded = {stored.node for stored in session.model.training_sets}
     expect("recorded reads", "the downloads that they lack", downloaded - set(reads["object"].to_pylist()), set())
     if downloaded:

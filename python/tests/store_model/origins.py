@@ -1,4 +1,7 @@
-"""Which writes a prediction depends on, by experiment and by the rule of `docs/explain.md`. A write is its commit time."""
+"""Which writes a prediction depends on, by experiment and by the rule of `docs/explain.md`.
+
+A write is given by its commit time.
+"""
 
 from dataclasses import dataclass
 

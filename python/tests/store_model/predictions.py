@@ -240,7 +240,7 @@ def _check_recall(model: Model, commits: set[int], found: lineate.RecalledPredic
 
 
 def _check_agreement(session: Session, write: Write, found: lineate.RecalledPredictions):
-    """`explain` names a load for just the features that its recall has. This asks for the last listed and unlisted one."""
+    """`explain` names a load for just the features that its recall has. This asks a listed and another one."""
     listed = _features(found.predictions)
     later = [one for one in session.model.predictions if write.commit <= one.as_of and not one.is_erased]
     for prediction in {one.id in listed: one for one in later}.values():

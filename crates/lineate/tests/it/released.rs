@@ -7,7 +7,7 @@ use std::{
 };
 
 use lineate_harness::{Cluster, Deadline};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{
     erase::is_kept,
@@ -379,6 +379,40 @@ fn store_and_backup_of_level_11_answer_as_they_did_and_keep_their_gate() {
         assert_eq!(fixture.json(target, "ingest visits again.csv --once nightly")["already_loaded"], true);
         let (_, message) = fixture.run(target, "model promote ranker@v2 production", "").error();
         assert!(message.contains("ndcg@2 >= 0.9 does not hold"), "{message}");
+    }
+}
+
+#[test]
+fn store_and_backup_of_level_12_keep_their_roles_reads_and_approvals() {
+    let fixture = Fixture::named("level-12");
+    let said = fixture.said("store");
+    fixture.json("--data-dir restored", "restore backup --no-later-erasures");
+    for directory in ["store", "restored"] {
+        let server = serve_with(fixture.place.path(), &["--data-dir", directory, "--listen", "127.0.0.1:0"]);
+        let [admin, trainer, scorer, validator] = ["admin", "trainer", "scorer", "validator"].map(|name| {
+            format!("--addr {} --token {}", server.address, said["tokens"][name].as_str().expect("a token"))
+        });
+        fixture.check_answers("store", &admin);
+        for line in ["dataset verify early", "verify"] {
+            assert_eq!(fixture.json(&admin, line)["verified"], true, "{line}");
+        }
+
+        // The tags of the release still connect a read with its person.
+        fixture.json(&validator, &format!("report --entity customer=7 --output {directory}-person"));
+        let reported = fixture.place.read(&format!("{directory}-person/reads.ndjson"));
+        let mut reads = reported.lines().map(|read| serde_json::from_str::<Value>(read).expect("a row"));
+        assert!(reads.any(|read| read["caller"] == "trainer" && read["certain"] == true));
+        let recalled = fixture.json(&validator, "recall load:l2 --predictions");
+        assert_eq!((&recalled["predictions"][0]["prediction_id"], &recalled["searched"]), (&json!("p1"), &json!(2)));
+
+        fixture.json(&scorer, "get scoring --entity id=7");
+        for (caller, line) in [(&scorer, "export people --output out.ndjson"), (&trainer, "withdraw load:l1 --yes")] {
+            assert_eq!(fixture.run(caller, line, "").error().0, "permission_denied", "{line}");
+        }
+        let (_, message) = fixture.run(&trainer, "model promote risk@v3 production", "").error();
+        assert!(message.contains("needs an approval"), "{message}");
+        fixture.json(&trainer, "model promote risk@v2 production");
+        server.process.stop().expect("stops");
     }
 }
 
