@@ -7,12 +7,12 @@ use std::{
 
 use arrow::{
     array::{
-        Array, ArrayData, ArrayRef, BooleanBufferBuilder, MutableArrayData, RecordBatch, make_array,
+        Array, ArrayData, ArrayRef, BooleanBufferBuilder, RecordBatch, make_array,
         new_empty_array, new_null_array,
     },
     buffer::{Buffer, NullBuffer},
-    compute::{concat, interleave},
-    datatypes::{ArrowNativeType, DataType, SchemaRef},
+    compute::concat,
+    datatypes::{ArrowNativeType, SchemaRef},
 };
 use lineate_node::KeyLists;
 use lineate_segment::{
@@ -24,6 +24,7 @@ use lineate_types::limits;
 use super::{
     matches::{MatchedRun, RunMatches},
     memory::Room,
+    nested::values_at,
     placement::{Distribution, Placement, TILE_ROWS},
 };
 use crate::Result;
@@ -210,25 +211,6 @@ impl Answers {
         room.release(bytes);
         Ok(())
     }
-}
-
-/// Returns the values at some places.
-fn values_at(parts: &[&dyn Array], places: &[(usize, usize)]) -> Result<ArrayRef> {
-    // `interleave` would fetch each text of a list, and each entry of a map, by itself. For vectors, `MutableArrayData` reserves too much.
-    let is_copied = parts.first().is_some_and(|part| match part.data_type() {
-        DataType::List(element) => matches!(element.data_type(), DataType::Utf8 | DataType::Binary),
-        DataType::Map(entries, _) => {
-            matches!(entries.data_type(), DataType::Struct(both) if both.iter().all(|field| !field.data_type().is_nested()))
-        }
-        _ => false,
-    });
-    if !is_copied || parts.len() > places.len() {
-        return Ok(interleave(parts, places)?);
-    }
-    let parts: Vec<ArrayData> = parts.iter().map(|part| part.to_data()).collect();
-    let mut values = MutableArrayData::new(parts.iter().collect(), false, places.len());
-    places.iter().try_for_each(|(part, row)| values.try_extend(*part, *row, row + 1))?;
-    Ok(make_array(values.freeze()))
 }
 
 /// The number of labels in each tile of a window.

@@ -25,6 +25,7 @@ mod label_join;
 mod labels;
 mod matches;
 mod memory;
+mod nested;
 mod parts;
 mod placement;
 mod schedule;
