@@ -123,7 +123,7 @@ pub async fn find_with_rows(
         }
     }
     let why = format!(
-        "no log of project `{project}` has this prediction; `store.log_predictions` in Python logs them, and returns their ids"
+        "no log of project `{project}` has this prediction; check the id and the project, and whether it was logged, erased or is past the retention"
     );
     other.unwrap_or_else(|| Err(lineate_node::Error::NotFound(why).into()))
 }

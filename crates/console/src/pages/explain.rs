@@ -164,7 +164,8 @@ fn row(found: &Explanation, feature: &ExplainedFeature) -> Vec<Cell> {
     }));
     let pushed = (!pushes.is_empty()).then(|| Cell::quiet("pushed rows"));
     let files = Cell::joined([files, pushed.into()], ", ").below(&feature.unknown.join("; "));
-    vec![name, value, status, age.into(), from, loads.and(withdrawn), files, history.into()]
+    // After a list of loads, the badge would seem to be about the last one.
+    vec![name, value, status.and(withdrawn), age.into(), from, loads, files, history.into()]
 }
 
 /// The first of some cells, and the number of the others.

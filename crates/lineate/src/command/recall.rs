@@ -103,6 +103,9 @@ impl Report for RecallReply {
         if !self.incomplete.is_empty() {
             page.line(&format!("incomplete: {}", self.incomplete));
         }
+        if is_all_clear(self) {
+            page.note("logged predictions were not searched; --predictions lists those that used these rows");
+        }
     }
 
     fn json(&self) -> Value {

@@ -132,6 +132,11 @@ impl Report for WithdrawalReport {
         if self.datasets.is_empty() && self.models.is_empty() && incomplete(self).is_none() {
             page.note("no training set or model has these rows among its recorded inputs");
         }
+        if !self.services.is_empty() {
+            page.note(
+                "logged predictions were not searched; `lineate recall --predictions` lists those that used these rows",
+            );
+        }
         if self.left_out > 0 {
             page.note(&format!(
                 "{} more were reached; `lineate trace --down` finds all",

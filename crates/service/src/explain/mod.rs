@@ -90,7 +90,7 @@ pub async fn prediction(app: &App, project: &Name, id: &str, near: &str) -> Resu
     let other_models = candidates.iter().skip(1).map(|(model, ..)| model.clone()).collect();
     let Some((model, first, rows, log)) = candidates.into_iter().next() else {
         return Err(NodeError::NotFound(format!(
-            "no log of project `{project}` has this prediction; `store.log_predictions` in Python logs them, and returns their ids"
+            "no log of project `{project}` has this prediction; check the id and the project, and whether it was logged, erased or is past the retention"
         ))
         .into());
     };
