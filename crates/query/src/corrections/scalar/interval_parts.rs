@@ -3,7 +3,8 @@
 //! The engine counts 360 days for the `epoch` of a year, and drops the fraction of an interval with more than two seconds.
 //!
 //! Its `hour` of a duration includes the whole days, unlike that of PostgreSQL and DuckDB. That form is refused and not changed, because
-//! rules and checks follow the latest revision: one with `hour(b - a) < 48` would always pass.
+//! rules and checks follow the latest revision: one with `hour(b - a) < 48` would always pass. A rule or check with it is read
+//! by the fourth revision.
 
 use std::sync::Arc;
 
@@ -15,18 +16,21 @@ use arrow::{
     },
 };
 use datafusion::{
-    common::{DFSchema, ScalarValue, exec_err},
+    common::{DFSchema, ScalarValue, exec_err, tree_node::TreeNodeRecursion},
     error::Result as EngineResult,
-    logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator},
+    logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator},
 };
 
 use super::{
+    contains,
     kernel::Kernel,
     ordering::{Canonical, is_duration},
     replace,
     times::part_and_value,
 };
 
+/// The words by which the refusal of such a part is recognized.
+pub(crate) const AMBIGUOUS_PART: &str = "of a duration has two meanings";
 const MINUTE_NS: i64 = 60_000_000_000;
 const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 
@@ -41,12 +45,15 @@ struct ShortPart {
 
 impl ShortPart {
     /// `None` if the engine and PostgreSQL agree on what this part of a value means.
-    fn if_ambiguous(unit: &str, value: &Expr, schema: &DFSchema) -> Option<Self> {
+    fn if_ambiguous(unit: &str, value: &Expr, schema: &DFSchema, has_durations: bool) -> Option<Self> {
         let unit: Unit = unit.parse().ok()?;
         let is_ambiguous = match value.get_type(schema).ok()? {
             DataType::Duration(_) => true,
             // It became an interval without days, for example in `coalesce`.
-            DataType::Interval(_) => matches!(unit, Unit::Hour) && is_duration(value, schema),
+            DataType::Interval(_) => {
+                matches!(unit, Unit::Hour)
+                    && (is_duration(value, schema) || (has_durations && is_from_inputs(value, schema)))
+            }
             _ => false,
         };
         let (name, period, of_seconds) = match unit {
@@ -62,8 +69,30 @@ impl ShortPart {
     }
 }
 
+/// Whether an operator turns a duration into an interval. Those above it can get that as a column, which has hours in place of its days.
+pub(super) fn converts_duration(operator: &LogicalPlan, schema: &DFSchema) -> EngineResult<bool> {
+    let converts = |part: &Expr| {
+        matches!(part, Expr::Cast(cast) if *cast.field.data_type() == INTERVAL) && is_duration(part, schema)
+    };
+    let mut found = false;
+    operator.apply_expressions(|expression| {
+        found |= contains(expression, converts);
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(found)
+}
+
+/// Whether a value is made of an interval that another operator has computed, and has not got its days since.
+fn is_from_inputs(value: &Expr, schema: &DFSchema) -> bool {
+    Canonical::of(value).is_none()
+        && contains(value, |part| {
+            matches!(part, Expr::Column(_) | Expr::OuterReferenceColumn(..) | Expr::ScalarSubquery(_))
+                && matches!(part.get_type(schema), Ok(DataType::Interval(_)))
+        })
+}
+
 /// Lets `hour(b - a) % 24` pass [`correct`], because both meanings give the same remainder. It comes before the operands are corrected.
-pub(super) fn allow_remainder(part: &mut Expr, schema: &DFSchema) {
+pub(super) fn allow_remainder(part: &mut Expr, schema: &DFSchema, has_durations: bool) {
     let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Modulo, right }) = part else { return };
     let Expr::Literal(ScalarValue::Int64(Some(divisor)), _) = **right else { return };
     let dividend = match left.as_mut() {
@@ -71,19 +100,21 @@ pub(super) fn allow_remainder(part: &mut Expr, schema: &DFSchema) {
         other => other,
     };
     if let Some((unit, value)) = part_and_value(dividend)
-        && let Some(short) = ShortPart::if_ambiguous(&unit, value, schema)
+        && let Some(short) = ShortPart::if_ambiguous(&unit, value, schema, has_durations)
         && short.period.checked_rem(divisor) == Some(0)
     {
         replace(value, |duration| Canonical::Value.call(duration));
     }
 }
 
-/// Corrects or refuses `date_part` of an interval or a duration.
-pub(super) fn correct(mut part: Expr, schema: &DFSchema) -> EngineResult<Expr> {
+/// Corrects or refuses `date_part` of an interval or a duration. `has_durations` says whether an operator below [`converts_duration`].
+pub(super) fn correct(mut part: Expr, schema: &DFSchema, has_durations: bool) -> EngineResult<Expr> {
     let Some((unit, value)) = part_and_value(&mut part) else { return Ok(part) };
-    if let Some(ShortPart { name, period, of_seconds }) = ShortPart::if_ambiguous(&unit, value, schema) {
+    if let Some(ShortPart { name, period, of_seconds }) =
+        ShortPart::if_ambiguous(&unit, value, schema, has_durations)
+    {
         return exec_err!(
-            "the `{name}` of a duration has two meanings; for all {name}s, write `trunc(extract(epoch FROM b - a){of_seconds})`, and for \
+            "the `{name}` {AMBIGUOUS_PART}; for all {name}s, write `trunc(extract(epoch FROM b - a){of_seconds})`, and for \
              that part as in PostgreSQL, `extract({name} FROM b - a) % {period}`"
         );
     }
@@ -94,6 +125,10 @@ pub(super) fn correct(mut part: Expr, schema: &DFSchema) -> EngineResult<Expr> {
         Ok(Unit::Millisecond) => 1_000_000,
         Ok(Unit::Microsecond) => 1_000,
         Ok(Unit::Nanosecond) => 1,
+        Ok(Unit::Day) if has_durations && is_from_inputs(value, schema) => {
+            replace(value, |interval| Canonical::Value.call(interval));
+            return Ok(part);
+        }
         _ if unit == "epoch" => return Ok(Epoch.call(value.clone())),
         _ => return Ok(part),
     };

@@ -45,6 +45,7 @@ use datafusion::{
     sql::sqlparser::ast::BinaryOperator,
 };
 pub(crate) use far_times::is_far;
+pub(crate) use interval_parts::AMBIGUOUS_PART;
 use long_numbers::LongNumber;
 pub(crate) use long_numbers::keep_digits;
 pub(super) use magnitudes::can_outgrow;
@@ -64,7 +65,7 @@ type Rewritten = EngineResult<Transformed<Expr>>;
 #[derive(Debug)]
 pub(super) struct ChooseTypes(pub(super) Rules);
 
-/// Applies [`correct_values`] to a plan whose types are coerced.
+/// Does what [`correct_values`] does to a plan whose types are coerced.
 #[derive(Debug)]
 pub(super) struct CorrectValues(pub(super) Rules);
 
@@ -147,9 +148,15 @@ impl AnalyzerRule for CorrectValues {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> EngineResult<LogicalPlan> {
         // A corrected column can differ in whether it is nullable.
         let mut has_new_columns = false;
+        let mut has_durations = false;
         let corrected = plan.transform_up_with_subqueries(|operator| {
             let schema = merge_schema(&operator.inputs());
-            let corrected = map_computed(operator, |expression| correct_values(expression, &schema, self.0))?;
+            let corrected = map_computed(operator, |expression| {
+                let (schema, operand_types) = (&schema, Vec::new());
+                expression.rewrite(&mut Corrector { schema, rules: self.0, has_durations, operand_types })
+            })?;
+            has_durations |= self.0.correct_interval_parts()
+                && interval_parts::converts_duration(&corrected.data, &schema)?;
             has_new_columns |= corrected.transformed && !matches!(corrected.data, LogicalPlan::Filter(_));
             let ordered = ordering::in_operator(corrected.data, &schema)?;
             Ok(Transformed::yes(if has_new_columns { ordered.recompute_schema()? } else { ordered }))
@@ -184,7 +191,7 @@ pub(super) fn choose_types(expression: Expr, schema: &DFSchema, rules: Rules) ->
 
 /// Replaces the parts that the engine would compute or simplify wrongly.
 pub(super) fn correct_values(expression: Expr, schema: &DFSchema, rules: Rules) -> Rewritten {
-    expression.rewrite(&mut Corrector { schema, rules, operand_types: Vec::new() })
+    expression.rewrite(&mut Corrector { schema, rules, has_durations: false, operand_types: Vec::new() })
 }
 
 /// Undoes the corrections that only matter for rare values, and names these values. `None` if it has no such corrections.
@@ -203,6 +210,8 @@ pub(super) fn without_rare_corrections(corrected: Expr, schema: &DFSchema) -> Op
 struct Corrector<'s> {
     schema: &'s DFSchema,
     rules: Rules,
+    /// Whether a column with intervals can have been made of durations.
+    has_durations: bool,
     /// For each part around the current one, the type of its first operand. It is noted on the way down, because the engine is slow to find
     /// the type of nested functions.
     operand_types: Vec<Option<DataType>>,
@@ -217,7 +226,7 @@ impl TreeNodeRewriter for Corrector<'_> {
             return Ok(Transformed::yes(Expr::Literal(number.value()?, None)));
         }
         if self.rules.correct_interval_parts() {
-            interval_parts::allow_remainder(&mut part, self.schema);
+            interval_parts::allow_remainder(&mut part, self.schema, self.has_durations);
         }
         let mut first = None;
         if let Expr::BinaryExpr(both) = &part {
@@ -238,7 +247,7 @@ impl TreeNodeRewriter for Corrector<'_> {
         let part = ordering::correct(part, &first, self.schema)?;
         let part = patterns::correct(part, &first)?;
         let part = if self.rules.correct_interval_parts() {
-            interval_parts::correct(part, self.schema)?
+            interval_parts::correct(part, self.schema, self.has_durations)?
         } else {
             part
         };
