@@ -244,6 +244,29 @@ def test_the_ledger_commits_to_the_explanation_in_an_archive(world, tmp_path):
     world.client.verified()
 
 
+def test_an_erasure_by_a_second_key_names_the_logs_that_keep_values(world):
+    second = """\
+project: second
+entities: [{name: card, keys: [{name: card, type: int64}]}, {name: shop, keys: [{name: shop, type: int64}]}]
+views:
+  - {name: pay, entity: card, event_time: at, identity: row, features: [{name: shop, type: int64}]}
+  - {name: by_shop, entity: shop, events: pay, aggregates: [{name: last, max: shop, over: [all]}]}
+services: [{name: cards, features: [pay.shop]}]
+"""
+    world.client.json("apply", "-", stdin=second)
+    with lineate.connect(world.server.address, project="second") as store:
+        store.push("pay", [{"card": 1, "at": ago(1), "shop": 71}])
+        store.register_model("fraud")
+        log = store.log_predictions("fraud")
+        log.add(store.get("cards", {"card": 1}), 0.5, ids=["f1"])
+        log.close()
+    by_shop, by_card = (
+        world.client.json("erase", "--entity", f"second/{key}", "--plan")["left"] for key in ("shop=71", "card=1")
+    )
+    assert "logged predictions in second/fraud_predictions may keep values" in " ".join(by_shop)
+    assert "logged predictions" not in " ".join(by_card)
+
+
 def test_what_the_store_cannot_know_is_no_match_and_no_all_clear(world):
     """It changes the store, so it is the last one."""
     store = world.store

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use lineate_node::{Node, PredictionLog, ServicePlan, ViewPlan};
+use lineate_node::{LogLayout, Node, PredictionLog, ServicePlan, ViewPlan};
 use lineate_state::{catalog::Catalog, meta::DatasetState};
-use lineate_types::{Name, TimestampUs, VersionedName, ViewDefinition};
+use lineate_types::{Name, ServiceDefinition, TimestampUs, VersionedName, ViewDefinition};
 
 use crate::{Result, verify::erasure_since};
 
@@ -39,22 +39,37 @@ pub(crate) fn are_in_dataset(
     Ok(false)
 }
 
-/// Returns a warning, with its project, for each log that may have values of a view that `has_keys`, but not these keys.
+/// Returns a warning, with its project, for each log that may have values of a view that `has_keys`, but not these keys. So it
+/// does for a view that `has_other_keys`: its rows are erased by another key than the one by which they were looked up.
 pub(crate) fn warnings_about_logs(
     catalog: &Catalog,
     has_keys: &dyn Fn(&ViewDefinition) -> bool,
+    has_other_keys: &dyn Fn(&ViewDefinition) -> bool,
 ) -> BTreeSet<(Option<Name>, String)> {
+    let reads_them = |service: &&ServiceDefinition| {
+        service.features.iter().filter_map(|feature| catalog.view_by_id(feature.view)).any(has_other_keys)
+    };
+    let readers: Vec<&ServiceDefinition> = catalog.every_service().filter(reads_them).collect();
     let mut warnings = BTreeSet::new();
     for view in catalog.views() {
         let Some(log) = PredictionLog::of(view) else { continue };
-        if log.views_without_keys(catalog).into_iter().any(has_keys) {
-            let message = format!(
-                "logged predictions in {}/{} may keep values of these rows, because their service takes the keys from a feature that it \
-                 does not return; if the values identify a person, remove the view",
-                view.project, view.name
-            );
-            warnings.insert((Some(view.project.clone()), message));
-        }
+        let is_logged = |service: &&ServiceDefinition| {
+            let logged = log.service(catalog, &format!("{}/{service}", service.project));
+            let both = logged.zip(LogLayout::columns_of(catalog, service));
+            both.is_some_and(|((_, logged), all)| logged.len() == all.len())
+        };
+        let why = if log.views_without_keys(catalog).into_iter().any(has_keys) {
+            "their service takes the keys from a feature that it does not return"
+        } else if readers.iter().any(is_logged) {
+            "their service reads these rows by the key of another entity"
+        } else {
+            continue;
+        };
+        let message = format!(
+            "logged predictions in {}/{} may keep values of these rows, because {why}; if the values identify a person, remove the view",
+            view.project, view.name
+        );
+        warnings.insert((Some(view.project.clone()), message));
     }
     warnings
 }

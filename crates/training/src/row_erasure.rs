@@ -547,7 +547,16 @@ fn with_impact(
     let with_rows = catalog.every_view().filter(|view| has_rows(format!("{}/{view}", view.project)));
     let shrinking: BTreeSet<HistoryId> = with_rows.map(|view| view.history).collect();
     report.copies.extend(returning_rows::warnings(node, keys, &shrinking, apart));
-    report.copies.extend(lost_keys::warnings_about_logs(&catalog, &has_keys));
+    let has_other_keys = |view: &ViewDefinition| {
+        let is_by_other_key = |other: &ViewDefinition| {
+            other.recorded_history() == view.recorded_history()
+                && other.entity != view.entity
+                && is_erased(&other.project, &other.entity)
+        };
+        histories.contains(&view.recorded_history())
+            && (!is_erased(&view.project, &view.entity) || catalog.every_view().any(is_by_other_key))
+    };
+    report.copies.extend(lost_keys::warnings_about_logs(&catalog, &has_keys, &has_other_keys));
     let mut keeping: BTreeMap<&Name, Vec<String>> = BTreeMap::new();
     // Labels from a query were searched, if they have the keys.
     let was_searched = |DatasetState { record, draft, .. }: &DatasetState| {
