@@ -146,8 +146,7 @@ impl RuleSource {
             let read = |revision| compile(&rule.check, &with_revision(&named, revision));
             // An upgrade must not stop the writes to a view.
             let compiled = read(self.revision).or_else(|refusal| {
-                let earlier = read(self.revision.min(Revision::FOURTH)).or_else(|_| read(Revision::FIRST));
-                let Ok(compiled) = earlier else { return Err(refusal) };
+                let Ok(compiled) = read(Revision::FIRST) else { return Err(refusal) };
                 outdated.push(format!(
                     "the rule `{}` ({}) can judge rows wrongly until you change it: {refusal}",
                     rule.name, rule.check

@@ -403,10 +403,15 @@ fn store_and_backup_of_level_12_keep_their_roles_reads_and_approvals() {
         let mut reads = reported.lines().map(|read| serde_json::from_str::<Value>(read).expect("a row"));
         assert!(reads.any(|read| read["caller"] == "trainer" && read["certain"] == true));
         let recalled = fixture.json(&validator, "recall load:l2 --predictions");
-        assert_eq!((&recalled["predictions"][0]["prediction_id"], &recalled["searched"]), (&json!("p1"), &json!(2)));
+        assert_eq!(
+            (&recalled["predictions"][0]["prediction_id"], &recalled["searched"]),
+            (&json!("p1"), &json!(2))
+        );
 
         fixture.json(&scorer, "get scoring --entity id=7");
-        for (caller, line) in [(&scorer, "export people --output out.ndjson"), (&trainer, "withdraw load:l1 --yes")] {
+        for (caller, line) in
+            [(&scorer, "export people --output out.ndjson"), (&trainer, "withdraw load:l1 --yes")]
+        {
             assert_eq!(fixture.run(caller, line, "").error().0, "permission_denied", "{line}");
         }
         let (_, message) = fixture.run(&trainer, "model promote risk@v3 production", "").error();

@@ -38,7 +38,7 @@ use lineate_types::Revision;
 use optional_seconds::{OptionalSeconds, complete_times};
 use relational::NullSubqueries;
 use scalar::decimals::is_rounded_call;
-pub(crate) use scalar::{AMBIGUOUS_PART, has_float, has_long_number, is_far, keep_digits, with_written_names};
+pub(crate) use scalar::{has_float, has_long_number, is_far, keep_digits, with_written_names};
 use separate_lists::{SeparateLists, separate_lists};
 
 use crate::{Result, additions, type_limits::TypeLimits};
@@ -62,7 +62,7 @@ impl Rules {
         self.revision > Revision::THIRD
     }
 
-    /// Whether the `epoch` and the fractions of intervals are corrected, and the hours of a duration are refused.
+    /// Whether the `epoch` and the fractions of intervals are corrected.
     fn correct_interval_parts(self) -> bool {
         self.revision > Revision::FOURTH
     }

@@ -264,8 +264,7 @@ impl Expression for Computed {
             )?)
         };
         let (first, fourth, latest) = (read(Revision::FIRST), read(Revision::FOURTH), read(Revision::LATEST));
-        let since_fourth =
-            (fourth != latest).then_some("for the hours or seconds of a duration or an interval");
+        let since_fourth = (fourth != latest).then_some("for the seconds of an interval");
         let since_second = match read(Revision::THIRD) != fourth {
             true if planned(Rules::of(Revision::LATEST), text, schema)
                 .is_ok_and(|it| corrections::has_long_number(&it)) =>
@@ -282,7 +281,7 @@ impl Expression for Computed {
             since_second: since_second.or(since_fourth),
             since_fourth,
             warnings: warnings().into_iter().flatten().collect(),
-            is_corrected: latest.is_none() || first != latest,
+            is_corrected: first != latest,
             differs_only: first.zip(latest).and_then(|(first, latest)| {
                 corrections::rare_difference(engine(Rules::of(Revision::FIRST)), &first, latest, schema)
             }),

@@ -135,14 +135,15 @@ impl Engine {
     }
 
     async fn listed(&self, may_read: MayRead, with_columns: bool) -> Result<Vec<SchemaInfo>> {
-        let session = Session::begin(&self.served, &Query::new(String::new(), may_read)).await?;
+        let session =
+            Session::begin(&self.served, &Query::new(String::new(), may_read), Purpose::Describe).await?;
         Ok(spawn_blocking(move || tables::list(&session, with_columns)).await.map_err(NodeError::from)?)
     }
 
     /// Waits for a slot, and begins to answer a statement.
     async fn answering(&self, query: Query, purpose: Purpose) -> Result<Answering> {
         let slot = self.slots.acquire(self.project_of(&query)).await;
-        let session = Session::begin(&self.served, &query).await?;
+        let session = Session::begin(&self.served, &query, purpose).await?;
         let ((sender, output), gone) = (mpsc::channel(1), CancellationToken::new());
         let caller = Caller { output: sender, gone: gone.clone() };
         let (executors, shared) = (self.executors.clone(), session.clone());

@@ -17,7 +17,6 @@ use super::{
 };
 use crate::{
     Error, Result,
-    corrections::AMBIGUOUS_PART,
     protocol::{
         Call, Failure, Purpose, Receiver, Reply, ScanInfo, TableInfo, Task, ToExecutor, ToHost, required,
     },
@@ -54,34 +53,15 @@ pub(super) fn answer(
     purpose: Purpose,
     caller: &Caller,
 ) -> Result<()> {
-    let revision = session.derivation.as_ref().map_or(Revision::LATEST, |derivation| derivation.revision());
-    let is_check = session.derivation.is_none() && query.caller.is_none();
-    match answer_in(revision, executors, session, &query, purpose, caller) {
-        // An upgrade must not stop a stored check. The refusal comes before any output.
-        Err(Error::Engine { message, .. }) if is_check && message.contains(AMBIGUOUS_PART) => {
-            answer_in(Revision::FOURTH, executors, session, &query, purpose, caller)
-        }
-        answered => answered,
-    }
-}
-
-fn answer_in(
-    revision: Revision,
-    executors: &Executors,
-    session: &Arc<Session>,
-    query: &Query,
-    purpose: Purpose,
-    caller: &Caller,
-) -> Result<()> {
     let free_bytes = session.served.node.data_dir().available_bytes().map_err(NodeError::from)?;
     let task = Task {
         purpose,
-        statement: query.statement.clone(),
+        statement: query.statement,
         schema: session.schema.clone(),
         present: session.present(),
         disk_bytes: limits::SQL_DISK_BYTES.min(free_bytes / 2),
         is_derived: session.derivation.is_some(),
-        revision,
+        revision: session.derivation.as_ref().map_or(Revision::LATEST, |derivation| derivation.revision()),
     };
     let mut lease = executors.lease(caller.gone.clone())?;
     let (process, receiver) = lease.parts();

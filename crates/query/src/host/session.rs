@@ -15,7 +15,11 @@ use lineate_state::catalog::Catalog;
 use lineate_types::{ClockCorrections, EntityKey, Name, NodeRef, TimestampUs, ViewDefinition};
 use tokio::{runtime::Handle, task::spawn_blocking};
 
-use crate::{Error, Result, protocol::Qualified, statement::INFORMATION_SCHEMA};
+use crate::{
+    Error, Result,
+    protocol::{Purpose, Qualified},
+    statement::INFORMATION_SCHEMA,
+};
 
 /// A node, and the runtime that serves it.
 #[derive(Clone)]
@@ -38,6 +42,7 @@ pub(crate) struct Session {
     pub(crate) scanned: Arc<ScannedRows>,
     /// Set if it is the query of a derived view.
     pub(crate) derivation: Option<Arc<Derivation>>,
+    pub(crate) purpose: Purpose,
     may_read: MayRead,
     caller: Option<Arc<dyn QueryCaller>>,
     inputs: Mutex<BTreeSet<QueryInput>>,
@@ -105,7 +110,7 @@ impl Session {
     ///
     /// # Errors
     /// Its project is invalid, or the leader of the cluster cannot be reached.
-    pub(crate) async fn begin(served: &ServedNode, query: &Query) -> Result<Arc<Self>> {
+    pub(crate) async fn begin(served: &ServedNode, query: &Query, purpose: Purpose) -> Result<Arc<Self>> {
         let now = served.node.lookups().lookup_time(None, Freshness::default()).await?.read_point();
         let (up_to, catalog) = (query.up_to.map_or(now, |up_to| up_to.min(now)), served.catalog().await?);
         let project = query.project.as_ref().or(catalog.default_project());
@@ -122,6 +127,7 @@ impl Session {
             schema,
             scanned: query.scanned.clone(),
             derivation: query.derivation.clone(),
+            purpose,
             may_read: query.may_read.clone(),
             caller: query.caller.clone(),
             inputs: Mutex::default(),

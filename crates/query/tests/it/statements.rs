@@ -14,15 +14,6 @@ fn jfk(temp: f64) -> serde_json::Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_check_keeps_all_hours_of_a_duration() {
-    let store = Store::open().await;
-    // Like the query of a check, it has no caller.
-    let check = query("SELECT hour(TIMESTAMP '2024-01-03 05:00:00' - TIMESTAMP '2024-01-01 00:00:00') AS h");
-    store.engine.plan(check.clone()).await.expect("plans");
-    assert_eq!(store.ask(check).await.expect("answers"), "h\n53\n");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn parameters_are_described_and_replaced() {
     let store = Store::open().await;
     store.push("flights", "weather", &[jfk(1.5)]).await;

@@ -2,8 +2,6 @@
 //!
 //! Invariant: a caller with only `serve` is told no name that it did not send, except those of its own grants.
 
-use std::collections::BTreeSet;
-
 use lineate_node::Error as NodeError;
 use lineate_types::{AccessRole, ErrorKind, HasKind, Name, VersionedName};
 
@@ -104,10 +102,13 @@ impl App {
         self.note_refusal(action, project, &object);
     }
 
-    /// Counts a refusal at admission. The project of the request is not known then, so it counts for those in which the caller has `serve`.
+    /// Counts a refusal at admission. The project of the request is not known then, so it counts for those in which the caller has a role.
     pub(super) fn count_refused_route(&self) {
-        let projects: BTreeSet<&Name> = self.caller().served_projects().collect();
-        projects.into_iter().for_each(|project| self.count_refusal(project, None));
+        let (caller, governed) = (self.caller(), self.node().access().governed());
+        let projects = governed
+            .keys()
+            .filter(|project| caller.serves_in(project) || caller.has_in(AccessRole::Read, project));
+        projects.for_each(|project| self.count_refusal(project, None));
     }
 
     fn missing_grant(&self, role: &str, options: &str) -> Error {

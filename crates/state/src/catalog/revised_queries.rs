@@ -19,11 +19,10 @@ const EXACT_CALLS: &str = "abs and as by case cast coalesce count decimal else e
 /// What gives several values one type, other than an operator or a function.
 const UNITING: &str = "case union intersect except values in any all some between using natural asof [ {";
 const UNITING_CALLS: &str = "coalesce ifnull nvl nvl2 nullif greatest least struct named_struct lag lead";
-/// The units of intervals with months, and the parts that are shorter than a day, as the engine spells them.
+/// The units of intervals with months, and the parts that are shorter than a second, as the engine spells them.
 const LONG_UNITS: &str =
     "c cent cents century centuries dec decs decade decades y yr yrs year years mon mons month months";
-const SHORT_UNITS: &str =
-    "h hr hour m min minute s sec second ms msec msecond millisecond us usec usecond microsecond nanosecond";
+const SHORT_UNITS: &str = "ms msec msecond millisecond us usec usecond microsecond nanosecond";
 const OPERATORS: [&str; 8] = ["+", "-", "*", "%", "^", "<", ">", "/"];
 
 /// Says what a revision could get wrong in a query, unless the latest one gives the same values.
@@ -39,7 +38,7 @@ pub(super) fn difference(catalog: &Catalog, revision: Revision, derived: &Derive
         (revision < Revision::FOURTH).then(|| until_fourth(revision, &words, &types)).flatten();
     before_fourth.or_else(|| {
         has_interval_part(&words, &types)
-            .then_some("in which its query could take wrong hours or seconds from a duration or an interval")
+            .then_some("in which its query could take wrong days or seconds from an interval")
     })
 }
 
@@ -61,7 +60,8 @@ fn until_fourth(revision: Revision, words: &[&str], types: &[DataType]) -> Optio
     }
 }
 
-/// Whether a query could take the `epoch` of a year, or a part that is shorter than a day from a duration or an interval.
+/// Whether a query could take the `epoch` of a year, or a fraction of a second from an interval, or the days of a duration that a subquery
+/// has made an interval.
 fn has_interval_part(words: &[&str], columns: &[DataType]) -> bool {
     let is_in = |word: &str, list: &str| list.split(' ').any(|listed| listed == word);
     let is_digit = |letter: char| letter.is_ascii_digit();
@@ -71,7 +71,7 @@ fn has_interval_part(words: &[&str], columns: &[DataType]) -> bool {
         .windows(3)
         .filter_map(|three| match three {
             ["extract" | "date_part" | "datepart", "(", unit] => Some(*unit),
-            [unit @ ("hour" | "minute" | "second"), "(", _] => Some(*unit),
+            [unit @ "day", "(", _] => Some(*unit),
             _ => None,
         })
         .collect();
@@ -82,10 +82,11 @@ fn has_interval_part(words: &[&str], columns: &[DataType]) -> bool {
         |pair: &[&str]| matches!(pair, ["-", next] if *next != "interval" && !next.starts_with(is_digit));
     let has_duration = words.windows(2).any(subtracts)
         || columns.iter().any(|column| has_type(column, |inner| *inner == DataType::Duration));
+    let has_subquery = words.iter().filter(|word| **word == "select").count() > 1;
     parts.into_iter().any(|part| match part {
         "epoch" => has_interval && has_months,
-        "hour" | "minute" | "second" => has_duration,
-        other => is_short(other) && (has_duration || has_interval),
+        "d" | "day" | "days" => has_duration && has_interval && has_subquery,
+        other => is_short(other) && has_interval,
     })
 }
 
@@ -236,8 +237,8 @@ mod tests {
     #[test]
     fn only_parts_of_durations_and_intervals_could_differ() {
         for (sql, column, is_revised) in [
-            ("select hour(b - a)", "timestamp", true),
-            ("select date_part('minutes', waited)", "duration", true),
+            ("select hour(b - a)", "timestamp", false),
+            ("select day(w) from (select waited + interval '1 hour' as w)", "duration", true),
             ("select extract(ms from age(b, a))", "timestamp", true),
             ("select extract(epoch from interval '1year')", "timestamp", true),
             ("select extract(hour from t) from v where t > now() - interval '1 year'", "timestamp", false),

@@ -36,7 +36,8 @@ const KEPT: [(&str, &str); 3] = [
     NEWEST,
 ];
 /// What this release writes.
-const NEWEST: (&str, &str) = ("training-set-v1-direct.parquet", "b3:NEWHASH");
+const NEWEST: (&str, &str) =
+    ("training-set-v1-direct.parquet", "b3:be8a9e1fb7e20447b1e293cb19a6b64e168f16ecdde9452c9c461fc350e68fa9");
 
 fn kept_path(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/testdata").join(name)

@@ -7,8 +7,8 @@ use std::{
 
 use arrow::{
     array::{
-        Array, ArrayData, ArrayRef, BooleanBufferBuilder, RecordBatch, make_array,
-        new_empty_array, new_null_array,
+        Array, ArrayData, ArrayRef, BooleanBufferBuilder, RecordBatch, make_array, new_empty_array,
+        new_null_array,
     },
     buffer::{Buffer, NullBuffer},
     compute::concat,

@@ -42,7 +42,8 @@ fn gather(arrays: &[&ArrayData], spans: &[Span]) -> Result<ArrayData, ArrowError
     let data_type = arrays.first().expect(WITHIN).data_type();
     let length = spans.iter().map(|(_, entries)| entries.len()).sum();
     let mut nulls = NullBufferBuilder::new(length);
-    let masks: Vec<_> = arrays.iter().map(|array| array.nulls().filter(|nulls| nulls.null_count() > 0)).collect();
+    let masks: Vec<_> =
+        arrays.iter().map(|array| array.nulls().filter(|nulls| nulls.null_count() > 0)).collect();
     for (array, entries) in spans {
         match masks.get(*array).expect(WITHIN) {
             Some(mask) => entries.clone().for_each(|entry| nulls.append(mask.is_valid(entry))),
@@ -65,7 +66,11 @@ fn gather(arrays: &[&ArrayData], spans: &[Span]) -> Result<ArrayData, ArrowError
         }
         (DataType::Utf8 | DataType::Binary, _) => {
             let (offsets, bytes) = follow_offsets(arrays, spans, length)?;
-            gathered.add_buffer(offsets).add_buffer(copy(arrays.iter().map(|array| bytes_of(array, 1)).collect(), 1, &bytes))
+            gathered.add_buffer(offsets).add_buffer(copy(
+                arrays.iter().map(|array| bytes_of(array, 1)).collect(),
+                1,
+                &bytes,
+            ))
         }
         _ => {
             let (offsets, elements) = follow_offsets(arrays, spans, length)?;
@@ -80,13 +85,19 @@ fn bytes_of(array: &ArrayData, buffer: usize) -> &[u8] {
 }
 
 /// Returns the offsets of so many gathered entries, and the spans of their contents.
-fn follow_offsets(arrays: &[&ArrayData], spans: &[Span], length: usize) -> Result<(Buffer, Vec<Span>), ArrowError> {
+fn follow_offsets(
+    arrays: &[&ArrayData],
+    spans: &[Span],
+    length: usize,
+) -> Result<(Buffer, Vec<Span>), ArrowError> {
     let offsets: Vec<&[i32]> = arrays.iter().map(|array| array.buffer::<i32>(0)).collect();
     let spans = spans.iter().filter(|(_, entries)| !entries.is_empty());
     let of = |array: usize| *offsets.get(array).expect(WITHIN);
     let at = |array: usize, entry: usize| *of(array).get(entry).expect(WITHIN) as usize;
-    let contents: Vec<Span> =
-        spans.clone().map(|(array, entries)| (*array, at(*array, entries.start)..at(*array, entries.end))).collect();
+    let contents: Vec<Span> = spans
+        .clone()
+        .map(|(array, entries)| (*array, at(*array, entries.start)..at(*array, entries.end)))
+        .collect();
     let total = contents.iter().map(|(_, content)| content.len()).sum();
     i32::try_from(total).map_err(|_| ArrowError::OffsetOverflowError(total))?;
     let (mut gathered, mut end) = (Vec::with_capacity(length + 1), 0);
@@ -123,7 +134,8 @@ mod tests {
         for row in seed..seed + 40 {
             for entry in 0..row % 5 {
                 maps.keys().append_value("é".repeat((row + entry) % 4));
-                let elements = (0..(row * entry) % 4).map(|element| (element != 1).then_some((row + element) as i64));
+                let elements =
+                    (0..(row * entry) % 4).map(|element| (element != 1).then_some((row + element) as i64));
                 maps.values().append_option(((row + entry) % 7 > 0).then_some(elements));
             }
             maps.append(row % 6 > 0).expect("as many keys as values");
@@ -137,7 +149,8 @@ mod tests {
         let arrays: Vec<&dyn Array> = arrays.iter().map(AsRef::as_ref).collect();
         assert!(is_supported(arrays[0].data_type()));
         for count in [3, 4, 200] {
-            let places: Vec<_> = (0..count).map(|place| (place % 3, place * 7 % arrays[place % 3].len())).collect();
+            let places: Vec<_> =
+                (0..count).map(|place| (place % 3, place * 7 % arrays[place % 3].len())).collect();
             let gathered = values_at(&arrays, &places).expect("small");
             gathered.to_data().validate_full().expect("valid");
             assert_eq!(&gathered, &interleave(&arrays, &places).expect("small"));

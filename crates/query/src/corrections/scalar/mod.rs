@@ -45,7 +45,6 @@ use datafusion::{
     sql::sqlparser::ast::BinaryOperator,
 };
 pub(crate) use far_times::is_far;
-pub(crate) use interval_parts::AMBIGUOUS_PART;
 use long_numbers::LongNumber;
 pub(crate) use long_numbers::keep_digits;
 pub(super) use magnitudes::can_outgrow;
@@ -220,13 +219,10 @@ struct Corrector<'s> {
 impl TreeNodeRewriter for Corrector<'_> {
     type Node = Expr;
 
-    fn f_down(&mut self, mut part: Expr) -> Rewritten {
+    fn f_down(&mut self, part: Expr) -> Rewritten {
         if let Some(number) = LongNumber::of(&part) {
             self.operand_types.push(None);
             return Ok(Transformed::yes(Expr::Literal(number.value()?, None)));
-        }
-        if self.rules.correct_interval_parts() {
-            interval_parts::allow_remainder(&mut part, self.schema, self.has_durations);
         }
         let mut first = None;
         if let Expr::BinaryExpr(both) = &part {

@@ -96,8 +96,8 @@ async fn the_fourth_revision_keeps_its_parts_of_intervals() {
     let row = row().await;
     for (sql, value, is_revised) in [
         ("extract(epoch FROM INTERVAL '1 year')", "31104000.0", true),
-        ("hour(t - signup)", "38734", true),
-        ("extract(millisecond FROM t - date_trunc('minute', t))", "10900", true),
+        ("hour(t - signup)", "38734", false),
+        ("extract(millisecond FROM age(t, signup))", "10000", true),
         ("extract(epoch FROM INTERVAL '11 months')", "28512000.0", false),
         ("extract(epoch FROM t - signup) + hour(t)", "139444232.9", false),
     ] {

@@ -24,7 +24,7 @@ pub(super) use view::ViewTable;
 use super::session::Session;
 use crate::{
     Error, Result,
-    protocol::{Part, Qualified, ScanRequest, ScanSize, TableKind, TableRef, required},
+    protocol::{Part, Purpose, Qualified, ScanRequest, ScanSize, TableKind, TableRef, required},
 };
 
 /// Takes rows. It fails if nothing reads them any more.
@@ -97,7 +97,7 @@ pub(super) fn open(
     })
 }
 
-/// Plans to read a table, and records the read first. An executor gets neither rows, statistics nor the names of segments without this.
+/// Plans to read a table, and records the read first, unless the caller only gets the names and types of columns.
 ///
 /// # Errors
 /// The read cannot be recorded, or as [`Table::scan`].
@@ -108,6 +108,7 @@ pub(super) fn scan(
 ) -> Result<(Arc<dyn Source>, ScanSize)> {
     let keys = request.narrowed.as_ref().and_then(|narrowed| narrowed.keys.as_deref());
     match (table.kind(), keys, table.input()) {
+        _ if session.purpose == Purpose::Describe => {}
         (TableKind::View(view), Some([key]), _) => session.note_key(&view, key),
         (_, _, Some(input)) => session.record_scan(&input)?,
         (_, _, None) => {}

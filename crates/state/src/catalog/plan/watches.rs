@@ -152,11 +152,10 @@ impl Planner<'_> {
             .collect();
         let latest = self.engine.check(self.revising.latest, &rule.check, &columns);
         if let Err(why) = &latest
-            && [self.revising.latest.min(Revision::FOURTH), Revision::FIRST].into_iter().any(|earlier| {
-                self.engine
-                    .check(earlier, &rule.check, &columns)
-                    .is_ok_and(|read| read.data_type == DataType::Bool)
-            })
+            && self
+                .engine
+                .check(Revision::FIRST, &rule.check, &columns)
+                .is_ok_and(|first| first.data_type == DataType::Bool)
         {
             // A stored rule keeps its meaning, so that an unchanged file can still be applied.
             let stored = self.before.view_watch(view).is_some_and(|watch| watch.rules.contains(rule));
