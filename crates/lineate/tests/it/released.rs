@@ -147,7 +147,18 @@ fn store_of_format_4_answers_signs_and_guards_as_it_did() {
     let mut signing =
         command(fixture.place.path(), &["ledger", "checkpoint", "--data-dir", "store", "--format", "json"]);
     let signed = run_command(signing.env("LINEATE_SIGNING_KEY", "keys/lineate.pem"), "").json();
-    assert_has(&signed, &said["signed"], "ledger checkpoint");
+    // At level 12, its two callers get their records.
+    let before = &said["signed"];
+    let size = before["size"].as_u64().expect("a size");
+    assert_eq!((&signed["verifier"], signed["size"].as_u64()), (&before["verifier"], Some(size + 2)));
+    let since = size.to_string();
+    let mut proving = command(
+        fixture.place.path(),
+        &["ledger", "prove", "--since", &since, "--data-dir", "store", "--format", "json"],
+    );
+    let proof = run_command(proving.env("LINEATE_SIGNING_KEY", "keys/lineate.pem"), "").json();
+    assert_eq!(proof["old"], format!("{size}:{}", before["root"].as_str().expect("a root")));
+    assert_eq!(proof["root"], signed["root"]);
 
     let server = serve(fixture.place.path());
     let anonymous = format!("--addr {}", server.address);

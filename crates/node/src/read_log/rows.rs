@@ -211,3 +211,19 @@ fn tags(group: &Group, tags_of: &impl Fn(&Name, &Name) -> KeyTags) -> Vec<(Hash,
 fn times(times: impl Iterator<Item = TimestampUs>) -> ArrayRef {
     Arc::new(TimestampMicrosecondArray::from_iter_values(times.map(|time| time.0)).with_timezone("UTC"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_bytes_of_reads_for_the_leader() {
+        let (caller, project) = (Principal("ann".to_owned()), Name::new("p").expect("a name"));
+        let read = Read { caller: &caller, action: Action::Query, project: &project, object: "o" };
+        let row = ReadRow { id: [7; 16], ..ReadRow::of_scan(read, TimestampUs(5), None) };
+        let bytes = minicbor::to_vec(Part { project, rows: PartRows::Reads(vec![row]) }).expect("encodes");
+        let expected =
+            [&b"\x82\x61p\x82\x00\x81\x81\x89\x90"[..], &[7; 16], b"\x05\x63ann\xf6\x01\x61o\xf4\x01\xf4"];
+        assert_eq!(bytes, expected.concat());
+    }
+}
