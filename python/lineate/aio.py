@@ -251,6 +251,7 @@ class AsyncStore(_Async[Store]):
         return self.sync.address
 
     apply = _awaited(Store.apply)
+    approve = _awaited(Store.approve)
     check = _awaited(Store.check)
     close = _awaited(Store.close)
     dataset = _made(AsyncTrainingSet, Store.dataset)
@@ -259,6 +260,7 @@ class AsyncStore(_Async[Store]):
     document = _awaited(Store.document)
     drift = _awaited(Store.drift)
     evaluate = _made(AsyncEvaluation, Store.evaluate)
+    explain = _awaited(Store.explain)
     export = _awaited(Store.export)
     fill = _awaited(Store.fill)
     get = _awaited(Store.get)
@@ -272,9 +274,9 @@ class AsyncStore(_Async[Store]):
     plan_ingest = _awaited(Store.plan_ingest)
     preview = _made(AsyncPreview, Store.preview)
     profile = _awaited(Store.profile)
-    approve = _awaited(Store.approve)
     promote = _awaited(Store.promote)
     push = _awaited(Store.push)
+    recall_predictions = _awaited(Store.recall_predictions)
     refresh = _awaited(Store.refresh)
     refresh_outdated = _awaited(Store.refresh_outdated)
     withdraw = _awaited(Store.withdraw)

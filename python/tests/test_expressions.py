@@ -30,6 +30,11 @@ EVENTS = ln.View("v", THING, TYPES, event_time="t", identity=[])
 SELECT_ROW = "SELECT " + ", ".join(f"{sql} AS {name}" for name, sql in ROW)
 
 
+def every(step, cases):
+    """Marks the cases between these as long."""
+    return [pytest.param(*case, marks=[pytest.mark.long] if n % step else []) for n, case in enumerate(cases)]
+
+
 @pytest.fixture(scope="module")
 def server(tmp_path_factory):
     with serving(tmp_path_factory.mktemp("expressions")) as server:
@@ -59,7 +64,7 @@ def joined(store, service):
     return store.sql(f"SELECT * FROM training_set(({labels}), '{service}')").to_arrow().to_pylist()[0]
 
 
-@pytest.mark.parametrize(("sql", "right"), CASES)
+@pytest.mark.parametrize(("sql", "right"), every(4, CASES))
 def test_query(store, sql, right):
     query = sql if sql.startswith("SELECT") else f"SELECT {as_text(sql)} FROM v"
     if right.startswith("!"):
@@ -85,7 +90,7 @@ def test_filters_of_windows(store):
     assert [sql for n, (sql, _) in enumerate(VALUES) if found[f"w__f{n}_1d"] != 1] == []
 
 
-@pytest.mark.parametrize("start", range(0, len(VALUES), 30))
+@pytest.mark.parametrize("start", every(3, [(start,) for start in range(0, len(VALUES), 30)]))
 def test_rules(store, start):
     rules = [
         ln.Rule(f"r{n}", f"{as_text(sql)} = '{right}'", otherwise="reject") for n, (sql, right) in enumerate(VALUES)

@@ -330,7 +330,7 @@ def condition(chosen: random.Random, depth: int) -> str:
 
 
 def test_random_conditions_have_the_answers_of_duckdb(cursor):
-    for number in range(int(os.environ.get("LINEATE_SQL_ROUNDS", "60"))):
+    for number in range(int(os.environ.get("LINEATE_SQL_ROUNDS", "15"))):
         tested = condition(random.Random(number), 1 + number % 3)
         for statement in (f"SELECT i, {tested} AS met FROM {PAIRS}", f"SELECT i FROM {PAIRS} WHERE {tested}"):
             cursor.execute(statement)

@@ -142,6 +142,7 @@ def test_forms_that_duckdb_writes_otherwise(store: lineate.Store, value: str, of
         "VALUES (DOUBLE '0.1'), (0.5::REAL)",
     ],
 )
+@pytest.mark.long
 def test_operators_keep_floats(store: lineate.Store, statement: str) -> None:
     check(store, statement)
 
@@ -165,6 +166,7 @@ def test_operators_keep_floats(store: lineate.Store, statement: str) -> None:
         "UNION ALL SELECT k + 1, CAST(v AS DECIMAL(12, 2)) FROM r WHERE k < 2) SELECT * FROM r",
     ],
 )
+@pytest.mark.long
 def test_such_a_value_can_be_used_anywhere(store: lineate.Store, statement: str, mixed: str) -> None:
     check(store, statement.format(mixed, f"(SELECT i, {mixed} AS v FROM t) m"))
 
@@ -217,6 +219,7 @@ def test_large_quotients(store: lineate.Store, statement: str, kind: pa.DataType
     assert (found.schema.types, found[0].to_pylist()) == ([kind], [Decimal(value) for value in values])
 
 
+@pytest.mark.long
 def test_all_routes_return_a_large_quotient_or_say_how(server: Server, store: lineate.Store) -> None:
     statement = "SELECT wei / 3 AS third FROM t WHERE i = 0"
     assert server.client.json("sql", statement) == {"third": THIRD}
@@ -236,6 +239,7 @@ def test_all_routes_return_a_large_quotient_or_say_how(server: Server, store: li
         assert cursor.fetchall() == [(WEI / 3,)]
 
 
+@pytest.mark.long
 def test_a_late_overflow_gives_no_row_twice(store: lineate.Store) -> None:
     wei = f"CASE WHEN value < 400000 THEN CAST(value AS DECIMAL(38, 0)) ELSE CAST('{WEI}' AS DECIMAL(38, 0)) END"
     found = store.sql(f"SELECT value, {wei} / 3 > 1 AS is_large FROM generate_series(1, 400000) ORDER BY 1").to_arrow()

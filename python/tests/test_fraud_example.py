@@ -4,9 +4,11 @@ import re
 import subprocess
 import sys
 
+import pytest
 from program import DEADLINE_S, ROOT, binary, environment
 
 
+@pytest.mark.long
 def test_the_model_beats_guessing_and_lookups_count_pushed_payments(tmp_path):
     variables = environment(LINEATE_BIN=str(binary()), PYTHONPATH=str(ROOT / "python"))
     line = [sys.executable, "-B", ROOT / "examples/fraud/train.py", "--cards", "100"]

@@ -874,6 +874,7 @@ def test_a_run_has_the_training_sets_that_it_reads(server):
     assert "7 * 6" in str(p.store.diff("model:first", "model:second"))
 
 
+@pytest.mark.long
 def test_other_projects_are_not_named_and_not_cleared_also_after_a_restart(tmp_path):
     with serving(tmp_path) as server:
         admin = server.client.json("access", "grant", "admin", "--role", "operate")["token"]

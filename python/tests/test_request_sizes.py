@@ -91,6 +91,7 @@ def aggregates(views, windows, **more):
         (lambda: {"checks": [{"name": f"c{n}", "fails": "SELECT 1"} for n in range(5_000)]}, "5000 checks"),
     ],
 )
+@pytest.mark.long
 def test_definitions_are_counted_before_they_are_expanded(capped, definitions, why):
     assert why in capped.client.refused("apply", "-", stdin=json.dumps({"project": "p"} | definitions()))
 

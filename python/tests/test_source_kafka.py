@@ -6,6 +6,7 @@ import datetime
 import decimal
 import http.server
 import json
+import socket
 import ssl
 import threading
 import urllib.parse
@@ -187,6 +188,19 @@ def served_with(broker, directory):
 def world(kafka, tmp_path_factory):  # noqa: F811
     with served_with(kafka, tmp_path_factory.mktemp("kafka")) as world:
         yield world
+
+
+def test_a_server_ends_well_while_its_readers_start(tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        connection = {"name": "events", "projects": ["main"], "kafka": f"127.0.0.1:{silent.getsockname()[1]}"}
+        connection |= {"allow": ["topic"], "options": {"security.protocol": "SSL"}}
+        (tmp_path / "server.yaml").write_text(json.dumps({"connections": [connection]}))
+        for start in range(8):
+            # At its end, this asserts the exit code.
+            with serving(tmp_path, LINEATE_CONFIG="server.yaml") as server, lineate.connect(server.address) as store:
+                if start == 0:
+                    World(None, server, store).follow("topic")
+                assert len(store.sources()) == 1
 
 
 def test_json_arrives_once_without_aborted_messages_and_is_traced(world):

@@ -196,6 +196,7 @@ def test_a_refusal_is_an_error_without_credentials(shared, program, bucket, monk
     assert bucket.keys("refused") == list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.long
 def test_azure_is_written_and_read(shared, program, monkeypatch):
     define(shared, "blue")
     define(shared, "again")

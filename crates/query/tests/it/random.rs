@@ -168,7 +168,13 @@ async fn no_statement_stops_the_engine() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_panic_of_a_query_is_noticed() {
     let store = Store::open().await;
-    let broken: MayRead = Arc::new(|_: Option<&Name>| -> Result<(), String> { panic!("on purpose") });
+    // The first call chooses the slot, before the query has its thread.
+    let first = std::sync::Mutex::new(Some(()));
+    let broken: MayRead = Arc::new(move |_: Option<&Name>| -> Result<(), String> {
+        let is_first = first.lock().is_ok_and(|mut first| first.take().is_some());
+        assert!(is_first, "on purpose");
+        Ok(())
+    });
     let asked = Query::new("SELECT * FROM weather".to_owned(), broken);
     let error = plan_and_read(&store, asked).await.expect_err("it panics");
     assert!(is_panic(&error), "{error}");
