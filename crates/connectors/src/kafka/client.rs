@@ -144,6 +144,8 @@ impl Topic {
     }
 
     fn client(&self, config: &ClientConfig, id: Option<&str>) -> Result<Client, Failure> {
+        // Started by librdkafka, OpenSSL would free its tables when the program ends, and crash the threads that still use them.
+        openssl_sys::init();
         let id = id.map_or_else(OnceLock::new, |id| OnceLock::from(id.to_owned()));
         let created: KafkaResult<BaseConsumer<Reports>> =
             config.create_with_context(Reports { id, ..Reports::default() });
