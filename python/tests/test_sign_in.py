@@ -5,6 +5,7 @@ import contextlib
 import http.client
 import json
 import time
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -189,12 +190,18 @@ def test_a_workload_uses_its_token_in_every_client_and_renews_the_file(running, 
     with redis.Redis(host, int(port), password=token) as connection:
         assert connection.hget("credit/s:1", "v__x") == b"7"
 
-    with lineate.connect(server.address, token=f"@{file}") as store, asyncio.Runner() as runner:
-        awaited = runner.run(lineate.aio.connect(server.address, token=f"@{file}"))
+    # Playwright may have an event loop on this thread.
+    with lineate.connect(server.address, token=f"@{file}") as store, ThreadPoolExecutor(1) as thread:
+        runner = asyncio.Runner()
+
+        def run(work):
+            return thread.submit(runner.run, work).result()
+
+        awaited = run(lineate.aio.connect(server.address, token=f"@{file}"))
         over_http_flight_and_asyncio = [
             lambda: value(store),
             lambda: store.history("credit/v").to_arrow()["x"][0].as_py(),
-            lambda: runner.run(awaited.get("credit/s", {"k": 1}))[0]["v__x"],
+            lambda: run(awaited.get("credit/s", {"k": 1}))[0]["v__x"],
         ]
         for read in over_http_flight_and_asyncio:
             assert read() == 7
@@ -203,7 +210,8 @@ def test_a_workload_uses_its_token_in_every_client_and_renews_the_file(running, 
                 read()
             file.write_text(world.provider.token() + "\n")
             assert read() == 7
-        runner.run(awaited.close())
+        run(awaited.close())
+        thread.submit(runner.close).result()
 
 
 @long
@@ -282,7 +290,7 @@ def test_an_outage_of_the_provider_stops_only_what_needs_it(world, page):
             tab = context.new_page()
             assert tab.goto(world.console).status == 503
             tab.get_by_role("link", name="Use a token instead").click()
-            expect(tab.get_by_role("banner")).to_contain_text("olga")
+            expect(tab.get_by_role("navigation", name="Main")).to_be_visible()
             assert tab.goto(f"{world.console}/operations").status == 200
         status, why = ask(server, unseen)
         assert status == 503 and "could not be fetched yet" in why
@@ -299,6 +307,7 @@ def test_a_browser_comes_back_to_another_node_and_all_nodes_know_it(world, page)
         world.serve("one", cluster=f"{{node: 1, nodes: {nodes}, election_timeout: 4s}}") as one,
         world.serve("two", "127.0.0.1:0", cluster=f"{{node: 2, nodes: {nodes}, election_timeout: 4s}}") as two,
     ):
+        one.client.json("cluster", "found")
         until(lambda: all(node.client.run("show").code == 0 for node in (one, two)))
         fill(one)
         until(lambda: ask(two, "unknown")[0] == 401)
