@@ -106,9 +106,7 @@ pub fn check_in(
 /// Reviews an expression. One that cannot be compiled counts as corrected.
 #[doc(hidden)]
 pub fn review(compile: Option<CompileExpression>, text: &str, columns: &[(String, DataType)]) -> Review {
-    let compiled_in = |revision| compile?(text, &schema_of(columns, revision)).ok();
-    // The latest revision refuses some forms that stored definitions can have.
-    let compiled = compiled_in(Revision::LATEST).or_else(|| compiled_in(Revision::FOURTH));
+    let compiled = compile.and_then(|compile| compile(text, &schema_of(columns, Revision::LATEST)).ok());
     compiled
         .map_or(Review { is_corrected: true, ..Review::default() }, |compiled| compiled.expression.review())
 }

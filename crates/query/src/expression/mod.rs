@@ -264,7 +264,7 @@ impl Expression for Computed {
             )?)
         };
         let (first, fourth, latest) = (read(Revision::FIRST), read(Revision::FOURTH), read(Revision::LATEST));
-        let since_fourth = (fourth != latest).then_some("for the seconds of an interval");
+        let since_fourth = (fourth != latest).then_some("for the seconds of a duration or an interval");
         let since_second = match read(Revision::THIRD) != fourth {
             true if planned(Rules::of(Revision::LATEST), text, schema)
                 .is_ok_and(|it| corrections::has_long_number(&it)) =>

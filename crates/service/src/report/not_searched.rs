@@ -17,13 +17,14 @@ pub(super) const READS_WAIT: &str =
     "the latest reads could not be recorded yet; free space on the disk of the leader, and repeat the report";
 
 /// What no erasure finds, and the reads that no report has.
-const LIMITS: [&str; 6] = [
+const LIMITS: [&str; 7] = [
     "rows that mention the person only in a feature or a label, and not as the key of an entity",
     "values in the rows of others: what windows, derived views and training sets have taken from the person's rows",
     "keys in definitions, column names, paths and other metadata, and in events of OpenLineage and MLflow",
     "copies outside of the store: source files, topics, backups, exports and downloads",
     "lookups of other keys, also if a window or a derived view has computed their values from the person's rows",
-    "reads by key that another node has answered in the last ten seconds, or that a node has lost in a crash",
+    "reads that another node has answered in the last ten seconds or could not record yet, or that a node has lost in a crash",
+    "reads that a node has dropped because its buffer was full; the check `system.reads` shows that for an hour",
 ];
 
 /// For a training set in which the person has no label.

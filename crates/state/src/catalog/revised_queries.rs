@@ -60,7 +60,7 @@ fn until_fourth(revision: Revision, words: &[&str], types: &[DataType]) -> Optio
     }
 }
 
-/// Whether a query could take the `epoch` of a year, or a fraction of a second from an interval, or the days of a duration that a subquery
+/// Whether a query could take the `epoch` of a year, or a fraction of a second from an interval or a duration, or the days of a duration that a subquery
 /// has made an interval.
 fn has_interval_part(words: &[&str], columns: &[DataType]) -> bool {
     let is_in = |word: &str, list: &str| list.split(' ').any(|listed| listed == word);
@@ -86,7 +86,7 @@ fn has_interval_part(words: &[&str], columns: &[DataType]) -> bool {
     parts.into_iter().any(|part| match part {
         "epoch" => has_interval && has_months,
         "d" | "day" | "days" => has_duration && has_interval && has_subquery,
-        other => is_short(other) && has_interval,
+        other => is_short(other) && (has_interval || has_duration),
     })
 }
 

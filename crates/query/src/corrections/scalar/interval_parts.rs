@@ -14,7 +14,7 @@ use arrow::{
 use datafusion::{
     common::{DFSchema, tree_node::TreeNodeRecursion},
     error::Result as EngineResult,
-    logical_expr::{Expr, ExprSchemable, LogicalPlan},
+    logical_expr::{Expr, ExprSchemable, LogicalPlan, lit},
 };
 
 use super::{
@@ -53,8 +53,10 @@ fn is_from_inputs(value: &Expr, schema: &DFSchema) -> bool {
 /// Corrects `date_part` of an interval. `has_durations` says whether an operator below [`converts_duration`].
 pub(super) fn correct(mut part: Expr, schema: &DFSchema, has_durations: bool) -> EngineResult<Expr> {
     let Some((unit, value)) = part_and_value(&mut part) else { return Ok(part) };
-    if !matches!(value.get_type(schema)?, DataType::Interval(_)) {
-        return Ok(part);
+    match value.get_type(schema)? {
+        DataType::Interval(_) => {}
+        DataType::Duration(_) => return Ok(with_full_name(part, &unit)),
+        _ => return Ok(part),
     }
     let unit_ns = match unit.parse::<Unit>() {
         Ok(Unit::Millisecond) => 1_000_000,
@@ -68,6 +70,21 @@ pub(super) fn correct(mut part: Expr, schema: &DFSchema, has_durations: bool) ->
         _ => return Ok(part),
     };
     Ok(WithinMinute { unit_ns }.call(value.clone()))
+}
+
+/// Spells out units such as `ms`, since the correction for durations only knows full names.
+fn with_full_name(mut part: Expr, unit: &str) -> Expr {
+    let name = match unit.parse::<Unit>() {
+        Ok(Unit::Millisecond) => "millisecond",
+        Ok(Unit::Microsecond) => "microsecond",
+        _ => return part,
+    };
+    if let Expr::ScalarFunction(call) = &mut part
+        && let Some(unit) = call.args.first_mut()
+    {
+        *unit = lit(name);
+    }
+    part
 }
 
 /// The seconds of an interval. A year has 365.25 days and a further month 30, as in PostgreSQL and DuckDB.
