@@ -38,7 +38,7 @@ pub(super) struct Others<'a> {
     subjects: Vec<Subject>,
     /// If the table is a log of predictions, and the keys that its rows have by the title of their service.
     log: Option<(PredictionLog<'a>, BTreeMap<String, Vec<Subject>>)>,
-    /// What a row that is about somebody else loses.
+    /// What a row that is about another person loses.
     values: BTreeSet<String>,
     /// Whether a row is the person's if none of its subjects says whose it is.
     is_unambiguous: bool,
@@ -61,7 +61,7 @@ struct Subject {
 enum Owner {
     Person,
     /// It is null.
-    Nobody,
+    NoKey,
     /// It is another key, or is not known.
     Other,
 }
@@ -229,7 +229,7 @@ impl<'a> Others<'a> {
 impl Subject {
     fn owner(&self, keys: &EntityKeys, batch: &RecordBatch, row: usize) -> Owner {
         match self.key_in(batch, row) {
-            Some(None) => Owner::Nobody,
+            Some(None) => Owner::NoKey,
             Some(Some(key)) if keys.get(&self.entity).is_some_and(|keys| keys.contains(&key)) => {
                 Owner::Person
             }

@@ -177,7 +177,7 @@ async fn every_role_reaches_its_routes_and_no_others() {
     let cluster = Cluster::start().await;
     let mut callers = vec![
         (Who::Stranger, None),
-        (Who::Ungranted, Some(cluster.signed("nobody", &[], 3_600))),
+        (Who::Ungranted, Some(cluster.signed("guest", &[], 3_600))),
         (Who::Root, Some(cluster.root_token.clone())),
     ];
     for role in

@@ -77,7 +77,7 @@ impl Meta {
         }))
     }
 
-    /// Why an approval does not count for a gate with these approvers, whoever promotes. `None` if it does. Internal.
+    /// Why an approval does not count for a gate with these approvers, whichever caller promotes. `None` if it does. Internal.
     ///
     /// # Errors
     /// A record is damaged.
