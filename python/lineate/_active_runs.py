@@ -47,12 +47,12 @@ def innermost() -> Run | None:
     return next(reversed(_enclosing.get()), None)
 
 
-def record_read(client: Client, training_sets: Iterable[str]) -> None:
-    """Makes the nodes of some training sets inputs of the run that reads them, if there is one."""
+def record_read(client: Client, nodes: Iterable[str], role: str = "training") -> None:
+    """Makes some nodes, by default training sets, inputs of the run that reads them, if there is one."""
     if run := _reader(client):
-        for node in training_sets:
+        for node in nodes:
             try:
-                run._uses(node, "training")
+                run._uses(node, role)
             except PermissionDeniedError:
                 if client is run._store._client:
                     raise

@@ -91,7 +91,7 @@ class Change:
         self._fingerprint = sessions.fingerprint(content)
         self._session: Session | None = None
         self._retry = Retry(connection, attempts, timeout_s=timeout_s, goes_on=goes_on)
-        self._may_have_taken_effect = False
+        self.may_have_taken_effect = False
 
     def __enter__(self) -> Change:
         return self
@@ -129,17 +129,17 @@ class Change:
         elif error._remedy == NEW_EPOCH:
             self._retry.count(error)
             self._session = self._sessions.open(self._session.session_id if self._session else None)
-            self._may_have_taken_effect = False
+            self.may_have_taken_effect = False
         elif error._remedy == NEW_SESSION:
             self._session = None
-            if self._may_have_taken_effect:
+            if self.may_have_taken_effect:
                 raise error
             self._retry.count(error)
             self._session = self._sessions.open()
         else:
             # If an earlier attempt may have taken effect, a full server does not tell whether it did.
-            may_pass = isinstance(error, ResourceExhaustedError) and self._may_have_taken_effect
+            may_pass = isinstance(error, ResourceExhaustedError) and self.may_have_taken_effect
             if not (isinstance(error, UnavailableError) or may_pass):
                 raise error
-            self._may_have_taken_effect = True
+            self.may_have_taken_effect = True
             self._retry.wait(error)

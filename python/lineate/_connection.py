@@ -102,9 +102,13 @@ class Access:
             return grpc.insecure_channel(_UNIX + path, options=options + _UNIX_AUTHORITY)
         if not self.tls_ca:
             return grpc.insecure_channel(address, options=options)
-        key, certificate = (_read(path) if path else None for path in (self.tls_key, self.tls_cert))
-        credentials = grpc.ssl_channel_credentials(_read(self.tls_ca), key, certificate)
+        key, certificate = (self.pem(path) if path else None for path in (self.tls_key, self.tls_cert))
+        credentials = grpc.ssl_channel_credentials(self.pem(self.tls_ca), key, certificate)
         return grpc.secure_channel(address, credentials, options=options)
+
+    def pem(self, path: str) -> bytes:
+        """The content of one of its files."""
+        return _read(path)
 
     def lookups(self, address: str, headers: list[tuple[str, str]], *, of_cluster: bool) -> HttpLookups | None:
         """The faster way for lookups; None if the address needs TLS."""
@@ -377,9 +381,11 @@ class Connection:
         self._is_lost |= found._is_lost_connection
         return found
 
-    def stream(self, method: str, request: Any, *, encoded: bool = False) -> Generator[Any, None, None]:
+    def stream(
+        self, method: str, request: Any, *, encoded: bool = False, node: int | None = None
+    ) -> Generator[Any, None, None]:
         """Sends a request once and returns the stream of replies. With `encoded`, they are bytes."""
-        call = self._method(method, encoded=encoded)(request, metadata=[*self._headers, (KEEP_ALIVE, "1")])
+        call = self._method(method, node, encoded=encoded)(request, metadata=[*self._headers, (KEEP_ALIVE, "1")])
         watch = SilenceWatch(call)
         try:
             while (reply := watch.next()) is not None:
@@ -491,10 +497,10 @@ class Connection:
                 call = ask(_wire.HealthRequest(), timeout=_SEARCH_TIMEOUT_S, metadata=self._headers)
                 call.add_done_callback(lambda call, position=position: note(call, position))
 
-    def follow(self, method: str, request: Any, on_progress: Progress | None) -> Any:
+    def follow(self, method: str, request: Any, on_progress: Progress | None, *, node: int | None = None) -> Any:
         """Sends a long request once and returns its result, which comes after its progress."""
         with shown(on_progress) as report:
-            for event in self.stream(method, request):
+            for event in self.stream(method, request, node=node):
                 name = event.WhichOneof("event")
                 if name == "progress":
                     progress = event.progress

@@ -114,12 +114,14 @@ def holding_uploads(connection: Connection, files: int) -> Iterator[str]:
         yield hold
 
 
-def upload(connection: Connection, source: Source, report: Progress, hold: str = "") -> Uploaded:
+def upload(
+    connection: Connection, source: Source, report: Progress, hold: str = "", node: int | None = None
+) -> Uploaded:
     """Uploads once."""
     failures: list[BaseException] = []
     headers = ((_UPLOAD_HOLD, hold),) if hold else ()
     try:
-        reply = connection.call("Store.Upload", _requests(source, failures, report), headers=headers)
+        reply = connection.call("Store.Upload", _requests(source, failures, report), node=node, headers=headers)
     except LineateError:
         if not failures:
             raise

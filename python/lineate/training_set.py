@@ -9,15 +9,17 @@ import tempfile
 import weakref
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from . import _active_runs, _html, _parquet, _wire
+from . import _active_runs, _html, _parquet, _parts, _wire
 from ._client import Client
 from ._connection import Retry
+from ._part_files import Directory
 from ._progress import shown
 from ._remote import staged
 from ._times import Time, from_us
@@ -37,6 +39,8 @@ _LABELS_TO_JUDGE = 10
 _MANY_ROWS = 100_000
 """With fewer rows, it is faster to decode all columns with one call."""
 _PARTS = ("train", "validation", "test")
+_DOWN_S = 15.0
+"""How long the verification of a part waits for a server."""
 _DATA_TAG = 3 << 3 | 2
 """How the field `data` of a `DownloadDatasetEvent` begins."""
 
@@ -110,8 +114,25 @@ class TrainingSetFacts:
 
     @property
     def hashes(self) -> dict[str, str]:
-        """The hash of the values of each column. The same values have the same hash, however they are stored."""
-        return {column.name: column.logical_hash for column in self._message.columns}
+        """The hash of the values of each column. The same values have the same hash, however they are stored.
+
+        A training set in parts has none, because each part has its own.
+        """
+        return {column.name: column.logical_hash for column in self._message.columns if not self._is_in_parts}
+
+    @property
+    def location(self) -> str | None:
+        """The directory with the files of a training set in parts, as `lineate.spark` makes it. None if the store has
+        the rows, or the location was erased."""
+        return str(self._message.parts.location) or None
+
+    @property
+    def _is_in_parts(self) -> bool:
+        return bool(self._message.HasField("parts"))
+
+    def _place(self) -> str:
+        files = self._message.parts.files
+        return f"{files:,} part{'s' * (files != 1)} in {self.location or 'an erased location'}"
 
     @property
     def matches(self) -> dict[str, ViewMatches]:
@@ -135,7 +156,8 @@ class TrainingSetFacts:
     def __repr__(self) -> str:
         lacking = {alias: len(self) - match.filled for alias, match in self.matches.items()}
         gaps = "".join(f"; {rows:,} rows lack those of {alias}" for alias, rows in lacking.items() if rows)
-        return f"<TrainingSet {self.name}: {len(self):,} rows, {len(self.features)} features of {self.service}{gaps}>"
+        rows = f"{len(self):,} rows" + f" as {self._place()}" * self._is_in_parts
+        return f"<TrainingSet {self.name}: {rows}, {len(self.features)} features of {self.service}{gaps}>"
 
     def _gaps(self) -> Iterator[str]:
         """Says of which views most labels have no features. The server says so if none has any."""
@@ -149,6 +171,7 @@ class TrainingSetFacts:
     def _repr_html_(self) -> str:
         facts = [("rows", f"{len(self):,}"), ("service", self.service), ("snapshot", self.snapshot.isoformat())]
         facts += [("split", self.split_rule)] if self.split_rule else []
+        facts += [("files", self._place())] if self._is_in_parts else []
         matches = [[alias, match.filled, match.null, match.expired] for alias, match in self.matches.items()]
         joined = _html.table(["View", "Rows with features", "Nothing known", "Expired"], matches)
         columns = [
@@ -164,6 +187,8 @@ class TrainingSet(TrainingSetFacts, Rows):
     """A version of a training set. It never changes.
 
     Its rows are downloaded once, when they are first read, into a temporary file that is removed with this object.
+    Those of a set in parts come from its `location`, which needs the package `blake3`. Of these, `batches` copies only
+    one part at a time.
     """
 
     def __init__(self, client: Client, message: Any) -> None:
@@ -173,7 +198,23 @@ class TrainingSet(TrainingSetFacts, Rows):
 
     @property
     def schema(self) -> pa.Schema:
-        return _parquet.read_schema(self._downloaded())
+        return self._schema_of_parts if self._is_in_parts else _parquet.read_schema(self._downloaded())
+
+    @cached_property
+    def _schema_of_parts(self) -> pa.Schema:
+        return _parts.schema_of(_parts.listing(self._client, self.name))
+
+    def _batches_of_parts(self, columns: Sequence[str], rows: int) -> Iterator[pa.RecordBatch]:
+        listed = _parts.listing(self._client, self.name)
+        directory = Directory(listed.location)
+        for part in listed.parts:
+            yield from _parts.read_part(directory, part, columns, rows)
+
+    def _write(self, path: Path, schema: pa.Schema, batches: Iterator[pa.RecordBatch]) -> None:
+        with writing(path), pq.ParquetWriter(path, _parquet.writable(schema.empty_table()).schema) as writer:
+            for batch in batches:
+                if batch.num_rows:
+                    writer.write_table(_parquet.writable(pa.Table.from_batches([batch])))
 
     @property
     def path(self) -> Path:
@@ -194,6 +235,9 @@ class TrainingSet(TrainingSetFacts, Rows):
         return self._file
 
     def _download(self, path: Path) -> None:
+        if self._is_in_parts:
+            self._write(path, self.schema, self._batches_of_parts(self.schema.names, BATCH_ROWS))
+            return
         retry = Retry(self._client.connection)
         while True:
             try:
@@ -212,7 +256,11 @@ class TrainingSet(TrainingSetFacts, Rows):
                 retry.wait_if_unavailable(error)
 
     def batches(self, *, columns: Sequence[str] | None = None, rows: int = BATCH_ROWS) -> Iterator[pa.RecordBatch]:
-        yield from _parquet.read_batches(self.path, checked_columns(self.schema, columns), rows)
+        if self._is_in_parts and self._file is None:
+            self._record_read()
+            yield from self._batches_of_parts(checked_columns(self.schema, columns), rows)
+        else:
+            yield from _parquet.read_batches(self.path, checked_columns(self.schema, columns), rows)
 
     def to_arrow(self, *, columns: Sequence[str] | None = None) -> pa.Table:
         return _parquet.read(self.path, checked_columns(self.schema, columns))
@@ -277,7 +325,14 @@ class TrainingSet(TrainingSetFacts, Rows):
         return _Part(self, part)
 
     def verify(self) -> VerifyReport:
-        """Repeats the join from the stored history, and compares the hash of each column."""
+        """Repeats the join from the stored history, and compares the hash of each column.
+
+        Of a set in parts, it sends one part after the other. `lineate.spark.verify` sends many at a time.
+        """
+        if self._is_in_parts:
+            listed, connection = _parts.listing(self._client, self.name), self._client.connection
+            reports = [_parts.verify_part(connection, listed, at, _DOWN_S) for at in range(len(listed.parts))]
+            return _parts.report_of(listed, reports)
         request = _wire.VerifyDatasetRequest(dataset=self.name)
         return VerifyReport.of(self._client.connection.follow_again("Datasets.Verify", request, None))
 
@@ -291,14 +346,22 @@ class _Part(TrainingSet):
         self._part = part
 
     def _download(self, path: Path) -> None:
+        if self._is_in_parts:
+            super()._download(path)
+            return
+        schema = self._whole.schema
+        batches = _parquet.read_batches(self._whole._downloaded(), schema.names, BATCH_ROWS)
+        self._write(path, schema, map(self._own_rows, batches))
+
+    def _batches_of_parts(self, columns: Sequence[str], rows: int) -> Iterator[pa.RecordBatch]:
+        for batch in super()._batches_of_parts(list(dict.fromkeys([*columns, "split"])), rows):
+            if (own := self._own_rows(batch)).num_rows:
+                yield own.select(columns)
+
+    def _own_rows(self, batch: pa.RecordBatch) -> pa.RecordBatch:
         import pyarrow.compute as pc
 
-        schema = _parquet.writable(self._whole.schema.empty_table()).schema
-        with writing(path), pq.ParquetWriter(path, schema) as writer:
-            for batch in _parquet.read_batches(self._whole._downloaded(), self._whole.schema.names, BATCH_ROWS):
-                rows = batch.filter(pc.equal(batch.column("split"), self._part))
-                if rows.num_rows:
-                    writer.write_table(_parquet.writable(pa.Table.from_batches([rows])))
+        return batch.filter(pc.equal(batch.column("split"), self._part))
 
     def __len__(self) -> int:
         # Rows can have been erased since they were counted.
