@@ -7,9 +7,9 @@ import stock
 from program import Lineate, environment, serving
 
 LOADED = {"view", "load_id", "already_loaded", "rows", "tombstones", "commit_time", "segments", "segment_bytes"}
-SET = {"project", "name", "version", "record", "service", "mode", "rows", "snapshot", "commit_time"}
+SET = {"project", "name", "version", "record", "service", "mode", "rows", "snapshot", "commit_time", "parts"}
 WHOLE_SET = SET | {"views", "contract_version", "time_column", "spine_hash", "columns", "files", "inputs", "matches", "warnings"}
-WHOLE_SET |= {"split", "targets"}
+WHOLE_SET |= {"split", "targets", "download_hash"}
 MODEL = {"project", "name", "version", "datasets", "run", "record", "files", "code", "parameters", "metrics"}
 MODEL |= {"aliases", "commit_time", "artifact"}
 STATUS = {"version", "store_id", "data_dir", "started", "open_rows", "sealed_rows", "segments", "shards", "groups"}

@@ -10,6 +10,7 @@ import lineate
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+from lineate import _parts
 from program import Lineate
 from pyarrow.fs import FileSelector
 from source_servers import s3  # noqa: F401
@@ -125,6 +126,18 @@ def test_the_package_saves_to_a_url_unless_reading_fails(shared, bucket, monkeyp
     with pytest.raises(RuntimeError):
         history.save(f"{bucket.url}/saved/b.parquet")
     assert bucket.keys("saved") == ["saved/a.parquet"]
+
+
+def test_the_parts_of_a_training_set_are_verified_in_their_bucket(shared, program, bucket):
+    define(shared, "parted")
+    shared.ingest("parted", rows(1, 2))
+    _parts.make(shared, [rows(id).drop_columns("x") for id in (1, 2)], "parted", output=f"{bucket.url}/parted")
+    assert program.json("dataset", "verify", "parted")["parts"]["checked"] == 2
+    missing, changed = (key for key in bucket.keys("parted") if key.endswith(".parquet"))
+    bucket.fs.delete_file(f"{bucket.name}/{missing}")
+    bucket.write(changed, "other")
+    findings = program.run("dataset", "verify", "parted", "--format", "json").findings()
+    assert {f"parted/{one['subject']}": one["kind"] for one in findings} == {missing: "not_found", changed: "corrupt"}
 
 
 def test_a_delta_table_is_read_at_its_current_version(shared, program, bucket):

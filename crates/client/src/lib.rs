@@ -34,6 +34,7 @@ mod model_files;
 mod models;
 mod new_node;
 mod online;
+mod parts;
 mod pieces;
 mod predictions;
 mod preview;

@@ -45,6 +45,8 @@ pub enum Obstacle {
     UnknownRows(String),
     #[error("the evidence cannot be read: {0}")]
     Unreadable(String),
+    #[error("it is in parts, whose rows are outside the store")]
+    InParts,
 }
 
 /// The evidence of a training set.
@@ -106,12 +108,15 @@ impl DatasetEvidence {
     /// Reads the file `evidence.cbor`.
     ///
     /// # Errors
-    /// It lacks the hashes of the training set, or the definition of its service or of one of its views.
+    /// It lacks the hashes of the training set, or the definition of its service or of one of its views. Or the set is in parts.
     pub fn read(bytes: &[u8]) -> Result<Self, Obstacle> {
         let (subject, contents) = Contents::decode(bytes).map_err(unreadable)?;
         let Record::Dataset(dataset) = contents.record(&subject)?.clone() else {
             return Err(unreadable("it is not about a training set"));
         };
+        if dataset.parts.is_some() {
+            return Err(Obstacle::InParts);
+        }
         if dataset.contract_version > CONTRACT {
             return Err(Obstacle::TooNew("the version of its rules".to_owned()));
         }

@@ -13,7 +13,7 @@ use lineate_sources::bucket;
 use crate::remote;
 
 /// The commands that take URLs of object stores, each with the id of an argument.
-const TAKE_URLS: [(&str, &str); 22] = [
+const TAKE_URLS: [(&str, &str); 23] = [
     ("backup", "directory"),
     ("backup list", "directory"),
     ("backup prune", "directory"),
@@ -22,6 +22,7 @@ const TAKE_URLS: [(&str, &str); 22] = [
     ("dataset create", "output"),
     ("dataset create", "spine"),
     ("dataset pull", "output"),
+    ("dataset verify", "location"),
     ("evidence", "output"),
     ("export", "output"),
     ("fill", "values"),

@@ -45,7 +45,7 @@ async fn of_feature(app: &App, subject: &Subject, feature: &Name) -> Result<Vec<
         let (finder, feature) = (app.clone(), feature.clone());
         let Some((dataset, column)) = blocking(move || training_column(&finder, &view, &feature)).await?
         else {
-            let why = "A window has no stored values. Its histogram is that of the newest training set with it, and there is none yet.";
+            let why = "A window has no stored values. Its histogram is that of the newest training set with it whose rows are in the store, and there is none yet.";
             return Ok(vec![Block::quiet(why)]);
         };
         let profiles = profile::of_dataset(app, &dataset, vec![column]).await?;
@@ -78,9 +78,10 @@ async fn of_feature(app: &App, subject: &Subject, feature: &Name) -> Result<Vec<
     Ok(chart.into_iter().chain([facts.into(), Block::text(origin.and(sample))]).collect())
 }
 
-/// The newest training set with a feature, and its column there.
+/// The newest training set with a feature whose rows are in the store, and its column there.
 fn training_column(app: &App, view: &ViewDefinition, feature: &Name) -> Result<Option<(String, String)>> {
     let mut sets = datasets::states(app, view.project.as_str(), true);
+    sets.retain(|set| set.draft.parts.is_none());
     sets.sort_by_key(|set| std::cmp::Reverse(set.created));
     let (project, catalog) = catalog::snapshot(app, Some(view.project.clone()))?;
     Ok(sets.iter().find_map(|set| {
@@ -96,6 +97,9 @@ fn training_column(app: &App, view: &ViewDefinition, feature: &Name) -> Result<O
 
 async fn of_dataset(visit: &Visit, subject: &Subject) -> Result<Vec<Block>> {
     let (page, dataset) = (visit.page_number()?, datasets::show(&visit.app, &subject.reference())?);
+    if dataset.parts.is_some() {
+        return Ok(vec![Block::quiet("This training set is in parts, whose rows are outside the store. So it has no profiles.")]);
+    }
     let names =
         dataset.columns.iter().skip((page - 1) * PAGE_COLUMNS).take(PAGE_COLUMNS).map(|one| one.name.clone());
     let Profiles { columns, is_partial } =

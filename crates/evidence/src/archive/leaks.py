@@ -570,6 +570,7 @@ def check(evidence: Evidence) -> int:
     """Prints what is found in each column. Returns how many of them have other values than they should."""
     dataset, wrong = evidence.dataset, 0
     expect(dataset[8] <= CONTRACT, f"the training set follows version {dataset[8]} of the rules, which is newer than this script")
+    expect(16 not in dataset, "the training set is in parts, and its record has only the hashes of the columns of a sample")
     labels, service = pq.read_table(HERE / "rows.parquet"), evidence.form(dataset[3])
     types = {column[0]: column[1] for column in dataset[11]}
     # The first ones are those of the labels themselves.

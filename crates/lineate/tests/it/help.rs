@@ -114,6 +114,7 @@ fn commands_that_take_much_show_examples() {
         "source resume",
         "get",
         "dataset create",
+        "dataset verify",
         "model register",
         "run start",
         "link",

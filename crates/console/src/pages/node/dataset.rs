@@ -1,14 +1,14 @@
 //! The page of a training set: what was learned from?
 
 use lineate_ledger::record::InputRole;
-use lineate_proto::v1::{Dataset, DatasetColumn, ViewMatches};
+use lineate_proto::v1::{Dataset, DatasetColumn, DatasetParts, ViewMatches};
 use lineate_service::{App, datasets, lineage::note, models::Summary, users};
 use lineate_types::TimestampUs;
 
 use super::detail::{Detail, may_write};
 use crate::{
     failure::Result,
-    html::{Cell, Deferred, Facts, Notice, Page, Section, Table, links, words},
+    html::{Block, Cell, Deferred, Facts, Notice, Page, Section, Table, links, words},
     pages::{
         lineage,
         parts::{self, Subject},
@@ -31,36 +31,62 @@ pub(super) fn page(app: &App, subject: &Subject, detail: &Detail) -> Result<Page
         "SELECT * FROM \"{}\".\"{}@v{}__dataset\" LIMIT 100",
         subject.project, subject.name, subject.version
     );
-    let commands = Section::commands(
-        &format!(
-            "lineate dataset show {reference}\nlineate dataset pull {reference} --output {}.parquet",
-            subject.name
+    let is_stored = dataset.parts.is_none();
+    let (commands, bytes, proofs) = match &dataset.parts {
+        None => (
+            Section::commands(
+                &format!(
+                    "lineate dataset show {reference}\nlineate dataset pull {reference} --output {}.parquet",
+                    subject.name
+                ),
+                &format!("store.dataset(\"{reference}\").to_pandas()"),
+            ),
+            dataset.files.iter().map(|file| file.bytes).sum::<u64>(),
+            "Repeats the join from the stored rows, and compares every hash.",
         ),
-        &format!("store.dataset(\"{reference}\").to_pandas()"),
-    );
+        Some(outside) => (
+            Section::commands(
+                &format!("lineate dataset show {reference}\nlineate dataset verify {reference} --parts 5"),
+                &format!("lineate.spark.verify(spark, store, \"{reference}\")"),
+            ),
+            outside.bytes,
+            "Checks its record and what it was made from, but not its parts, which the store cannot read.",
+        ),
+    };
     Ok(subject
         .page(versions.newest(), Cell::default())
-        .query(app.has_sql().then_some(table))
+        .query((app.has_sql() && is_stored).then_some(table))
         .action("Lineage", links::lineage(&subject.title))
         .notices(detail.withdrawal())
         .notices(dataset.warnings.iter().map(|warning| Notice::warning(Cell::message(warning))))
         .figure("Rows", Cell::number(dataset.rows))
         .figure("Features", Cell::number(features))
-        .figure("Size", words::bytes(dataset.files.iter().map(|file| file.bytes).sum()))
+        .figure("Size", words::bytes(bytes))
         .figure(
             "Made",
             Cell::age(subject.node.commit_time, app.now()).below(&words::time(subject.node.commit_time)),
         )
-        .wide(Section::new("Profiles", profiles))
+        .wide(is_stored.then(|| Section::new("Profiles", profiles)))
+        .main(dataset.parts.as_ref().map(files_of_parts))
         .main(matches(subject, &dataset))
         .main(used_by(app, &models, &doubts))
         .main(hashes(&dataset))
         .side(Section::new("How it was made", facts(app, subject, &dataset, detail)))
-        .side(detail.verification("Repeats the join from the stored rows, and compares every hash."))
+        .side(detail.verification(proofs))
         .side(detail.approvals(may_write(app, &subject.node)))
         .side(versions.section())
         .elsewhere(commands)
         .below(lineage::around(app, &subject.node, 2, 1)?))
+}
+
+fn files_of_parts(outside: &DatasetParts) -> Section {
+    let sample = format!("{} in the store, for monitors", words::counted(outside.sample_rows, "row"));
+    let facts = Facts::default()
+        .add("Location", Cell::code(&outside.location).or("erased"))
+        .add("Files", Cell::number(outside.files))
+        .add("Sample", sample);
+    let why = "Its rows are in Parquet files outside the store. So it has no profiles, and SQL cannot read it.";
+    Section::new("Parts", facts).and(Block::quiet(why))
 }
 
 fn matches(subject: &Subject, dataset: &Dataset) -> Section {
@@ -92,23 +118,24 @@ fn used_by(app: &App, models: &[(Summary, Vec<InputRole>)], doubts: &users::Doub
     parts::users_section(table, nothing, doubts).beside(tests.into())
 }
 
+/// The columns with their hashes. Those of a set in parts have none.
 fn hashes(dataset: &Dataset) -> Section {
+    let has_hashes = dataset.parts.is_none();
     let row = |column: &DatasetColumn| {
         let origin = match dataset.targets.iter().find(|target| target.name == column.name) {
             Some(_) => "target",
             None if column.from_spine => "labels",
             None => "service",
         };
-        vec![
-            column.name.as_str().into(),
-            Cell::code(&column.r#type),
-            Cell::quiet(origin),
-            Cell::hash(&column.logical_hash),
-        ]
+        let mut cells = vec![Cell::from(column.name.as_str()), Cell::code(&column.r#type), Cell::quiet(origin)];
+        cells.extend(has_hashes.then(|| Cell::hash(&column.logical_hash)));
+        cells
     };
+    let mut titles = vec!["Name", "Type", "From"];
+    titles.extend(has_hashes.then_some("Hash of the values"));
     Section::new(
         "Columns",
-        Table::new(&["Name", "Type", "From", "Hash of the values"])
+        Table::new(&titles)
             .at_most(dataset.columns.len())
             .rows(dataset.columns.iter().map(row)),
     )

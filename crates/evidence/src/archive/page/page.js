@@ -4,7 +4,7 @@ const MOST_ROWS = 200;
 // Longer lists and texts are folded.
 const MOST_LINES = 6;
 // The fields that hold one commitment to a text.
-const SEALED_FIELDS = new Set(['by', 'code', 'environment', 'path', 'value', 'order', 'hashes']);
+const SEALED_FIELDS = new Set(['by', 'code', 'environment', 'path', 'value', 'order', 'hashes', 'location']);
 // The graph is drawn this wide for print, and scaled to the paper.
 const PRINT_WIDTH = 900;
 const find = (id) => document.getElementById(id);
@@ -121,13 +121,14 @@ class Page {
   }
 
   /** The columns of a training set with their hashes, which come first in its list of hashes. */
-  columns({ columns, hashes }) {
+  columns({ columns, hashes, parts }) {
     const text = this.evidence.text(hashes);
     const known = text ? decode(text)[1] : [];
     const rows = columns.map(({ name, type }, i) => element('tr', [
       element('td', name), element('td', type), element('td', known[i] ? element('code', `b3:${hex(known[i])}`) : ''),
     ]));
-    const head = element('tr', ['column', 'type', 'hash of its values'].map((title) => element('th', title, { scope: 'col' })));
+    const titles = ['column', 'type', parts ? 'hash of its values in the sample' : 'hash of its values'];
+    const head = element('tr', titles.map((title) => element('th', title, { scope: 'col' })));
     return folded(counted(rows.length, 'column'), element('table', [element('thead', head), element('tbody', rows)], { class: 'hashes' }));
   }
 
@@ -145,6 +146,14 @@ class Page {
       lists.push(this.columns(fields));
       delete fields.columns;
       delete fields.hashes;
+    }
+    if (fields.parts) {
+      const { location, hashes, files } = fields.parts;
+      const total = (list, name) => list.reduce((sum, file) => sum + file[name], 0);
+      fields.parts = `${counted(files.length, 'file')} outside the store, ${counted(total(files, 'bytes'), 'byte')}`;
+      Object.assign(fields, { location, 'sample in the store': counted(total(fields.files, 'rows'), 'row') });
+      delete fields.files;
+      lists.push(element('h3', 'Hashes of the parts'), this.sealed(hashes));
     }
     if (record.kind === 'model' && fields.files) {
       const { list: files, number, bytes } = fields.files;

@@ -12,7 +12,7 @@ const FIELDS = {
   dataset: [
     'project', 'name', 'version', 'service', 'views', ['labels', ['file', 'columns', 'time column', 'split', 'further files']],
     'mode', 'snapshot', 'contract', 'made from', 'rows', ['columns', ['name', 'type']], ['files', ['bytes', 'rows']],
-    'hashes', 'by', 'run',
+    'hashes', 'by', 'run', ['parts', ['location', 'hashes', ['files', ['bytes', 'rows']]]],
   ],
   run: [
     'project', 'job', 'run', 'parent run', 'state', INPUTS, 'code', 'environment', 'parameters', 'by', FOREIGN,

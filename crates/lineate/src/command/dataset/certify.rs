@@ -71,10 +71,14 @@ pub(crate) async fn run(
     let Arguments { name, output: directory } = arguments;
     let started = Instant::now();
     let part = begin(&directory)?;
-    let Dataset { project, name, version, rows, views, service, mode, snapshot_us, files, targets, .. } =
+    let Dataset { project, name, version, rows, views, service, mode, snapshot_us, files, targets, parts, .. } =
         client.show_dataset(&name).await?;
     let dataset = format!("{project}/{name}@v{version}");
     let refusal = |why: String| Error::Uncertifiable { dataset: dataset.clone(), why };
+    if parts.is_some() {
+        let remedy = format!("`lineate dataset verify {dataset}` repeats its join");
+        return Err(refusal(format!("{}; {remedy}", Obstacle::InParts)));
+    }
     let evidence = write_evidence(client, &dataset, part.path()).await?;
     let evidence = DatasetEvidence::read(&evidence).map_err(|obstacle| match obstacle {
         Obstacle::RowsErased { .. } => refusal(format!("{obstacle}; create it again")),

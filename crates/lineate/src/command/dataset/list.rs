@@ -41,23 +41,26 @@ impl Report for DatasetListing {
             page.line("there are no training sets; create one with `lineate dataset create`");
             return;
         }
-        let mut table = Table::new([
+        let has_parts = self.datasets.iter().any(|dataset| dataset.parts.is_some());
+        let columns = [
             ("DATASET", Side::Left),
             ("ROWS", Side::Right),
             ("SERVICE", Side::Left),
             ("MODE", Side::Left),
             ("MADE", Side::Left),
             ("RECORD", Side::Left),
-        ]);
+        ];
+        let mut table = Table::new(columns.into_iter().chain(has_parts.then_some(("PARTS", Side::Right))));
         for dataset in &self.datasets {
-            table.row([
+            let cells = [
                 format!("{}/{}@v{}", dataset.project, dataset.name, dataset.version),
                 number::count(dataset.rows),
                 dataset.service.clone(),
                 if dataset.mode.is_empty() { "default".to_owned() } else { dataset.mode.clone() },
                 number::time(dataset.commit_time_us),
                 number::short_hash(&dataset.record),
-            ]);
+            ];
+            table.row(cells.into_iter().chain(dataset.parts.as_ref().map(|parts| number::count(parts.files))));
         }
         page.table(&table);
         let names: BTreeSet<_> = self.datasets.iter().map(|one| (&one.project, &one.name)).collect();
@@ -81,6 +84,7 @@ fn summary(dataset: &Dataset) -> Value {
         "service": dataset.service,
         "mode": number::text_or_null(&dataset.mode),
         "rows": dataset.rows,
+        "parts": dataset.parts.as_ref().map(|parts| json!({"files": parts.files, "bytes": parts.bytes})),
         "snapshot": number::time(dataset.snapshot_us),
         "commit_time": number::time_or_null(dataset.commit_time_us),
     })

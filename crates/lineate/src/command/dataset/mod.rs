@@ -5,12 +5,14 @@ mod corrected;
 mod create;
 mod joining;
 mod list;
+mod part_files;
 mod pull;
 mod rows_to_send;
 mod show;
 mod spine;
 mod uncorrected;
 mod verify;
+mod verify_parts;
 
 use clap::Subcommand;
 use lineate_client::Client;

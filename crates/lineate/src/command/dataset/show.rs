@@ -81,6 +81,17 @@ pub(super) fn matches(page: &mut Page, dataset: &Dataset) {
 /// The inputs of a training set.
 pub(super) fn facts(page: &mut Page, dataset: &Dataset) {
     let bytes: u64 = dataset.files.iter().map(|file| file.bytes).sum();
+    let (files, location, sample) = match &dataset.parts {
+        None => {
+            let files = format!("{} · {}", number::count(dataset.files.len() as u64), number::bytes(bytes));
+            (files, "", String::new())
+        }
+        Some(parts) => (
+            format!("{} outside the store · {}", number::counted(parts.files, "part"), number::bytes(parts.bytes)),
+            if parts.location.is_empty() { "(erased)" } else { parts.location.as_str() },
+            format!("{} in the store, for monitors", number::counted(parts.sample_rows, "row")),
+        ),
+    };
     let mode = if dataset.mode.is_empty() { "each view's default" } else { &dataset.mode };
     let parts = SPLIT_PARTS.iter().zip(&dataset.split_rows);
     let parts: Vec<String> = parts.map(|(part, rows)| format!("{} {part}", number::count(*rows))).collect();
@@ -96,19 +107,34 @@ pub(super) fn facts(page: &mut Page, dataset: &Dataset) {
         ("targets", targets.join(", ")),
         ("complete until", dataset.complete_until_us.map(number::time).unwrap_or_default()),
         ("split", dataset.split.clone()),
-        ("parts", parts.join(" · ")),
-        ("files", format!("{} · {}", number::count(dataset.files.len() as u64), number::bytes(bytes))),
+        (if dataset.parts.is_some() { "split rows" } else { "parts" }, parts.join(" · ")),
+        ("files", files),
+        ("location", location.to_owned()),
+        ("sample", sample),
         ("record", dataset.record.clone()),
     ]);
 }
 
-/// The columns of a training set with their hashes.
+/// The columns of a training set with their hashes. Those of a set in parts have none.
 fn columns(page: &mut Page, dataset: &Dataset) {
-    let mut table = Table::new([("COLUMN", Side::Left), ("TYPE", Side::Left), ("LOGICAL HASH", Side::Left)]);
+    let hashes = dataset.parts.is_none().then_some(("LOGICAL HASH", Side::Left));
+    let mut table = Table::new([("COLUMN", Side::Left), ("TYPE", Side::Left)].into_iter().chain(hashes));
     for column in &dataset.columns {
         table.row([column.name.clone(), column.r#type.clone(), number::short_hash(&column.logical_hash)]);
     }
     page.table(&table);
+}
+
+/// Where the rows of a training set in parts are. Null for any other.
+fn parts_document(dataset: &Dataset) -> Value {
+    dataset.parts.as_ref().map_or(Value::Null, |parts| {
+        json!({
+            "location": number::text_or_null(&parts.location),
+            "files": parts.files,
+            "bytes": parts.bytes,
+            "sample_rows": parts.sample_rows,
+        })
+    })
 }
 
 /// A training set as JSON.
@@ -174,6 +200,8 @@ pub(crate) fn document(dataset: &Dataset) -> Value {
         "commit_time": number::time_or_null(dataset.commit_time_us),
         "columns": columns,
         "files": files,
+        "download_hash": number::text_or_null(&dataset.download_hash),
+        "parts": parts_document(dataset),
         "inputs": dataset.inputs,
         "matches": matches,
         "warnings": dataset.warnings,

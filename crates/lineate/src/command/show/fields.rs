@@ -13,6 +13,17 @@ const NAMED: usize = 6;
 /// Rows of a list before the rest is counted.
 const LISTED: usize = 200;
 
+/// In the record of a training set in parts, the files and the hashes are those of its sample. This names them so.
+pub(super) fn with_sample_named(mut fields: Map<String, Value>) -> Map<String, Value> {
+    if fields.contains_key("parts") {
+        let files = fields.shift_remove("files").unwrap_or_default();
+        let rows: u64 = files.as_array().into_iter().flatten().filter_map(|file| file["rows"].as_u64()).sum();
+        let hashes = fields.shift_remove("hashes").unwrap_or_default();
+        fields.extend([("sample_rows".to_owned(), Value::from(rows)), ("sample_hashes".to_owned(), hashes)]);
+    }
+    fields
+}
+
 /// The fields that are not lists, by their names for people.
 pub(super) fn facts(fields: &Map<String, Value>) -> Vec<(String, String)> {
     let mut facts = Vec::new();

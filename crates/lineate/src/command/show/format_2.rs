@@ -18,6 +18,8 @@ pub(super) fn with_old_fields(kind: &str, fields: &Map<String, Value>) -> Value 
             fields["logical_hash"] = next_hash();
             fields["shard"] = json!(0);
         }
+        // Format 2 has no sets in parts.
+        "dataset" if fields.get("parts").is_some() => {}
         "dataset" => {
             elements(&mut fields, "columns").for_each(|column| column["logical_hash"] = next_hash());
             fields["spine"]["physical_hash"] = next_hash();

@@ -53,8 +53,9 @@ impl Shown {
                 json!({"title": titles.get(id.as_str()), "id": id})
             },
         };
-        let read =
-            |node: &Node, bytes: &[u8]| record_of(node, bytes).map(|record| render::record(&record, known));
+        let read = |node: &Node, bytes: &[u8]| {
+            record_of(node, bytes).map(|record| fields::with_sample_named(render::record(&record, known)))
+        };
         let fields = match &detail.node {
             Some(node) if !detail.record.is_empty() => Some(read(node, &detail.record)?),
             _ => None,
