@@ -128,6 +128,7 @@ def test_the_package_saves_to_a_url_unless_reading_fails(shared, bucket, monkeyp
     assert bucket.keys("saved") == ["saved/a.parquet"]
 
 
+@pytest.mark.long
 def test_the_parts_of_a_training_set_are_verified_in_their_bucket(shared, program, bucket):
     define(shared, "parted")
     shared.ingest("parted", rows(1, 2))
