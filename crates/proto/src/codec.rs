@@ -102,8 +102,13 @@ impl Shapes {
         let files = FileDescriptorSet::decode(crate::DESCRIPTORS)
             .expect("invariant: the build has compiled these descriptors");
         let mut shapes = Self::default();
-        // It only arrives in pieces, so no method names it.
-        shapes.requests.insert(format!(".{}", crate::v1::PreviewRequest::full_name()));
+        // They only arrive in pieces, so no method names them.
+        let in_pieces = [
+            crate::v1::PreviewRequest::full_name(),
+            crate::v1::JoinPartRequest::full_name(),
+            crate::v1::VerifyPartRequest::full_name(),
+        ];
+        shapes.requests.extend(in_pieces.map(|name| format!(".{name}")));
         for file in &files.file {
             let methods = file.service.iter().flat_map(|service| &service.method);
             shapes.requests.extend(methods.map(|method| method.input_type().to_owned()));

@@ -14,7 +14,7 @@ mod withdraw;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lineate_ledger::record::Foreign;
+use lineate_ledger::record::{Foreign, Parts};
 use lineate_segment::segment::SegmentInfo;
 use lineate_types::{
     Fingerprint, Hash, HistoryId, MatchMode, Name, SessionId, SessionPosition, TimestampUs, ViewId,
@@ -343,7 +343,9 @@ impl Request {
                 [seal.hashes].into_iter().chain(seal.sources.iter().flatten().copied()).collect()
             }
             Command::CreateDataset(create) => {
-                create.sources().flatten().flat_map(SourceDraft::commitments).chain([create.hashes]).collect()
+                let of_parts = create.parts.iter().flat_map(Parts::commitments).map(|text| text.0);
+                let of_sources = create.sources().flatten().flat_map(SourceDraft::commitments);
+                of_sources.chain([create.hashes]).chain(of_parts).collect()
             }
             Command::RegisterModel(register) => {
                 let values = register.parameters.iter().map(|(_, value)| *value);
@@ -599,9 +601,30 @@ pub struct CreateDataset {
     /// The files of the labels after the first one, if there are any. In the state, one is `None` once its hash is erased. Since level 4.
     #[n(14)]
     pub further_sources: Option<Vec<Option<SourceDraft>>>,
+    /// The files with its rows, if they are outside the store. Then `spine`, `rows`, `files` and `hashes` are those of a sample, while
+    /// `matches` and the split count all rows. Since level 13.
+    #[n(15)]
+    pub parts: Option<Parts>,
+    /// If it has several files, the hash of the one file that a download makes of them. It is not part of the record. Since level 13.
+    #[n(16)]
+    pub download: Option<Hash>,
 }
 
 impl CreateDataset {
+    /// The number of its rows, also of those outside the store.
+    pub fn all_rows(&self) -> u64 {
+        self.parts.as_ref().map_or(self.rows, Parts::rows)
+    }
+
+    /// The hash of the file that a download returns, if it is known.
+    pub fn download_hash(&self) -> Option<Hash> {
+        match self.files[..] {
+            _ if self.parts.is_some() => None,
+            [only] => Some(only.physical),
+            _ => self.download,
+        }
+    }
+
     /// The files of the labels, in order.
     pub(crate) fn sources(&self) -> impl Iterator<Item = Option<&SourceDraft>> {
         [&self.source].into_iter().chain(self.further_sources.iter().flatten()).map(Option::as_ref)

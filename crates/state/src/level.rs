@@ -43,8 +43,10 @@ impl Level {
     pub const RANKING_FEATURES: Self = Self(11);
     /// The level with the roles `serve` and `audit`, governed projects, records of access and explanations, approvers, and revision 5.
     pub const GOVERNANCE: Self = Self(12);
+    /// The level with training sets in parts, and with the hash of the download of a training set that has several files.
+    pub const PARTS: Self = Self(13);
     /// The greatest level that this release supports.
-    pub const SUPPORTED: Self = Self::GOVERNANCE;
+    pub const SUPPORTED: Self = Self::PARTS;
 }
 
 impl fmt::Display for Level {

@@ -23,13 +23,15 @@ use crate::{
     columns::{describe, spine_intake},
     entity_labels::ErasedLabels,
     event_times::assumed_known,
-    files::OutputFiles,
+    files::{FileSizes, OutputFiles},
     join::{Found, Hashed, Join, Unanswered, ViewCost, label_bytes},
     label_files::{LabelFiles, LabelOptions},
     missing_values::{empty_windows, labels_ahead, missing_values},
+    parts::JoinedParts,
     row_erasure::erased_keys_for,
     spine::{LabelRules, NewSpine, WindowSize, store_spine},
     split::Split,
+    stored_file::download_hash,
     targets::{TargetJoin, TargetPlan, with_targets},
     time_column,
     worker::Worker,
@@ -114,14 +116,26 @@ pub async fn create_with(
     labels: LabelOptions,
     progress: OnProgress,
 ) -> Result<DatasetReport> {
+    create_for(node, requester.into(), request, labels, None, progress).await
+}
+
+/// Like [`create_with`]. With `parts`, these are recorded, and the labels are their sample.
+pub(crate) async fn create_for(
+    node: &Node,
+    requester: Requester,
+    request: DatasetRequest,
+    labels: LabelOptions,
+    parts: Option<Arc<JoinedParts>>,
+    progress: OnProgress,
+) -> Result<DatasetReport> {
     let project = node.meta().read().catalog().project(request.project.as_ref()).ok();
     let progress =
         node.tasks().list_work("training set", project, request.name.to_string()).following(progress);
-    let (maker, requester) = (node.clone(), requester.into());
+    let maker = node.clone();
     let making = |cancellation| async move {
         let (versioned, costs) = match maker.records().version_if_repeated(&requester).await? {
             Some(versioned) => (versioned, Vec::new()),
-            None => make(&maker, &requester, request, labels, progress, cancellation).await?,
+            None => make(&maker, &requester, request, labels, parts, progress, cancellation).await?,
         };
         report(&maker, versioned, costs)
     };
@@ -141,6 +155,7 @@ async fn make(
     requester: &Requester,
     mut request: DatasetRequest,
     labels: LabelOptions,
+    parts: Option<Arc<JoinedParts>>,
     progress: OnProgress,
     cancellation: Cancellation,
 ) -> Result<(Versioned, Vec<ViewCost>)> {
@@ -153,11 +168,14 @@ async fn make(
     if split.is_some() {
         node.records().require_splits().await?;
     }
-    let targets = labels.targets.resolve(node, node.meta().read().catalog(), &plan)?;
+    let targets = match &parts {
+        Some(parts) => parts.ticket.targets(node)?,
+        None => labels.targets.resolve(node, node.meta().read().catalog(), &plan)?,
+    };
     if !targets.is_empty() {
         node.records().require_targets().await?;
     }
-    let mut inputs = Inputs { plan, run, files, split, targets, chosen_time: None };
+    let mut inputs = Inputs { plan, run, files, split, targets, parts, chosen_time: None };
     if request.time_column.is_empty() {
         let (plan, files) = (inputs.plan.clone(), inputs.files.clone());
         let choosing =
@@ -182,6 +200,7 @@ struct Inputs {
     files: LabelFiles,
     split: Option<Split>,
     targets: Vec<TargetPlan>,
+    parts: Option<Arc<JoinedParts>>,
     /// Says which time column was chosen, unless the caller named it or it is the usual one.
     chosen_time: Option<Notice>,
 }
@@ -194,12 +213,13 @@ async fn make_of(
     progress: OnProgress,
     cancellation: Cancellation,
 ) -> Result<(Versioned, Vec<ViewCost>)> {
-    let Inputs { plan, run, files, split, mut targets, chosen_time } = inputs;
+    let Inputs { plan, run, files, split, mut targets, parts, chosen_time } = inputs;
     let read = with_targets(&plan, &targets);
     let intake = spine_intake(&read, &request.time_column)?.with_file_options(files.options.clone());
     let (notices, spine_path) = (intake.notices().clone(), files.only_path().to_owned());
     progress(Progress { phase: "taking a snapshot", done: 0, total: None, unit: "", rows: 0 });
     let erased = erased_keys_for(node, &read).await?;
+    parts.iter().try_for_each(|parts| parts.ticket.check_unchanged(node, &erased))?;
     let snapshot = node.reads().snapshot(request.snapshot, &histories(&read)).await?;
     let mode = request.mode;
     let (node, corrections) = (node.clone(), node.time().clock_corrections());
@@ -220,31 +240,39 @@ async fn make_of(
     let (draft, blobs, worker) = working.await??;
     worker.cancellation.check()?;
     (worker.progress)(Progress { phase: "recording", done: 0, total: None, unit: "", rows: 0 });
-    let Drafted { mut draft, hashes, sources, earliest, left_out, costs, with_values, unanswered, doubts } =
+    let Drafted { mut draft, hashes, mut sources, earliest, left_out, costs, with_values, unanswered, doubts } =
         draft;
-    let of_sources = sources.iter();
-    let of_sources = of_sources.flat_map(|(path, source)| {
-        [ContentHashes::new([source.physical]).encode(), path.clone().into_bytes()]
-    });
-    let texts: Vec<Vec<u8>> = [hashes.encode()].into_iter().chain(of_sources).collect();
     let mut noticed = notices.of_file(&spine_path);
     noticed.extend(chosen_time);
     noticed.extend(worker.plan.failure_notices());
     noticed.extend(notice_of_erased(&spine_path, left_out));
+    if parts.is_some() {
+        // Each part has told of its own labels. The file of the sample is not where they came from.
+        (noticed, sources) = Default::default();
+    }
+    let earliest = parts.as_ref().map_or(earliest, |parts| parts.earliest());
     noticed.extend(removed_rows(&worker.node.rows().read(), &worker.plan, earliest));
     let missing = missing_values(&worker.node.rows().read(), &worker.plan, &draft, &with_values, &unanswered);
-    noticed.extend(missing);
-    noticed.extend(doubts);
+    let subject = if parts.is_some() { "in the sample, " } else { "" };
+    let of_values = missing.into_iter().chain(doubts);
+    noticed.extend(of_values.map(|one| Notice { message: format!("{subject}{}", one.message), ..one }));
+    parts.iter().try_for_each(|parts| parts.add_to(&mut draft, &worker.node, &read, &erased))?;
     if let Some((split, found)) = split.zip(draft.spine.split.as_ref()) {
         noticed.extend(split.empty_parts(found));
     }
+    let of_sources = sources.iter().flat_map(|(path, source)| {
+        [ContentHashes::new([source.physical]).encode(), path.clone().into_bytes()]
+    });
+    let of_parts = parts.iter().flat_map(|parts| parts.texts());
+    let texts: Vec<Vec<u8>> = [hashes.encode()].into_iter().chain(of_sources).chain(of_parts).collect();
     let command = |commitments: &[Hash]| {
-        let (&hashes, of_sources) =
-            commitments.split_first().expect("invariant: every text has a commitment");
+        let (&hashes, pairs) = commitments.split_first().expect("invariant: every text has a commitment");
         worker.node.writes().notices().keep(hashes, noticed);
         draft.hashes = hashes;
         draft.run = run;
-        let sources = sources.into_iter().zip(of_sources.as_chunks().0);
+        let pairs: &[[Hash; 2]] = pairs.as_chunks().0;
+        draft.parts = parts.as_ref().zip(pairs.last()).map(|(parts, sealed)| parts.recorded(*sealed));
+        let sources = sources.into_iter().zip(pairs);
         let mut sources =
             sources.map(|((_, source), &[hashes, path])| SourceDraft { hashes, path, ..source });
         draft.source = sources.next();
@@ -312,10 +340,7 @@ impl Worker {
         blobs: &NewBlobs,
     ) -> Result<Drafted> {
         let opened = label_files.open()?;
-        let size = WindowSize {
-            labels: request.window_rows.clamp(1, limits::TRAINING_WINDOW_ROWS),
-            feature_bytes: label_bytes(self)?,
-        };
+        let size = self.window_size(request.window_rows)?;
         let (labels, bytes) = (intake.open_all(&opened)?, label_files.bytes());
         let stored = store_spine(self, labels, rules, &request.time_column, size, bytes, blobs)?;
         let (spine, earliest, left_out) = (stored.draft.clone(), stored.earliest, stored.left_out);
@@ -336,14 +361,21 @@ impl Worker {
             rows: spine.rows,
             spine,
             columns,
+            download: download_hash(&self.node, &files),
             files,
             matches,
             hashes: sealed_later,
             source: None,
             run: None,
             further_sources: None,
+            parts: None,
         };
         Ok(Drafted { draft, hashes, sources, earliest, left_out, costs, with_values, unanswered, doubts })
+    }
+
+    /// The size of windows with at most some labels.
+    pub(crate) fn window_size(&self, labels: usize) -> Result<WindowSize> {
+        Ok(WindowSize { labels: labels.clamp(1, limits::TRAINING_WINDOW_ROWS), feature_bytes: label_bytes(self)? })
     }
 
     /// Describes the files of the labels. They were read as one table, so all have the same facts.
@@ -379,12 +411,12 @@ impl Worker {
     /// Joins the labels, and stores the output.
     fn store_output(&self, spine: NewSpine, blobs: &NewBlobs) -> Result<Output> {
         let join = Join::open(self, &spine.draft)?;
-        let mut files = OutputFiles::new(blobs, join.schema().clone());
+        let sizes = match self.node.meta().read().level() >= Level::PARTS {
+            true => FileSizes::Small,
+            false => FileSizes::BelowLevel13,
+        };
+        let mut files = OutputFiles::new(blobs, join.schema().clone(), sizes);
         let joined = join.run("joining and storing", Hashed::Features, spine.sorted, Some(&mut files))?;
-        if spine.draft.rows == 0 {
-            // An empty training set still needs a file for its schema.
-            files.table()?;
-        }
         let (files, with_values) = files.finish()?;
         let why = |(view, found): (usize, &Found)| match found {
             // The reason is optional, so ignore a failure to find it.

@@ -1,7 +1,7 @@
 //! The errors of creating, reading and verifying training sets.
 
 use lineate_state::meta::COMPUTED_CONTRACT_VERSION;
-use lineate_types::{ErrorKind, ErrorReason, HasKind, TimestampUs};
+use lineate_types::{ErrorCode, ErrorKind, ErrorReason, HasKind, TimestampUs};
 
 /// A training set cannot be created, read or verified.
 #[derive(Debug, thiserror::Error)]
@@ -68,6 +68,15 @@ pub enum Error {
         /// When the erasure began.
         erased_at: TimestampUs,
     },
+    /// The rows of the training set are outside the store.
+    #[error(
+        "dataset {0} is in parts outside the store, which has only a sample for monitors; read its files (`lineate dataset show {0}`), \
+         and check them with `lineate dataset verify {0}`"
+    )]
+    InParts(String),
+    /// A part of a training set has too many labels.
+    #[error("{0}; send fewer labels at a time")]
+    PartTooLarge(String),
     /// The node failed.
     #[error(transparent)]
     Node(#[from] lineate_node::Error),
@@ -79,7 +88,7 @@ pub type Result<T> = std::result::Result<T, Error>;
 impl HasKind for Error {
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::Invalid(_) | Self::Contract { .. } => ErrorKind::Invalid,
+            Self::Invalid(_) | Self::Contract { .. } | Self::InParts(_) | Self::PartTooLarge(_) => ErrorKind::Invalid,
             Self::HashesErased(_)
             | Self::ValuesErased(_)
             | Self::RowsErased { .. }
@@ -94,6 +103,7 @@ impl HasKind for Error {
     fn reason(&self) -> Option<ErrorReason<'_>> {
         match self {
             Self::Node(error) => error.reason(),
+            Self::PartTooLarge(_) => Some(ErrorCode::TooManyEntities.into()),
             _ => None,
         }
     }

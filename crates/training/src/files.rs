@@ -4,6 +4,7 @@ mod column;
 mod encoding;
 mod outputs;
 mod pages;
+mod sliced;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -21,7 +22,7 @@ use parquet::{
     },
     errors::ParquetError,
     file::{
-        metadata::{ColumnChunkMetaData, PageIndexPolicy, RowGroupMetaData},
+        metadata::{ColumnChunkMetaData, KeyValue, PageIndexPolicy, RowGroupMetaData},
         properties::{EnabledStatistics, WriterProperties, WriterPropertiesBuilder, WriterVersion},
         reader::{ChunkReader, Length},
         statistics::Statistics,
@@ -31,7 +32,8 @@ use parquet::{
 
 use crate::{Error, Result};
 pub(crate) use column::{ColumnEncoder, EncodedColumn};
-pub(crate) use outputs::OutputFiles;
+pub(crate) use outputs::{FileSizes, OutputFiles};
+pub(crate) use sliced::SlicedEncoder;
 
 /// Rows of one batch that is read, at most.
 const READ_ROWS: usize = 65_536;
@@ -90,6 +92,11 @@ impl TableWriter {
     pub(crate) fn row_group(&mut self) -> Result<RowGroup<'_>> {
         let parquet = self.parquet.next_row_group().map_err(write_error)?;
         Ok(RowGroup { parquet, rows: &mut self.rows })
+    }
+
+    /// Adds a text to the metadata of the file.
+    pub(crate) fn note(&mut self, key: &str, text: String) {
+        self.parquet.append_key_value_metadata(KeyValue::new(key.to_owned(), text));
     }
 
     /// Rows so far.

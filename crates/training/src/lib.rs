@@ -25,6 +25,7 @@ mod label_search;
 mod located_rows;
 mod lost_keys;
 mod missing_values;
+mod parts;
 mod preview;
 mod queries;
 mod recall;
@@ -50,6 +51,11 @@ pub use join::{LabelJoin, ViewCost, joined_schema, labels_at_once, match_labels}
 pub use label_files::LabelOptions;
 #[doc(hidden)]
 pub use located_rows::LocatedInDataset;
+#[doc(hidden)]
+pub use parts::{
+    BegunParts, JoinedPart, Part, PartsRequest, PartsToCommit, Ticket, begin_parts, commit_parts, join_part,
+    list_parts, refuse_parts, verify_part,
+};
 #[doc(hidden)]
 pub use preview::{Preview, PreviewLabels, PreviewPlan};
 #[doc(hidden)]

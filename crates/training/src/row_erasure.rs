@@ -20,6 +20,7 @@ use lineate_node::{
     sql::SqlEngine,
 };
 use lineate_state::{
+    catalog::Catalog,
     command::{FileDraft, SpineDraft},
     level::Level,
     meta::DatasetState,
@@ -34,6 +35,7 @@ use crate::{
     queries::{FoundQueries, find_queries, titles},
     returning_rows,
     spine::{CopiedTable, StoredSpine, copy_marked},
+    stored_file::download_hash,
 };
 
 /// The most training sets that a message names.
@@ -380,7 +382,10 @@ async fn erase_from_dataset(
         Ok::<_, Error>((dataset, copied))
     });
     let (dataset, (spine, files)) = rewriting.await??;
-    Ok(node.erasures().row_eraser().replace_files(erasure, &dataset, &lease, spine, files).await?)
+    let (reader, new) = (node.clone(), files.clone());
+    let download = tokio::task::spawn_blocking(move || download_hash(&reader, &new)).await?;
+    let eraser = node.erasures().row_eraser();
+    Ok(eraser.replace_files_and_download(erasure, &dataset, &lease, spine, files, download).await?)
 }
 
 /// Finds the queries to erase. `losing` are the training sets that would lose rows.
@@ -511,8 +516,21 @@ fn with_impact(
             with_lost_keys.insert(set.record);
         }
     }
-    let losing =
-        stored.iter().filter(|set| titles.contains(&title(set)) || with_lost_keys.contains(&set.record));
+    // Parts cannot be searched. Their labels can have the keys even if no view has a row of them.
+    let may_have_keys = |set: &&DatasetState| {
+        let is_referring = |view: &ViewDefinition| {
+            let foreign = node.erasures().row_eraser().foreign_keys(view);
+            foreign.iter().any(|key| is_erased(&key.project, &key.entity))
+        };
+        set.draft.parts.is_some()
+            && (titles.contains(&title(set))
+                || views_of(&catalog, set).any(&could_have_keys)
+                || catalog.views().any(|view| may_be_source_of_labels(view, set) && is_referring(view)))
+    };
+    let in_parts: BTreeSet<Hash> = stored.iter().filter(may_have_keys).map(|set| set.record).collect();
+    let losing = stored.iter().filter(|set| {
+        titles.contains(&title(set)) || with_lost_keys.contains(&set.record) || in_parts.contains(&set.record)
+    });
     let losing: Vec<Hash> = losing.map(|set| set.record).collect();
     let impact = impact::downstream(
         node.meta(),
@@ -559,16 +577,9 @@ fn with_impact(
     report.copies.extend(lost_keys::warnings_about_logs(&catalog, &has_keys, &has_other_keys));
     let mut keeping: BTreeMap<&Name, Vec<String>> = BTreeMap::new();
     // Labels from a query were searched, if they have the keys.
-    let was_searched = |DatasetState { record, draft, .. }: &DatasetState| {
-        let name = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
-        let features = catalog.service(&draft.project, &name).into_iter().flat_map(|one| &one.features);
-        let of_targets = draft.spine.targets().iter().map(|target| target.view);
-        let mut views = features
-            .map(|feature| feature.view)
-            .chain(of_targets)
-            .filter_map(|view| catalog.view_by_id(view));
-        !impact.has_read_rows(record)
-            && views.any(|view| keys.contains_key(&(view.project.clone(), view.entity.clone())))
+    let was_searched = |set: &DatasetState| {
+        !impact.has_read_rows(&set.record)
+            && views_of(&catalog, set).any(|view| is_erased(&view.project, &view.entity))
     };
     // A set that loses the labels of the keys can still have their rows in the values of other labels.
     let keeps_values = |set: &DatasetState| {
@@ -576,8 +587,14 @@ fn with_impact(
             || with_lost_keys.contains(&set.record)
             || !(titles.contains(&title(set)) || was_searched(set))
     };
-    for set in stored.iter().filter(|set| impact.may_affect(&set.record) && keeps_values(set)) {
-        keeping.entry(&set.draft.project).or_default().push(title(set));
+    let mut has_parts = false;
+    for set in stored.iter().filter(|set| impact.may_affect(&set.record) || in_parts.contains(&set.record)) {
+        if let Some(parts) = &set.draft.parts {
+            has_parts = true;
+            report.copies.push((Some(set.draft.project.clone()), warning_of_parts(node, set, parts)));
+        } else if keeps_values(set) {
+            keeping.entry(&set.draft.project).or_default().push(title(set));
+        }
     }
     let is_long = keeping.values().any(|sets| sets.len() > NAMED_DATASETS);
     report.copies.extend(keeping.into_iter().map(|(project, mut sets)| {
@@ -599,7 +616,39 @@ fn with_impact(
     report.incomplete = impact.incomplete().map(|doubt| doubt.to_string()).or_else(|| {
         is_long.then(|| format!("only the first {NAMED_DATASETS} training sets that keep values are named"))
     });
+    if has_parts && report.incomplete.is_none() {
+        report.incomplete = Some("training sets in parts are outside the store, and cannot be searched".to_owned());
+    }
     Ok(report)
+}
+
+/// The views of the service and of the targets of a training set.
+fn views_of<'c>(catalog: &'c Catalog, set: &DatasetState) -> impl Iterator<Item = &'c ViewDefinition> + use<'c> {
+    let draft = &set.draft;
+    let name = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
+    let features = catalog.service(&draft.project, &name).into_iter().flat_map(|one| &one.features);
+    let of_targets = draft.spine.targets().iter().map(|target| target.view);
+    let views: Vec<ViewId> = features.map(|feature| feature.view).chain(of_targets).collect();
+    views.into_iter().filter_map(|view| catalog.view_by_id(view))
+}
+
+/// Whether the labels of a training set have the key of a view and one of its features, which can be the copy of a foreign key.
+fn may_be_source_of_labels(view: &ViewDefinition, set: &DatasetState) -> bool {
+    let draft = &set.draft;
+    let labels = || draft.columns.iter().take(draft.spine.columns as usize);
+    let is_label = |name: &str| labels().any(|column| column.name == name);
+    view.project == draft.project
+        && view.keys.iter().all(|key| is_label(key.name.as_str()))
+        && view.features.iter().any(|feature| is_label(feature.name.as_str()))
+}
+
+fn warning_of_parts(node: &Node, set: &DatasetState, parts: &record::Parts) -> String {
+    let place = node.texts().text(parts.location).map(|place| format!(" in {place}")).unwrap_or_default();
+    format!(
+        "training set {} may have rows of these keys in its parts{place}, which the store can neither search nor rewrite; only its \
+         sample counts here, so delete the files, and make the set again",
+        title(set)
+    )
 }
 
 /// What the ledger says about an erasure.

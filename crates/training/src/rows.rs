@@ -10,6 +10,7 @@ use parquet::arrow::arrow_reader::ParquetRecordBatchReader;
 use crate::{
     Error, Result,
     files::{TableReader, read_table},
+    parts::refuse_parts,
 };
 
 /// The rows of a stored training set.
@@ -28,8 +29,15 @@ impl DatasetRows {
     /// Opens the rows of a training set.
     ///
     /// # Errors
-    /// It has no stored rows, or its first file is missing or damaged.
+    /// It is in parts or has no stored rows, or its first file is missing or damaged.
     pub fn new(node: &Node, dataset: &DatasetState) -> Result<Self> {
+        refuse_parts(dataset)?;
+        Self::all_or_sample(node, dataset)
+    }
+
+    /// Like [`Self::new`], but opens the sample of a training set in parts. Internal.
+    #[doc(hidden)]
+    pub fn all_or_sample(node: &Node, dataset: &DatasetState) -> Result<Self> {
         let first = dataset
             .draft
             .files

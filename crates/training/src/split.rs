@@ -13,7 +13,6 @@ use lineate_intake::{Notice, NoticeKind};
 use lineate_node::ServicePlan;
 use lineate_segment::{logical_hash::ColumnHasher, schema::EntityKeys};
 use lineate_state::command::{SpineDraft, SplitDraft};
-use lineate_storage::blob::BlobStore;
 use lineate_types::{Hash, KeyType, Name, SPLIT_COLUMN, SPLIT_PARTS, TimestampUs};
 
 use crate::{Error, Result, spine::StoredSpine};
@@ -87,8 +86,7 @@ impl Split {
     ///
     /// # Errors
     /// The spine is missing or damaged.
-    pub(crate) fn hash_again(&self, blobs: &dyn BlobStore, spine: &SpineDraft) -> Result<Hash> {
-        let stored = StoredSpine::open(blobs, &spine.physical)?;
+    pub(crate) fn hash_again(&self, stored: &StoredSpine, spine: &SpineDraft) -> Result<Hash> {
         let is_used = |name: &str| match self {
             Self::Time { .. } => name == spine.time_column,
             Self::Key { columns, .. } => columns.iter().any(|(key, _)| key.as_str() == name),

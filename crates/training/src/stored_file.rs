@@ -7,8 +7,8 @@ use std::{collections::VecDeque, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use lineate_node::Node;
-use lineate_state::{command::FileDraft, meta::DatasetState};
-use lineate_storage::blob::BlobFile;
+use lineate_state::{command::FileDraft, level::Level, meta::DatasetState};
+use lineate_storage::blob::{BlobFile, BlobStore};
 use lineate_types::{Hash, Hasher, limits};
 use parquet::{
     errors::{ParquetError, Result as ParquetResult},
@@ -17,7 +17,10 @@ use parquet::{
     },
 };
 
-use crate::{Error, Result, files::BlobChunks};
+use crate::{Error, Result, files::BlobChunks, parts::refuse_parts};
+
+/// Bytes that are read and hashed at a time. They stay in the CPU cache.
+const HASHED_BYTES: usize = 256 * 1024;
 
 /// The bytes of a training set as one Parquet file, in pieces of at most [`limits::CHUNK_BYTES`]. Ends with an error if
 /// a stored file does not match its hash.
@@ -43,14 +46,12 @@ impl DatasetFile {
     /// Opens the stored files of a training set.
     ///
     /// # Errors
-    /// A file is missing, or one of several is damaged.
+    /// It is in parts, a file is missing, or one of several is damaged.
     pub fn open(node: &Node, dataset: &DatasetState) -> Result<Self> {
+        refuse_parts(dataset)?;
         let open = |file: &FileDraft| {
-            let name = file.physical;
-            node.files().prefer_intact(&name);
-            let file = node.files().blobs().open(&name)?;
-            let wanted = 0..file.len();
-            Ok(Stored { file, name, hasher: Hasher::new(), offset: 0, wanted })
+            node.files().prefer_intact(&file.physical);
+            Stored::open(node.files().blobs().as_ref(), file.physical)
         };
         Self::of(dataset.draft.files.iter().map(open).collect::<Result<_>>()?)
     }
@@ -87,7 +88,30 @@ impl Iterator for DatasetFile {
     }
 }
 
+/// Returns the hash of the one file that a download makes of several, by which that can be traced. `None` if there is only one, if the
+/// store cannot record it yet, or if they cannot be downloaded. Blocks.
+pub(crate) fn download_hash(node: &Node, files: &[FileDraft]) -> Option<Hash> {
+    if files.len() < 2 || node.meta().read().level() < Level::PARTS {
+        return None;
+    }
+    let stored = files.iter().map(|file| Stored::open(node.files().blobs().as_ref(), file.physical));
+    let DatasetFile { stored, footer, .. } = DatasetFile::of(stored.collect::<Result<_>>().ok()?).ok()?;
+    let mut hasher = Hasher::new();
+    for Stored { file, wanted, .. } in stored {
+        for start in wanted.clone().step_by(HASHED_BYTES) {
+            hasher.update(&file.read_scratch(start, HASHED_BYTES.min((wanted.end - start) as usize)).ok()?);
+        }
+    }
+    hasher.update(&footer?);
+    Some(Hash::finish(&hasher))
+}
+
 impl Stored {
+    fn open(blobs: &dyn BlobStore, name: Hash) -> Result<Self> {
+        let file = blobs.open(&name)?;
+        Ok(Self { wanted: 0..file.len(), file, name, hasher: Hasher::new(), offset: 0 })
+    }
+
     /// Reads the next chunk. Returns the wanted part of it, or `None` at the end.
     fn next(&mut self) -> Result<Option<Bytes>> {
         let left = self.file.len() - self.offset;
@@ -186,7 +210,7 @@ mod tests {
         array::{ArrayRef, Int64Array, RecordBatch, StringArray},
         compute::concat_batches,
     };
-    use lineate_storage::blob::{BlobStore, MemBlobs};
+    use lineate_storage::blob::MemBlobs;
     use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 
     use super::*;

@@ -113,6 +113,19 @@ impl<'scope> Consumers<'scope> {
     }
 }
 
+/// Does some work that mostly waits, for each of a few items in a thread of its own. Returns the results in order.
+///
+/// # Errors
+/// The first one of the work.
+pub(crate) fn each<I: Send, T: Send>(items: Vec<I>, work: impl Fn(I) -> Result<T> + Sync) -> Result<Vec<T>> {
+    thread::scope(|scope| {
+        let work = &work;
+        let running: Vec<_> = items.into_iter().map(|item| scope.spawn(move || work(item))).collect();
+        let ended = running.into_iter().map(thread::ScopedJoinHandle::join);
+        ended.map(|ended| ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::{Arc, Mutex};

@@ -1,5 +1,7 @@
 //! Verifies training sets: repeats the join from the segments and compares every hash.
 
+use std::collections::BTreeMap;
+
 use lineate_ledger::{
     Record,
     graph::{At, Direction},
@@ -17,7 +19,7 @@ use crate::{
     Error, Result,
     create::{blob_name, histories},
     join::{Hashed, Join},
-    spine::StoredSpine,
+    parts::refuse_parts,
     split::Split,
     targets::{TargetJoin, TargetPlan, with_targets},
     worker::Worker,
@@ -73,7 +75,7 @@ impl ColumnCheck {
 /// record. Then hashes the stored files.
 ///
 /// # Errors
-/// The training set does not exist or uses an unsupported version of the contract, its hashes were erased or rows that it was
+/// The training set does not exist, is in parts, or uses an unsupported version of the contract, its hashes were erased or rows that it was
 /// made from were removed, or its spine or a segment is missing or damaged. Differences and damaged output files are not errors;
 /// they are in the report.
 pub async fn verify(
@@ -84,6 +86,7 @@ pub async fn verify(
 ) -> Result<VerifyReport> {
     let project = node.meta().read().catalog().project(project).map_err(lineate_node::Error::from)?;
     let dataset = node.records().dataset(&project, name)?;
+    refuse_parts(&dataset)?;
     check_contract(&dataset)?;
     let title = format!("{}@v{}", dataset.draft.name, dataset.version);
     let progress = node.tasks().list_work("verification", Some(project), title).following(progress);
@@ -104,57 +107,105 @@ pub(crate) fn check_contract(dataset: &DatasetState) -> Result<()> {
     }
 }
 
+/// The rows and the rules with which a training set was made.
+pub(crate) struct Repetition {
+    pub(crate) worker: Worker,
+    targets: Vec<TargetPlan>,
+    later: TargetJoin,
+    /// See [`VerifyReport::corrected_since`].
+    corrected_since: usize,
+    ledger: (u64, TreeHash),
+}
+
+impl Repetition {
+    pub(crate) async fn open(
+        node: &Node,
+        dataset: &DatasetState,
+        progress: OnProgress,
+        cancellation: Cancellation,
+    ) -> Result<Self> {
+        let draft = &dataset.draft;
+        let service = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
+        let plan = node.definitions().service_plan(Some(&draft.project), &service)?;
+        let ledger = {
+            let meta = node.meta().read();
+            (meta.ledger().size(), meta.ledger().tree().root())
+        };
+        let targets = TargetPlan::of_spine(node, &draft.spine)?;
+        let read = histories(&with_targets(&plan, &targets));
+        let snapshot = node.reads().snapshot(Some(draft.snapshot), &read).await?;
+        // Interpret commit times as they were when the training set was made, ignoring later clock corrections.
+        let corrections = node.time().clock_corrections().recorded_by(dataset.created);
+        let corrected_since = node.time().clock_corrections().len() - corrections.len();
+        let (time_column, pinned) = (&draft.spine.time_column, (snapshot.at(), &corrections));
+        let later =
+            TargetJoin::open(node, targets.clone(), time_column, pinned, &progress, &cancellation).await?;
+        let (node, mode) = (node.clone(), draft.mode);
+        let worker =
+            Worker { node, plan, snapshot, mode, corrections, is_verification: true, progress, cancellation };
+        Ok(Self { worker, targets, later, corrected_since, ledger })
+    }
+
+    /// Joins some labels of a training set again, computes their targets and their split, and compares each column with a hash. Blocks.
+    ///
+    /// # Errors
+    /// A file is damaged, or columns differ because rows were erased or removed.
+    pub(crate) fn compare(
+        &self,
+        dataset: &DatasetState,
+        join: &Join<'_>,
+        recorded: Vec<Hash>,
+    ) -> Result<Vec<ColumnCheck>> {
+        let spine = &dataset.draft.spine;
+        let joined = join.run("repeating the join", Hashed::All, None, None)?;
+        let names = join.schema().fields().iter().map(|field| field.name().clone());
+        let mut columns: BTreeMap<String, Hash> = names.zip(joined.hashes).collect();
+        if !self.later.is_empty() {
+            columns.extend(self.later.hash_again(join.spine(), &self.worker.cancellation)?);
+        }
+        if let Some(split) = &spine.split
+            && let Some(hash) = columns.get_mut(SPLIT_COLUMN)
+        {
+            *hash = Split::parse(&split.rule, &self.worker.plan)?.hash_again(join.spine(), spine)?;
+        }
+        let checks = dataset.draft.columns.iter().zip(recorded).map(|(column, recorded)| ColumnCheck {
+            name: column.name.clone(),
+            recorded,
+            recomputed: columns.get(&column.name).copied(),
+        });
+        let checks: Vec<ColumnCheck> = checks.collect();
+        check_rows_are_kept(&self.worker, &self.targets, dataset, &checks)?;
+        Ok(checks)
+    }
+
+    pub(crate) fn report(
+        &self,
+        dataset: DatasetState,
+        columns: Vec<ColumnCheck>,
+        files: Vec<FileCheck>,
+    ) -> VerifyReport {
+        let verified =
+            columns.iter().all(ColumnCheck::is_equal) && files.iter().all(|file| file.fault.is_none());
+        let ((ledger_size, ledger_root), corrected_since) = (self.ledger, self.corrected_since);
+        VerifyReport { dataset, columns, files, corrected_since, ledger_size, ledger_root, verified }
+    }
+}
+
 async fn check(
     node: &Node,
     dataset: DatasetState,
     progress: OnProgress,
     cancellation: Cancellation,
 ) -> Result<VerifyReport> {
-    let project = dataset.draft.project.clone();
-    let service =
-        VersionedName { name: dataset.draft.service.clone(), version: Some(dataset.draft.service_version) };
-    let plan = node.definitions().service_plan(Some(&project), &service)?;
-    let (ledger_size, ledger_root) = {
-        let meta = node.meta().read();
-        (meta.ledger().size(), meta.ledger().tree().root())
-    };
-    let targets = TargetPlan::of_spine(node, &dataset.draft.spine)?;
-    let read = histories(&with_targets(&plan, &targets));
-    let snapshot = node.reads().snapshot(Some(dataset.draft.snapshot), &read).await?;
-    // Interpret commit times as they were when the training set was made, ignoring later clock corrections.
-    let corrections = node.time().clock_corrections().recorded_by(dataset.created);
-    let corrected_since = node.time().clock_corrections().len() - corrections.len();
-    let (time_column, pinned) = (&dataset.draft.spine.time_column, (snapshot.at(), &corrections));
-    let later =
-        TargetJoin::open(node, targets.clone(), time_column, pinned, &progress, &cancellation).await?;
-    let worker = Worker {
-        node: node.clone(),
-        plan,
-        snapshot,
-        mode: dataset.draft.mode,
-        corrections,
-        is_verification: true,
-        progress,
-        cancellation,
-    };
+    let repetition = Repetition::open(node, &dataset, progress, cancellation).await?;
     let (node, made) = (node.clone(), dataset.clone());
     let compare = move || -> Result<VerifyReport> {
+        let (worker, spine) = (&repetition.worker, &dataset.draft.spine);
         let (recorded, files_recorded) = recorded_hashes(&worker.node, &dataset)?;
-        let columns = worker.recompute(&dataset, &later)?;
-        let recomputed =
-            |name: &str| columns.iter().find(|(column, _)| column == name).map(|(_, hash)| *hash);
-        let columns: Vec<ColumnCheck> = dataset
-            .draft
-            .columns
-            .iter()
-            .zip(recorded)
-            .map(|(column, recorded)| ColumnCheck {
-                name: column.name.clone(),
-                recorded,
-                recomputed: recomputed(&column.name),
-            })
-            .collect();
-        check_rows_are_kept(&worker, &targets, &dataset, &columns)?;
+        worker.node.files().prefer_intact(&spine.physical);
+        let intact = worker.node.files().blobs().verify(&spine.physical);
+        intact.map_err(|error| Error::Spine(format!("{}: {error}", blob_name(&spine.physical))))?;
+        let columns = repetition.compare(&dataset, &Join::open(worker, spine)?, recorded)?;
         let files: Vec<FileCheck> = dataset
             .draft
             .files
@@ -175,9 +226,7 @@ async fn check(
                 Ok(FileCheck { physical: file.physical, fault })
             })
             .collect::<Result<_>>()?;
-        let verified =
-            columns.iter().all(ColumnCheck::is_equal) && files.iter().all(|file| file.fault.is_none());
-        Ok(VerifyReport { dataset, columns, files, corrected_since, ledger_size, ledger_root, verified })
+        Ok(repetition.report(dataset, columns, files))
     };
     tokio::task::spawn_blocking(move || {
         let outcome = compare();
@@ -217,15 +266,15 @@ fn check_rows_are_kept(
 
 /// Says how a view has lost rows that a training set may have been made from. They were read at some time after its snapshot.
 fn lost_rows(node: &Node, dataset: &DatasetState, view: &ViewDefinition) -> Option<Error> {
-    let DatasetState { version, draft: CreateDataset { project, name, snapshot, .. }, .. } = dataset;
+    let DatasetState { version, draft: CreateDataset { project, name, snapshot, parts, .. }, .. } = dataset;
     let dataset = format!("{project}/{name}@v{version}");
     let removal = node.rows().read().history(view.read_history()).and_then(|history| history.removal);
     if let Some(removal) = removal.filter(|removal| removal.at > *snapshot) {
         return Some(Error::RowsRemoved { dataset, view: view.to_string(), before: removal.before });
     }
-    // Only the labels of the erased keys read such rows. The training set has them until the erasure reaches it.
+    // Only the labels of the erased keys read such rows. The training set has them until the erasure reaches it, and parts keep them.
     let only_unfinished =
-        view.aggregates().is_none() && node.erasures().row_eraser().foreign_keys(view).is_empty();
+        parts.is_none() && view.aggregates().is_none() && node.erasures().row_eraser().foreign_keys(view).is_empty();
     let erased_at =
         erasure_since(node, view.recorded_history(), *snapshot, only_unfinished, &[]).transpose()?;
     Some(erased_at.map_or_else(
@@ -298,34 +347,6 @@ pub(crate) fn recorded_hashes(node: &Node, dataset: &DatasetState) -> Result<(Ve
     }
 }
 
-impl Worker {
-    /// Repeats the join from the stored spine and the segments, and its targets and split. Returns the hash of each column by its name.
-    fn recompute(&self, dataset: &DatasetState, targets: &TargetJoin) -> Result<Vec<(String, Hash)>> {
-        let spine = &dataset.draft.spine;
-        let blobs = self.node.files().blobs().as_ref();
-        self.node.files().prefer_intact(&spine.physical);
-        blobs
-            .verify(&spine.physical)
-            .map_err(|error| Error::Spine(format!("{}: {error}", blob_name(&spine.physical))))?;
-        let join = Join::open(self, spine)?;
-        let joined = join.run("repeating the join", Hashed::All, None, None)?;
-        let names = join.schema().fields().iter().map(|field| field.name().clone());
-        let mut columns: Vec<(String, Hash)> = names.zip(joined.hashes).collect();
-        if !targets.is_empty() {
-            let again =
-                targets.hash_again(&StoredSpine::open(blobs, &spine.physical)?, &self.cancellation)?;
-            columns.retain(|(name, _)| again.iter().all(|(target, _)| target != name));
-            columns.extend(again);
-        }
-        if let Some(split) = &spine.split
-            && let Some((_, hash)) = columns.iter_mut().find(|(name, _)| name == SPLIT_COLUMN)
-        {
-            *hash = Split::parse(&split.rule, &self.plan)?.hash_again(blobs, spine)?;
-        }
-        Ok(columns)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
@@ -361,6 +382,8 @@ mod tests {
             source: None,
             run: None,
             further_sources: None,
+            parts: None,
+            download: None,
         };
         let (version, created, record) = (3, TimestampUs(0), Hash::of(b"record"));
         let mut dataset =

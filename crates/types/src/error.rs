@@ -87,7 +87,7 @@ pub enum ErrorCode {
     UnknownColumn,
     /// A column, or a value in it, does not fit its type.
     WrongType,
-    /// A lookup has more entities than a server answers at once.
+    /// A lookup has more entities than a server answers at once, or a part of a training set has too many labels.
     TooManyEntities,
     /// Definitions would change what live services answer, or remove rows, and that was not confirmed.
     Unconfirmed,

@@ -142,6 +142,7 @@ impl FromIterator<BucketRange> for BucketRanges {
 
 impl Bucket {
     /// The range that contains it.
+    #[inline]
     pub const fn range(self) -> BucketRange {
         BucketRange(self.0 / RANGE_BUCKETS)
     }

@@ -110,6 +110,7 @@ impl KeyType {
         }
     }
 
+    #[inline]
     const fn tag(self) -> u8 {
         match self {
             Self::Bool => 1,
@@ -132,6 +133,7 @@ impl fmt::Display for KeyType {
 
 impl KeyValue<'_> {
     /// The type of this value.
+    #[inline]
     pub const fn key_type(&self) -> KeyType {
         match self {
             Self::Bool(_) => KeyType::Bool,
@@ -293,6 +295,7 @@ fn encode_value(value: &KeyValue<'_>, bytes: &mut Vec<u8>) {
 }
 
 /// Big-endian with the sign bit flipped, so that the bytes sort like the numbers.
+#[inline]
 fn ordered_i64(value: i64) -> [u8; 8] {
     (value.cast_unsigned() ^ (1 << 63)).to_be_bytes()
 }

@@ -158,8 +158,11 @@ fn check_dataset(dataset: &Dataset) -> Result<()> {
         }
     }
     // A training set can be pinned without being stored. Then it has no files.
-    let stored = sum(dataset.files.iter().map(|file| file.rows));
-    if !dataset.files.is_empty() && stored != Some(dataset.rows) {
+    let files = dataset.parts.as_ref().map_or(&dataset.files, |parts| &parts.files);
+    if files.is_empty() && dataset.parts.is_some() {
+        return invalid("its list of parts is empty".to_owned());
+    }
+    if !files.is_empty() && sum(files.iter().map(|file| file.rows)) != Some(dataset.rows) {
         return invalid(format!("the rows of its files do not add up to {}", dataset.rows));
     }
     Ok(())

@@ -139,4 +139,39 @@ pub struct Dataset {
     /// The record of the run that created it, or of an event of that run.
     #[n(15)]
     pub run: Option<Hash>,
+    /// The files with its rows, if they are outside the store. Then `files` and `hashes` are those of a sample. Since level 13.
+    #[n(16)]
+    pub parts: Option<Parts>,
+}
+
+/// The files of a training set that are outside the store.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Parts {
+    /// The commitment to the path or URL of their directory.
+    #[n(0)]
+    pub location: Commitment,
+    /// The commitment to the list of their BLAKE3 hashes.
+    #[n(1)]
+    pub hashes: Commitment,
+    /// Their sizes, in row order.
+    #[n(2)]
+    pub files: Vec<File>,
+}
+
+impl Parts {
+    /// The commitments to the location and to the hashes.
+    pub const fn commitments(&self) -> [Commitment; 2] {
+        [self.location, self.hashes]
+    }
+
+    /// The size of all of them.
+    pub fn bytes(&self) -> u64 {
+        self.files.iter().map(|file| file.bytes).fold(0, u64::saturating_add)
+    }
+
+    /// The rows of all of them.
+    pub fn rows(&self) -> u64 {
+        self.files.iter().map(|file| file.rows).fold(0, u64::saturating_add)
+    }
 }

@@ -27,7 +27,7 @@ mod signing_key;
 pub use access::{Access, AccessAction, ScopedRole};
 pub use assertion::{Assertion, Review};
 pub use collection::Collection;
-pub use dataset::{Column, Dataset, File, Spine, Target};
+pub use dataset::{Column, Dataset, File, Parts, Spine, Target};
 pub use definition::{Service, View};
 pub(crate) use edge::allowed;
 pub use edge::{Edge, Role};
@@ -251,6 +251,7 @@ impl Record {
         let mut sealed: Vec<Commitment> = match self {
             Self::Genesis(Genesis { secret, .. }) => vec![*secret],
             Self::Source(Source { path, .. }) => vec![*path],
+            Self::Dataset(Dataset { parts, .. }) => parts.iter().flat_map(Parts::commitments).collect(),
             Self::Run(Run { code, environment, parameters, .. })
             | Self::RunEvent(RunEvent { code, environment, parameters, .. }) => {
                 code.iter().chain(environment).chain(parameters.values()).copied().collect()
@@ -266,7 +267,6 @@ impl Record {
             | Self::Service(_)
             | Self::Load(_)
             | Self::Seal(_)
-            | Self::Dataset(_)
             | Self::Evaluation(_)
             | Self::Promotion(_)
             | Self::Collection(_)

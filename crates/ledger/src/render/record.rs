@@ -311,5 +311,9 @@ fn dataset_fields(dataset: &Dataset, context: RecordContext<'_>) -> Value {
         });
         fields.insert("targets".to_owned(), targets.collect());
     }
+    if let (Some(fields), Some(parts)) = (fields.as_object_mut(), &dataset.parts) {
+        let (location, files) = ((context.text)(parts.location), parts.files.len());
+        fields.insert("parts".to_owned(), json!({"location": location, "files": files, "bytes": parts.bytes()}));
+    }
     fields
 }

@@ -6,7 +6,7 @@ use lineate_ledger::{
     Commitment, Record,
     record::{
         Algorithms, Artifact, Assertion, Certainty, Collection, Column, ColumnLink, Dataset, Erasure,
-        Evaluation, File, Foreign, Format, Genesis, Input, InputRole, Link, Load, Model, PreviousLog,
+        Evaluation, File, Foreign, Format, Genesis, Input, InputRole, Link, Load, Model, Parts, PreviousLog,
         Promotion, Role, Run, RunEvent, RunState, Seal, Service, SigningKey, Source, SourceFile, Spine, View,
     },
 };
@@ -138,15 +138,19 @@ fn dataset() -> impl Strategy<Value = Record> {
     (
         (name(), name(), version(), hash(), hashes(0), hashes(0)),
         (option::of(hash()), option::of(hash()), mode, time(), any::<u32>()),
-        (columns, files, sealed(), sealed()),
+        (columns, files, sealed(), sealed(), option::of((sealed(), sealed()))),
     )
-        .prop_map(|(identity, pins, (columns, files, hashes, principal))| {
+        .prop_map(|(identity, pins, (columns, files, hashes, principal, outside))| {
             let (project, name, version, service, views, inputs) = identity;
             let (source, run, mode, snapshot, contract_version) = pins;
             let files: Vec<File> = files.into_iter().map(|(bytes, rows)| File { bytes, rows }).collect();
             let columns: Vec<Column> =
                 columns.into_iter().map(|(name, data_type)| Column { name, data_type }).collect();
             let time_column = columns[0].name.clone();
+            let rows: u64 = files.iter().map(|file| file.rows).sum();
+            let parts = outside.map(|(location, hashes)| Parts { location, hashes, files: files.clone() });
+            // Beside parts, they are those of a sample.
+            let files = if parts.is_some() { vec![File { bytes: 1, rows: rows.min(1) }] } else { files };
             Record::Dataset(Dataset {
                 project,
                 name,
@@ -165,12 +169,13 @@ fn dataset() -> impl Strategy<Value = Record> {
                 snapshot,
                 contract_version,
                 inputs,
-                rows: files.iter().map(|file| file.rows).sum(),
+                rows,
                 columns,
                 files,
                 hashes,
                 principal,
                 run,
+                parts,
             })
         })
 }

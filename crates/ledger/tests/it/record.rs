@@ -6,7 +6,7 @@ use expect_test::{expect, expect_file};
 use lineate_ledger::{
     Commitment, Entry, Error, MerkleLog, Record, SealedText,
     document::{ArtifactFile, ArtifactManifest, ContentHashes},
-    record::{Artifact, Foreign, Kind, MetricValue, Role},
+    record::{Artifact, File, Foreign, Kind, MetricValue, Parts, Role},
 };
 use lineate_types::{ErrorKind, HasKind, Hash, TimestampUs, limits};
 
@@ -312,6 +312,25 @@ fn contradictory_records_are_rejected() {
 }
 
 /// A record that could not be decoded again must not be written.
+#[test]
+fn the_rows_of_a_training_set_in_parts_are_those_of_its_parts() {
+    let [location, hashes] = [b"location", b"of parts"].map(|text| Commitment(Hash::of(text)));
+    let in_parts = |rows: &[u64]| {
+        let files: Vec<File> = rows.iter().map(|rows| File { bytes: 9, rows: *rows }).collect();
+        edited(samples::dataset(1, Hash::of(b"service"), &[Hash::of(b"view")], &[]), |record| {
+            let Record::Dataset(dataset) = record else { unreachable!("it is a training set") };
+            (dataset.rows, dataset.parts) = (10, Some(Parts { location, hashes, files }));
+        })
+    };
+    let record = in_parts(&[4, 0, 6]);
+    record.check().expect("its sample does not count");
+    assert!([location, hashes].iter().all(|text| record.commitments().contains(text)));
+    for (rows, why) in [(&[][..], "is empty"), (&[4, 5][..], "do not add up"), (&[u64::MAX, 11][..], "do not add up")] {
+        let error = in_parts(rows).check().expect_err("is refused").to_string();
+        assert!(error.contains(why), "{error}");
+    }
+}
+
 #[test]
 fn a_record_too_large_to_decode_is_rejected() {
     let large = edited(samples::evaluation(Hash::of(b"model"), None), |record| {

@@ -49,12 +49,12 @@ impl Endpoints {
     }
 }
 
-/// Lists the newest version of every training set. Their files are opened one by one, as the caller reads the list.
+/// Lists the newest version of every training set, unless it is in parts. Their files are opened one by one, as the caller reads the list.
 pub(super) async fn list(app: &App) -> Result<Events<FlightInfo>> {
     let reader = app.clone();
     let newest = blocking(move || Ok(datasets::states(&reader, "", false))).await?;
     let app = app.clone();
-    let infos = stream::iter(newest).then(move |state| {
+    let infos = stream::iter(newest.into_iter().filter(|state| state.draft.parts.is_none())).then(move |state| {
         let app = app.clone();
         async move { blocking(move || describe(&app, &state, Endpoints::Several)).await.map_err(Status::from) }
     });
@@ -147,29 +147,42 @@ fn describe(app: &App, state: &DatasetState, endpoints: Endpoints) -> Result<Fli
         .with_total_records(i64::try_from(draft.rows).unwrap_or(-1))
         .with_total_bytes(i64::try_from(bytes).unwrap_or(-1))
         .with_ordered(true);
-    let endpoint = |file, first_row, rows| {
-        let ticket = DatasetTicket { record: state.record.as_bytes().to_vec().into(), file, first_row, rows };
+    let endpoint = |file, files, first_row, rows| {
+        let record = state.record.as_bytes().to_vec().into();
+        let ticket = DatasetTicket { record, file, first_row, rows, files };
         FlightEndpoint::new().with_ticket(Ticket::new(ticket.encode_to_vec()))
     };
     if endpoints == Endpoints::One {
-        return Ok(info.with_endpoint(endpoint(ALL_FILES, 0, 0)));
+        return Ok(info.with_endpoint(endpoint(ALL_FILES, 0, 0, 0)));
     }
-    for (file, stored) in (0..).zip(&draft.files) {
-        for first_row in (0..stored.rows.max(1)).step_by(ENDPOINT_ROWS as usize) {
-            info = info.with_endpoint(endpoint(file, first_row, ENDPOINT_ROWS));
+    // This hash exists from level 13 on. Before, a node could run a release that returns only the first of several files.
+    let may_group = draft.download.is_some();
+    let mut waiting = (0..).zip(&draft.files).peekable();
+    while let Some((file, stored)) = waiting.next() {
+        let (mut files, mut rows) = (1, stored.rows);
+        while let Some((_, next)) = waiting.next_if(|(_, next)| may_group && rows + next.rows <= ENDPOINT_ROWS) {
+            (files, rows) = (files + 1, rows + next.rows);
+        }
+        for first_row in (0..rows.max(1)).step_by(ENDPOINT_ROWS as usize) {
+            info = info.with_endpoint(endpoint(file, files, first_row, ENDPOINT_ROWS));
         }
     }
     Ok(info)
 }
 
-/// The training set of a ticket, with only the file that the ticket refers to, and the rows of that file; none for all files.
+/// The training set of a ticket, with only the files that the ticket refers to, and the rows of its file; none for whole files.
 fn of_ticket(app: &App, ticket: &Ticket) -> Result<(DatasetState, Option<Range<usize>>)> {
     let foreign = || Error::Invalid("the ticket is not from this server; get one with GetFlightInfo".into());
-    let DatasetTicket { record, file, first_row, rows } =
+    let DatasetTicket { record, file, first_row, rows, files } =
         DatasetTicket::decode(ticket.ticket.as_ref()).map_err(|_| foreign())?;
     let record = Hash::from_bytes(record.as_ref().try_into().map_err(|_| foreign())?);
     let mut state = datasets::of_record(app, record)?.ok_or_else(foreign)?;
     if file == ALL_FILES {
+        return Ok((state, None));
+    }
+    if files > 1 {
+        let wanted = file as usize..file as usize + files as usize;
+        state.draft.files = state.draft.files.get(wanted).ok_or_else(foreign)?.to_vec();
         return Ok((state, None));
     }
     let file = usize::try_from(file).ok().and_then(|file| state.draft.files.get(file)).copied();

@@ -7,6 +7,7 @@ mod lookup;
 pub(crate) mod macros;
 pub(crate) mod messages;
 mod methods;
+mod parts;
 mod push;
 mod reports;
 mod row_hashes;
@@ -21,7 +22,7 @@ use lineate_proto::v1::{
     datasets_server::DatasetsServer, derived_views_server::DerivedViewsServer,
     explanations_server::ExplanationsServer, governance_server::GovernanceServer,
     ledger_server::LedgerServer, lineage_server::LineageServer, models_server::ModelsServer,
-    online_server::OnlineServer, reports_server::ReportsServer, roles_server::RolesServer,
+    online_server::OnlineServer, parts_server::PartsServer, reports_server::ReportsServer, roles_server::RolesServer,
     row_hashes_server::RowHashesServer, runs_server::RunsServer, serving_server::ServingServer,
     sources_server::SourcesServer, store_server::StoreServer,
 };
@@ -56,6 +57,7 @@ pub(crate) fn routes(app: &App) -> Routes {
         .add_service(bounded!(OnlineServer, app))
         .add_service(bounded!(ServingServer, app))
         .add_service(bounded!(DatasetsServer, app))
+        .add_service(bounded!(PartsServer, app))
         .add_service(bounded!(ModelsServer, app))
         .add_service(bounded!(ChecksServer, app))
         .add_service(bounded!(DerivedViewsServer, app))

@@ -201,12 +201,12 @@ async fn a_ticket_of_an_earlier_release_returns_a_whole_file() {
     let info = large(&served).await;
     let ticket = info.endpoint[0].ticket.as_ref().expect("a ticket");
     let ticket = DatasetTicket::decode(ticket.ticket.as_ref()).expect("a part of a training set");
-    let ticket = DatasetTicket { first_row: 0, rows: 0, ..ticket };
+    let ticket = DatasetTicket { first_row: 0, rows: 0, files: 0, ..ticket };
     let mut client = FlightClient::new(served.channel.clone());
     let rows = client.do_get(Ticket::new(ticket.encode_to_vec())).await.expect("begins");
     let rows: Vec<RecordBatch> =
         timeout(DEADLINE, rows.try_collect()).await.expect("in time").expect("reads");
-    assert_eq!(rows.iter().map(RecordBatch::num_rows).sum::<usize>(), LABELS as usize);
+    assert_eq!(rows.iter().map(RecordBatch::num_rows).sum::<usize>(), 65_536);
     served.stop().await;
 }
 

@@ -89,7 +89,7 @@ fn trained(app: &App, words: &Words) -> Vec<Trained> {
         project: project.clone(),
         name: name.clone(),
         version: newest.version,
-        summary: format!("{} from {}", counted(newest.draft.rows, "row"), newest.draft.service),
+        summary: format!("{} from {}", counted(newest.draft.all_rows(), "row"), newest.draft.service),
         text: format!("{project}\n{}", newest.draft.service),
     });
     let mut models: BTreeMap<_, ((bool, u32), Vec<String>)> = BTreeMap::new();

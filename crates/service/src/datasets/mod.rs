@@ -1,5 +1,7 @@
 //! Training sets: creating, describing, verifying and downloading them.
 
+#[doc(hidden)]
+pub mod parts;
 pub mod rows;
 pub(crate) mod targets;
 
@@ -11,7 +13,7 @@ use lineate_node::{ServicePlan, api::OnProgress};
 use lineate_proto::{
     file_options, match_mode,
     v1::{
-        CreateDatasetEvent, CreateDatasetRequest, Dataset, DatasetColumn, DatasetFile, DownloadDatasetEvent,
+        CreateDatasetEvent, CreateDatasetRequest, Dataset, DatasetColumn, DatasetFile, DatasetParts, DownloadDatasetEvent,
         Progress, VerifyDatasetEvent, VerifyDatasetRequest, VerifyReport, ViewCost, ViewMatches,
         create_dataset_event, verify_dataset_event,
         verify_report::{Check, Finding},
@@ -21,8 +23,8 @@ use lineate_state::{
     command::{self, CreateDataset},
     meta::DatasetState,
 };
-use lineate_training::{DatasetRequest, LabelOptions};
-use lineate_types::{BucketRange, Hash, MatchMode, Name, Revision, VersionedName, limits};
+use lineate_training::{DatasetReport, DatasetRequest, LabelOptions};
+use lineate_types::{BucketRange, Hash, MatchMode, Name, Revision, TimestampUs, VersionedName, limits};
 
 use crate::{
     App, Error, Result, blocking,
@@ -117,11 +119,7 @@ pub fn create(app: &App, mut request: CreateDatasetRequest) -> Result<Events<Cre
             record_join(&worker, &request).await?;
             let made =
                 lineate_training::create_with(worker.node(), requester, request, labels, progress).await?;
-            let version = Some(made.versioned.version);
-            let name = VersionedName { name: made.versioned.name, version };
-            let dataset = message(&worker, &worker.node().records().dataset(&made.versioned.project, &name)?);
-            let costs = made.costs.into_iter().map(cost).collect();
-            Ok(Dataset { notices: messages::notices(made.notices), costs, ..dataset })
+            created(&worker, made)
         },
         |progress| CreateDatasetEvent { event: Some(create_dataset_event::Event::Progress(progress)) },
         |dataset| CreateDatasetEvent { event: Some(create_dataset_event::Event::Dataset(dataset)) },
@@ -131,6 +129,14 @@ pub fn create(app: &App, mut request: CreateDatasetRequest) -> Result<Events<Cre
         Ok(CreateDatasetEvent { event: Some(create_dataset_event::Event::Progress(progress)) })
     });
     Ok(stream::iter(warned).chain(events).boxed())
+}
+
+/// Describes a training set that was just made.
+fn created(app: &App, made: DatasetReport) -> Result<Dataset> {
+    let name = VersionedName { name: made.versioned.name, version: Some(made.versioned.version) };
+    let dataset = message(app, &app.node().records().dataset(&made.versioned.project, &name)?);
+    let costs = made.costs.into_iter().map(cost).collect();
+    Ok(Dataset { notices: messages::notices(made.notices), costs, ..dataset })
 }
 
 /// Creates a training set from labels that the server has uploaded for its caller, without progress.
@@ -155,13 +161,15 @@ pub async fn create_from_upload(app: &App, request: DatasetRequest) -> Result<Da
 
 /// Records that the features of a service are read for labels. If that fails, the labels are dropped, as after any other failure.
 async fn record_join(app: &App, request: &DatasetRequest) -> Result<()> {
-    // If the service does not exist, creating the training set reports it.
-    let Ok(plan) = app.node().definitions().service_plan(request.project.as_ref(), &request.service) else {
-        return Ok(());
-    };
-    let (service, project) = (&plan.service, &plan.service.project);
-    let recorded = app.record_scan(Action::Query, project, &format!("service:{project}/{service}")).await;
+    let recorded = record_features(app, request.project.as_ref(), &request.service).await;
     recorded.inspect_err(|_| drop(app.node().writes().uploads().take(request.spine)))
+}
+
+async fn record_features(app: &App, project: Option<&Name>, service: &VersionedName) -> Result<()> {
+    // If the service does not exist, the join reports it.
+    let Ok(plan) = app.node().definitions().service_plan(project, service) else { return Ok(()) };
+    let (service, project) = (&plan.service, &plan.service.project);
+    app.record_scan(Action::Query, project, &format!("service:{project}/{service}")).await
 }
 
 /// All versions of the training sets with a name, in the projects that the caller may use.
@@ -263,30 +271,39 @@ fn label_options(request: &mut CreateDatasetRequest) -> Result<LabelOptions> {
     Ok(labels)
 }
 
-fn dataset_request(app: &App, request: CreateDatasetRequest) -> Result<DatasetRequest> {
-    let (project, name) = parse::unversioned("dataset", &request.name)?;
-    let service = parse::reference("service", &request.service)?;
+/// The project and the name of a new training set, and its service.
+fn names(app: &App, name: &str, named_service: &str) -> Result<(Option<Name>, Name, VersionedName)> {
+    let (project, name) = parse::unversioned("dataset", name)?;
+    let service = parse::reference("service", named_service)?;
     let project = match (project, service.project) {
         (Some(project), Some(other)) if project != other => {
             return Err(Error::Invalid(format!(
-                "a training set is in the project of its service, but `{}` is not in `{project}`; name the training set \
-                 `{other}/{name}`",
-                request.service
+                "a training set is in the project of its service, but `{named_service}` is not in `{project}`; name the training set \
+                 `{other}/{name}`"
             )));
         }
         // If only one of them names a project, it applies to both.
         (project, of_service) => project.or(of_service),
     };
+    Ok((app.project(project)?, name, service.name))
+}
+
+/// The commit time of a snapshot that a request names.
+fn snapshot(app: &App, time_us: Option<i64>) -> Option<TimestampUs> {
+    parse::time(time_us).map(|time| app.node().time().clock_corrections().commit_time_at(time))
+}
+
+fn dataset_request(app: &App, request: CreateDatasetRequest) -> Result<DatasetRequest> {
+    let (project, name, service) = names(app, &request.name, &request.service)?;
     Ok(DatasetRequest {
-        project: app.project(project)?,
+        project,
         name,
-        service: service.name,
+        service,
         spine: upload_id(&request.spine_upload_id)?,
         spine_path: if request.spine_name.is_empty() { SPINE.to_owned() } else { request.spine_name },
         time_column: request.time_column,
         mode: match_mode("mode", &request.mode)?,
-        snapshot: parse::time(request.snapshot_us)
-            .map(|time| app.node().time().clock_corrections().commit_time_at(time)),
+        snapshot: snapshot(app, request.snapshot_us),
         run: app.checked_run(&request.run)?,
         window_rows: limits::TRAINING_WINDOW_ROWS,
     })
@@ -304,8 +321,14 @@ fn summary(app: &App, state: &DatasetState) -> Dataset {
         mode: draft.mode.map(|mode| mode.to_string()).unwrap_or_default(),
         snapshot_us: app.time_us(draft.snapshot),
         contract_version: state.contract_version,
-        rows: draft.rows,
-        spine_hash: draft.spine.physical.to_string(),
+        rows: draft.all_rows(),
+        spine_hash: if draft.parts.is_some() { String::new() } else { draft.spine.physical.to_string() },
+        parts: draft.parts.as_ref().map(|parts| DatasetParts {
+            location: String::new(),
+            files: parts.files.len() as u64,
+            bytes: parts.bytes(),
+            sample_rows: draft.rows,
+        }),
         time_column: draft.spine.time_column.clone(),
         split: draft.spine.split.iter().map(|split| split.rule.as_str()).collect(),
         split_rows: draft.spine.split.iter().flat_map(|split| split.rows).collect(),
@@ -374,7 +397,7 @@ fn matches(plan: &ServicePlan, draft: &CreateDataset) -> Vec<ViewMatches> {
             view: view.map(|view| view.view.to_string()).unwrap_or_default(),
             mode: mode.map(|mode| mode.to_string()).unwrap_or_default(),
             filled: found.filled,
-            null: draft.rows.saturating_sub(found.filled).saturating_sub(found.expired),
+            null: draft.all_rows().saturating_sub(found.filled).saturating_sub(found.expired),
             expired: found.expired,
         }
     };
@@ -394,13 +417,19 @@ fn message(app: &App, state: &DatasetState) -> Dataset {
         }
         Err(_) => Default::default(),
     };
+    // Those of a sample are not the training set's.
+    let (hashes, files) = if draft.parts.is_some() { (Vec::new(), &[][..]) } else { (hashes, &draft.files[..]) };
+    let mut summary = summary(app, state);
+    if let Some((shown, parts)) = summary.parts.as_mut().zip(draft.parts.as_ref()) {
+        shown.location = app.node().texts().text(parts.location).unwrap_or_default();
+    }
     let columns = state.draft.columns.iter().enumerate().map(|(position, column)| DatasetColumn {
         name: column.name.clone(),
         r#type: column.data_type.clone(),
         logical_hash: hashes.get(position).map(ToString::to_string).unwrap_or_default(),
         from_spine: position < draft.spine.columns as usize,
     });
-    let files = state.draft.files.iter().map(|file| DatasetFile {
+    let files = files.iter().map(|file| DatasetFile {
         hash: file.physical.to_string(),
         bytes: file.bytes,
         rows: file.rows,
@@ -432,7 +461,8 @@ fn message(app: &App, state: &DatasetState) -> Dataset {
         warnings,
         targets,
         complete_until_us,
-        ..summary(app, state)
+        download_hash: draft.download_hash().map(|hash| hash.to_string()).unwrap_or_default(),
+        ..summary
     }
 }
 

@@ -33,7 +33,7 @@ pub(super) fn owner(app: &App, node: &NodeRef) -> Result<Option<NodeRef>> {
     let has_it = |files: &[FileDraft]| files.iter().any(|file| file.physical == hash);
     let models =
         meta.models().filter(|one| one.draft.artifact.as_ref().is_some_and(|all| has_it(&all.files)));
-    let datasets = meta.datasets().filter(|one| has_it(&one.draft.files));
+    let datasets = meta.datasets().filter(|one| has_it(&one.draft.files) || one.draft.download == Some(hash));
     let records = models.map(|one| one.record).chain(datasets.map(|one| one.record));
     let mut owners: Vec<graph::Node> =
         records.filter_map(|id| graph.node(id)).filter(|one| app.may_see(one)).collect();

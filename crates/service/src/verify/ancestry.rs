@@ -69,6 +69,10 @@ pub(super) async fn node(app: &App, wanted: &NodeRef, progress: OnProgress) -> R
                     needed(app, record, Finding { subject, ..finding })
                 }));
             }
+            Err(lineate_training::Error::InParts(_)) => {
+                let name = "training sets in parts, not compared here".to_owned();
+                add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);
+            }
             // What was erased was not damaged: `verify` of the whole store counts it, too.
             Err(lineate_training::Error::HashesErased(_)) => {
                 let name = "training sets not compared, their hashes were erased".to_owned();

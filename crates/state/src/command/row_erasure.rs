@@ -124,6 +124,9 @@ pub struct DatasetErasure {
     /// The blobs that contained the hashes of its record and of its labels.
     #[n(5)]
     pub rewritten: Vec<RewrittenBlob>,
+    /// See [`CreateDataset::download`](super::CreateDataset::download). Since level 13.
+    #[n(6)]
+    pub download: Option<Hash>,
 }
 
 impl RowErasureStep {
@@ -152,7 +155,11 @@ impl RowErasureStep {
             Self::History(step) => {
                 step.inputs.iter().flat_map(|input| [input.segment, input.key_index]).collect()
             }
-            Self::Dataset(step) => step.replaced.iter().copied().collect(),
+            Self::Dataset(step) => {
+                // Files without such rows stay, although the step names them.
+                let left = step.files.iter().map(|file| file.physical).chain([step.spine.physical]);
+                step.replaced.difference(&left.collect::<BTreeSet<Hash>>()).copied().collect()
+            }
             Self::Begin { .. } | Self::HistoriesDone { .. } | Self::Finish { .. } | Self::Rehash(_) => {
                 Vec::new()
             }

@@ -122,8 +122,7 @@ fn commands() -> Vec<Command> {
             hashes: hash(23),
             source: Some(source),
             run: None,
-            further_sources: None,
-        }),
+            further_sources: None, parts: None, download: None }),
         Command::RegisterModel(RegisterModel {
             project: name("p"),
             name: name("m"),
@@ -310,8 +309,7 @@ fn row_erasures() -> [RowErasureStep; 5] {
             replaced: [hash(48)].into(),
             spine,
             files: vec![file],
-            rewritten,
-        }),
+            rewritten, download: None }),
         RowErasureStep::Finish { erasure: 1 },
     ]
 }

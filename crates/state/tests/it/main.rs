@@ -19,6 +19,7 @@ mod loads;
 mod new_log;
 mod objects;
 mod on_demand;
+mod parts;
 mod plans;
 mod releases;
 mod removal;

@@ -16,7 +16,7 @@ use parquet::{
     column::writer::ColumnCloseResult,
     errors::Result as ParquetResult,
     file::{
-        metadata::ColumnChunkMetaData, page_index::offset_index::OffsetIndexMetaData,
+        metadata::ColumnChunkMetaData, page_index::offset_index::OffsetIndexMetaData, properties::WriterProperties,
         writer::SerializedRowGroupWriter,
     },
 };
@@ -35,6 +35,8 @@ pub(crate) struct ColumnEncoder {
     /// The first values, until there are enough to choose the encoding.
     first: Vec<ArrayRef>,
     /// `None` until the encoding is chosen.
+    settings: Option<WriterProperties>,
+    /// `None` until it has enough values.
     writer: Option<Writer>,
 }
 
@@ -59,7 +61,13 @@ enum Leaf {
 impl ColumnEncoder {
     /// Begins a column.
     pub(crate) fn new(field: &FieldRef) -> Self {
-        Self { schema: Arc::new(Schema::new(vec![field.clone()])), first: Vec::new(), writer: None }
+        let schema = Arc::new(Schema::new(vec![field.clone()]));
+        Self { schema, first: Vec::new(), settings: None, writer: None }
+    }
+
+    /// Begins the same column of another row group, with the encoding of this one if that was chosen.
+    pub(super) fn of_next_group(&self) -> Self {
+        Self { schema: self.schema.clone(), first: Vec::new(), settings: self.settings.clone(), writer: None }
     }
 
     /// Adds the values of the next rows.
@@ -71,15 +79,21 @@ impl ColumnEncoder {
             return writer.write(self.schema.field(0), values).map_err(write_error);
         }
         self.first.push(values.clone());
-        if encoding::are_enough(&self.first) { self.begin() } else { Ok(()) }
+        if self.settings.is_some() || encoding::are_enough(&self.first) { self.begin() } else { Ok(()) }
     }
 
     /// Chooses the encoding by the largest of the first arrays, and encodes them.
     fn begin(&mut self) -> Result<()> {
         let first = mem::take(&mut self.first);
         let Some(largest) = first.iter().max_by_key(|values| values.len()) else { return Ok(()) };
-        let sample = RecordBatch::try_new(self.schema.clone(), vec![largest.clone()])?;
-        self.writer = Some(Writer::suited_to(&sample).map_err(write_error)?);
+        let chosen = match self.settings.take() {
+            Some(chosen) => chosen,
+            None => {
+                let sample = RecordBatch::try_new(self.schema.clone(), vec![largest.clone()])?;
+                encoding::suited_to(&sample, settings()).map_err(write_error)?.build()
+            }
+        };
+        self.writer = Some(Writer::new(&self.schema, self.settings.insert(chosen)).map_err(write_error)?);
         first.iter().try_for_each(|values| self.write(values))
     }
 
@@ -106,15 +120,14 @@ impl ColumnEncoder {
 }
 
 impl Writer {
-    /// The writer that suits the only column of a sample.
-    fn suited_to(sample: &RecordBatch) -> ParquetResult<Self> {
-        let settings = encoding::suited_to(sample, settings())?.build();
-        if let Some(direct) = pages::writers(sample.schema_ref(), &settings)? {
+    /// The writer of the only column of a schema.
+    fn new(schema: &SchemaRef, settings: &WriterProperties) -> ParquetResult<Self> {
+        if let Some(direct) = pages::writers(schema, settings)? {
             return Ok(Self::Direct(direct));
         }
         // Only a file has column writers. This one gets no rows.
         let (_, columns) =
-            ArrowWriter::try_new(io::sink(), sample.schema(), Some(settings))?.into_serialized_writer()?;
+            ArrowWriter::try_new(io::sink(), schema.clone(), Some(settings.clone()))?.into_serialized_writer()?;
         columns.create_column_writers(0).map(Self::Library)
     }
 

@@ -1,4 +1,4 @@
-//! The files of the output. Each has a few million rows.
+//! The files of the output. An erasure rewrites those with a label of the person, so each has a small share of the rows.
 
 use std::collections::BTreeSet;
 
@@ -6,62 +6,103 @@ use arrow::datatypes::SchemaRef;
 use lineate_state::command::FileDraft;
 use lineate_storage::blob::BlobStore;
 
-use super::TableWriter;
-use crate::Result;
+use super::{RowGroup, TableWriter};
+use crate::{Result, threads};
 
-/// A file ends with the row group that reaches this number of rows.
-const FILE_ROWS: u64 = 4 * 1024 * 1024;
+/// The rows of one of the first files. A window is cut into row groups of this size.
+const SMALL_ROWS: usize = 65_536;
+/// The number of small files. A download opens all files, so the later ones are large.
+const SMALL_FILES: usize = 64;
+/// A later file ends with the row group that reaches this number of rows.
+const LARGE_ROWS: usize = 1_000_000;
+/// The same for a store below level 13, which cannot record the hash of a download of several files.
+const OLD_ROWS: usize = 4 * 1024 * 1024;
 
-/// Tables that are written one after the other.
+/// How the rows are divided.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FileSizes {
+    Small,
+    BelowLevel13,
+    /// One file has all rows.
+    Whole,
+}
+
+/// Tables that are written one window after the other.
 pub(crate) struct OutputFiles<'b> {
     blobs: &'b dyn BlobStore,
     schema: SchemaRef,
-    open: Option<TableWriter>,
+    sizes: FileSizes,
+    /// Between windows, at most one.
+    open: Vec<TableWriter>,
     finished: Vec<FileDraft>,
     with_values: BTreeSet<String>,
 }
 
 impl<'b> OutputFiles<'b> {
     /// No files yet.
-    pub(crate) fn new(blobs: &'b dyn BlobStore, schema: SchemaRef) -> Self {
-        Self { blobs, schema, open: None, finished: Vec::new(), with_values: BTreeSet::new() }
+    pub(crate) fn new(blobs: &'b dyn BlobStore, schema: SchemaRef, sizes: FileSizes) -> Self {
+        Self { blobs, schema, sizes, open: Vec::new(), finished: Vec::new(), with_values: BTreeSet::new() }
     }
 
-    /// The table for the next rows.
+    /// The most rows of a row group of the next window.
+    pub(crate) fn group_rows(&self) -> usize {
+        if self.file_rows() == SMALL_ROWS { SMALL_ROWS } else { usize::MAX }
+    }
+
+    fn file_rows(&self) -> usize {
+        match self.sizes {
+            FileSizes::Small if self.finished.len() < SMALL_FILES => SMALL_ROWS,
+            FileSizes::Small => LARGE_ROWS,
+            FileSizes::BelowLevel13 => OLD_ROWS,
+            FileSizes::Whole => usize::MAX,
+        }
+    }
+
+    /// The tables for the next rows: the one that is not full yet, and new ones.
     ///
     /// # Errors
     /// Parquet does not support a type, or no blob can be written.
-    pub(crate) fn table(&mut self) -> Result<&mut TableWriter> {
-        match &mut self.open {
-            Some(table) => Ok(table),
-            none => Ok(none.insert(TableWriter::new(self.blobs, self.schema.clone())?)),
+    pub(crate) fn tables(&mut self, count: usize) -> Result<&mut [TableWriter]> {
+        while self.open.len() < count {
+            self.open.push(TableWriter::new(self.blobs, self.schema.clone())?);
         }
+        Ok(&mut self.open)
     }
 
-    /// Ends the current file if it has enough rows.
+    /// Begins the row groups of a window, each in another table.
     ///
     /// # Errors
-    /// It cannot be written.
-    pub(crate) fn end_if_full(&mut self) -> Result<()> {
-        match self.open.as_ref().is_some_and(|table| table.rows() >= FILE_ROWS) {
-            true => self.end(),
-            false => Ok(()),
-        }
+    /// Those of [`Self::tables`].
+    pub(crate) fn row_groups(&mut self, labels: usize) -> Result<Vec<RowGroup<'_>>> {
+        let count = labels.div_ceil(self.group_rows()).max(1);
+        self.tables(count)?.iter_mut().map(TableWriter::row_group).collect()
     }
 
-    /// Ends the last file, and returns all, with the columns that have at least one non-null value.
+    /// Ends the files that have enough rows. Only the last one can have fewer.
     ///
     /// # Errors
-    /// It cannot be written.
+    /// One cannot be written.
+    pub(crate) fn end_full(&mut self) -> Result<()> {
+        let rows = self.file_rows() as u64;
+        self.end(self.open.iter().take_while(|table| table.rows() >= rows).count())
+    }
+
+    /// Ends the last files, and returns all, with the columns that have at least one non-null value. An empty training set has one file, for
+    /// its schema.
+    ///
+    /// # Errors
+    /// One cannot be written.
     pub(crate) fn finish(mut self) -> Result<(Vec<FileDraft>, BTreeSet<String>)> {
-        self.end()?;
+        let count = self.tables(usize::from(self.finished.is_empty()))?.len();
+        self.end(count)?;
         Ok((self.finished, self.with_values))
     }
 
-    fn end(&mut self) -> Result<()> {
-        if let Some(table) = self.open.take() {
-            self.with_values.extend(table.columns_with_values().cloned());
-            let (info, rows) = table.finish()?;
+    /// Ends the first tables. They wait for the disk at the same time.
+    fn end(&mut self, count: usize) -> Result<()> {
+        let tables: Vec<TableWriter> = self.open.drain(..count).collect();
+        self.with_values.extend(tables.iter().flat_map(TableWriter::columns_with_values).cloned());
+        for (info, rows) in threads::each(tables, TableWriter::finish)? {
             self.finished.push(FileDraft { physical: info.hash, bytes: info.bytes, rows });
         }
         Ok(())

@@ -99,6 +99,8 @@ pub(crate) enum Hashed {
     All,
     /// The hashes of the spine are known.
     Features,
+    /// Only the hash of the file is recorded.
+    Nothing,
 }
 
 impl<'a> Join<'a> {
@@ -109,9 +111,14 @@ impl<'a> Join<'a> {
     pub(crate) fn open(worker: &'a Worker, draft: &SpineDraft) -> Result<Self> {
         worker.node.files().ensure_intact(&draft.physical)?;
         let spine = StoredSpine::open(worker.node.files().blobs().as_ref(), &draft.physical)?;
+        Ok(Self::of(worker, spine, draft))
+    }
+
+    /// The same for a spine that is open. `draft` has its time column and its number of rows.
+    pub(crate) fn of(worker: &'a Worker, spine: StoredSpine, draft: &SpineDraft) -> Self {
         let fields = spine.schema().fields().iter().chain(worker.plan.output.fields()).cloned();
         let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
-        Ok(Self {
+        Self {
             worker,
             labels: draft.rows,
             time_column: draft.time_column.clone(),
@@ -121,7 +128,12 @@ impl<'a> Join<'a> {
             visibility: worker.plan.views.iter().map(|plan| visibility(worker, plan)).collect(),
             costs: worker.plan.views.iter().map(|_| Cost::default()).collect(),
             spine,
-        })
+        }
+    }
+
+    /// The labels.
+    pub(crate) fn spine(&self) -> &StoredSpine {
+        &self.spine
     }
 
     /// The columns of the training set.
@@ -162,14 +174,13 @@ impl<'a> Join<'a> {
                 }
                 sorted => sorted?,
             };
-            let table = files.as_mut().map(|files| files.table()).transpose()?;
-            match join_window(self, &window, sorted, &hashers, table, report_share)? {
+            match join_window(self, &window, sorted, &hashers, files.as_deref_mut(), report_share)? {
                 Some(joined) => {
                     hashers = joined.hashers;
                     found.iter_mut().zip(joined.found).for_each(|(all, window)| *all += window);
                     done += labels;
-                    if let Some(files) = &mut files {
-                        files.end_if_full()?;
+                    if let Some(files) = files.as_mut().filter(|_| !waiting.is_empty()) {
+                        files.end_full()?;
                     }
                 }
                 None => waiting.extend(window.halves().into_iter().rev()),
@@ -189,7 +200,11 @@ impl<'a> Join<'a> {
 
     /// A hasher for each column that is hashed.
     fn hashers(&self, hashed: Hashed) -> Result<Vec<Option<ColumnHasher>>> {
-        let is_hashed = |column: usize| hashed == Hashed::All || column >= self.spine_columns();
+        let is_hashed = |column: usize| match hashed {
+            Hashed::All => true,
+            Hashed::Features => column >= self.spine_columns(),
+            Hashed::Nothing => false,
+        };
         let fields = self.schema.fields().iter().enumerate();
         let hashers = fields.map(|(column, field)| {
             let hasher = is_hashed(column).then(|| ColumnHasher::new(field)).transpose();

@@ -4,7 +4,7 @@
 //! were written to its place in a long column, almost every write would miss the cache. So values are first distributed over
 //! tiles, by appending each value to its tile, and then put in order within a tile, which fits into the cache.
 
-use arrow::buffer::NullBuffer;
+use arrow::buffer::{BooleanBuffer, NullBuffer};
 
 /// The number of labels in a tile.
 pub(super) const TILE_ROWS: usize = 1 << u16::BITS;
@@ -12,8 +12,8 @@ pub(super) const TILE_ROWS: usize = 1 << u16::BITS;
 /// The labels that a view answers, in the order in which its runs return the values.
 #[derive(Debug)]
 pub(super) struct Placement {
-    /// For each answer, its tile.
-    tiles: Vec<u8>,
+    /// For each answer, its position in `rows`.
+    places: Vec<u32>,
     /// Where the answers of each tile start, followed by the total.
     starts: Vec<usize>,
     /// For each answer, tile after tile, its row in the tile.
@@ -24,10 +24,8 @@ pub(super) struct Placement {
 #[derive(Debug)]
 pub(super) struct Distribution<'p> {
     placement: &'p Placement,
-    /// The tiles of the values that are still missing.
-    tiles: &'p [u8],
-    /// Where the next value of each tile goes.
-    next: Vec<usize>,
+    /// The places of the values that are still missing.
+    places: &'p [u32],
     words: Vec<u64>,
     /// For each tile, its rows whose value is null.
     nulls: Vec<Vec<u16>>,
@@ -39,35 +37,32 @@ const TILES: &str = "invariant: there is a tile for every label of the window";
 const COUNTED: &str = "invariant: the answers of each tile were counted";
 
 impl Placement {
-    /// `answered` are the labels that have an answer, out of `labels`, which are at most 256 tiles.
+    /// `answered` are the labels that have an answer, out of `labels`.
     pub(super) fn new(labels: usize, answered: impl Iterator<Item = u32> + Clone) -> Self {
+        let tile_of = |label: u32| (label >> u16::BITS) as usize;
         let mut starts = vec![0; labels.div_ceil(TILE_ROWS) + 1];
-        let mut tiles = Vec::new();
-        for label in answered.clone() {
-            let tile = (label >> u16::BITS) as u8;
-            *starts.get_mut(usize::from(tile) + 1).expect(TILES) += 1;
-            tiles.push(tile);
-        }
+        answered.clone().for_each(|label| *starts.get_mut(tile_of(label) + 1).expect(TILES) += 1);
         let mut before = 0;
         for start in &mut starts {
             before += *start;
             *start = before;
         }
         let mut next = starts.clone();
-        let mut rows = vec![0; tiles.len()];
-        for (label, tile) in answered.zip(&tiles) {
-            let next = next.get_mut(usize::from(*tile)).expect(TILES);
+        let (mut rows, mut places) = (vec![0; before], Vec::with_capacity(before));
+        answered.for_each(|label| {
+            let next = next.get_mut(tile_of(label)).expect(TILES);
             *rows.get_mut(*next).expect(COUNTED) = label as u16;
+            places.push(*next as u32);
             *next += 1;
-        }
-        Self { tiles, starts, rows }
+        });
+        Self { places, starts, rows }
     }
 
     /// Begins to distribute the values of a column. Uses the memory of `words`.
     pub(super) fn distribute(&self, mut words: Vec<u64>) -> Distribution<'_> {
         words.resize(self.rows.len(), 0);
         let nulls = vec![Vec::new(); self.starts.len()];
-        Distribution { placement: self, tiles: &self.tiles, next: self.starts.clone(), words, nulls }
+        Distribution { placement: self, places: &self.places, words, nulls }
     }
 
     /// The rows of a tile that have an answer, in any order.
@@ -85,24 +80,18 @@ impl Placement {
 impl Distribution<'_> {
     /// Adds the values of the next answers. `nulls` says which of them are null, if any are.
     pub(super) fn add(&mut self, words: impl ExactSizeIterator<Item = u64>, nulls: Option<&NullBuffer>) {
-        match nulls {
-            None => self.add_each(words, |_| false),
-            Some(nulls) => self.add_each(words, |answer| nulls.is_null(answer)),
+        let (places, later) = self.places.split_at(words.len());
+        let all = self.words.as_mut_slice();
+        for (word, place) in words.zip(places) {
+            *all.get_mut(*place as usize).expect(COUNTED) = word;
         }
-    }
-
-    fn add_each(&mut self, words: impl ExactSizeIterator<Item = u64>, is_null: impl Fn(usize) -> bool) {
-        let (tiles, later) = self.tiles.split_at(words.len());
-        for (answer, (word, tile)) in words.zip(tiles).enumerate() {
-            let next = self.next.get_mut(usize::from(*tile)).expect(TILES);
-            *self.words.get_mut(*next).expect(COUNTED) = word;
-            if is_null(answer) {
-                let row = *self.placement.rows.get(*next).expect(COUNTED);
-                self.nulls.get_mut(usize::from(*tile)).expect(TILES).push(row);
-            }
-            *next += 1;
+        let Placement { starts, rows, .. } = self.placement;
+        for answer in nulls.map(|nulls| !nulls.inner()).iter().flat_map(BooleanBuffer::set_indices) {
+            let place = *places.get(answer).expect(COUNTED) as usize;
+            let tile = starts.partition_point(|start| *start <= place) - 1;
+            self.nulls.get_mut(tile).expect(TILES).push(*rows.get(place).expect(COUNTED));
         }
-        self.tiles = later;
+        self.places = later;
     }
 
     /// Returns the values of a tile, each with its row. All values must have been added.

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     Result,
-    files::{ColumnEncoder, EncodedColumn, RowGroup, TableWriter},
+    files::{EncodedColumn, OutputFiles, RowGroup, SlicedEncoder},
     spine::Window,
     threads,
 };
@@ -49,8 +49,8 @@ struct WindowJoin<'j> {
     columns: Vec<Mutex<ColumnState>>,
     /// The values of the stored features that on-demand features are computed from, by their positions in the service.
     inputs: BTreeMap<usize, Mutex<Vec<ArrayRef>>>,
-    /// Whether the window is written, and not only hashed.
-    is_stored: bool,
+    /// The rows of its row groups. `None` if the window is only hashed.
+    group_rows: Option<usize>,
     buffers: Buffers,
     /// For views that are joined before anything is written.
     early_room: Room,
@@ -78,18 +78,19 @@ enum Share {
 
 struct ColumnState {
     hasher: Option<ColumnHasher>,
-    encoded: Option<EncodedColumn>,
+    /// For each row group.
+    encoded: Option<Vec<EncodedColumn>>,
 }
 
 /// A column that is being hashed and encoded.
 struct ColumnOutput<'r> {
     hasher: Option<ColumnHasher>,
-    encoder: Option<ColumnEncoder>,
+    encoder: Option<SlicedEncoder>,
     encoded_bytes: usize,
     room: &'r Room,
 }
 
-/// Joins a window. `hashers` have the values of the columns before the window. Writes the columns to `table`, if there is one. Calls
+/// Joins a window. `hashers` have the values of the columns before the window. Writes the columns to `files`, if they are given. Calls
 /// `report` with the share of the tasks that are finished.
 ///
 /// Returns `None` if the features take too much memory. Nothing was written then.
@@ -101,7 +102,7 @@ pub(super) fn join_window(
     window: &Window,
     labels: SortedLabels,
     hashers: &[Option<ColumnHasher>],
-    table: Option<&mut TableWriter>,
+    files: Option<&mut OutputFiles<'_>>,
     report: impl Fn(f64) -> Result<()>,
 ) -> Result<Option<Joined>> {
     let views = join.worker.plan.views.iter().enumerate().map(|(number, view)| ViewState {
@@ -123,7 +124,7 @@ pub(super) fn join_window(
         views,
         columns: columns.collect(),
         inputs: inputs.map(|feature| (*feature, Mutex::default())).collect(),
-        is_stored: table.is_some(),
+        group_rows: files.as_ref().map(|files| files.group_rows()),
         buffers: Buffers::default(),
         early_room: Room::of(window.len()),
         later_room: Room::of_fixed_size(),
@@ -144,11 +145,12 @@ pub(super) fn join_window(
         outcome => outcome?,
     }
     state.inputs.values().for_each(|values| lock(values).clear());
-    let group = table.map(TableWriter::row_group).transpose()?.map(Mutex::new);
-    let work = |task| state.work(task, group.as_ref());
+    let groups = files.map(|files| files.row_groups(window.len())).transpose()?.map(Mutex::new);
+    let work = |task| state.work(task, groups.as_ref());
     workers::run(threads, later, work, |done| on_done(before_later + done))?;
-    if let Some(group) = group {
-        group.into_inner().unwrap_or_else(PoisonError::into_inner).finish()?;
+    if let Some(groups) = groups {
+        let groups = groups.into_inner().unwrap_or_else(PoisonError::into_inner);
+        groups.into_iter().try_for_each(RowGroup::finish)?;
     }
     let found = state.views.iter().map(|view| *lock(&view.found)).collect();
     let hashers = state.columns.iter().map(|column| lock(column).hasher.take()).collect();
@@ -171,7 +173,7 @@ impl WindowJoin<'_> {
         // The hashes of a new spine are known, and its columns are copied when they are written.
         let hashed = (0..first_feature).filter(|column| !early && self.column(*column).hasher.is_some());
         let schedule = Schedule::new(views.chain([(0, hashed.collect())]));
-        match self.is_stored && !early {
+        match self.group_rows.is_some() && !early {
             true => schedule.and_write(self.columns.len()),
             false => schedule,
         }
@@ -190,9 +192,9 @@ impl WindowJoin<'_> {
         self.join.spine_columns() + self.join.worker.plan.stored_features()
     }
 
-    fn work(&self, task: Task, group: Option<&Mutex<RowGroup<'_>>>) -> Result<()> {
+    fn work(&self, task: Task, groups: Option<&Mutex<Vec<RowGroup<'_>>>>) -> Result<()> {
         let began = Instant::now();
-        let done = self.perform(task, group);
+        let done = self.perform(task, groups);
         // The columns of the spine are planned as a view without a cost.
         if let Some(cost) = task.view().and_then(|view| self.join.costs.get(view)) {
             cost.add_time(began.elapsed());
@@ -200,7 +202,7 @@ impl WindowJoin<'_> {
         done
     }
 
-    fn perform(&self, task: Task, group: Option<&Mutex<RowGroup<'_>>>) -> Result<()> {
+    fn perform(&self, task: Task, groups: Option<&Mutex<Vec<RowGroup<'_>>>>) -> Result<()> {
         match task {
             Task::Match { view, share } => match *self.view(view).shares.get(share).expect(VIEW) {
                 Share::Here(range) => self.match_here(view, range),
@@ -212,7 +214,7 @@ impl WindowJoin<'_> {
                 self.compute(column)
             }
             Task::Column { view, column } => self.gather(view, column),
-            Task::Write { column } => self.write(column, group),
+            Task::Write { column } => self.write(column, groups),
         }
     }
 
@@ -331,8 +333,8 @@ impl WindowJoin<'_> {
 
     /// Begins to hash and encode a column.
     fn begin<'r>(&self, column: usize, room: &'r Room) -> ColumnOutput<'r> {
-        let encoder =
-            self.is_stored.then(|| ColumnEncoder::new(self.join.schema.fields().get(column).expect(COLUMN)));
+        let field = self.join.schema.fields().get(column).expect(COLUMN);
+        let encoder = self.group_rows.map(|rows| SlicedEncoder::new(field, rows));
         ColumnOutput { hasher: self.column(column).hasher.take(), encoder, encoded_bytes: 0, room }
     }
 
@@ -347,19 +349,22 @@ impl WindowJoin<'_> {
     }
 
     /// Writes the next column.
-    fn write(&self, column: usize, group: Option<&Mutex<RowGroup<'_>>>) -> Result<()> {
+    fn write(&self, column: usize, groups: Option<&Mutex<Vec<RowGroup<'_>>>>) -> Result<()> {
         let encoded = self.column(column).encoded.take();
         let encoded = encoded.map_or_else(|| self.encoded_labels(column), Ok)?;
-        let group = group.expect("invariant: only windows with a row group are written");
-        lock(group).push(encoded)
+        let groups = groups.expect(WRITTEN);
+        lock(groups).iter_mut().zip(encoded).try_for_each(|(group, encoded)| group.push(encoded))
     }
 
-    /// Returns an encoded column of the spine. It is encoded again only if the window is a part of a stored one.
-    fn encoded_labels(&self, column: usize) -> Result<EncodedColumn> {
-        if let Some(encoded) = self.join.spine.encoded(self.window, column)? {
-            return Ok(encoded);
+    /// Returns an encoded column of the spine. It is encoded again unless its row group is that of the spine.
+    fn encoded_labels(&self, column: usize) -> Result<Vec<EncodedColumn>> {
+        let group_rows = self.group_rows.expect(WRITTEN);
+        if self.window.len() <= group_rows
+            && let Some(encoded) = self.join.spine.encoded(self.window, column)?
+        {
+            return Ok(vec![encoded]);
         }
-        let mut encoder = ColumnEncoder::new(self.join.schema.fields().get(column).expect(COLUMN));
+        let mut encoder = SlicedEncoder::new(self.join.schema.fields().get(column).expect(COLUMN), group_rows);
         for batch in self.join.spine.read(self.window, &[column])? {
             encoder.write(batch?.column(0))?;
         }
@@ -391,20 +396,22 @@ impl ViewState {
 impl ColumnOutput<'_> {
     fn add(&mut self, values: &ArrayRef) -> Result<()> {
         add(&mut self.hasher, &mut self.encoder, values)?;
-        let bytes = self.encoder.as_ref().map_or(0, ColumnEncoder::memory_bytes);
+        let bytes = self.encoder.as_ref().map_or(0, SlicedEncoder::memory_bytes);
         let more = bytes.saturating_sub(self.encoded_bytes);
         self.encoded_bytes += more;
         self.room.take(more)
     }
 
     fn finish(self) -> Result<ColumnState> {
-        let encoded = self.encoder.map(ColumnEncoder::finish).transpose()?;
+        let encoded = self.encoder.map(SlicedEncoder::finish).transpose()?;
         Ok(ColumnState { hasher: self.hasher, encoded })
     }
 }
 
 /// Why a view has a state.
 const VIEW: &str = "invariant: tasks are planned for the views of the service";
+/// Why a window has row groups.
+const WRITTEN: &str = "invariant: only windows with row groups are written";
 /// Why a column has a state.
 const COLUMN: &str = "invariant: tasks are planned for the columns of the output";
 
@@ -417,7 +424,7 @@ fn shares(elsewhere: BucketRanges) -> Vec<Share> {
 /// Hashes and encodes some values.
 fn add(
     hasher: &mut Option<ColumnHasher>,
-    encoder: &mut Option<ColumnEncoder>,
+    encoder: &mut Option<SlicedEncoder>,
     values: &ArrayRef,
 ) -> Result<()> {
     if let Some(hasher) = hasher {

@@ -215,7 +215,8 @@ async fn pin(
     cancellation: &Cancellation,
 ) -> Result<Option<Pinned>> {
     let draft = &dataset.draft;
-    if draft.snapshot >= corrections.up_to {
+    // Of parts, only a sample could be compared. `uncompared` names them.
+    if draft.snapshot >= corrections.up_to || draft.parts.is_some() {
         return Ok(None);
     }
     let service = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };

@@ -4,6 +4,7 @@
 //! - A later refresh, fill, release or query has stored the rows in a view. These are late rows of that view.
 //! - One of these has read rows that were withdrawn in the period, or has missed those that count in their place.
 //! - The rows wait for a release or a fill.
+//! - It is in parts outside the store, and reads the rows.
 //! - They were made from a training set that changes, may change, or was removed and cannot be compared.
 //!
 //! All edges are those of [`lineate_node::impact`].
@@ -152,7 +153,7 @@ impl Search {
         for dataset in &datasets {
             self.cancellation.check()?;
             if !self.found.reasons.contains_key(&dataset.record)
-                && let Some(reason) = self.reason_of_further_rows(dataset)?
+                && let Some(reason) = self.reason_of_parts(dataset, rows)?.or(self.reason_of_further_rows(dataset)?)
             {
                 self.found.reasons.insert(dataset.record, reason);
             }
@@ -370,6 +371,23 @@ impl Search {
         Ok(())
     }
 
+    /// Whether a training set in parts reads a history in which rows arrived or were withdrawn after it.
+    fn reason_of_parts(&self, dataset: &DatasetState, rows: &[RowsOfView]) -> Result<Option<String>> {
+        if dataset.draft.parts.is_none() {
+            return Ok(None);
+        }
+        let (read, snapshot) = (self.histories_of(dataset)?, dataset.draft.snapshot);
+        let (after, up_to) = (self.corrections.after.max(snapshot), self.corrections.up_to);
+        let meta = self.node.meta().read();
+        let has_changed = |RowsOfView { view, arrivals }: &RowsOfView| {
+            let mut withdrawals = meta.withdrawals().iter().filter(|one| after < one.at && one.at <= up_to);
+            read.contains_key(&view.history)
+                && (arrivals.last().is_some_and(|last| last > snapshot)
+                    || withdrawals.any(|one| one.spans.contains_key(&view.history)))
+        };
+        Ok(rows.iter().any(has_changed).then(|| "its rows are in parts outside the store".to_owned()))
+    }
+
     /// Whether a training set reads further rows that arrived after it, and that one of its labels can see.
     fn reason_of_further_rows(&self, dataset: &DatasetState) -> Result<Option<String>> {
         let read = self.histories_of(dataset)?;
@@ -400,6 +418,9 @@ impl Search {
     }
 
     fn has_label_from(&self, dataset: &DatasetState, earliest: TimestampUs) -> Result<bool> {
+        if dataset.draft.parts.is_some() {
+            return Ok(true);
+        }
         let draft = &dataset.draft.spine;
         self.node.files().ensure_intact(&draft.physical)?;
         let spine = StoredSpine::open(self.node.files().blobs().as_ref(), &draft.physical)?;

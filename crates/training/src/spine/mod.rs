@@ -1,6 +1,6 @@
 //! The labels of a training set. They are stored before they are joined, and read back one window at a time.
 //!
-//! A window is a row group of the stored spine. The output has the same row groups, so encoded columns can be copied to it.
+//! A window is a row group of the stored spine. If the output has the same row group, encoded columns are copied to it.
 
 mod copy;
 mod read;

@@ -2,7 +2,7 @@
 
 use std::{ops::Range, sync::Arc};
 
-use arrow::{array::RecordBatch, datatypes::SchemaRef};
+use arrow::{array::RecordBatch, datatypes::{Schema, SchemaRef}};
 use lineate_segment::decoded_bytes::row_bytes;
 use lineate_storage::blob::{BlobFile, BlobStore};
 use lineate_types::Hash;
@@ -25,6 +25,7 @@ pub(crate) struct StoredSpine {
     file: Arc<dyn BlobFile>,
     name: Hash,
     metadata: ArrowReaderMetadata,
+    schema: SchemaRef,
     /// How its columns are described in the output.
     described: SchemaDescriptor,
 }
@@ -50,12 +51,18 @@ impl StoredSpine {
         let metadata = metadata.map_err(|cause| damaged(name, &cause))?;
         let described = ArrowSchemaConverter::new().convert(metadata.schema());
         let described = described.map_err(|cause| damaged(name, &cause))?;
-        Ok(Self { file, name: *name, metadata, described })
+        Ok(Self { file, name: *name, schema: metadata.schema().clone(), metadata, described })
+    }
+
+    /// The labels in a file of the output, which are its first columns.
+    pub(crate) fn first_columns(self, columns: usize) -> Self {
+        let fields: Vec<_> = self.schema.fields().iter().take(columns).cloned().collect();
+        Self { schema: Arc::new(Schema::new(fields)), ..self }
     }
 
     /// Its columns.
     pub(crate) fn schema(&self) -> &SchemaRef {
-        self.metadata.schema()
+        &self.schema
     }
 
     /// All labels in their order.

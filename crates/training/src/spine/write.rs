@@ -8,12 +8,10 @@ use arrow::{
     datatypes::{FieldRef, TimestampMicrosecondType},
 };
 use lineate_intake::{IntakeBatches, unpacked_bytes};
-use lineate_node::{
-    NewBlobs,
-    api::{Notice, Progress},
-};
+use lineate_node::api::{Notice, Progress};
 use lineate_segment::logical_hash::ColumnHasher;
 use lineate_state::command::{ColumnDraft, SpineDraft, SplitDraft};
+use lineate_storage::blob::BlobStore;
 use lineate_types::{DurationUs, Hash, TimestampUs, limits};
 
 use crate::{
@@ -83,7 +81,7 @@ pub(crate) fn store_spine(
     time_column: &str,
     size: WindowSize,
     bytes: u64,
-    blobs: &NewBlobs,
+    blobs: &dyn BlobStore,
 ) -> Result<NewSpine> {
     let sent = batches.schema();
     let adder = ColumnAdder::new(sent, targets.fields(), targets.needed(sent), targets.at_once());

@@ -127,8 +127,13 @@ impl Target {
 impl TargetPlan {
     /// The targets of a training set.
     pub(crate) fn of_spine(node: &Node, spine: &SpineDraft) -> Result<Vec<Self>> {
+        Self::of_drafts(node, spine.targets())
+    }
+
+    /// Targets that were resolved before.
+    pub(crate) fn of_drafts(node: &Node, drafts: &[TargetDraft]) -> Result<Vec<Self>> {
         let meta = node.meta().read();
-        spine.targets().iter().map(|draft| Self::of(node, meta.catalog(), draft.clone())).collect()
+        drafts.iter().map(|draft| Self::of(node, meta.catalog(), draft.clone())).collect()
     }
 
     fn of(node: &Node, catalog: &Catalog, draft: TargetDraft) -> Result<Self> {

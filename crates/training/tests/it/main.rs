@@ -6,6 +6,7 @@ mod cut_off;
 mod flights;
 mod label_join;
 mod online;
+mod parts;
 mod progress;
 mod recall;
 mod reserve;

@@ -334,8 +334,7 @@ impl<'a> Converter<'a> {
             files: old.files.iter().map(|file| record::File { bytes: file.bytes, rows: file.rows }).collect(),
             hashes,
             principal: old.principal,
-            run: None,
-        });
+            run: None, parts: None });
         let old::values::Spine { physical, bytes, rows, time_column, .. } = draft.spine;
         let columns = draft
             .columns
@@ -364,8 +363,7 @@ impl<'a> Converter<'a> {
             matches: draft.matches,
             hashes: hashes.0,
             source: None,
-            run: None,
-        };
+            run: None, parts: None, download: None };
         let (version, contract_version, created) = (old.version, old.contract_version, entry.commit_time);
         self.pairs.dataset(&DatasetState {
             version,

@@ -183,7 +183,8 @@ fn made_from(input: &WithdrawnInput) -> String {
 pub fn lacks_of(test: &DatasetState, columns: &[&str], part: Option<&str>) -> Vec<String> {
     let of_columns = columns.iter().filter_map(|name| position_of(test, name).err());
     let of_part = part.and_then(|part| check_part(test, part).err());
-    of_columns.chain(of_part).map(|error| error.to_string()).collect()
+    let in_parts = lineate_training::refuse_parts(test).err().map(|error| error.to_string());
+    in_parts.into_iter().chain(of_columns.chain(of_part).map(|error| error.to_string())).collect()
 }
 
 /// Judges the outputs of the version on the test set. Returns the obstacle that ends this.
@@ -197,6 +198,7 @@ fn judge_outputs(
     let Judgement { findings, obstacles, passed, warnings } = judgement;
     let wanted = VersionedName { name: gate.test.clone(), version: Some(gate.test_version) };
     let test = node.records().dataset(&model.draft.project, &wanted)?;
+    lineate_training::refuse_parts(&test)?;
     [&gate.label].into_iter().chain(&gate.group).try_for_each(|name| position_of(&test, name).map(drop))?;
     gate.split.iter().try_for_each(|part| check_part(&test, part))?;
     if let (Some(part), Some(group)) = (&gate.split, &gate.group) {

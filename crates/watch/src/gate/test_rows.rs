@@ -24,6 +24,7 @@ pub(super) struct TestRows {
 
 impl TestRows {
     pub(super) fn new(node: &Node, set: &DatasetState, split: Option<&str>) -> Result<Self> {
+        lineate_training::refuse_parts(set)?;
         let all = Self { node: node.clone(), set: set.clone(), chosen: None };
         let Some(part) = split else { return Ok(all) };
         check_part(set, part)?;

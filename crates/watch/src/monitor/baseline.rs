@@ -100,7 +100,7 @@ impl Baseline {
                 draft.rows
             )));
         }
-        let read = |position: usize| DatasetRows::new(node, dataset)?.select(vec![position]);
+        let read = |position: usize| DatasetRows::all_or_sample(node, dataset)?.select(vec![position]);
         let position = |name: &str| draft.columns.iter().position(|column| column.name == name);
         let time =
             position(&draft.spine.time_column).ok_or_else(|| invalid("its training set has no time"))?;

@@ -183,7 +183,7 @@ impl Watched {
         let sets = training_sets(meta, model);
         let created = meta.clock_corrections().time_of(model.created);
         let age = monitor.max_age.map(|most| age(DurationUs(at.0.saturating_sub(created.0).max(0)), most));
-        let reference = sets.iter().copied().max_by_key(|set| set.draft.rows);
+        let reference = sets.iter().copied().max_by_key(|set| set.draft.all_rows());
         let compared = features_of(meta, reference.as_slice());
         Self {
             of_other_sets: features_of(meta, &sets).difference(&compared).cloned().collect(),

@@ -462,6 +462,20 @@ impl RowEraser {
         spine: SpineDraft,
         files: Vec<FileDraft>,
     ) -> Result<()> {
+        self.replace_files_and_download(erasure, dataset, lease, spine, files, None).await
+    }
+
+    /// Like [`Self::replace_files`], with the hash of the download of the new files. Internal.
+    #[doc(hidden)]
+    pub async fn replace_files_and_download(
+        &self,
+        erasure: u64,
+        dataset: &DatasetState,
+        lease: &Lease,
+        spine: SpineDraft,
+        files: Vec<FileDraft>,
+        download: Option<Hash>,
+    ) -> Result<()> {
         self.replica.commands.copy_replacements(lease, &[]).await?;
         let replaced: BTreeSet<Hash> = dataset.files().collect();
         let texts = self.replica.meta().hashes_of_rows(&dataset.record)?;
@@ -474,6 +488,7 @@ impl RowEraser {
             spine,
             files,
             rewritten: Vec::new(),
+            download,
         };
         let command = |rewritten, _| {
             Command::EraseRows(RowErasureStep::Dataset(DatasetErasure { rewritten, ..step.clone() }))

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lineate_replica::{blobs::KeptOutputs, keeps_up, peers::Members, system};
 use lineate_state::command::Command;
-use lineate_types::PeerId;
+use lineate_types::{BucketRange, PeerId};
 
 use crate::{
     Result,
@@ -19,6 +19,18 @@ pub struct ClusterHandle<'a> {
 }
 
 impl<'a> ClusterHandle<'a> {
+    /// For each range of buckets, the nodes that hold its files. Empty if all nodes hold all files. Internal.
+    #[doc(hidden)]
+    pub fn holders_of_ranges(self) -> Vec<Vec<PeerId>> {
+        let Ok(placement) = self.node.inner.replica.blobs.placement() else { return Vec::new() };
+        let members = placement.members();
+        let held: Vec<_> = members.iter().map(|member| (*member, placement.ranges_of(*member))).collect();
+        let of_range = |range| held.iter().filter(move |(_, ranges)| ranges.contains(range));
+        let holders: Vec<Vec<PeerId>> =
+            BucketRange::all().map(|range| of_range(range).map(|(member, _)| *member).collect()).collect();
+        if holders.iter().all(|holders| holders.len() == members.len()) { Vec::new() } else { holders }
+    }
+
     /// Which peer of its cluster this node is; [`PeerId::LONE`] if the store is not a cluster.
     #[inline]
     pub fn peer(self) -> PeerId {

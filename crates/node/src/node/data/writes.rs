@@ -1,6 +1,6 @@
 //! Writes rows. A retried request of a session takes effect only once and gets the same answer.
 
-use std::sync::Arc;
+use std::{path::PathBuf, sync::Arc};
 
 use lineate_intake::{Notice, NoticeKind};
 use lineate_replica::Cancellation;
@@ -15,7 +15,10 @@ use lineate_types::{
 
 use crate::{
     Error, Result,
-    api::{Filled, FilledValues, LoadReport, LoadRequest, LoadWithOptions, OnProgress, PlannedLoad, Reading},
+    api::{
+        Filled, FilledValues, LoadReport, LoadRequest, LoadWithOptions, OnProgress, PlannedLoad, Reading,
+        UploadInfo,
+    },
     node::{Inner, Node},
     write::{
         self, CopyGuard, Push, Pusher, Receiver, RecentNotices, UploadSink, Uploads, ValueFill, Versions,
@@ -36,6 +39,20 @@ impl<'a> WritesHandle<'a> {
     /// Returns an error if there are too many uploads, or if the file cannot be created.
     pub async fn upload(self) -> Result<UploadSink<'a>> {
         self.node.inner.uploads.begin(self.node.time().now()).await
+    }
+
+    /// Makes files of this machine uploads for a load, without copying them. Calls `on_bytes` with the number of bytes hashed so far. The
+    /// paths must never come from a request. Internal.
+    ///
+    /// # Errors
+    /// Returns an error if there are too many uploads, or if a file cannot be read in place.
+    #[doc(hidden)]
+    pub async fn upload_in_place(
+        self,
+        paths: Vec<PathBuf>,
+        on_bytes: impl Fn(u64) + Send + Sync + 'static,
+    ) -> Result<Vec<UploadInfo>> {
+        self.node.inner.uploads.add_in_place(paths, self.node.time().now(), on_bytes).await
     }
 
     /// The uploaded files that are not used yet.

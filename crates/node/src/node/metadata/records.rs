@@ -55,6 +55,18 @@ impl RecordsHandle<'_> {
         self.node.inner.replica.require_level(Level::RANKING_FEATURES).await
     }
 
+    /// Checks that all nodes can record a training set in parts. Internal.
+    #[doc(hidden)]
+    pub async fn require_parts(self) -> Result<()> {
+        self.node.inner.replica.require_level(Level::PARTS).await
+    }
+
+    /// Returns a key for one purpose that only the nodes of this store know. Blocks. Internal.
+    #[doc(hidden)]
+    pub fn derived_key(self, purpose: &'static str) -> Result<Hash> {
+        self.node.inner.replica.derived_key(purpose)
+    }
+
     /// Stores `texts` as erasable texts, then proposes the command that `command` builds from their commitments. The command creates a
     /// version and references `blobs`. If it is rejected or was already applied, these blobs become garbage. If its
     /// outcome is unknown, they remain until the store is reopened; in a cluster, until it is known. `erased` is what

@@ -28,9 +28,9 @@ pub(super) fn names(session: &Session, project: &Name) -> Vec<Name> {
     let meta = meta.read();
     let drafts = meta.datasets().map(|dataset| &dataset.draft);
     let stored = drafts.filter(|draft| draft.project == *project && !draft.files.is_empty());
-    let mut names: Vec<Name> = stored.map(|draft| draft.name.clone()).collect();
-    names.dedup();
-    names
+    // A name stands for its newest version, which cannot be read if it is in parts.
+    let newest: std::collections::BTreeMap<&Name, bool> = stored.map(|draft| (&draft.name, draft.parts.is_none())).collect();
+    newest.into_iter().filter(|(_, has_rows)| *has_rows).map(|(name, _)| name.clone()).collect()
 }
 
 impl DatasetTable {

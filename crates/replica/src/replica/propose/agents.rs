@@ -178,6 +178,15 @@ impl Replica {
         known.map_or_else(|| self.secret(), Ok)
     }
 
+    /// Returns a key for one purpose that only the nodes of this store know. May read from disk. Internal.
+    ///
+    /// # Errors
+    /// The secret of the store cannot be read at the moment.
+    #[doc(hidden)]
+    pub fn derived_key(&self, purpose: &'static str) -> Result<Hash> {
+        Ok(Hash::in_domain(purpose, &self.known_secret()?))
+    }
+
     /// Returns the tags of names in other systems, by which the state finds what was imported.
     ///
     /// # Errors

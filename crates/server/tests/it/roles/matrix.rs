@@ -98,6 +98,8 @@ const ABOUT_SHOP: &[(&str, &[&str], Option<u8>)] = &[
     ("Models/Show", &["shop/ranker"], None),
     ("Online/GetBatch", &["shop/none"], None),
     ("Online/GetFeatures", &["shop/shelf"], None),
+    ("Parts/Begin", &["shop/none", "shop/none"], None),
+    ("Parts/List", &["shop/of_shelf"], None),
     ("RowHashes/Check", &["shop/none"], None),
     ("RowHashes/Record", &["shop/none"], None),
     ("Serving/LogPredictionRows", &["shop/ranker"], None),

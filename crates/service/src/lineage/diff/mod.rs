@@ -305,7 +305,8 @@ fn run_facts(app: &App, at: Hash) -> Facts {
 fn labels(app: &App, versions: [Hash; 2], most: &mut u64, progress: &dyn Fn(Progress)) -> Option<Difference> {
     let dataset = |id: Hash| {
         let meta = app.node().meta().read();
-        meta.datasets().find(|state| state.record == id).cloned()
+        // The labels of parts are not in the store. A caveat says so.
+        meta.datasets().find(|state| state.record == id && state.draft.parts.is_none()).cloned()
     };
     let datasets = [dataset(versions[0])?, dataset(versions[1])?];
     let [left, right] = datasets.each_ref().map(|dataset| &dataset.draft.spine);
@@ -366,14 +367,19 @@ fn dataset_facts(app: &App, state: &DatasetState, inputs: &BTreeSet<Hash>, spine
     let draft = &state.draft;
     // Without them, columns are compared by type alone.
     let hashes = app.node().texts().open_hashes(Commitment(draft.hashes)).ok().flatten().unwrap_or_default();
+    let hashes = if draft.parts.is_some() { Vec::new() } else { hashes };
     let mut path = spine.source.and_then(|labels| lineage::note(app, labels)).unwrap_or_default();
     path.extend(spine.further_sources.iter().map(|further| format!(" and {} more", further.len())));
+    let labels = match &draft.parts {
+        Some(parts) => format!("in parts {}", app.node().texts().text(parts.location).unwrap_or_default()),
+        None => format!("{path} {}", short(&draft.spine.physical)),
+    };
     let mut facts = Facts::from([
-        (about("rows"), draft.rows.to_string()),
+        (about("rows"), draft.all_rows().to_string()),
         (about("service"), format!("{}@v{}", draft.service, draft.service_version)),
         (about("mode"), draft.mode.map(|mode| mode.to_string()).unwrap_or_default()),
         (about("snapshot"), app.node().time().time_of(draft.snapshot).to_string()),
-        (about("labels"), format!("{path} {}", short(&draft.spine.physical)).trim().to_owned()),
+        (about("labels"), labels.trim().to_owned()),
         (about("time column"), draft.spine.time_column.clone()),
     ]);
     facts.extend(draft.spine.split.iter().map(|split| (about("split"), split.rule.clone())));

@@ -95,6 +95,12 @@ impl Meta {
         if draft.spine.targets.is_some() {
             self.check_level(Level::RANKING_FEATURES, "a target")?;
         }
+        if draft.parts.is_some() {
+            self.check_level(Level::PARTS, "a training set in parts")?;
+        }
+        if draft.download.is_some() {
+            self.check_level(Level::PARTS, "the hash of a download")?;
+        }
         let wanted = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
         let service = self.catalog.live_service(&draft.project, &wanted)?.clone();
         let key = (draft.project.clone(), draft.name.clone());
@@ -201,7 +207,7 @@ impl Meta {
             snapshot: draft.snapshot,
             contract_version: self.contract_version(service, draft),
             inputs,
-            rows: draft.rows,
+            rows: draft.all_rows(),
             columns: draft.columns.iter().map(column_record).collect(),
             files: draft
                 .files
@@ -211,6 +217,7 @@ impl Meta {
             hashes: erasable(draft.hashes),
             principal: erasable(agent),
             run: None,
+            parts: draft.parts.clone(),
         })
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use lineate_ledger::{
     Commitment, Record,
     graph::{At, Direction},
-    record::{Assertion, Erasure, Kind, Model, Run, RunEvent},
+    record::{Assertion, Dataset, Erasure, Kind, Model, Run, RunEvent},
 };
 use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, Name, NodeRef, VersionedName};
@@ -254,6 +254,10 @@ fn add_texts_of_record(record: &Record, id: Hash, texts: &mut Vec<Text>) {
     }
     match record {
         Record::Source(source) => add("path", None, source.path),
+        Record::Dataset(Dataset { parts: Some(parts), .. }) => {
+            add("path", None, parts.location);
+            add(HASHES, None, parts.hashes);
+        }
         Record::Model(Model { artifact: Some(artifact), .. }) => add("file_list", None, artifact.manifest),
         Record::Erasure(Erasure { order: Some(order), .. }) => add("order", None, *order),
         Record::Run(Run { code, environment, parameters, .. })

@@ -136,7 +136,10 @@ impl Meta {
         step: DatasetErasure,
         batch: &mut KvBatch,
     ) -> Result<()> {
-        let DatasetErasure { dataset: id, replaced, spine, files, rewritten, .. } = step;
+        let DatasetErasure { dataset: id, replaced, spine, files, rewritten, download, .. } = step;
+        if download.is_some() {
+            self.check_level(Level::PARTS, "the hash of a download")?;
+        }
         let dataset = self.datasets().find(|dataset| dataset.record == id);
         let dataset = dataset.filter(|dataset| dataset.files().collect::<BTreeSet<Hash>>() == replaced);
         let dataset = dataset.ok_or(Refusal::RowsErased)?;
@@ -154,8 +157,11 @@ impl Meta {
             dataset.draft.rows = left;
             dataset.draft.spine = spine;
             dataset.draft.files = files;
-            // They counted the erased rows as well.
-            dataset.draft.matches.clear();
+            dataset.draft.download = download;
+            // They counted the erased rows as well, which parts still have.
+            if dataset.draft.parts.is_none() {
+                dataset.draft.matches.clear();
+            }
             batch.put(layout::dataset(&id), codec::encode(&*dataset));
         }
         Ok(())

@@ -2,7 +2,7 @@
 
 use std::{
     collections::VecDeque,
-    io::{self, Read},
+    io::{self, Read, Write},
 };
 
 use bytes::{Buf, Bytes};
@@ -23,9 +23,6 @@ use parquet::{
 };
 
 use super::compressor::Compressor;
-
-/// More than the header of a page takes.
-const HEADER_BYTES: usize = 64;
 
 /// The finished pages of a column.
 pub(super) struct Chunk {
@@ -104,7 +101,7 @@ impl Chunk {
         self.offsets.append_row_count(rows as i64);
         self.rows += rows;
         self.levels += levels;
-        self.pages.0.push_back(page);
+        self.pages.0.extend(page.0);
         match self.kinds.last_mut() {
             Some(kind) if kind.encoding == encoding => kind.count += 1,
             _ => self.kinds.push(PageEncodingStats { page_type: PageType::DATA_PAGE, encoding, count: 1 }),
@@ -121,8 +118,8 @@ impl Chunk {
             encoding,
             is_sorted: false,
         })?;
-        self.dictionary_bytes = page.len();
-        self.pages.0.push_front(page);
+        self.dictionary_bytes = page.len() as usize;
+        page.0.into_iter().rev().for_each(|piece| self.pages.0.push_front(piece));
         self.kinds.insert(0, PageEncodingStats { page_type: PageType::DICTIONARY_PAGE, encoding, count: 1 });
         Ok(())
     }
@@ -163,18 +160,36 @@ impl Chunk {
     }
 
     /// Returns a page as it is stored, and counts its bytes. `page` describes the compressed bytes.
-    fn serialize(&mut self, encoded: Vec<u8>, page: impl FnOnce(Bytes) -> Page) -> Result<Bytes> {
+    fn serialize(&mut self, encoded: Vec<u8>, page: impl FnOnce(Bytes) -> Page) -> Result<Pages> {
         let encoded_bytes = encoded.len();
         let compressed = match &mut self.compressor {
             Some(compressor) => compressor.compress(encoded)?,
             None => Bytes::from(encoded),
         };
-        let mut stored = TrackedWrite::new(Vec::<u8>::with_capacity(HEADER_BYTES + compressed.len()));
+        let mut stored = TrackedWrite::new(PagePieces { body: compressed.clone(), pieces: Pages::default() });
         let page = CompressedPage::new(page(compressed), encoded_bytes);
         let sizes = SerializedPageWriter::new(&mut stored).write_page(page)?;
         self.bytes += sizes.compressed_size;
         self.uncompressed_bytes += sizes.uncompressed_size;
-        Ok(Bytes::from(stored.into_inner()?))
+        Ok(stored.into_inner()?.pieces)
+    }
+}
+
+/// Takes a page from the library, which writes its header and then its body. The body is shared instead of copied.
+struct PagePieces {
+    body: Bytes,
+    pieces: Pages,
+}
+
+impl Write for PagePieces {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let is_body = std::ptr::eq(bytes, &self.body[..]);
+        self.pieces.0.push_back(if is_body { self.body.clone() } else { Bytes::copy_from_slice(bytes) });
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

@@ -21,6 +21,9 @@ pub(super) struct Bounds<T> {
     max: T,
 }
 
+/// The numbers that are compared side by side.
+const LANES: usize = 8;
+
 impl<T: Number> Bounds<T> {
     /// The bounds of no numbers.
     pub(super) fn new() -> Self {
@@ -29,13 +32,19 @@ impl<T: Number> Bounds<T> {
 
     /// Widens the bounds.
     pub(super) fn include(&mut self, values: &[T]) {
-        let (mut min, mut max) = (self.min, self.max);
         // Comparisons with NaN are false.
-        for &value in values {
-            min = if value < min { value } else { min };
-            max = if value > max { value } else { max };
+        let lesser = |min: T, value: T| if value < min { value } else { min };
+        let greater = |max: T, value: T| if value > max { value } else { max };
+        // With a single bound, each comparison would wait for the one before.
+        let (mut mins, mut maxs) = ([self.min; LANES], [self.max; LANES]);
+        let (groups, rest) = values.as_chunks::<LANES>();
+        for group in groups {
+            for ((min, max), value) in mins.iter_mut().zip(&mut maxs).zip(group) {
+                (*min, *max) = (lesser(*min, *value), greater(*max, *value));
+            }
         }
-        *self = Self { min, max };
+        self.min = mins.iter().chain(rest).copied().fold(self.min, lesser);
+        self.max = maxs.iter().chain(rest).copied().fold(self.max, greater);
     }
 
     /// The statistics of a column chunk. Parquet requires that a bound of zero includes both zeros.

@@ -12,6 +12,10 @@ pub(super) fn append_valid<T: Copy + Default>(values: &[T], nulls: &NullBuffer, 
     to.reserve(values.len() - nulls.null_count());
     let mut kept = [T::default(); WORD_ROWS];
     for (values, mut bits) in values.chunks(WORD_ROWS).zip(nulls.inner().bit_chunks().iter_padded()) {
+        if bits == u64::MAX {
+            to.extend_from_slice(values);
+            continue;
+        }
         let mut count = 0;
         for value in values {
             if let Some(place) = kept.get_mut(count % WORD_ROWS) {

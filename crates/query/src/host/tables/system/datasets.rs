@@ -49,8 +49,8 @@ fn datasets(session: &Session, node: &Node, last: Option<FullName>) -> Page {
             draft.service_version,
             draft.mode.map(|mode| mode.as_str()),
             session.corrections.time_of(draft.snapshot),
-            draft.rows,
-            draft.files.iter().map(|file| file.bytes).sum::<u64>(),
+            draft.all_rows(),
+            draft.parts.as_ref().map_or_else(|| draft.files.iter().map(|file| file.bytes).sum(), |parts| parts.bytes()),
             session.corrections.time_of(dataset.created),
             dataset.record,
         ]

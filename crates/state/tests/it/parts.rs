@@ -1,0 +1,124 @@
+//! Training sets in parts, the hash of a download, and their golden bytes (`docs/formats/state.md`, `docs/formats/record.md`).
+
+use expect_test::expect;
+use lineate_ledger::{
+    Commitment, Record,
+    record::{File, Parts},
+};
+use lineate_state::{
+    command::{Command, CreateDataset, DatasetErasure, FileDraft, Reply, Request, RowErasureStep, SpineDraft},
+    level::{Level, RaiseLevel},
+    meta::DatasetState,
+};
+use lineate_types::Hash;
+
+use crate::{
+    golden::line,
+    host::{Host, hash, refusal},
+    stored::dataset,
+};
+
+/// Ten rows, with a sample of three.
+fn in_parts() -> CreateDataset {
+    let files = vec![File { bytes: 20, rows: 4 }, File { bytes: 30, rows: 6 }];
+    let parts = Parts { location: Commitment(hash(60)), hashes: Commitment(hash(61)), files };
+    CreateDataset { source: None, parts: Some(parts), ..dataset() }
+}
+
+fn in_two_files() -> CreateDataset {
+    let files = [(62, 1), (63, 2)].map(|(byte, rows)| FileDraft { physical: hash(byte), bytes: 5, rows });
+    CreateDataset { files: files.into(), download: Some(hash(64)), ..dataset() }
+}
+
+fn raise(host: &mut Host, level: Level) {
+    host.apply(Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() }));
+    assert_eq!(host.store.meta.level(), level);
+}
+
+fn created(host: &mut Host, draft: CreateDataset) -> DatasetState {
+    let reply = host.apply(Command::CreateDataset(draft));
+    assert!(matches!(reply, Reply::Versioned { .. }), "{reply:?}");
+    host.store.meta.datasets().last().expect("is recorded").clone()
+}
+
+/// Begins an erasure, and returns its step that leaves two of three rows.
+fn erasure_of(host: &mut Host, set: &DatasetState, download: Option<Hash>) -> DatasetErasure {
+    let erasure = host.begin_erasure();
+    let hashes: Vec<Hash> = host.store.meta.hashes_of_rows(&set.record).expect("are read").into_iter().collect();
+    DatasetErasure {
+        erasure,
+        dataset: set.record,
+        replaced: set.files().collect(),
+        spine: SpineDraft { physical: hash(53), rows: 2, ..set.draft.spine.clone() },
+        files: [54, 55].map(|byte| FileDraft { physical: hash(byte), bytes: 4, rows: 1 }).into(),
+        rewritten: host.rewritten(&hashes),
+        download,
+    }
+}
+
+fn erase(step: DatasetErasure) -> Command {
+    Command::EraseRows(RowErasureStep::Dataset(step))
+}
+
+#[test]
+fn parts_and_the_hash_of_a_download_need_level_13() {
+    let mut host = Host::new();
+    raise(&mut host, Level::GOVERNANCE);
+    let set = created(&mut host, dataset());
+    for draft in [in_parts(), in_two_files()] {
+        let refused = refusal(host.apply(Command::CreateDataset(draft))).to_string();
+        assert!(refused.contains("level"), "{refused}");
+    }
+    let step = erasure_of(&mut host, &set, Some(hash(65)));
+    let refused = refusal(host.apply(erase(step.clone()))).to_string();
+    assert!(refused.contains("level"), "{refused}");
+
+    raise(&mut host, Level::PARTS);
+    assert_eq!(host.apply(erase(step)), Reply::Done);
+    host.restart();
+    assert_eq!(host.store.meta.datasets().next().expect("stays").draft.download_hash(), Some(hash(65)));
+}
+
+#[test]
+fn the_record_counts_the_rows_of_the_parts_and_an_erasure_only_changes_the_sample() {
+    let mut host = Host::new();
+    raise(&mut host, Level::PARTS);
+    let set = created(&mut host, in_parts());
+    let step = erasure_of(&mut host, &set, Some(hash(65)));
+    assert_eq!(host.apply(erase(step)), Reply::Done);
+    host.restart();
+    let meta = &host.store.meta;
+    let Some(Record::Dataset(record)) = meta.ledger().record(&set.record).expect("reads") else {
+        panic!("it is a training set");
+    };
+    assert_eq!((record.rows, &record.parts), (10, &in_parts().parts));
+    let draft = &meta.datasets().next().expect("stays").draft;
+    assert_eq!((draft.rows, draft.all_rows(), draft.download_hash()), (2, 10, None));
+    assert_eq!(draft.matches, in_parts().matches);
+    let is_erased = |byte| meta.ledger().erased().contains(&Commitment(hash(byte)));
+    assert_eq!([40, 60, 61].map(is_erased), [true, false, false], "only the hashes of the sample");
+}
+
+/// Backups excuse the absence of a replaced file.
+#[test]
+fn a_file_that_an_erasure_keeps_is_not_replaced() {
+    let mut host = Host::new();
+    raise(&mut host, Level::PARTS);
+    let set = created(&mut host, in_two_files());
+    let mut step = DatasetErasure { rewritten: Vec::new(), ..erasure_of(&mut host, &set, None) };
+    step.files[0] = set.draft.files[0];
+    let request = Request { agent: hash(90), position: None, command: erase(step), texts: None, erasures: None };
+    assert_eq!(request.replaced_files().collect::<Vec<_>>(), [hash(43), hash(63)]);
+}
+
+#[test]
+fn golden_bytes_of_parts_and_downloads() {
+    let mut host = Host::new();
+    raise(&mut host, Level::PARTS);
+    let set = created(&mut host, in_parts());
+    let record = host.store.meta.ledger().record(&set.record).expect("reads").expect("is there");
+    let step = DatasetErasure { rewritten: Vec::new(), ..erasure_of(&mut host, &set, Some(hash(65))) };
+    let commands = [Command::CreateDataset(in_parts()), Command::CreateDataset(in_two_files()), erase(step)];
+    let commands = commands.map(|command| line("command", &command)).concat();
+    expect![[r#""#]].assert_eq(&format!("{commands}record {}\n", hex::encode(record.encode())));
+}
