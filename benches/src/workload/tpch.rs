@@ -3,7 +3,7 @@
 
 use std::{fs, path::Path, time::Instant};
 
-use arrow::array::RecordBatch;
+use arrow::{array::RecordBatch, util::display::array_value_to_string};
 use futures::TryStreamExt;
 
 use super::{Bench, bytes_of, tell};
@@ -60,17 +60,25 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
         title: "Queries of TPC-H".into(),
         paragraphs: vec![
             "Each query from the statement to its last row at the client, one after the other. *Histories* have all \
-             versions of the rows, and *views* the latest one of each key; here both are the same rows, and views are asked \
-             once. **DataFusion** reads the Parquet files that were loaded, in the process that asks, and its rows are compared \
+             versions of the rows, and *views* the latest one of each key; here both are the same rows. Views are asked \
+             once, so their times include the first search for the latest rows. **DataFusion** reads the Parquet files that were loaded, in the process that asks, and its rows are compared \
              with ours."
                 .into(),
         ],
-        goals: vec![Goal::at_most(
-            1.2,
-            "x",
-            "all queries of TPC-H over histories, times DataFusion on the same files",
-            all_histories(&taken).over(all_of_peer(&peer)),
-        )],
+        goals: vec![
+            Goal::at_most(
+                1.2,
+                "x",
+                "all queries of TPC-H over histories, times DataFusion on the same files",
+                all_histories(&taken).over(all_of_peer(&peer)),
+            ),
+            Goal::at_most(
+                2.0,
+                "x",
+                "all queries of TPC-H over views, times DataFusion on the same files",
+                Spread::of([all_views(&taken)]).over(all_of_peer(&peer)),
+            ),
+        ],
         tables: vec![table(scale, bytes, &taken, &peer)],
         notes: Vec::new(),
         skipped: bench.python.as_ref().err().map(|skip| skip.of("DataFusion")).into_iter().collect(),
@@ -81,9 +89,8 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
 async fn compare(server: &Server, number: usize, statement: &str, directory: &Path) -> Result<f64> {
     let (_, rows) = answer(server, &of_histories(statement)).await?;
     let (seconds, latest) = answer(server, statement).await?;
-    if count(&latest) != count(&rows) {
-        let (latest, all) = (count(&latest), count(&rows));
-        return Err(Error::Wrong(format!("{latest} rows over views, {all} over histories")));
+    if sorted(&latest)? != sorted(&rows)? {
+        return Err(Error::Wrong(format!("query {number} has other rows over views than over histories")));
     }
     keep(directory, number, statement, rows)?;
     Ok(seconds)
@@ -97,8 +104,17 @@ async fn answer(server: &Server, statement: &str) -> Result<(f64, Vec<RecordBatc
     Ok((start.elapsed().as_secs_f64(), rows))
 }
 
-fn count(rows: &[RecordBatch]) -> usize {
-    rows.iter().map(RecordBatch::num_rows).sum()
+/// The rows as text, in ascending order.
+fn sorted(batches: &[RecordBatch]) -> Result<Vec<Vec<String>>> {
+    let mut rows: Vec<Vec<String>> = Vec::new();
+    for batch in batches {
+        for row in 0..batch.num_rows() {
+            let values = batch.columns().iter().map(|column| array_value_to_string(column.as_ref(), row));
+            rows.push(values.collect::<std::result::Result<Vec<String>, _>>()?);
+        }
+    }
+    rows.sort();
+    Ok(rows)
 }
 
 /// Writes a statement and its rows for the peer.
@@ -125,9 +141,13 @@ fn table(scale: f64, bytes: u64, taken: &[Taken], peer: &[Answer]) -> Table {
         let theirs = Spread::of(peer.iter().filter_map(|answer| answer.seconds.get(&name).copied()));
         row(name, theirs, Spread::of(taken.histories.iter().copied()), taken.views);
     }
-    let views: f64 = taken.iter().map(|taken| taken.views).sum();
-    row("all".to_owned(), all_of_peer(peer), all_histories(taken), views);
+    row("all".to_owned(), all_of_peer(peer), all_histories(taken), all_views(taken));
     table
+}
+
+/// The seconds of all queries over views.
+fn all_views(taken: &[Taken]) -> f64 {
+    taken.iter().map(|taken| taken.views).sum()
 }
 
 /// The seconds of all queries over histories.

@@ -3,8 +3,11 @@
 //! Compaction writes one segment with all row versions, and commit times as a column. It never changes an answer, because the
 //! winner is the row with the greatest rank, and ranks do not depend on the run.
 
+mod current_rows;
 mod events;
+mod marked_rows;
 mod scan;
+mod search;
 
 use std::{ops::Range, sync::Arc, vec::Drain};
 
@@ -16,7 +19,10 @@ use arrow::{
 use lineate_storage::blob::BlobStore;
 use lineate_types::HistoryId;
 
+pub use current_rows::CurrentRows;
+pub use marked_rows::MarkedRows;
 pub use scan::{Scan, ScannedKeys};
+pub use search::Search;
 
 use crate::{
     Error, Rank, Result,

@@ -73,13 +73,13 @@ impl Host {
         &self,
         part: Part,
         labels: Option<&RecordBatch>,
-        take: &mut dyn FnMut(RecordBatch) -> Result<()>,
+        take: &mut dyn FnMut(Reply, RecordBatch) -> Result<()>,
     ) -> Result<Reads> {
         let made = self.make(Call::Read(part), labels)?;
         let mut receive = || loop {
             match made.next()? {
                 (Reply::Done(reads), _) => return Ok(reads),
-                (_, batch) => take(required(batch)?)?,
+                (reply, batch) => take(reply, required(batch)?)?,
             }
             self.send(&ToHost::More(made.number), None)?;
         };

@@ -156,9 +156,9 @@ impl Exchange<'_> {
                 self.scans.push(source);
                 (Reply::Scan(info), None)
             }
-            Call::Segments(scan) => match required(self.scans.get(scan))?.whole_segments()? {
+            Call::Segments(scan) => match required(self.scans.get(scan))?.segments()? {
                 Some((stored, segments)) => (Reply::Segments(segments), Some(RecordBatch::new_empty(stored))),
-                None => (Reply::Segments(Vec::new()), None),
+                None => (Reply::Segments(Default::default()), None),
             },
             Call::Read(part) => {
                 reads.begin(number, required(self.scans.get(part.scan))?.clone(), part, batch)?;

@@ -10,8 +10,9 @@ use std::{
     thread::{self, Scope},
 };
 
-use arrow::array::RecordBatch;
+use arrow::array::{ArrayRef, BooleanArray, RecordBatch};
 use lineate_node::Error as NodeError;
+use lineate_segment::merge::MarkedRows;
 use lineate_types::limits;
 use tokio::sync::SemaphorePermit;
 
@@ -19,7 +20,7 @@ use super::{
     engine::{Caller, Output},
     executors::{Executors, Process},
     session::ServedNode,
-    tables::Source,
+    tables::{Piece, Source},
 };
 use crate::{
     BATCH_ROWS, Error, Result,
@@ -33,6 +34,8 @@ const READS: usize = limits::SQL_TABLES * limits::SQL_THREADS;
 const READ_BYTES: usize = 32 * 1024 * 1024;
 /// The same for a join: its labels as they came and converted, their keys, and the features.
 const JOIN_BYTES: usize = 4 * limits::INTAKE_BATCH_BYTES;
+/// The marks in one message.
+const MARKS: usize = 8 * 1024 * 1024;
 
 /// The reads of one query. Dropping this ends them at their next batch.
 pub(super) struct Reads<'s, 'e> {
@@ -141,12 +144,15 @@ impl<'e> Read<'e> {
 
     fn read(&mut self, source: &dyn Source, part: &Part, labels: Option<RecordBatch>) -> Result<()> {
         let mut turn = Some(self.turn()?);
-        source.read(part, labels, &mut |batch| {
+        source.read_pieces(part, labels, &mut |piece| {
             // Others read while this one waits. Otherwise the two inputs of a join could wait for each other.
             turn = None;
-            match part.is_result {
-                true if batch.num_rows() > 0 => self.shared.caller.send(Output::Rows(batch))?,
-                _ => self.send(&batch)?,
+            match piece {
+                Piece::Rows(batch) if part.is_result && batch.num_rows() > 0 => {
+                    self.shared.caller.send(Output::Rows(batch))?;
+                }
+                Piece::Rows(batch) => self.send(&batch)?,
+                Piece::Marked(place, marked) => self.send_marks(place, marked)?,
             }
             turn = Some(self.turn()?);
             Ok(())
@@ -171,14 +177,29 @@ impl<'e> Read<'e> {
 
     fn send(&mut self, batch: &RecordBatch) -> lineate_node::Result<()> {
         for first in (0..batch.num_rows()).step_by(BATCH_ROWS) {
-            if self.in_flight < BATCHES_IN_FLIGHT {
-                self.in_flight += 1;
-            } else {
-                self.taken.recv().map_err(|_| NodeError::Cancelled)?;
-            }
-            self.reply(Reply::Rows, Some(&batch.slice(first, BATCH_ROWS.min(batch.num_rows() - first))))?;
+            self.send_in_turn(Reply::Rows, &batch.slice(first, BATCH_ROWS.min(batch.num_rows() - first)))?;
         }
         Ok(())
+    }
+
+    fn send_marks(&mut self, place: usize, mut marked: MarkedRows) -> lineate_node::Result<()> {
+        while !marked.marks.is_empty() {
+            let MarkedRows { first, marks } = marked.split_to(MARKS);
+            let column: ArrayRef = Arc::new(BooleanArray::new(marks, None));
+            let batch = RecordBatch::try_from_iter([("is_wanted", column)]).map_err(Error::from)?;
+            self.send_in_turn(Reply::Marked { place, first }, &batch)?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the executor has taken enough of the earlier batches, and sends one.
+    fn send_in_turn(&mut self, reply: Reply, batch: &RecordBatch) -> lineate_node::Result<()> {
+        if self.in_flight < BATCHES_IN_FLIGHT {
+            self.in_flight += 1;
+        } else {
+            self.taken.recv().map_err(|_| NodeError::Cancelled)?;
+        }
+        Ok(self.reply(reply, Some(batch))?)
     }
 
     fn reply(&self, reply: Reply, batch: Option<&RecordBatch>) -> Result<()> {

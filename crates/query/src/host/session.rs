@@ -11,6 +11,7 @@ use lineate_node::{
     read_log::{Action, Read},
     sql::{Derivation, MayRead, Query, QueryCaller, QueryInput, SYSTEM, ScannedRows},
 };
+use lineate_segment::merge::CurrentRows;
 use lineate_state::catalog::Catalog;
 use lineate_types::{ClockCorrections, EntityKey, Name, NodeRef, TimestampUs, ViewDefinition};
 use tokio::{runtime::Handle, task::spawn_blocking};
@@ -26,6 +27,8 @@ use crate::{
 pub(crate) struct ServedNode {
     pub(crate) node: Node,
     pub(crate) serving: Handle,
+    /// What queries have found out about the latest rows of views.
+    pub(crate) current_rows: Arc<CurrentRows>,
     /// The catalog of the last query. Most queries find the same one.
     catalog: Arc<Mutex<Arc<Catalog>>>,
 }
@@ -60,7 +63,7 @@ enum Recorded {
 impl ServedNode {
     /// Must be called in the runtime that serves the node.
     pub(crate) fn new(node: Node) -> Self {
-        Self { node, serving: Handle::current(), catalog: Arc::default() }
+        Self { node, serving: Handle::current(), current_rows: Arc::default(), catalog: Arc::default() }
     }
 
     /// Runs blocking work on a thread of the node. Threads that read tables have a low priority, so one that holds a lock of the node

@@ -174,9 +174,9 @@ pub(crate) enum Reply {
     Table(#[n(0)] TableInfo),
     #[n(2)]
     Scan(#[n(0)] ScanInfo),
-    /// Comes with the columns as they are stored. Each segment has its place in the scan.
+    /// Comes with the columns as they are stored.
     #[n(3)]
-    Segments(#[n(0)] Vec<(usize, SegmentInfo)>),
+    Segments(#[n(0)] Segments),
     /// Comes with a batch of a read. More replies follow.
     #[n(4)]
     Rows,
@@ -191,6 +191,26 @@ pub(crate) enum Reply {
     /// The file is intact now.
     #[n(8)]
     Repaired,
+    /// Some rows of a read, in a segment that the executor reads itself. Comes with a column that says which rows from the first one on
+    /// are wanted. More replies follow.
+    #[n(9)]
+    Marked {
+        #[n(0)]
+        place: usize,
+        #[n(1)]
+        first: u32,
+    },
+}
+
+/// The segments of a scan that the executor can read itself.
+#[derive(Debug, Default, Encode, Decode)]
+pub(crate) struct Segments {
+    /// Each with its place in the scan.
+    #[n(0)]
+    pub(crate) listed: Vec<(usize, SegmentInfo)>,
+    /// Whether all their rows are wanted. Otherwise, [`Reply::Marked`] says which.
+    #[n(1)]
+    pub(crate) are_whole: bool,
 }
 
 /// A name with its schema, as a statement has them.

@@ -61,6 +61,52 @@ async fn each_row_of_a_large_history_is_read_once() {
     assert_eq!(store.sql("SELECT count(*) AS a FROM weather__history").await, format!("a\n{}\n", ROWS + 1));
 }
 
+/// The latest rows of a large view are marked in their runs. With a limit, the runs are merged.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_marked_rows_of_a_large_view_are_those_of_a_merge() {
+    let store = Store::open().await;
+    let lines = |step: usize, hour: u32| -> String {
+        (0..20_000)
+            .step_by(step)
+            .map(|key| format!("{}\n", weather(&key.to_string(), hour, f64::from(hour))))
+            .collect()
+    };
+    for (step, hour) in [(1, 1), (4, 2), (100, 0)] {
+        store.load(&lines(step, hour)).await;
+    }
+    let counts = "SELECT temp, count(*) AS a FROM weather GROUP BY 1 ORDER BY 1";
+    assert_eq!(store.sql(counts).await, "temp,a\n1.0,15000\n2.0,5000\n");
+    // The marks are remembered.
+    let plan = store.sql("EXPLAIN ANALYZE SELECT count(*) FROM weather").await;
+    assert!(plan.contains("pages_read=0"), "{plan}");
+    let loaded = store.now().await;
+    let deleted = json!({"origin": "4", "happened": "2024-01-01T03:00:00Z", "__deleted": true});
+    let future = json!({"origin": "5", "happened": "2999-01-01T00:00:00Z", "temp": 9.0, "wind": null});
+    let pushed = [weather("1", 3, 3.0), weather("2", 0, 0.0), weather("new", 3, 3.0), deleted, future];
+    store.push("flights", "weather", &pushed).await;
+    assert_eq!(store.sql(counts).await, "temp,a\n1.0,14999\n2.0,4999\n3.0,2\n");
+    let sorted = |rows: String| {
+        let mut lines: Vec<String> = rows.lines().map(str::to_owned).collect();
+        lines.sort();
+        lines
+    };
+    for table in [
+        "weather".to_owned(),
+        format!("weather FOR SYSTEM_TIME AS OF '{loaded}'"),
+        "latest_at('weather', '2024-01-01T01:30:00Z')".to_owned(),
+    ] {
+        let merged = sorted(store.sql(&format!("SELECT origin, temp FROM {table} LIMIT 99999")).await);
+        assert_eq!(merged.len(), 20_001, "{table}");
+        // The server reads the rows of a result, and an executor those of an operator.
+        for clause in ["", "ORDER BY temp"] {
+            let marked = sorted(store.sql(&format!("SELECT origin, temp FROM {table} {clause}")).await);
+            assert!(marked == merged, "{table} {clause}");
+        }
+    }
+    let early = "SELECT count(*) AS a FROM weather WHERE happened < '2024-01-01T01:30:00Z'";
+    assert_eq!(store.sql(early).await, "a\n14999\n");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn small_segments_of_a_large_history_are_not_merged() {
     let store = Store::open().await;

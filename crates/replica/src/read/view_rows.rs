@@ -3,6 +3,8 @@
 //! A [`Snapshot`](super::Snapshot) seals rows first, so that the lineage of what is made from them is recorded. Queries only read. So they
 //! take the rows as they are, which changes nothing and works on every node of a cluster.
 
+mod current;
+
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use arrow::{
@@ -388,12 +390,21 @@ impl ViewRows {
     /// # Errors
     /// A column does not exist.
     pub fn whole_segments(&self, columns: &[usize]) -> Result<(SchemaRef, Vec<(usize, SegmentInfo)>)> {
+        self.stored_segments(columns, |info| self.is_read_whole(info))
+    }
+
+    /// Returns the stored form of some columns, and some segments with their places. There are none if a column has to be converted.
+    fn stored_segments(
+        &self,
+        columns: &[usize],
+        is_wanted: impl Fn(&SegmentInfo) -> bool,
+    ) -> Result<(SchemaRef, Vec<(usize, SegmentInfo)>)> {
         let corrections = &self.visibility.corrections;
         let stored = ShownColumns::new(&self.view, columns, corrections.clone())?.stored;
         let is_converted = !corrections.is_empty() && stored.column_with_name(COMMIT_TIME_COLUMN).is_some();
         let segments = self.segments.iter().map(|segment| segment.info()).enumerate();
-        let whole = segments.filter(|(_, info)| !is_converted && self.is_read_whole(info));
-        Ok((stored, whole.map(|(place, info)| (place, info.clone())).collect()))
+        let wanted = segments.filter(|(_, info)| !is_converted && is_wanted(info));
+        Ok((stored, wanted.map(|(place, info)| (place, info.clone())).collect()))
     }
 
     /// Whether all rows of a segment are wanted, and the history is too large to merge it needlessly.

@@ -36,9 +36,9 @@ pub enum ScannedKeys<'a> {
 }
 
 /// The row of a key that answers a lookup.
-struct Latest {
-    run: usize,
-    row: u32,
+pub(super) struct Latest {
+    pub(super) run: usize,
+    pub(super) row: u32,
     rank: Rank,
     is_deleted: bool,
 }
@@ -137,7 +137,7 @@ impl Scan<'_> {
 
 impl RowsOfKey {
     /// Returns the visible row with the highest rank.
-    fn latest(
+    pub(super) fn latest(
         &self,
         order: RowOrder,
         keys: &[Arc<RunKeys>],

@@ -16,7 +16,7 @@ use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use dataset::DatasetTable;
 use joined_labels::JoinedLabels;
 use lineate_node::sql::{self, QueryInput, SYSTEM, SchemaInfo};
-use lineate_segment::segment::{ReadCounts, SegmentInfo};
+use lineate_segment::{merge::MarkedRows, segment::ReadCounts};
 use lineate_types::{Name, VersionedName};
 use table_name::{Shows, TableName};
 pub(super) use view::ViewTable;
@@ -24,14 +24,21 @@ pub(super) use view::ViewTable;
 use super::session::Session;
 use crate::{
     Error, Result,
-    protocol::{Part, Purpose, Qualified, ScanRequest, ScanSize, TableKind, TableRef, required},
+    protocol::{Part, Purpose, Qualified, ScanRequest, ScanSize, Segments, TableKind, TableRef, required},
 };
 
 /// Takes rows. It fails if nothing reads them any more.
 pub(crate) type Take<'t> = dyn FnMut(RecordBatch) -> lineate_node::Result<()> + 't;
 
-/// Segments with their places in a scan, and the columns to read of them.
-pub(crate) type WholeSegments = (SchemaRef, Vec<(usize, SegmentInfo)>);
+/// Like [`Take`], for an executor.
+pub(crate) type TakePiece<'t> = dyn FnMut(Piece) -> lineate_node::Result<()> + 't;
+
+/// Some rows of a scan.
+pub(crate) enum Piece {
+    Rows(RecordBatch),
+    /// They are in the segment at this place, which the executor reads itself.
+    Marked(usize, MarkedRows),
+}
 
 /// A table, as one query sees it.
 pub(crate) trait Table {
@@ -61,11 +68,19 @@ pub(crate) trait Source: fmt::Display + Send + Sync {
     /// The rows cannot be read, or `take` fails.
     fn read(&self, part: &Part, labels: Option<RecordBatch>, take: &mut Take<'_>) -> Result<()>;
 
-    /// The segments of which all rows are wanted, as they are stored.
+    /// Like [`Self::read`], but may leave rows in their segments.
+    ///
+    /// # Errors
+    /// Those of [`Self::read`].
+    fn read_pieces(&self, part: &Part, labels: Option<RecordBatch>, take: &mut TakePiece<'_>) -> Result<()> {
+        self.read(part, labels, &mut |batch| take(Piece::Rows(batch)))
+    }
+
+    /// The columns as they are stored, and the segments from which an executor can read them.
     ///
     /// # Errors
     /// The rows cannot be opened.
-    fn whole_segments(&self) -> Result<Option<WholeSegments>> {
+    fn segments(&self) -> Result<Option<(SchemaRef, Segments)>> {
         Ok(None)
     }
 

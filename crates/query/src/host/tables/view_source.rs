@@ -2,17 +2,20 @@
 
 use std::{fmt, sync::Arc};
 
-use arrow::array::RecordBatch;
+use arrow::{
+    array::RecordBatch,
+    datatypes::{Schema, SchemaRef},
+};
 use lineate_node::{ViewRows, WantedRows, WantedVersions};
-use lineate_segment::segment::ReadCounts;
+use lineate_segment::{merge::MarkedRows, segment::ReadCounts};
 use lineate_types::{TimestampUs, ViewDefinition};
 
-use super::{Source, Take, WholeSegments};
+use super::{Piece, Source, Take, TakePiece};
 use crate::{
     BATCH_ROWS, Result,
     host::session::Session,
     once::Once,
-    protocol::{Part, RowStatistics},
+    protocol::{Part, RowStatistics, Segments},
 };
 
 /// Some rows of a view. They are opened when they are first needed, for all parts together.
@@ -57,6 +60,28 @@ impl ViewSource {
         Ok(RowStatistics { rows: known.rows, bytes: known.bytes, ranges: ranges.collect() })
     }
 
+    /// Passes on the marked rows of each run. Reads those that the executor does not.
+    fn take_step(
+        &self,
+        rows: &ViewRows,
+        step: Vec<MarkedRows>,
+        part: &Part,
+        take: &mut TakePiece<'_>,
+    ) -> Result<()> {
+        for (place, marked) in step.into_iter().enumerate().filter(|(_, marked)| !marked.marks.is_empty()) {
+            if part.except.contains(&place) {
+                take(Piece::Marked(place, marked))?;
+                continue;
+            }
+            rows.read_marked(place, marked, &self.columns, BATCH_ROWS, &mut |batch| {
+                self.session.scanned.add(batch.num_rows());
+                take(Piece::Rows(batch))
+            })?;
+        }
+        // A step may have no rows, and must still notice the end of the query.
+        Ok(take(Piece::Rows(RecordBatch::new_empty(Arc::new(Schema::empty()))))?)
+    }
+
     fn open(&self) -> Result<Arc<ViewRows>> {
         self.opened.get(|| {
             let served = &self.session.served;
@@ -95,14 +120,29 @@ impl Source for ViewSource {
         Ok(read?)
     }
 
-    fn whole_segments(&self) -> Result<Option<WholeSegments>> {
-        if self.wanted.keys.is_some()
-            || self.wanted.versions != WantedVersions::All
-            || self.events_at.is_some()
-        {
+    fn read_pieces(&self, part: &Part, _: Option<RecordBatch>, take: &mut TakePiece<'_>) -> Result<()> {
+        if self.wanted.keys.is_none() && part.limit.is_none() {
+            let (rows, current) = (self.open()?, &self.session.served.current_rows);
+            if let Some(steps) = rows.mark_current(current, part.buckets(self.parts)) {
+                for step in steps {
+                    self.take_step(&rows, step?, part, take)?;
+                }
+                return Ok(());
+            }
+        }
+        self.read(part, None, &mut |batch| take(Piece::Rows(batch)))
+    }
+
+    fn segments(&self) -> Result<Option<(SchemaRef, Segments)>> {
+        if self.wanted.keys.is_some() || self.events_at.is_some() {
             return Ok(None);
         }
-        Ok(Some(self.open()?.whole_segments(&self.columns)?))
+        let (rows, are_whole) = (self.open()?, self.wanted.versions == WantedVersions::All);
+        let found = match are_whole {
+            true => Some(rows.whole_segments(&self.columns)?),
+            false => rows.marked_segments(&self.columns)?,
+        };
+        Ok(found.map(|(stored, listed)| (stored, Segments { listed, are_whole })))
     }
 
     fn reads(&self) -> Option<&ReadCounts> {

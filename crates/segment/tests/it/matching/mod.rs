@@ -1,5 +1,6 @@
 //! Compares matching with the oracle, and tests cases that random data rarely contains.
 
+mod current_rows;
 mod oracle;
 
 use std::sync::{Arc, Mutex};

@@ -1,0 +1,95 @@
+//! Reads the latest rows of a large view run by run: it finds out which rows they are, and leaves them in the order of their files.
+
+use std::ops::Range;
+
+use arrow::{array::RecordBatch, datatypes::SchemaRef};
+use lineate_segment::{
+    merge::{CurrentRows, MarkedRows, Search},
+    run::RowSource,
+    segment::{Segment, SegmentInfo},
+    versions::RowOrder,
+};
+use lineate_types::{TimestampUs, limits};
+
+use super::{STEP_ROWS, ShownColumns, UNMERGED_ROWS, ViewRows, WantedVersions};
+use crate::Result;
+
+/// The stored form of some columns, and segments with their places.
+type StoredSegments = (SchemaRef, Vec<(usize, SegmentInfo)>);
+
+impl ViewRows {
+    /// Finds the wanted rows of a range of buckets, in steps. Each step has the rows of every run, for [`Self::read_marked`]. Returns
+    /// `None` unless the latest rows of all keys of a large view are wanted.
+    #[doc(hidden)]
+    pub fn mark_current<'a>(
+        &'a self,
+        current: &'a CurrentRows,
+        buckets: Range<u16>,
+    ) -> Option<impl Iterator<Item = Result<Vec<MarkedRows>>> + 'a> {
+        let (at, width) = (self.marked_at()?, self.step_buckets());
+        let steps = (0..limits::BUCKETS).step_by(usize::from(width));
+        let steps = steps.map(move |start| start.max(buckets.start)..(start + width).min(buckets.end));
+        Some(steps.filter(|step| !step.is_empty()).map(move |step| self.mark_step(current, step, at)))
+    }
+
+    /// Like [`Self::whole_segments`], for the segments whose marked rows can be taken as they are stored. Returns `None` if
+    /// [`Self::mark_current`] does.
+    ///
+    /// # Errors
+    /// A column does not exist.
+    #[doc(hidden)]
+    pub fn marked_segments(&self, columns: &[usize]) -> Result<Option<StoredSegments>> {
+        self.marked_at().map(|_| self.stored_segments(columns, |_| true)).transpose()
+    }
+
+    /// Reads marked rows of the run at a place, in batches of at most `batch_rows`. The columns are those of [`Self::read`].
+    ///
+    /// # Errors
+    /// Those of [`Self::read`].
+    #[doc(hidden)]
+    pub fn read_marked(
+        &self,
+        place: usize,
+        mut marked: MarkedRows,
+        columns: &[usize],
+        batch_rows: usize,
+        take: &mut dyn FnMut(RecordBatch) -> Result<()>,
+    ) -> Result<()> {
+        let columns = ShownColumns::new(&self.view, columns, self.visibility.corrections.clone())?;
+        let take = |batch: &RecordBatch| take(columns.show(batch)?);
+        match self.segments.get(place) {
+            Some(segment) => marked.read(segment, &columns.stored, batch_rows, take),
+            None => {
+                let run = self.runs.get(place).expect("invariant: there are marks for each run");
+                marked.gather(run.as_ref(), &columns.stored, batch_rows, take)
+            }
+        }
+    }
+
+    /// The time at which the latest rows are wanted, if it is worth marking them.
+    fn marked_at(&self) -> Option<TimestampUs> {
+        let WantedVersions::LatestAt(at) = self.versions else { return None };
+        (self.keys.is_none() && self.rows >= UNMERGED_ROWS).then_some(at)
+    }
+
+    /// The number of buckets in a step. It is a power of two, so that steps seldom change as rows are added, and end where the segments of
+    /// large loads do.
+    fn step_buckets(&self) -> u16 {
+        let has_ranges = self.segments.iter().any(|segment| segment.info().bucket_range().is_some());
+        let most = if has_ranges { limits::BUCKETS / limits::BUCKET_RANGES } else { limits::BUCKETS };
+        let rows_per_bucket = (self.rows / u64::from(limits::BUCKETS)).max(1);
+        1 << (STEP_ROWS / rows_per_bucket).clamp(1, u64::from(most)).ilog2()
+    }
+
+    fn mark_step(
+        &self,
+        current: &CurrentRows,
+        buckets: Range<u16>,
+        at: TimestampUs,
+    ) -> Result<Vec<MarkedRows>> {
+        let (order, visibility, event_times) = (RowOrder::of(&self.view), &self.visibility, self.event_times);
+        let segments: Vec<&Segment> = self.segments.iter().map(|segment| &**segment).collect();
+        let others: Vec<&dyn RowSource> = self.in_memory.iter().map(|run| &**run as &dyn RowSource).collect();
+        Ok(current.find(&Search { buckets, order, at, visibility, event_times }, &segments, &others)?)
+    }
+}
