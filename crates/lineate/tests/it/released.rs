@@ -7,6 +7,7 @@ use std::{
 };
 
 use lineate_harness::{Cluster, Deadline};
+use lineate_types::Hash;
 use serde_json::{Value, json};
 
 use crate::{
@@ -429,6 +430,33 @@ fn store_and_backup_of_level_12_keep_their_roles_reads_and_approvals() {
         assert!(message.contains("needs an approval"), "{message}");
         fixture.json(&trainer, "model promote risk@v2 production");
         server.process.stop().expect("stops");
+    }
+}
+
+#[test]
+fn store_and_backup_of_level_13_verify_their_parts_and_downloads() {
+    let fixture = Fixture::named("level-13");
+    fixture.json("--data-dir restored", "restore backup --no-later-erasures");
+    for target in [EMBEDDED, "--data-dir restored"] {
+        fixture.check_answers("store", target);
+        let early = fixture.json(target, "dataset verify early --location parts/early");
+        assert_eq!((&early["verified"], &early["parts"]["checked"]), (&json!(true), &json!(3)));
+        // Its second part has the labels of an erased card.
+        let (_, message) = fixture.run(target, "dataset verify before --location parts/before", "").error();
+        assert!(message.contains("the erasure of"), "{message}");
+        let recalled = fixture.json(target, "recall view:cards")["possibly_changed"].to_string();
+        assert!(recalled.contains("early@v1") && recalled.contains("fraud@v2"), "{recalled}");
+
+        for name in ["long", "rewritten"] {
+            fixture.json(target, &format!("dataset pull {name} --output out.parquet"));
+            let downloaded = Hash::of(&fs::read(fixture.path("out.parquet")).expect("reads"));
+            let shown = fixture.json(target, &format!("dataset show {name}"));
+            assert_eq!(shown["download_hash"], downloaded.to_string(), "{name}");
+            fs::remove_file(fixture.path("out.parquet")).expect("removes");
+        }
+        for line in ["dataset verify long", "verify"] {
+            assert_eq!(fixture.json(target, line)["verified"], true, "{line}");
+        }
     }
 }
 

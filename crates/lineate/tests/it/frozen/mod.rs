@@ -22,12 +22,15 @@ mod level_11;
 #[rustfmt::skip]
 #[allow(warnings, clippy::all, reason = "frozen")]
 mod level_12;
+#[rustfmt::skip]
+#[allow(warnings, clippy::all, reason = "frozen")]
+mod level_13;
 
 use lineate_server::Release;
 use lineate_types::Hash;
 
 /// The level, the source and its hash.
-const PROGRAMS: [(u32, &str, &str); 7] = [
+const PROGRAMS: [(u32, &str, &str); 8] = [
     (6, include_str!("level_6.rs"), "27476f4a08e2f63440b2d58edfc09a9a95bafa900ddf21532228522bdcb2f540"),
     (7, include_str!("level_7.rs"), "d61192ed87ddebb8189dc5885a587bb909e2a3f39b7b315239a5b1a7cd86f085"),
     (8, include_str!("level_8.rs"), "d57e82ecd480ac0d625d9d800aa8e7a4a38f66790e1ea655012cfdb3c6de18ca"),
@@ -35,6 +38,7 @@ const PROGRAMS: [(u32, &str, &str); 7] = [
     (10, include_str!("level_10.rs"), "86a1ea757444187c18bd30780679116af2323aa44f0057d7c9fb46be380141d1"),
     (11, include_str!("level_11.rs"), "2fcf927391e6913e8b1cab0adb24218996bc17a8da0ed2deb7b486fad53c5105"),
     (12, include_str!("level_12.rs"), "31f3c9e0bffaba2d6e0d20e5a2672b45231b2bebc7cc4976fad4a5b7fa92bdff"),
+    (13, include_str!("level_13.rs"), "0c0ca58c05cb17da9652cf016c8b9b19350033cb4c9c664bf3fd7254f2ece370"),
 ];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -77,6 +81,12 @@ async fn the_program_of_level_11_works() {
 async fn the_program_of_level_12_works() {
     let directory = tempfile::tempdir().expect("a directory");
     Box::pin(level_12::main(directory.path())).await.expect("works");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_program_of_level_13_works() {
+    let directory = tempfile::tempdir().expect("a directory");
+    Box::pin(level_13::main(directory.path())).await.expect("works");
 }
 
 #[test]
