@@ -209,6 +209,55 @@ def test_explanations_follow_copies_lists_and_erasures():
     assert [effect for effect in wanted if not run.effects[effect]] == []
 
 
+@pytest.mark.long
+def test_sets_in_parts_meet_each_cause_of_a_refusal():
+    shape = {"has_created": False, "has_extra": False}
+    setup = runs.Setup(shape | {"ttl_days": 3}, shape | {"identity": "id"}, "pay", "256MiB")
+    load, begin, join, commit = (OPERATIONS[name] for name in ("Load", "BeginParts", "JoinPart", "CommitParts"))
+
+    def rows(time, amount):
+        return [{"card": card, "shop": 71, "time": time, "pid": "a", "amount": amount} for card in (1, 2, 3, 4)]
+
+    def around(*operations):
+        return [begin(1, "cards", "event"), join(), *operations, commit()]
+
+    compaction = [*(load("limits", rows(-2, amount), None) for amount in range(9)), OPERATIONS["AwaitCompaction"]()]
+    operations = [
+        load("limits", rows(-6, 20), None),
+        load("pay", rows(-4, 12), None),
+        OPERATIONS["Push"]("pay", rows(-3, 13)),
+        OPERATIONS["Refresh"]("grade", -3, False, 0),
+        *around(*compaction, OPERATIONS["Withdraw"](2, "pay"), OPERATIONS["Restart"](True)),
+        OPERATIONS["Recall"](0, "limits", "all"),
+        OPERATIONS["Withdraw"](1, "pay"),
+        OPERATIONS["Train"]("queried in a run", 0),
+        OPERATIONS["Certify"](0),
+        OPERATIONS["Diff"](0, True),
+        OPERATIONS["VerifyParts"](),
+        *around(OPERATIONS["Erase"]("card", 2)),
+        OPERATIONS["VerifyParts"](),
+        OPERATIONS["Backup"](),
+        load("pay", rows(-2, 14), None),
+        *around(OPERATIONS["Restore"]()),
+        *around(OPERATIONS["ChangeSchema"]("limits", "added"), OPERATIONS["Retire"](["cards"])),
+        *around(),
+        *around(OPERATIONS["Expire"]()),
+        OPERATIONS["VerifyParts"](),
+        OPERATIONS["Verify"](),
+    ]
+
+    run = runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
+
+    assert run.error is None
+    causes = ("an erasure", "a restore", "a retirement", "a retention")
+    wanted = [("CommitParts", f"refused after {cause}") for cause in causes] + [("CommitParts", "after a withdrawal")]
+    wanted += [("VerifyParts", outcome) for outcome in ("verified", "names the erasure", "names the retention")]
+    wanted += [(name, "named a set in parts") for name in ("Recall", "Withdraw", "Erase")]
+    wanted += [(name, "did not compare a set in parts") for name in ("Recall", "Diff")]
+    wanted += [(name, "refused a set in parts") for name in ("Train", "Certify")]
+    assert [effect for effect in wanted if not run.effects[effect]] == []
+
+
 def test_watched_files_equal_the_model():
     shape = {"has_created": True, "has_extra": False}
     setup = runs.Setup(shape, shape | {"identity": "id"}, "pay", "256MiB", {"view": "pay", "known": "source"})

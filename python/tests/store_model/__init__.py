@@ -6,6 +6,7 @@
 - `experiments`: what other rows would have changed. `claims`: what the server must name, refuse and certify.
 - `serving`: lookups by model, and the log of predictions. `watched_files`: the operations on a source.
 - `origins`: which writes a prediction depends on. `predictions`: the operations that log, explain and recall them.
+- `parts`: the operations that make a training set in parts.
 - `runs`: drawing, replaying and shrinking sequences.
 
 The server tells the model only what cannot be predicted: commit times, and the names of versions and records.

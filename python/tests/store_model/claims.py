@@ -9,6 +9,7 @@ import json
 import re
 import warnings
 from collections.abc import Iterator
+from math import inf
 from unittest import mock
 
 import lineate
@@ -21,7 +22,7 @@ from .answers import NEWEST
 from .comparisons import Difference, _query, expect, rows_of, target_arguments
 from .definitions import WRITTEN, keys_of
 from .experiments import Source
-from .model import Reading, TrainingSet, Write
+from .model import Reading, SetInParts, TrainingSet, Write
 from .session import TIMESTAMP, Session
 
 
@@ -64,7 +65,14 @@ def recall(session: Session, view: str, write: Write | None, since: int | None =
 
     # Only the sets that it has compared count as affected, so their numbers can be checked.
     counts = {one.dataset: {column.name: column.changed for column in one.columns} for one in reply.datasets}
+    uncompared = {one.node for one in reply.possibly_changed}
     for stored in model.training_sets:
+        if isinstance(stored, SetInParts):
+            expect("recall", f"whether it has compared the sample of {stored.name}", stored.node in counts, False)
+            if _has_late_rows(stored, view, *period):
+                expect("recall", f"whether {stored.name} is named as uncompared", stored.node in uncompared, True)
+                yield "did not compare a set in parts"
+            continue
         change, counted = changes[stored], counts.get(stored.node, {})
         for column in sorted({*counted, *change.changed}):
             found, least, most = (counted.get(column, 0), change.changed[column], change.differing[column])
@@ -76,20 +84,37 @@ def recall(session: Session, view: str, write: Write | None, since: int | None =
 def erasure_plan(session: Session, entity: str, key: int, plan) -> Iterator[str]:
     """Checks the plan of an erasure that the model has not made yet."""
     model = session.model
-    expect("erasure", "why it is incomplete", plan.incomplete, "")
+    in_parts = [stored for stored in model.training_sets if isinstance(stored, SetInParts)]
+    if any(stored.node in named_by(plan) for stored in in_parts):
+        expect("erasure", f"whether parts make it incomplete: {plan.incomplete}", "in parts" in plan.incomplete, True)
+    else:
+        expect("erasure", "why it is incomplete", plan.incomplete, "")
     rows = {name: [row for row in experiments.rows_of(model, name) if row.key(entity) == key] for name in WRITTEN}
     losing = [stored for stored in model.training_sets if stored.rows_after_erasing(entity, key) != stored.rows]
     listed = {f"dataset:{one.name}" for one in plan.datasets}
-    known = {stored.node for stored in model.training_sets}
-    expect("erasure", "the training sets that lose rows or values", listed & known, {stored.node for stored in losing})
+    kept = [stored.sample if isinstance(stored, SetInParts) else stored for stored in model.training_sets]
+    rewritten = {stored.node for stored in kept if stored.rows_after_erasing(entity, key) != stored.rows}
+    expect("erasure", "the training sets that lose rows or values", listed & {one.node for one in kept}, rewritten)
 
-    named = listed | {*plan.models} | {f"dataset:{name}" for name in re.findall(r"bank/\w+@v\d+", " ".join(plan.left))}
     others = [source for source in model.sources() if source not in losing]
     changed = losing + experiments.changed_without(model, [row for name in rows for row in rows[name]], others)
     # It also names what an earlier erasure of the key has left.
     holders = model.holders_of(entity, key)
     possible = [one for one in model.training_sets if one.node in holders] + experiments.depending_on(model, holders)
-    yield from _expect_named("erasure", named, changed, possible, model.sources())
+    # It cannot look into parts.
+    yield from _expect_named("erasure", named_by(plan), changed, possible + in_parts, model.sources())
+
+
+def named_by(erasure) -> set[str]:
+    """The training sets and models in the plan or the report of an erasure."""
+    names = [one.name for one in erasure.datasets] + re.findall(r"bank/\w+@v\d+", " ".join(erasure.left))
+    return {f"dataset:{name}" for name in names} | {*erasure.models}
+
+
+def sets_in_parts_with(session: Session, entity: str, key: int) -> set[str]:
+    """The titles of the sets whose parts have rows or values of a key, and of their models."""
+    sets = [stored for stored in session.model.training_sets if isinstance(stored, SetInParts)]
+    return _titles([stored for stored in sets if stored.rows_after_erasing(entity, key) != stored.rows])
 
 
 def diff(session: Session, stored: TrainingSet, *, has_same_name: bool) -> Iterator[str]:
@@ -105,6 +130,13 @@ def diff(session: Session, stored: TrainingSet, *, has_same_name: bool) -> Itera
 
     found = store.diff(stored.node, again.node)
     expect("diff", "why it is incomplete", found.incomplete, None)
+    if isinstance(stored, SetInParts):
+        is_said = any(one.startswith(stored.node) and "parts" in one for one in found.caveats)
+        expect("diff", f"whether it says that it has not compared {stored.name}: {found.caveats}", is_said, True)
+        hashed = [one.what for one in found.differences if one.what.startswith("column ") and "b3:" in one.left]
+        expect("diff", f"the columns of {stored.name} that have the hash of its sample", hashed, [])
+        yield "did not compare a set in parts"
+        return
     if session.model.erasures and any(one.startswith(f"{stored.node}: an erasure") for one in found.caveats):
         yield "not compared"
         return
@@ -151,6 +183,11 @@ def certificate(session: Session, stored: TrainingSet) -> Iterator[str]:
     """`certify` succeeds exactly if the checker does. It refuses if an erasure has changed the set or its join."""
     directory = session.directory / f"certificate{session.operation}"
     run = session.server.client.run("dataset", "certify", stored.name, "--output", directory, "--format", "json")
+    if isinstance(stored, SetInParts):
+        if run.stdout or "in parts" not in run.error()["message"]:
+            raise Difference("certify", stored.name, run.stdout + run.stderr, "refused as a set in parts")
+        yield "refused a set in parts"
+        return
     if not stored.is_repeatable():
         if run.stdout or "eras" not in run.error()["message"]:
             raise Difference("certify", stored.name, run.stdout + run.stderr, "names the erasure")
@@ -186,10 +223,19 @@ def recorded_reads(session: Session) -> Iterator[str]:
     reads = _query(
         session, "SELECT DISTINCT object FROM system.reads WHERE action = 'download' AND outcome = 'allowed'"
     )
-    downloaded = {stored.node for stored in session.model.training_sets}
+    downloaded = {stored.node for stored in session.model.training_sets if not isinstance(stored, SetInParts)}
     expect("recorded reads", "the downloads that they lack", downloaded - set(reads["object"].to_pylist()), set())
     if downloaded:
         yield "found the reads"
+
+
+def _has_late_rows(stored: SetInParts, view: str, after: int, up_to: int) -> bool:
+    """Whether a view that it reads at any depth got rows in a period, after its snapshot and in time for a label."""
+    histories = {one.history for read in stored.read_views() for one in read.sources() if one.name == view}
+    last = max(row["time"] for row in stored.rows)
+    late = [row for history in histories for row in history.rows if max(after, stored.snapshot) < row.commit <= up_to]
+    # A refresh can have no rows.
+    return any(row.time <= last and row.withdrawn == inf and getattr(row, "result", True) for row in late)
 
 
 def _expect_named(
@@ -203,6 +249,8 @@ def _expect_named(
     for source in changed:
         if isinstance(source, Reading):
             yield ("named the model of a query" if source.is_query else "named the model of a view")
+        elif isinstance(source, SetInParts):
+            yield "named a set in parts"
         else:
             yield "named a set with its model" if source.models else "named a set"
     if unrelated:

@@ -1,20 +1,23 @@
 """Every way of reading, compared with the model. `random` chooses times and versions, never what has to agree."""
 
+import contextlib
 import json
 from collections import Counter
+from collections.abc import Iterator
 from itertools import cycle, product
 from math import inf
 from random import Random
 
 import lineate
 import pyarrow as pa
+from lineate import _parts
 from lineate._times import from_us, to_us
 from lineate.flight import Stream
 
 from . import answers
 from .answers import ABSENT, EXPIRED, Point, Target
 from .definitions import CARDS, INPUTS, SHOPS, TARGET_DAYS, WRITTEN, idea, keys_of
-from .model import Row, Service, TrainingSet, View
+from .model import Row, Service, SetInParts, TrainingSet, View
 from .session import TIMESTAMP, Session
 
 MODES = ("event", "known", "served")
@@ -50,6 +53,18 @@ def expect_table(route: str, where: str, server: pa.Table, model: list[dict]) ->
     """Compares rows in any order, and reports those that one side lacks."""
     found, wanted = (Counter(tuple(sorted(row.items())) for row in rows) for rows in (rows_of(server), model))
     expect(route, where, *([dict(row) for row in more.elements()] for more in (found - wanted, wanted - found)))
+
+
+@contextlib.contextmanager
+def expect_refusal(route: str, stored: SetInParts) -> Iterator[None]:
+    """The block must fail, and say that this set is in parts."""
+    outcome = "answered"
+    try:
+        yield
+    except lineate.LineateError as error:
+        outcome = str(error)
+    if stored.name.removeprefix("bank/") not in outcome or "in parts" not in outcome:
+        raise Difference(route, stored.name, outcome, "refused as a set in parts")
 
 
 def rows_of(table: pa.Table) -> list[dict]:
@@ -142,6 +157,10 @@ def stored_training_set(session: Session, stored: TrainingSet) -> None:
     """It has its rows, and verifies unless an erasure has changed them or the result of its join."""
     found = session.store.dataset(stored.name)
     expect_rows("stored training set", stored.name, rows_of(found.to_arrow()), stored.rows)
+    if isinstance(stored, SetInParts):
+        expect("sample", stored.name, found._message.parts.sample_rows, len(stored.sample.rows))
+        stored_parts(session, stored)
+        return
     try:
         report = found.verify()
         outcome = "verified" if report.verified else repr(report)
@@ -149,6 +168,30 @@ def stored_training_set(session: Session, stored: TrainingSet) -> None:
         outcome = str(error)
     wanted = "verified" if stored.is_repeatable() else "names the erasure"
     expect("verify", f"{stored.name}: {outcome}", "names the erasure" if "eras" in outcome else outcome, wanted)
+
+
+def stored_parts(session: Session, stored: SetInParts) -> list[str]:
+    """Each part verifies, unless an erasure or a retention has changed the result of its join. Returns the outcomes."""
+    client, outcomes = session.store._client, []
+    listed = _parts.listing(client, stored.name)
+    expect("parts", stored.name, [part.rows for part in listed.parts], list(map(len, stored.parts)))
+    causes = {"eras": "names the erasure"} if session.model.erasures else {}
+    if any(view.history.is_thinned for view in stored.read_views()):
+        causes["retention"] = "names the retention"
+    for position, rows in enumerate(stored.parts):
+        try:
+            report = _parts.verify_part(client.connection, listed, position)
+            said = "verified" if report.verified else repr(report.findings)
+        except lineate.NotFoundError as error:
+            said = str(error)
+        allowed = ["verified"] if stored.joined(rows) == rows else list(causes.values())
+        # The label of an erased entity can have had no values.
+        allowed += ["names the erasure"] * any(session.model.is_erased(row, row["time"]) for row in rows)
+        named = [outcome for word, outcome in causes.items() if word in said] or [said]
+        if not (outcome := next((one for one in named if one in allowed), None)):
+            raise Difference("verify", f"part {position} of {stored.name}", said, " or ".join(allowed))
+        outcomes.append(outcome)
+    return outcomes
 
 
 def training_sets(session: Session, random: Random) -> None:
@@ -164,10 +207,8 @@ def training_set(
     session: Session, random: Random, service: Service, mode: str, snapshot: int | None = None, *, has_target: bool
 ) -> None:
     """Stores one, in the server and in the model."""
-    model, target = session.model, _target(session, service, mode) if has_target else None
-    entities = [*_entities(service), dict.fromkeys(keys_of(service.name))]
-    labels = [entity | {"time": time} for entity, time in product(entities, _times(session, random))]
-    random.shuffle(labels)
+    model, target = session.model, target_of(session, service, mode) if has_target else None
+    labels = labels_for(session, random, service)
     spine, now, more = _spine(labels), session.now(), target_arguments(target)
     found = session.store.training_set(
         spine, service.reference, time="time", mode=mode, snapshot=snapshot and from_us(snapshot), **more
@@ -177,6 +218,14 @@ def training_set(
     where = f"{service.reference}, mode {mode}, snapshot {snapshot}"
     expect_rows("training set", where, rows_of(found.to_arrow()), rows)
     model.training_sets.append(TrainingSet(found.name, service, mode, snapshot or now, rows, target))
+
+
+def labels_for(session: Session, random: Random, service: Service) -> list[dict]:
+    """Each entity, and one without keys, at many times."""
+    entities = [*_entities(service), dict.fromkeys(keys_of(service.name))]
+    labels = [entity | {"time": time} for entity, time in product(entities, _times(session, random))]
+    random.shuffle(labels)
+    return labels
 
 
 def target_arguments(target: Target | None) -> dict:
@@ -196,7 +245,7 @@ def previews(session: Session, random: Random) -> None:
     labels = [
         {"card": card, "shop": shop, "time": at} for (card, shop), at in product(entities, _times(session, random))
     ]
-    target, now = _target(session, model.newest_services()["grades"], mode), session.now()
+    target, now = target_of(session, model.newest_services()["grades"], mode), session.now()
 
     def wanted(label: dict) -> dict:
         point = Point(label["time"], mode, now)
@@ -254,7 +303,7 @@ def _spine(labels: list[dict]) -> pa.Table:
     return pa.Table.from_pylist(labels, schema)
 
 
-def _target(session: Session, service: Service, mode: str) -> Target:
+def target_of(session: Session, service: Service, mode: str) -> Target:
     """It uses the windows of the service. `grades` reads none, so its target has their newest version."""
     pay = session.model.view("pay") if service.name == "grades" else service.views["pay"]
     key = "shop" if "shop" in keys_of(service.name) else "card"

@@ -41,6 +41,7 @@ class Shape:
     amount_type: str = "int32"
     shop_name: str = "shop"
     """The feature is a second key as soon as it has the name `shop`."""
+    retention_days: int | None = None
 
     def features(self) -> dict[str, tuple[str, str]]:
         """The name and type of each feature, by the name that it always has in the model."""
@@ -145,6 +146,8 @@ def _written(name: str, shape: Shape, before: Shape, rules: Rules) -> dict:
         view["created_time"] = "created"
     if shape.ttl_days:
         view["ttl"] = f"{shape.ttl_days}d"
+    if shape.retention_days:
+        view["retention"] = f"{shape.retention_days}d"
     if shape.identity:
         view["identity"] = {"id": ["pid"], "time": [], "row": "row"}[shape.identity]
     return view

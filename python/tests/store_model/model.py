@@ -68,6 +68,8 @@ class History:
     """Whether it had rows before an erasure."""
     is_erased: bool = False
     """Whether an erasure has taken any of its rows."""
+    is_thinned: bool = False
+    """Whether a retention has."""
 
 
 @dataclass(eq=False)
@@ -88,7 +90,7 @@ class View:
     def extends(self, earlier: View) -> bool:
         """Whether it has the rows and features of an earlier version, so that what was derived from these stays."""
         shapes = [earlier.shape, earlier.shape and replace(earlier.shape, has_extra=True)]
-        return self.history is earlier.history and self.shape in shapes
+        return self.history is earlier.history and (self.shape and replace(self.shape, retention_days=None)) in shapes
 
     def stored(self, row: Row, commit: int, ordinal: int) -> Row:
         """A row as this version stores it."""
@@ -154,10 +156,13 @@ class TrainingSet:
     def views(self) -> set[str]:
         return {view.name for view in self.read_views()}
 
+    def joined(self, labels: list[dict]) -> list[dict]:
+        """The rows that some labels get at its snapshot, from the rows that are left."""
+        return answers.joined(self.service, labels, self.mode, self.snapshot, self.target)
+
     def is_repeatable(self) -> bool:
         """Whether it has its rows and the result of its join, which only an erasure can change."""
-        again = answers.joined(self.service, self.rows, self.mode, self.snapshot, self.target)
-        return not self.is_rewritten and again == self.rows
+        return not self.is_rewritten and self.joined(self.rows) == self.rows
 
     def erase(self, entity: str, key: int) -> None:
         kept = self.rows_after_erasing(entity, key)
@@ -177,6 +182,17 @@ class TrainingSet:
                 if key in (peers or []):
                     row.update({column: None for column in row if column.startswith(LISTED)})
         return kept
+
+
+@dataclass(eq=False)
+class SetInParts(TrainingSet):
+    """A training set whose rows are outside the store. An erasure changes only the sample that the store has."""
+
+    parts: list[list[dict]] = field(default_factory=list)
+    sample: TrainingSet | None = None
+
+    def erase(self, entity: str, key: int) -> None:
+        self.sample.erase(entity, key)
 
 
 @dataclass(eq=False)

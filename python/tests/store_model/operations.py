@@ -23,7 +23,7 @@ from program import Lineate
 from . import answers, claims, comparisons, serving
 from .comparisons import Difference, expect
 from .definitions import CARDS, INPUTS, SHOPS, WRITTEN, Rules
-from .model import Reading, View, Write
+from .model import Reading, SetInParts, View, Write
 from .session import Session, Time
 
 OPERATIONS: dict[str, type] = {}
@@ -162,9 +162,13 @@ class Erase:
             client, entities = (session.store._client, [{"entity": self.entity, "values": [str(self.key)]}])
             plan = client.change("Lineage.EraseRows", _wire.EraseRowsRequest(entities=entities, plan=True))
             yield from claims.erasure_plan(session, self.entity, self.key, plan)
+            in_parts = claims.sets_in_parts_with(session, self.entity, self.key)
             session.model.erase(self.entity, self.key, session.now())
             report = client.change("Lineage.EraseRows", _wire.EraseRowsRequest(entities=entities, order="law"))
             expect("erasure", "rows that it left without a hash", [one for one in report.left if "hash" in one], [])
+            expect(
+                "erasure", "the parts and models that it keeps quiet about", in_parts - claims.named_by(report), set()
+            )
             if any(view.rows for view in report.views):
                 yield self.entity
             for stored in session.model.training_sets[-3:]:
@@ -526,6 +530,11 @@ class Train:
     def run(self, session):
         if stored := _aged(session.model.training_sets, self.age):
             found = session.store.dataset(stored.name)
+            if isinstance(stored, SetInParts) and self.how == "queried in a run":
+                with comparisons.expect_refusal("SQL", stored):
+                    session.store.sql(f'SELECT * FROM "{stored.name.removeprefix("bank/")}__dataset"').to_arrow()
+                yield "refused a set in parts"
+                return
             stored.models.append(self.train(session.store, found, f"model{session.operation}").node)
             yield self.how
 

@@ -25,6 +25,7 @@ from .operations import (
     TrainOnView,
     Verify,
 )
+from .parts import AFTER_PARTS, OF_PARTS, BeginParts, CommitParts, Expire, JoinPart, VerifyParts
 from .predictions import OF_PREDICTIONS
 from .session import Session, Setup
 from .upgrades import Upgrade
@@ -38,7 +39,8 @@ AFTER_COMPARING = (Join, Train, TrainOnView, Promote, Certify, Upgrade)
 AT_THE_END = (Diff,) * 8 + (Rehash,) * 2
 """Those that look back over a whole run."""
 SOURCES_FROM = 1000
-"""Half of the seeds from this one on have a source. Those of CI are below it, since each wait for a source is slow."""
+"""Half of the seeds from this one on have a source, and all end with a retention. Those of CI are below it, since each
+wait for a source is slow."""
 GOVERNED_EVERY = 5
 """The seeds that are multiples of this govern the project, so that all reads are recorded."""
 
@@ -141,11 +143,12 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
     """A step can have several operations: its comparison seals all rows, and operations must meet unsealed ones.
 
     Each seed favours other kinds, so that rare combinations are frequent in some runs. Operations that change no rows
-    are drawn with `of_claims`, so that a new one leaves the writes of each seed as they are. Those of a source and
-    of predictions have their own numbers, too.
+    are drawn with `of_claims`, so that a new one leaves the writes of each seed as they are. Those of a source, of
+    predictions and of sets in parts have their own numbers, too.
     """
     of_claims, of_predictions = Random(f"claims {seed}"), Random(f"predictions {seed}")
-    apart = BEFORE_COMPARING + AFTER_COMPARING + AT_THE_END + OF_SOURCES + OF_PREDICTIONS
+    of_parts = Random(f"parts {seed}")
+    apart = BEFORE_COMPARING + AFTER_COMPARING + AT_THE_END + OF_SOURCES + OF_PREDICTIONS + OF_PARTS + AFTER_PARTS
     kinds = [kind for kind in OPERATIONS.values() if kind not in apart]
     weights = [kind.weight * random.choice([1, 1, 3]) for kind in kinds]
     longest_step = random.choice([1, 3, 6, 6])
@@ -155,6 +158,7 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
             while not (drawn := random.choices(kinds, weights)[0].draw(session, random)):
                 pass
             yield drawn
+            yield from filter(None, (kind.draw(session, of_parts) for kind in OF_PARTS))
             while session.model.watch and of_source.random() < 0.4:
                 (kind,) = of_source.choices(OF_SOURCES, [kind.weight for kind in OF_SOURCES])
                 yield from filter(None, [kind.draw(session, of_source)])
@@ -164,7 +168,9 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
         yield Compare.draw(session, random)
         yield from filter(None, (kind.draw(session, of_claims) for kind in AFTER_COMPARING))
     yield from (kind.draw(session, of_claims) for kind in AT_THE_END)
-    yield Verify()
+    if seed >= SOURCES_FROM:
+        yield from [BeginParts(seed, "cards", of_parts.choice(comparisons.MODES)), JoinPart(), Expire()]
+    yield from [CommitParts(), VerifyParts(), Verify()]
 
 
 def _run(setup: Setup, operations: Callable[[Session], Iterable[Numbered]]) -> Run:
@@ -183,7 +189,7 @@ def _run(setup: Setup, operations: Callable[[Session], Iterable[Numbered]]) -> R
                     run.operations.append((number, operation))
                     session.operation = number
                     run.effects.update((type(operation).__name__, effect) for effect in operation.run(session))
-                    if not isinstance(operation, OF_PREDICTIONS):
+                    if not isinstance(operation, OF_PREDICTIONS + OF_PARTS + AFTER_PARTS):
                         session.settled = comparisons.present_lookups(session)
                         session.model.moments.append(session.settled)
                     session.operation = number + 1

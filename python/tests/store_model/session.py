@@ -44,6 +44,8 @@ class Session:
         self.lake = directory / "lake"
         self.files: dict[str, WatchedFile] = {}
         """What is in `lake`. A restore does not change that."""
+        self.making = None
+        """The training set in parts that is being made."""
         self.settled = 0
         """A time after all commits of earlier operations."""
         self.operation = 0
@@ -68,8 +70,8 @@ class Session:
         connection = self.store._client.connection
         follow = connection.follow
 
-        def follow_and_keep(*arguments):
-            self.report = follow(*arguments)
+        def follow_and_keep(*arguments, **options):
+            self.report = follow(*arguments, **options)
             return self.report
 
         connection.follow = follow_and_keep

@@ -17,7 +17,7 @@ class Upgrade:
     @classmethod
     def draw(cls, session: Session, random: Random) -> "Upgrade | None":
         # It takes no number from `random`, so the other operations of each seed stay as they are.
-        return cls() if session.operation % 3 == 0 else None
+        return cls() if session.operation % 6 == 0 else None
 
     def run(self, session: Session) -> Iterator[str]:
         model, store, path = session.model, session.store, session.directory / "upgraded.yaml"
