@@ -11,11 +11,11 @@
 
 use std::collections::BTreeMap;
 
-use arrow::{
-    array::{RecordBatch, UInt32Array},
-    compute::take_record_batch,
+use arrow::array::{RecordBatch, UInt32Array};
+use lineate_segment::{
+    run::{RunSorter, take_rows},
+    schema::ViewSchema,
 };
-use lineate_segment::{run::RunSorter, schema::ViewSchema};
 use lineate_types::{BucketRange, limits};
 
 use super::{
@@ -144,14 +144,22 @@ impl<'a> RangeWriter<'a> {
 
     /// Distributes rows to the sorters of their ranges.
     fn split(&mut self, slice: &Slice) -> Result<()> {
-        let mut rows_of_ranges = vec![Vec::new(); usize::from(limits::BUCKET_RANGES)];
+        let room = 2 * slice.rows.num_rows() / usize::from(limits::BUCKET_RANGES);
+        let mut rows_of_ranges: Vec<Vec<u32>> = BucketRange::all().map(|_| Vec::with_capacity(room)).collect();
         for (row, bucket) in (0_u32..).zip(slice.keys.buckets()) {
             let rows = rows_of_ranges.get_mut(usize::from(bucket.range().0));
             rows.expect("invariant: every bucket is in one of the ranges").push(row);
         }
-        for (range, rows) in BucketRange::all().zip(rows_of_ranges).filter(|(_, rows)| !rows.is_empty()) {
-            let rows = UInt32Array::from(rows);
-            let part = take_record_batch(&slice.rows, &rows)?;
+        let ranges = BucketRange::all().zip(rows_of_ranges).filter(|(_, rows)| !rows.is_empty());
+        let mut parts: Vec<_> = ranges.map(|(range, rows)| (range, UInt32Array::from(rows), Vec::new())).collect();
+        // A column stays in the cache while all ranges take their rows. All columns together would not.
+        for column in slice.rows.columns() {
+            for (_, rows, columns) in &mut parts {
+                columns.push(take_rows(column, rows)?);
+            }
+        }
+        for (range, rows, columns) in parts {
+            let part = RecordBatch::try_new(slice.rows.schema(), columns)?;
             let sorter = self.sorters.entry(range).or_insert_with(|| RunSorter::new(self.schema.clone()));
             let keyed = rows.values().iter().map(|row| {
                 let row = *row as usize;

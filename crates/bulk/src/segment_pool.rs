@@ -1,7 +1,7 @@
 //! A thread pool that sorts and writes the segments of a bulk load.
 //!
-//! Segments are of similar size, so threads that take them at the same time would also wait for the disk at the same time. So there are
-//! more threads than may sort at a time, and the others wait for the disk. They are started one by one, because a small load needs few.
+//! A few threads sort and write one segment after the other, so they use the same memory again. They are started one by one, because a
+//! small load needs few. Each segment waits for the disk in a thread of its own.
 //!
 //! Invariants:
 //! - all queued and active sorters together take at most the pool's share of [`POOL_BYTES`], unless there is only one;
@@ -10,8 +10,9 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    panic::resume_unwind,
     sync::{Condvar, Mutex, MutexGuard, PoisonError},
-    thread::{self, Scope},
+    thread::{self, Scope, ScopedJoinHandle},
 };
 
 use lineate_segment::{
@@ -54,8 +55,6 @@ struct State {
     waiting: VecDeque<Job>,
     /// The size of all queued and active sorters.
     bytes: usize,
-    /// The number of active sorters.
-    sorting: usize,
     /// The number of sorters queued so far.
     jobs: usize,
     /// Finished segments, by the number of their job.
@@ -197,18 +196,29 @@ impl SegmentPool {
 
     /// The loop of a thread. Each job starts another thread, unless there are enough.
     fn write_all<'scope>(&'scope self, scope: &'scope Scope<'scope, '_>, target: &'scope Target<'_>) {
+        let mut syncing: VecDeque<ScopedJoinHandle<'scope, ()>> = VecDeque::new();
         let mut state = self.lock();
         loop {
-            if let Some(Job { number, sorter }) = state.take_job(self.sorting_threads) {
-                let is_another_needed = state.threads < self.sorting_threads + limits::LOAD_SYNCS;
+            if let Some(Job { number, sorter }) = state.waiting.pop_front() {
+                let is_another_needed = state.threads < self.sorting_threads;
                 state.threads += usize::from(is_another_needed);
                 drop(state);
-                let mut writing = Writing { pool: self, outcome: Err(Error::Internal(PANICKED.into())) };
+                let writing = Writing { pool: self, outcome: Err(Error::Internal(PANICKED.into())) };
                 if is_another_needed {
                     scope.spawn(move || self.write_all(scope, target));
                 }
-                writing.outcome = self.write_segment(target, sorter).map(|written| (number, written));
-                drop(writing);
+                let sorting = Sorting { pool: self, bytes: sorter.sorting_bytes() };
+                let written = target.write(sorter);
+                drop(sorting);
+                match written {
+                    Ok(written) => syncing.push_back(scope.spawn(move || writing.sync(number, written))),
+                    Err(error) => writing.end(Err(error)),
+                }
+                if syncing.len() > limits::LOAD_SYNCS / self.sorting_threads
+                    && let Some(oldest) = syncing.pop_front()
+                {
+                    oldest.join().unwrap_or_else(|panic| resume_unwind(panic));
+                }
                 state = self.lock();
             } else if state.closed {
                 return;
@@ -216,14 +226,6 @@ impl SegmentPool {
                 state = self.wait(state);
             }
         }
-    }
-
-    /// Writes a segment. While this waits for the disk, another thread can sort.
-    fn write_segment(&self, target: &Target<'_>, sorter: RunSorter) -> Result<(SegmentInfo, u64)> {
-        let sorting = Sorting { pool: self, bytes: sorter.sorting_bytes() };
-        let (segment, replaced) = target.write(sorter)?;
-        drop(sorting);
-        Ok((segment.sync()?, replaced))
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -238,13 +240,6 @@ impl SegmentPool {
 impl State {
     fn check(&mut self) -> Result<()> {
         self.failure.take().map_or(Ok(()), Err)
-    }
-
-    /// Takes the next job, unless enough threads are sorting.
-    fn take_job(&mut self, sorting_threads: usize) -> Option<Job> {
-        let job = if self.sorting < sorting_threads { self.waiting.pop_front() } else { None };
-        self.sorting += usize::from(job.is_some());
-        job
     }
 }
 
@@ -261,6 +256,9 @@ impl Target<'_> {
 
 /// Counts the rows with the same key and times as the next row.
 fn count_replaced(run: &RunKeys) -> u64 {
+    if run.times().event.array_windows::<2>().all(|[time, next]| time != next) {
+        return 0;
+    }
     let is_replaced = |(entry, next): &(usize, usize)| {
         run.event_time(*entry) == run.event_time(*next) && run.created_time(*entry) == run.created_time(*next)
     };
@@ -274,7 +272,7 @@ fn count_replaced(run: &RunKeys) -> u64 {
 /// The error of a segment if its thread panicked.
 const PANICKED: &str = "the thread that writes a segment panicked";
 
-/// A sorter whose rows are being sorted and written. On drop, its memory is free, and another one can begin.
+/// A sorter whose rows are being sorted and written. On drop, its memory is free.
 struct Sorting<'a> {
     pool: &'a SegmentPool,
     bytes: usize,
@@ -284,7 +282,6 @@ impl Drop for Sorting<'_> {
     fn drop(&mut self) {
         let mut state = self.pool.lock();
         state.bytes = state.bytes.saturating_sub(self.bytes);
-        state.sorting = state.sorting.saturating_sub(1);
         self.pool.changed.notify_all();
     }
 }
@@ -294,6 +291,17 @@ struct Writing<'a> {
     pool: &'a SegmentPool,
     /// The number of the job, the segment, and the rows that later ones replace.
     outcome: Result<(usize, (SegmentInfo, u64))>,
+}
+
+impl Writing<'_> {
+    /// Waits until the segment of a job is durable.
+    fn sync(self, number: usize, (segment, replaced): (UnsyncedSegment, u64)) {
+        self.end(segment.sync().map(|segment| (number, (segment, replaced))).map_err(Error::from));
+    }
+
+    fn end(mut self, outcome: Result<(usize, (SegmentInfo, u64))>) {
+        self.outcome = outcome;
+    }
 }
 
 impl Drop for Writing<'_> {

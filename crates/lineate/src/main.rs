@@ -2,7 +2,8 @@
 //!
 //! Invariants:
 //! - commands that read or change a store that is open speak to it through `lineate-client` alone, so that an
-//!   embedded store and a server run the same code and print the same;
+//!   embedded store and a server run the same code and print the same. Only `ingest` also names its files to an embedded
+//!   store, instead of sending them;
 //! - standard output carries the answer, in text or as one JSON document (rows: one object a line), nothing else;
 //!   progress, logs and errors go to standard error;
 //! - the exit code is 0 for done, 1 for failed or not verified, 2 for a wrong command line,

@@ -129,6 +129,11 @@ impl Session {
         &self.client
     }
 
+    /// The store, if it is in this process.
+    pub(crate) fn embedded(&self) -> Option<&Embedded> {
+        self.embedded.as_deref()
+    }
+
     /// Closes the embedded store, if there is one.
     pub(crate) async fn close(self) -> Result<(), Error> {
         let Self { client, embedded, passing } = self;

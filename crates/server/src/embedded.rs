@@ -3,7 +3,11 @@
 use std::{io, path::PathBuf, sync::Arc};
 
 use lineate_evidence::{Signer, SigningOptions};
-use lineate_node::{Node, api::ObjectOptions, sql::SqlPlugin};
+use lineate_node::{
+    Node,
+    api::{ObjectOptions, UploadInfo},
+    sql::SqlPlugin,
+};
 use lineate_proto::v1::Progress;
 use lineate_service::{
     App, Bounds, Result, access::Admission, messages::progress_message, settings::node_options, upkeep,
@@ -88,6 +92,20 @@ impl Embedded {
     /// Applies the setting `protect_records` (`docs/promotion-gates.md`), which is on by default.
     pub fn set_protect_records(&self, protect: bool) {
         self.app.set_protect_records(protect);
+    }
+
+    /// Makes files uploads for a load, without copying them. Calls `on_bytes` with the number of bytes hashed so far. No request can do this,
+    /// because it reads with the rights of this process. Internal.
+    ///
+    /// # Errors
+    /// There are too many uploads, or a file cannot be read in place.
+    #[doc(hidden)]
+    pub async fn upload_in_place(
+        &self,
+        paths: Vec<PathBuf>,
+        on_bytes: impl Fn(u64) + Send + Sync + 'static,
+    ) -> Result<Vec<UploadInfo>> {
+        Ok(self.node.writes().upload_in_place(paths, on_bytes).await?)
     }
 
     /// A new connection to the services.

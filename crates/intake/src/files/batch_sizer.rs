@@ -34,6 +34,13 @@ impl BatchSizer {
         Self { rows: sizer.most_rows, ..sizer }
     }
 
+    /// Skips the small batches if the next rows are short, on average.
+    pub(super) fn foresee(&mut self, row_bytes: u64) {
+        if row_bytes.saturating_mul((self.most_rows * GROWTH) as u64) <= limits::INTAKE_BATCH_BYTES as u64 {
+            self.rows = self.most_rows;
+        }
+    }
+
     /// Returns the number of rows to read next.
     pub(super) fn rows(&self) -> usize {
         self.rows
@@ -90,6 +97,15 @@ mod tests {
         assert_eq!(steps(&mut BatchSizer::new(10), 1, 2), [10, 10]);
         assert_eq!(steps(&mut BatchSizer::of_known_size(usize::MAX), 100, 2), [16_384, 16_384]);
         assert_eq!(steps(&mut BatchSizer::of_known_size(1_000), 60_000, 2), [1_000, 1_000]);
+    }
+
+    #[test]
+    fn only_short_rows_skip_the_small_batches() {
+        for (row_bytes, expected) in [(100, 16_384), (1_024, 16_384), (1_025, 64), (u64::MAX, 64)] {
+            let mut sizer = BatchSizer::new(usize::MAX);
+            sizer.foresee(row_bytes);
+            assert_eq!(sizer.rows(), expected, "{row_bytes}");
+        }
     }
 
     #[test]

@@ -222,17 +222,30 @@ pub(crate) struct ConvertedBatches<C> {
     sizer: BatchSizer,
     /// The remaining rows of the current batch.
     rest: Option<RecordBatch>,
+    /// The bytes that converting adds to a row, if they are known. The first batch takes them.
+    added_row_bytes: Option<u64>,
     first_row: u64,
 }
 
 impl<C: Fn(&RecordBatch, u64) -> Result<RecordBatch>> ConvertedBatches<C> {
     pub(crate) fn new(batches: ForeignBatches, convert: C) -> Self {
-        Self { batches, convert, sizer: BatchSizer::new(limits::INTAKE_BATCH_ROWS), rest: None, first_row: 0 }
+        let sizer = BatchSizer::new(limits::INTAKE_BATCH_ROWS);
+        Self { batches, convert, sizer, rest: None, added_row_bytes: None, first_row: 0 }
+    }
+
+    /// Says how many bytes converting adds to a row at most, as absent columns do. Short rows then do not begin with small batches, which
+    /// would slow a load of many files down.
+    pub(super) fn adding(self, row_bytes: u64) -> Self {
+        Self { added_row_bytes: Some(row_bytes), ..self }
     }
 
     /// Converts the next rows of a batch. Returns `None` if they are too large after unpacking. Then the next call
     /// tries fewer rows.
     fn convert(&mut self, batch: RecordBatch) -> Option<Result<RecordBatch>> {
+        if let Some(added) = self.added_row_bytes.take_if(|_| batch.num_rows() > 0) {
+            let first = batch.slice(0, batch.num_rows().min(limits::INTAKE_BATCH_ROWS));
+            self.sizer.foresee(added.saturating_add((unpacked_bytes(&first) / first.num_rows()) as u64));
+        }
         let rows = self.sizer.rows().min(batch.num_rows());
         match (self.convert)(&batch.slice(0, rows), self.first_row) {
             Err(Error::LimitExceeded { .. }) if self.sizer.shrink(rows) => {

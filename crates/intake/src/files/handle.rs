@@ -15,7 +15,7 @@ use bytes::Bytes;
 use lineate_os::FileExt;
 use lineate_storage::blob::BlobFile;
 
-use super::{FileFormat, detect};
+use super::{FileFormat, HashedFile, detect};
 use crate::{Error, Result};
 
 /// A file from outside of Lineate: on a disk, in memory or in the blob store. Clones share the progress.
@@ -29,6 +29,7 @@ pub struct ForeignFile {
 
 enum Content {
     Disk { file: File, length: u64 },
+    Hashed { file: File, hashed: Arc<HashedFile> },
     Memory(Bytes),
     Blob(Arc<dyn BlobFile>),
 }
@@ -47,17 +48,18 @@ impl ForeignFile {
     /// # Errors
     /// The file cannot be opened, or it is not a regular file.
     pub fn open_as(path: &Path, name: &str) -> Result<Self> {
-        let name: Arc<str> = name.into();
-        let failed = |cause: &dyn fmt::Display| Error::InFile {
-            file: name.to_string(),
-            cause: Box::new(Error::Format(format!("cannot be opened: {cause}"))),
-        };
-        let file = File::open(path).map_err(|cause| failed(&cause))?;
-        let metadata = file.metadata().map_err(|cause| failed(&cause))?;
-        if !metadata.is_file() {
-            return Err(failed(&"it is not a regular file"));
-        }
-        Ok(Self::new(name, Content::Disk { file, length: metadata.len() }))
+        let (file, length) = open_regular(path, name)?;
+        Ok(Self::new(name.into(), Content::Disk { file, length }))
+    }
+
+    /// Like [`Self::open_as`], for a file that others can change. Reading fails if its content is not the one that was hashed. Internal.
+    ///
+    /// # Errors
+    /// Those of [`Self::open_as`].
+    #[doc(hidden)]
+    pub fn open_hashed(hashed: Arc<HashedFile>, name: &str) -> Result<Self> {
+        let (file, _) = open_regular(hashed.path(), name)?;
+        Ok(Self::new(name.into(), Content::Hashed { file, hashed }))
     }
 
     /// Creates a file in memory, with a name for error messages.
@@ -83,6 +85,7 @@ impl ForeignFile {
     pub fn bytes(&self) -> u64 {
         match self.content.as_ref() {
             Content::Disk { length, .. } => *length,
+            Content::Hashed { hashed, .. } => hashed.bytes(),
             Content::Memory(bytes) => bytes.len() as u64,
             Content::Blob(blob) => blob.len(),
         }
@@ -104,13 +107,14 @@ impl ForeignFile {
         if offset.checked_add(length as u64).is_none_or(|end| end > self.bytes()) {
             return Err(Error::Format("the file is truncated".into()));
         }
+        let unreadable = |cause: io::Error| Error::Format(format!("the file cannot be read: {cause}"));
         match self.content.as_ref() {
             Content::Disk { file, .. } => {
                 let mut bytes = vec![0; length];
-                file.read_exact_at(&mut bytes, offset)
-                    .map_err(|cause| Error::Format(format!("the file cannot be read: {cause}")))?;
+                file.read_exact_at(&mut bytes, offset).map_err(unreadable)?;
                 Ok(bytes.into())
             }
+            Content::Hashed { file, hashed } => hashed.read_at(file, offset, length).map_err(unreadable),
             Content::Memory(bytes) => {
                 let start = usize::try_from(offset).unwrap_or(usize::MAX);
                 Ok(bytes.slice(start..start + length))
@@ -152,11 +156,32 @@ impl ForeignFile {
 
     /// Adds the name of the file to an error, unless it has one.
     pub(crate) fn error(&self, cause: Error) -> Error {
+        let cause = match self.content.as_ref() {
+            // Its decoder would call it damaged.
+            Content::Hashed { hashed, .. } if hashed.has_changed() => {
+                Error::Format("the file has changed while it was read; run the command again".into())
+            }
+            _ => cause,
+        };
         match cause {
             named @ Error::InFile { .. } => named,
             cause => Error::InFile { file: self.name.to_string(), cause: Box::new(cause) },
         }
     }
+}
+
+/// Opens a regular file, and returns its size, too.
+fn open_regular(path: &Path, name: &str) -> Result<(File, u64)> {
+    let failed = |cause: &dyn fmt::Display| Error::InFile {
+        file: name.to_owned(),
+        cause: Box::new(Error::Format(format!("cannot be opened: {cause}"))),
+    };
+    let file = File::open(path).map_err(|cause| failed(&cause))?;
+    let metadata = file.metadata().map_err(|cause| failed(&cause))?;
+    if !metadata.is_file() {
+        return Err(failed(&"it is not a regular file"));
+    }
+    Ok((file, metadata.len()))
 }
 
 impl fmt::Debug for ForeignFile {

@@ -14,6 +14,7 @@ mod batch_sizer;
 mod batches;
 mod detect;
 mod handle;
+mod hashed;
 mod parquet;
 mod parquet_types;
 mod pipe;
@@ -26,6 +27,7 @@ mod workbook;
 pub use batches::IntakeBatches;
 pub use detect::{FileFormat, is_json_lines};
 pub use handle::ForeignFile;
+pub use hashed::HashedFile;
 pub use read_ahead::{Read, read_ahead};
 pub use table_identity::RowOrder;
 
@@ -124,7 +126,8 @@ impl Intake {
                     let convert = move |batch: &RecordBatch, first_row| {
                         intake.convert_columns(batch, &found, first_row)
                     };
-                    let batches = notices.checked(ConvertedBatches::new(batches, convert));
+                    let batches = ConvertedBatches::new(batches, convert).adding(self.least_row_bytes());
+                    let batches = notices.checked(batches);
                     IntakeBatches::new(file, schema, batches).with_total_rows(total_rows)
                 }
                 None => IntakeBatches::new(file, schema, notices.checked(intake.open_text(file, format)?)),

@@ -1,5 +1,6 @@
 //! `lineate ingest`.
 
+mod in_place;
 mod plan;
 
 use std::{
@@ -18,6 +19,7 @@ use lineate_client::{
     v1::{IngestRequest, LoadReport},
 };
 use lineate_ledger::render::joined_lines;
+use lineate_server::Embedded;
 use serde_json::{Value, json};
 
 use super::{
@@ -96,6 +98,7 @@ pub(crate) struct Arguments {
 pub(crate) async fn run(
     arguments: Arguments,
     client: &Client,
+    embedded: Option<&Embedded>,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
     let started = Instant::now();
@@ -132,7 +135,15 @@ pub(crate) async fn run(
     if plan {
         return plan::run(client, request, files, output).await;
     }
-    let loaded = Loaded { report: load(client, request, files).await?, elapsed: started.elapsed(), once };
+    let report = if let Some(store) = embedded
+        && let Some(uploaded) = in_place::offer(store, &files).await
+    {
+        let mut bar = Bar::new();
+        client.load_files(request, uploaded, |progress| bar.show(&progress)).await?
+    } else {
+        load(client, request, files).await?
+    };
+    let loaded = Loaded { report, elapsed: started.elapsed(), once };
     output.report(&loaded)?;
     loaded.report.warnings.iter().for_each(|warning| failure::warn(warning, output.format()));
     Ok(Outcome::Done)

@@ -67,7 +67,7 @@ pub(crate) use push::Written;
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use lineate_client::{Client, ConnectOptions};
+use lineate_client::ConnectOptions;
 use lineate_types::Name;
 
 use self::interruption::Interrupts;
@@ -306,7 +306,7 @@ async fn run_in_session(
             let _claim = Claim::take();
             sql::prompt::run(session.client(), output).await
         }
-        other => interrupts.run(perform(other, session.client(), output)).await,
+        other => interrupts.run(perform(other, &session, output)).await,
     };
     session.close().await?;
     outcome
@@ -334,14 +334,15 @@ async fn open(
     }
 }
 
-async fn perform(command: Command, client: &Client, output: &mut Output) -> Result<Outcome, Error> {
+async fn perform(command: Command, session: &Session, output: &mut Output) -> Result<Outcome, Error> {
+    let client = session.client();
     match command {
         Command::Apply(arguments) => apply::run(arguments, client, output).await,
         Command::Preview(arguments) => preview::run(arguments, client, output).await,
         Command::DefaultProject(arguments) => default_project::run(arguments, client, output).await,
         Command::Show(arguments) => show::run(arguments, client, output).await,
         Command::Search(arguments) => search::run(arguments, client, output).await,
-        Command::Ingest(arguments) => ingest::run(arguments, client, output).await,
+        Command::Ingest(arguments) => ingest::run(arguments, client, session.embedded(), output).await,
         Command::Export(arguments) => export::run(arguments, client, output).await,
         Command::Fill(arguments) => fill::run(arguments, client, output).await,
         Command::Withdraw(arguments) => withdraw::run(arguments, client, output).await,

@@ -4,6 +4,8 @@
 //! Invariant: abandoned uploads never block new ones. Those of a hold are removed when it is released. Any other one is evicted when a new
 //! upload needs its place; its client can send it again.
 //!
+//! The program that has a node in its own process can also name files. These stay where they are.
+//!
 //! An upload has no owner. Its id is random, so only the caller that sent it can name it.
 //!
 //! Uploads are not resumed after a restart, because that would need names, owners and quotas that outlive a process, to spare one transfer.
@@ -21,6 +23,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use lineate_intake::{ForeignFile, HashedFile};
 use lineate_replica::blobs::DiskReserve;
 use lineate_types::{Hash, Hasher, TimestampUs, limits};
 use tokio::{
@@ -55,7 +58,7 @@ struct Kept {
     holds: BTreeSet<u64>,
 }
 
-/// An uploaded file. Removed on drop.
+/// An uploaded file. Removed on drop, unless it is read in place.
 #[derive(Debug)]
 pub struct Upload {
     /// Its id, hash and size.
@@ -64,6 +67,8 @@ pub struct Upload {
     begun: TimestampUs,
     hold: Option<u64>,
     path: PathBuf,
+    /// `None` if the file is a copy.
+    in_place: Option<Arc<HashedFile>>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -117,11 +122,44 @@ impl Uploads {
         let making = spawn_blocking(move || {
             let file = File::create(&path).map_err(|cause| full_or_io(&path, cause))?;
             let info = UploadInfo { id, hash: Hash::of(b""), bytes: 0 };
-            Ok::<_, Error>((file, Upload { info, number, begun: now, hold: None, path, _permit: permit }))
+            let upload = Upload { info, number, begun: now, hold: None, path, in_place: None, _permit: permit };
+            Ok::<_, Error>((file, upload))
         });
         let (file, upload) = making.await??;
         let content = Content::Written(PartialFile { file, hasher: Hasher::new() });
         Ok(UploadSink { uploads: self, upload, content })
+    }
+
+    /// Hashes files, and makes them uploads without copying them. Calls `on_bytes` with the number of bytes hashed so far.
+    ///
+    /// # Errors
+    /// Returns an error if there are too many uploads, or if a file cannot be read in place.
+    pub(crate) async fn add_in_place(
+        &self,
+        paths: Vec<PathBuf>,
+        now: TimestampUs,
+        on_bytes: impl Fn(u64) + Send + Sync + 'static,
+    ) -> Result<Vec<UploadInfo>> {
+        let (stop, done) = (CancellationToken::new(), AtomicU64::new(0));
+        let _stopping = stop.clone().drop_guard();
+        let hashing = spawn_blocking(move || {
+            HashedFile::of_all(&paths, &|bytes: u64| {
+                on_bytes(done.fetch_add(bytes, Ordering::Relaxed) + bytes);
+                !stop.is_cancelled()
+            })
+        });
+        let files = hashing.await?;
+        let files = files.map_err(|cause| Error::Invalid(format!("a file cannot be read in place: {cause}")))?;
+        let add = |file: HashedFile| -> Result<UploadInfo> {
+            let (permit, number) = (self.permit()?, self.next.fetch_add(1, Ordering::Relaxed));
+            let info = UploadInfo { id: random_id(), hash: file.hash(), bytes: file.bytes() };
+            let path = file.path().to_owned();
+            let in_place = Some(Arc::new(file));
+            let upload = Upload { info, number, begun: now, hold: None, path, in_place, _permit: permit };
+            self.lock().uploads.insert(number, upload);
+            Ok(info)
+        };
+        files.into_iter().map(add).collect()
     }
 
     /// Removes an upload from the list, to use it.
@@ -244,11 +282,21 @@ impl Upload {
     pub fn path(&self) -> &Path {
         &self.path
     }
+
+    /// Opens the file under the name that its client knows. Unlike with [`Self::path`], what is read always has the hash of the upload.
+    pub(crate) fn open(&self, name: &str) -> lineate_intake::Result<ForeignFile> {
+        match &self.in_place {
+            Some(file) => ForeignFile::open_hashed(file.clone(), name),
+            None => ForeignFile::open_as(&self.path, name),
+        }
+    }
 }
 
 impl Drop for Upload {
     fn drop(&mut self) {
-        if let Err(cause) = std::fs::remove_file(&self.path) {
+        if self.in_place.is_none()
+            && let Err(cause) = std::fs::remove_file(&self.path)
+        {
             tracing::warn!(path = %self.path.display(), %cause, "failed to remove an upload");
         }
     }
@@ -296,6 +344,23 @@ mod tests {
         let refusal = upload(&uploads, None).await.expect_err("one is held, and one is in use");
         assert_eq!(refusal.to_string(), "too many uploads (limit 2); retry later");
         assert!(in_use.path().exists() && uploads.take(held).is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_file_in_place_is_not_removed_and_must_not_change() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (uploads, path) = (with_room_for_two(directory.path()), directory.path().join("rows.csv"));
+        std::fs::write(&path, "a,b\n1,2\n").expect("writes");
+        let added = uploads.add_in_place(vec![path.clone()], TimestampUs(0), |_| ()).await.expect("hashes");
+        assert_eq!((added[0].hash, added[0].bytes), (Hash::of(b"a,b\n1,2\n"), 8));
+        let upload = uploads.take(added[0].id).expect("is kept");
+        let format = || upload.open("rows.csv").expect("opens").format();
+        format().expect("is read");
+        std::fs::write(&path, "a,b\n1,3\n").expect("writes");
+        let error = format().expect_err("has changed").to_string();
+        assert!(error.contains("has changed while it was read"), "{error}");
+        drop(upload);
+        assert_eq!((uploads.count(), path.exists()), (0, true));
     }
 
     #[tokio::test]

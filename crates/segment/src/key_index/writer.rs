@@ -26,8 +26,10 @@ pub struct KeyIndexWriter {
     offset: u64,
     directory: Vec<BlockEntry>,
     block: Option<OpenBlock>,
-    /// The last key. More rows of it may follow.
-    pending: Option<(Bucket, Vec<u8>, u32)>,
+    /// The bucket of the last key, and its rows. More of them may follow.
+    pending: Option<(Bucket, u32)>,
+    /// The bytes of the last key.
+    last_key: Vec<u8>,
     keys: u64,
     /// The number of rows so far.
     rows: u32,
@@ -81,7 +83,8 @@ impl KeyIndexWriter {
         blob.write_all(&header).map_err(write_error)?;
         let offset = HEADER_BYTES;
         let (directory, block, pending) = (Vec::new(), None, None);
-        Ok(Self { blob, offset, directory, block, pending, keys: 0, rows: 0, written_rows: 0 })
+        let last_key = Vec::new();
+        Ok(Self { blob, offset, directory, block, pending, last_key, keys: 0, rows: 0, written_rows: 0 })
     }
 
     /// Adds rows of a key, which must be the last key or a greater one.
@@ -95,13 +98,13 @@ impl KeyIndexWriter {
             actual: u64::from(self.rows) + u64::from(rows),
             limit: u64::from(u32::MAX),
         })?;
-        if let Some((bucket, bytes, pending_rows)) = &mut self.pending {
-            let last = KeyRef { bucket: *bucket, bytes };
-            if last == key {
+        if let Some((bucket, pending_rows)) = &mut self.pending {
+            let order = KeyRef { bucket: *bucket, bytes: &self.last_key }.cmp(&key);
+            if order.is_eq() {
                 *pending_rows += rows;
                 return Ok(());
             }
-            if last > key {
+            if order.is_gt() {
                 return Err(Error::Invalid(
                     "the keys of a run must be in ascending order of bucket and key bytes".into(),
                 ));
@@ -111,7 +114,9 @@ impl KeyIndexWriter {
             return Err(KeyError::TooLong { bytes: key.bytes.len() }.into());
         }
         self.write_pending()?;
-        self.pending = Some((key.bucket, key.bytes.to_vec(), rows));
+        self.pending = Some((key.bucket, rows));
+        self.last_key.clear();
+        self.last_key.extend_from_slice(key.bytes);
         Ok(())
     }
 
@@ -161,7 +166,7 @@ impl KeyIndexWriter {
 
     /// Writes the pending key to a block, once all its rows are known.
     fn write_pending(&mut self) -> Result<()> {
-        let Some((bucket, key, rows)) = self.pending.take() else { return Ok(()) };
+        let Some((bucket, rows)) = self.pending.take() else { return Ok(()) };
         let is_full = |block: &OpenBlock| {
             usize::from(block.entry.keys) >= BLOCK_KEYS
                 || block.payload.len() >= BLOCK_BYTES
@@ -179,11 +184,11 @@ impl KeyIndexWriter {
                 offset: self.offset,
                 bytes: 0,
                 checksum: 0,
-                first_key: Bytes::from(key.clone()),
+                first_key: Bytes::copy_from_slice(&self.last_key),
             },
             payload: Vec::with_capacity(BLOCK_BYTES * 2),
         });
-        put_entry(&key, rows, &mut block.payload);
+        put_entry(&self.last_key, rows, &mut block.payload);
         block.entry.keys += 1;
         self.keys += 1;
         self.written_rows += rows;

@@ -3,7 +3,8 @@
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use arrow::{
-    array::{Array, ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array, new_null_array},
+    array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, RecordBatchOptions, UInt32Array, new_null_array},
+    buffer::BooleanBuffer,
     compute::{concat, interleave, take},
     datatypes::{Field, FieldRef, SchemaRef},
 };
@@ -208,7 +209,8 @@ impl RowBatches {
     /// Those of [`Self::gather`].
     pub(crate) fn slice_or_gather(&self, rows: &[u32], schema: &SchemaRef) -> Result<RecordBatch> {
         let first = rows.first().copied().unwrap_or(0);
-        let is_consecutive = (first..self.rows).take(rows.len()).eq(rows.iter().copied());
+        let is_consecutive = first as usize + rows.len() <= self.rows as usize
+            && rows.array_windows::<2>().fold(true, |all, [row, next]| all & (row.wrapping_add(1) == *next));
         let slice = match self.batches.as_slice() {
             [only] if is_consecutive => only.batch.slice(first as usize, rows.len()),
             _ => return self.gather(rows, schema),
@@ -322,6 +324,20 @@ impl RowBatches {
 pub(super) fn have_same_columns(a: &RecordBatch, b: &RecordBatch) -> bool {
     let (a, b) = (a.schema_ref(), b.schema_ref());
     Arc::ptr_eq(a, b) || a.fields() == b.fields()
+}
+
+/// Gathers some rows of a column, which must all exist. This is quick for tombstone marks if none is set. Internal.
+///
+/// # Errors
+/// The result would be too large for its type.
+#[doc(hidden)]
+pub fn take_rows(column: &ArrayRef, rows: &UInt32Array) -> Result<ArrayRef> {
+    match column.as_boolean_opt() {
+        Some(marks) if marks.null_count() == 0 && !marks.values().has_true() => {
+            Ok(Arc::new(BooleanArray::new(BooleanBuffer::new_unset(rows.len()), None)))
+        }
+        _ => Ok(take(column, rows, None)?),
+    }
 }
 
 /// Joins the parts of a column, and frees them.

@@ -54,11 +54,6 @@ impl DistinctKeys {
     pub(crate) fn keys(&self) -> &EncodedKeys {
         &self.keys
     }
-
-    /// Returns the memory use in bytes.
-    pub(super) fn memory_bytes(&self) -> usize {
-        self.keys.memory_bytes() + self.numbers.bytes()
-    }
 }
 
 fn bytes_of(keys: &EncodedKeys, number: u32) -> &[u8] {

@@ -52,6 +52,32 @@ impl EncodedKeys {
         Ok(Self { bytes, ends, buckets })
     }
 
+    /// Encodes the keys of some rows, in ascending order, whose buckets and total size are known. `batches` have all rows, each with the
+    /// number of its first one.
+    pub(super) fn of_rows(
+        batches: impl Iterator<Item = (u32, RecordBatch)>,
+        schema: &ViewSchema,
+        mut rows: &[u32],
+        buckets: &[Bucket],
+        key_bytes: usize,
+    ) -> Result<Self> {
+        let (mut bytes, mut ends) = (Vec::with_capacity(key_bytes), Vec::with_capacity(rows.len()));
+        for (first, batch) in batches {
+            let (here, later) =
+                rows.split_at(rows.partition_point(|row| ((row - first) as usize) < batch.num_rows()));
+            let columns = key_columns(&batch, schema)?;
+            for row in here {
+                encode_key(&columns, (row - first) as usize, &mut bytes)?;
+                ends.push(bytes.len());
+            }
+            rows = later;
+            if rows.is_empty() {
+                break;
+            }
+        }
+        Ok(Self { bytes, ends, buckets: buckets.to_vec() })
+    }
+
     /// Appends the key of the next row.
     pub fn push(&mut self, key: KeyRef<'_>) {
         self.bytes.extend_from_slice(key.bytes);
@@ -125,7 +151,7 @@ impl EncodedKeys {
 ///
 /// # Errors
 /// A column has another Arrow type.
-fn key_columns<'a>(batch: &'a RecordBatch, schema: &ViewSchema) -> Result<EntityKeys<'a>> {
+pub(super) fn key_columns<'a>(batch: &'a RecordBatch, schema: &ViewSchema) -> Result<EntityKeys<'a>> {
     let columns: Vec<_> =
         batch.columns().iter().zip(schema.keys()).map(|(column, key)| (column, key.key_type)).collect();
     EntityKeys::of_rows(&columns, batch.num_rows())
@@ -136,7 +162,7 @@ fn key_columns<'a>(batch: &'a RecordBatch, schema: &ViewSchema) -> Result<Entity
 /// # Errors
 /// A part of the key is null, or it is too long.
 #[inline]
-fn encode_key(columns: &EntityKeys<'_>, row: usize, bytes: &mut Vec<u8>) -> Result<()> {
+pub(super) fn encode_key(columns: &EntityKeys<'_>, row: usize, bytes: &mut Vec<u8>) -> Result<()> {
     match columns.encode_into(row, bytes)? {
         true => Ok(()),
         false => Err(Error::Invalid(format!("row {} has a null key", row + 1))),

@@ -4,7 +4,9 @@
 //! and the row. Integers, dates and numbered names differ in few bytes, so comparing the words is usually enough.
 //! Otherwise the whole keys are compared.
 
-use super::{EncodedKeys, KeyRef, KeyTable};
+use std::hint::black_box;
+
+use super::{EncodedKeys, KeyRef, KeyTable, key_lookup::KEYS_AT_ONCE};
 use crate::{Error, Result};
 
 /// Rows grouped by key. The rows of key `n` are `rows[starts[n]..starts[n + 1]]`, in ascending order.
@@ -18,6 +20,8 @@ pub(crate) struct KeyGroups {
 /// The number of key bytes in a word.
 const PREFIX_BYTES: usize = 10;
 const ROW_BITS: u32 = u32::BITS;
+/// The least average number of words in the bins that are sorted by comparisons.
+const BIN_WORDS: usize = 4;
 
 impl KeyGroups {
     /// Groups rows by their keys.
@@ -29,44 +33,37 @@ impl KeyGroups {
         if actual > limit {
             return Err(Error::LimitExceeded { what: "rows of a run or spine", actual, limit });
         }
-        let rows = sorted_rows(keys);
-        let mut groups = Self { keys: KeyTable::default(), starts: Vec::new(), rows: Vec::new() };
-        let mut last: Option<KeyRef<'_>> = None;
-        for (place, row) in (0_u32..).zip(&rows) {
-            let key = keys.get(*row as usize).expect("invariant: the sorted rows belong to keys");
-            if last == Some(key) {
-                continue;
-            }
-            groups.keys.push(key)?;
-            groups.starts.push(place);
-            last = Some(key);
+        let (rows, starts) = sorted_rows(keys);
+        let mut distinct = KeyTable::with_capacity(starts.len() - 1);
+        for some in starts.chunks(KEYS_AT_ONCE) {
+            // The keys are far apart. Reading many before the first is used lets the processor overlap these reads.
+            let first_rows = some.iter().filter_map(|start| rows.get(*start as usize));
+            let key_of = |row: &u32| keys.get(*row as usize).expect("invariant: the sorted rows belong to keys");
+            let found: Vec<KeyRef<'_>> = first_rows.map(key_of).collect();
+            black_box(found.iter().filter_map(|key| key.bytes.last()).fold(0_u8, |all, byte| all ^ byte));
+            found.into_iter().try_for_each(|key| distinct.push(key))?;
         }
-        groups.starts.push(rows.len() as u32);
-        groups.rows = rows;
-        Ok(groups)
+        Ok(Self { keys: distinct, starts, rows })
     }
 
-    /// Groups rows whose keys are given by their numbers. `keys` are distinct, and each has a row. The rows of a key are in ascending
-    /// order.
+    /// Groups rows whose keys are given by their numbers. Each of `keys` has a row, and some can be equal. The rows of a key are in
+    /// ascending order.
     ///
     /// # Errors
     /// Those of [`Self::of`].
     pub(super) fn of_numbers(keys: &EncodedKeys, numbers: &[u32]) -> Result<Self> {
-        let Self { keys, rows: order, .. } = Self::of(keys)?;
-        let mut next = vec![0_u32; order.len()];
-        for number in numbers {
-            count_up(&mut next, *number);
+        let Self { keys, starts, rows: order } = Self::of(keys)?;
+        // The position of each numbered key among the distinct ones.
+        let (mut positions, mut position) = (vec![0_u32; order.len()], 0_u32);
+        for (end, number) in (1_u32..).zip(order) {
+            *number_of(&mut positions, number) = position;
+            position += u32::from(starts.get(position as usize + 1) == Some(&end));
         }
-        let mut starts = Vec::with_capacity(order.len() + 1);
-        let mut start = 0;
-        for number in &order {
-            starts.push(start);
-            start += std::mem::replace(number_of(&mut next, *number), start);
-        }
-        starts.push(start);
-        let mut rows = vec![0_u32; start as usize];
-        for (row, number) in (0..).zip(numbers) {
-            let place = rows.get_mut(count_up(&mut next, *number) as usize);
+        let of_rows: Vec<u32> = numbers.iter().map(|number| *number_of(&mut positions, *number)).collect();
+        let starts = starts_of(of_rows.iter().copied(), keys.len());
+        let (mut next, mut rows) = (starts.clone(), vec![0_u32; of_rows.len()]);
+        for (row, position) in (0..).zip(of_rows) {
+            let place = rows.get_mut(count_up(&mut next, position) as usize);
             *place.expect("invariant: every row was counted") = row;
         }
         Ok(Self { keys, starts, rows })
@@ -104,26 +101,74 @@ fn count_up(numbers: &mut [u32], key: u32) -> u32 {
     *number - 1
 }
 
-/// Returns the row numbers, sorted by bucket, key bytes and row.
-fn sorted_rows(keys: &EncodedKeys) -> Vec<u32> {
+/// Returns where each of so many groups starts if items are sorted by their groups, and then the end.
+fn starts_of(groups_of_items: impl Iterator<Item = u32>, groups: usize) -> Vec<u32> {
+    let mut starts = vec![0_u32; groups + 1];
+    for group in groups_of_items {
+        count_up(&mut starts, group);
+    }
+    let mut start = 0;
+    for count in &mut starts {
+        start += std::mem::replace(count, start);
+    }
+    starts
+}
+
+/// Returns the row numbers, sorted by bucket, key bytes and row. Also returns where each key starts among them, and then the end.
+fn sorted_rows(keys: &EncodedKeys) -> (Vec<u32>, Vec<u32>) {
     let prefix = Prefix::of(keys);
-    let mut words: Vec<u128> = (0_u32..).zip(keys.iter()).map(|(row, key)| prefix.word(key, row)).collect();
-    words.sort_unstable();
+    let mut words = Vec::with_capacity(keys.len());
+    words.extend((0_u32..).zip(keys.iter()).map(|(row, key)| prefix.word(key, row)));
+    let words = sorted(words);
     let row_of = |word: &u128| (*word & u128::from(u32::MAX)) as u32;
     let mut rows: Vec<u32> = words.iter().map(row_of).collect();
+    let key_of = |row: &u32| keys.get(*row as usize);
+    let are_alike = |a: &u128, b: &u128| a >> ROW_BITS == b >> ROW_BITS;
     if !prefix.decides {
         let mut rest = rows.as_mut_slice();
-        for alike in words.chunk_by(|a, b| a >> ROW_BITS == b >> ROW_BITS) {
+        for alike in words.chunk_by(are_alike) {
             let (alike, tail) = std::mem::take(&mut rest).split_at_mut(alike.len());
             rest = tail;
-            let key_of = |row: &u32| keys.get(*row as usize);
             // The sort must be stable, to keep the order of the rows of a key.
             if !alike.is_sorted_by_key(key_of) {
                 alike.sort_by_key(key_of);
             }
         }
     }
-    rows
+    // Each place is written, and only kept if a key starts there. A branch would often be mispredicted.
+    let (mut starts, mut count) = (vec![0_u32; rows.len() + 1], u32::from(!rows.is_empty()));
+    let pairs = words.array_windows::<2>().zip(rows.array_windows::<2>());
+    for (place, ([before, word], [row_before, row])) in (1_u32..).zip(pairs) {
+        *number_of(&mut starts, count) = place;
+        let is_same = match prefix.decides {
+            true => are_alike(before, word),
+            false => are_alike(before, word) && key_of(row_before) == key_of(row),
+        };
+        count += u32::from(!is_same);
+    }
+    starts.truncate(count as usize);
+    starts.push(rows.len() as u32);
+    starts.shrink_to_fit();
+    (rows, starts)
+}
+
+/// Sorts words. Their high bits are evenly distributed, so these divide them into small bins first.
+fn sorted(words: Vec<u128>) -> Vec<u128> {
+    let (least, most) = words.iter().fold((u128::MAX, 0_u128), |(least, most), word| (least.min(*word), most.max(*word)));
+    let bits = (words.len() / BIN_WORDS).max(2).ilog2();
+    let shift = (u128::BITS - most.saturating_sub(least).leading_zeros()).saturating_sub(bits);
+    let bin_of = |word: &u128| ((word - least) >> shift) as u32;
+    let starts = starts_of(words.iter().map(bin_of), 1 << bits);
+    let (mut next, mut binned) = (starts.clone(), vec![0_u128; words.len()]);
+    for word in words {
+        let place = binned.get_mut(count_up(&mut next, bin_of(&word)) as usize);
+        *place.expect("invariant: every word was counted") = word;
+    }
+    for [start, end] in starts.array_windows::<2>() {
+        let bin = binned.get_mut(*start as usize..*end as usize);
+        bin.expect("invariant: each bin ends where the next one starts").sort_unstable();
+    }
+    binned
 }
 
 /// The byte positions that are compared first. Their order, with zeros after the end of a key, never contradicts the
@@ -214,9 +259,12 @@ mod tests {
                 numbers.push(distinct.number_of(bytes, || bucket));
             }
             let by_keys = KeyGroups::of(&keys).expect("few keys");
-            let by_numbers = KeyGroups::of_numbers(distinct.keys(), &numbers).expect("few keys");
-            prop_assert_eq!(by_numbers.keys, by_keys.keys);
-            prop_assert_eq!((by_numbers.starts, by_numbers.rows), (by_keys.starts, by_keys.rows));
+            // Each key has one number, or one for each of its rows.
+            for (numbered, numbers) in [(distinct.keys(), numbers), (&keys, (0..rows.len() as u32).collect())] {
+                let by_numbers = KeyGroups::of_numbers(numbered, &numbers).expect("few keys");
+                prop_assert_eq!(&by_numbers.keys, &by_keys.keys);
+                prop_assert_eq!((&by_numbers.starts, &by_numbers.rows), (&by_keys.starts, &by_keys.rows));
+            }
         }
     }
 }

@@ -124,6 +124,9 @@ impl RunKeys {
 
     /// Checks the order of the rows, which matching relies on.
     fn check_order(&self) -> Result<()> {
+        if ascend_in_groups(&self.times.event, &self.starts) {
+            return Ok(());
+        }
         // Event times usually decide, so the other times are read only if they are equal.
         let is_before =
             |([a, b], row): (&[i64; 2], usize)| a < b || (a == b && self.rank(row) <= self.rank(row + 1));
@@ -337,6 +340,18 @@ impl RowTimes {
             }
         }
     }
+}
+
+/// Whether the times of each group ascend strictly. `starts` has the start of each group, in strictly ascending order, and then the end.
+///
+/// They do if each time that is not later than the one before begins a group. Counting these needs no loop for each group, whose end the
+/// processor could not predict.
+pub(super) fn ascend_in_groups(times: &[i64], starts: &[u32]) -> bool {
+    let is_not_later = |start: &&u32| {
+        let pair = times.get((**start as usize).wrapping_sub(1)..).and_then(|rest| rest.first_chunk::<2>());
+        pair.is_some_and(|[a, b]| a >= b)
+    };
+    times.array_windows::<2>().filter(|[a, b]| a >= b).count() == starts.iter().filter(is_not_later).count()
 }
 
 fn misfit(what: &str, actual: usize, expected: usize) -> Error {

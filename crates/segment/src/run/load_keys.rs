@@ -3,10 +3,15 @@
 //! Most rows have a key that earlier rows had. So a [`KeyEncoder`] numbers the first keys, and a row only gets the number of its key. The
 //! key is found once per row, and its bucket is computed once per key.
 
-use arrow::array::RecordBatch;
+use arrow::array::{Array, RecordBatch};
 use lineate_types::{Bucket, limits};
 
-use super::{EncodedKeys, HashedKey, KeyRef, key_lookup::KeyLookup};
+use super::{
+    EncodedKeys, HashedKey, KeyRef,
+    encoded_keys::{encode_key, key_columns},
+    key_lookup::{KEYS_AT_ONCE, KeyLookup},
+    word_keys::WordKeys,
+};
 use crate::{Result, schema::ViewSchema};
 
 /// Finds the keys of one batch after the other. It remembers the first keys of the load.
@@ -16,6 +21,8 @@ pub struct KeyEncoder {
     entries: Vec<u8>,
     /// Where the entry of each known key begins.
     offsets: KeyLookup,
+    /// The known keys if they are 64-bit values. `entries` is empty then.
+    words: WordKeys,
     /// The number of known keys of each range.
     of_ranges: [u32; limits::BUCKET_RANGES as usize],
     /// The memory use up to which keys are remembered.
@@ -25,7 +32,9 @@ pub struct KeyEncoder {
 /// The keys of a batch, in row order.
 #[derive(Debug)]
 pub struct BatchKeys {
-    keys: EncodedKeys,
+    buckets: Vec<Bucket>,
+    /// The size of each key when it is encoded.
+    lengths: Vec<u16>,
     /// The number of each key among the known ones of its range of buckets, or [`UNKNOWN`].
     numbers: Vec<u32>,
 }
@@ -33,7 +42,7 @@ pub struct BatchKeys {
 /// The key of a row to sort.
 #[derive(Debug, Clone, Copy)]
 pub struct RowKey<'k> {
-    keys: &'k EncodedKeys,
+    keys: &'k BatchKeys,
     /// The position of the key in `keys`.
     position: usize,
     number: Option<u32>,
@@ -41,6 +50,8 @@ pub struct RowKey<'k> {
 
 /// The default memory use up to which an encoder remembers more keys.
 const KNOWN_BYTES: usize = 16 * 1024 * 1024;
+/// The size of a key with one 64-bit value: the version, the type and the value (`docs/formats/key.md`).
+const WORD_KEY_BYTES: usize = 10;
 /// The number of a key that is not remembered.
 const UNKNOWN: u32 = u32::MAX;
 const _: () = assert!(limits::KEY_BYTES <= u16::MAX as usize, "an entry has two bytes for the length");
@@ -55,7 +66,8 @@ impl KeyEncoder {
     /// Creates an encoder that remembers keys until they use some bytes of memory.
     fn remembering(most_bytes: usize) -> Self {
         let of_ranges = [0; limits::BUCKET_RANGES as usize];
-        Self { entries: Vec::new(), offsets: KeyLookup::default(), of_ranges, most_bytes }
+        let words = WordKeys::new(most_bytes);
+        Self { entries: Vec::new(), offsets: KeyLookup::default(), words, of_ranges, most_bytes }
     }
 
     /// Finds the keys of a canonical batch. All batches must be of the same view version.
@@ -64,6 +76,12 @@ impl KeyEncoder {
     /// The batch is not canonical, or a key is too long.
     pub fn encode(&mut self, batch: &RecordBatch, schema: &ViewSchema) -> Result<BatchKeys> {
         schema.check(batch)?;
+        if let Some([column]) = batch.columns().get(schema.key_columns())
+            && column.data_type().primitive_width() == Some(size_of::<u64>())
+            && let [values] = column.to_data().buffers()
+        {
+            return self.encode_words(values.typed_data(), batch, schema);
+        }
         let mut numbers = Vec::with_capacity(batch.num_rows());
         let keys = EncodedKeys::with_buckets(batch, schema, |keys, buckets| {
             let keys: Vec<HashedKey<'_>> = keys.iter().map(|bytes| HashedKey::of(bytes)).collect();
@@ -77,7 +95,55 @@ impl KeyEncoder {
                 buckets.push(bucket);
             }
         })?;
-        Ok(BatchKeys { keys, numbers })
+        Ok(BatchKeys { numbers, ..BatchKeys::without_numbers(&keys) })
+    }
+
+    /// Like [`Self::encode`], if these are the values of the only key column. Only the keys that are not known are encoded.
+    fn encode_words(&mut self, values: &[u64], batch: &RecordBatch, schema: &ViewSchema) -> Result<BatchKeys> {
+        let (columns, rows) = (key_columns(batch, schema)?, values.len());
+        let (mut numbers, mut buckets) = (Vec::with_capacity(rows), Vec::with_capacity(rows));
+        let (mut missing, mut bytes) = (Vec::with_capacity(KEYS_AT_ONCE), Vec::new());
+        for some in values.chunks(KEYS_AT_ONCE) {
+            self.words.prefetch(some);
+            for value in some {
+                let (number, bucket) = self.words.find(*value).unwrap_or((UNKNOWN, Bucket(0)));
+                if number == UNKNOWN {
+                    encode_key(&columns, numbers.len(), &mut bytes)?;
+                    missing.push((numbers.len(), *value));
+                }
+                numbers.push(number);
+                buckets.push(bucket);
+            }
+            let of_missing = bytes.chunks(WORD_KEY_BYTES).map(Bucket::of_key);
+            for ((row, value), bucket) in missing.drain(..).zip(of_missing) {
+                let found = numbers.get_mut(row).zip(buckets.get_mut(row));
+                let (of_row, bucket_of_row) = found.expect("invariant: the row was added");
+                (*of_row, *bucket_of_row) = (self.find_or_add_word(value, bucket), bucket);
+            }
+            bytes.clear();
+        }
+        Ok(BatchKeys { buckets, lengths: vec![WORD_KEY_BYTES as u16; rows], numbers })
+    }
+
+    /// Like [`Self::find_or_add`], for a key that is a 64-bit value.
+    #[inline]
+    fn find_or_add_word(&mut self, value: u64, bucket: Bucket) -> u32 {
+        if self.words.is_full() {
+            return UNKNOWN;
+        }
+        if let Some((number, _)) = self.words.find(value) {
+            return number;
+        }
+        let number = self.next_number(bucket);
+        self.words.add(value, number, bucket);
+        number
+    }
+
+    /// Returns the number for a new key.
+    fn next_number(&mut self, bucket: Bucket) -> u32 {
+        let of_range = self.of_ranges.get_mut(usize::from(bucket.range().0));
+        let of_range = of_range.expect("invariant: every bucket is in one of the ranges");
+        std::mem::replace(of_range, *of_range + 1)
     }
 
     /// See [`BatchKeys::buckets`].
@@ -104,18 +170,17 @@ impl KeyEncoder {
         (number, key.bucket)
     }
 
-    /// Returns the number and the bucket of a key. Remembers a new one if there is space for it.
+    /// Returns the number and the bucket of a key that is probably new. Remembers it if there is space for it.
     fn find_or_add(&mut self, key: HashedKey<'_>) -> (u32, Bucket) {
-        if let Some(offset) = self.offsets.find(key, |offset| entry(&self.entries, offset).1.bytes) {
-            return self.known(offset);
-        }
-        let (bytes, bucket) = (key.bytes(), Bucket::of_key(key.bytes()));
+        let bucket = Bucket::of_key(key.bytes());
+        // A sorter does not mind if a known key comes without its number.
         if self.entries.capacity() + self.offsets.bytes() >= self.most_bytes {
             return (UNKNOWN, bucket);
         }
-        let of_range = self.of_ranges.get_mut(usize::from(bucket.range().0));
-        let of_range = of_range.expect("invariant: every bucket is in one of the ranges");
-        let (number, offset) = (std::mem::replace(of_range, *of_range + 1), self.entries.len() as u32);
+        if let Some(offset) = self.offsets.find(key, |offset| entry(&self.entries, offset).1.bytes) {
+            return self.known(offset);
+        }
+        let (bytes, number, offset) = (key.bytes(), self.next_number(bucket), self.entries.len() as u32);
         self.entries.extend(number.to_le_bytes());
         self.entries.extend(bucket.0.to_le_bytes());
         self.entries.extend((bytes.len() as u16).to_le_bytes());
@@ -141,15 +206,21 @@ fn entry(entries: &[u8], offset: u32) -> (u32, KeyRef<'_>) {
 }
 
 impl BatchKeys {
+    /// Keys of which none has a number.
+    pub(super) fn without_numbers(keys: &EncodedKeys) -> Self {
+        let lengths = keys.iter().map(|key| key.bytes.len() as u16).collect();
+        Self { buckets: keys.buckets().to_vec(), lengths, numbers: vec![UNKNOWN; keys.len()] }
+    }
+
     /// Returns the buckets of the keys, in row order.
     pub fn buckets(&self) -> impl Iterator<Item = Bucket> {
-        self.keys.buckets().iter().copied()
+        self.buckets.iter().copied()
     }
 
     /// Returns the key of a row, for a sorter that may get all rows of the load.
     pub fn key(&self, row: usize) -> RowKey<'_> {
         let key = self.key_of_range(row);
-        let range = u32::from(key.get().bucket.range().0);
+        let range = u32::from(key.bucket_and_bytes().0.range().0);
         RowKey { number: key.number.map(|number| number * u32::from(limits::BUCKET_RANGES) + range), ..key }
     }
 
@@ -158,25 +229,23 @@ impl BatchKeys {
     #[inline]
     pub fn key_of_range(&self, row: usize) -> RowKey<'_> {
         let number = *self.numbers.get(row).expect("invariant: every row has a key");
-        RowKey { keys: &self.keys, position: row, number: (number != UNKNOWN).then_some(number) }
+        RowKey { keys: self, position: row, number: (number != UNKNOWN).then_some(number) }
     }
 }
 
-impl<'k> RowKey<'k> {
-    /// A key without a number.
-    pub(super) fn new(keys: &'k EncodedKeys, position: usize) -> Self {
-        Self { keys, position, number: None }
-    }
-
+impl RowKey<'_> {
     /// A small number, if the key has one. Keys with the same number are equal.
     #[inline]
     pub(super) fn number(&self) -> Option<usize> {
         self.number.map(|number| number as usize)
     }
 
-    /// Returns the bytes and the bucket.
-    pub(super) fn get(&self) -> KeyRef<'k> {
-        self.keys.get(self.position).expect("invariant: it was made for a key that exists")
+    /// Returns the bucket, and the size of the encoded key.
+    #[inline]
+    pub(super) fn bucket_and_bytes(&self) -> (Bucket, usize) {
+        let found = self.keys.buckets.get(self.position).zip(self.keys.lengths.get(self.position));
+        let (bucket, length) = found.expect("invariant: it was made for a key that exists");
+        (*bucket, usize::from(*length))
     }
 }
 
@@ -273,7 +342,8 @@ mod tests {
                 let expected = EncodedKeys::of(&rows, &schema).expect("short");
                 prop_assert!(found.buckets().eq(expected.buckets().iter().copied()));
                 let numbered = (0..rows.num_rows()).map(|row| found.key(row));
-                prop_assert!(numbered.map(|key| key.get()).eq(expected.iter()));
+                let described = expected.iter().map(|key| (key.bucket, key.bytes.len()));
+                prop_assert!(numbered.map(|key| key.bucket_and_bytes()).eq(described));
                 let numbered = (0..rows.num_rows()).map(|row| (found.key(row), first + row as i64));
                 all.push_keyed(&rows, numbered).expect("small");
                 all_plain.push(&rows, (0..rows.num_rows()).map(|row| first + row as i64)).expect("small");

@@ -17,6 +17,7 @@ mod prepared;
 mod rank_columns;
 mod sorted;
 mod sorter;
+mod word_keys;
 
 use std::{ops::Range, sync::Arc};
 
@@ -27,7 +28,7 @@ use arrow::{
 
 use crate::{Result, segment::TimeRange};
 
-pub use batches::{batch_bytes, column_bytes};
+pub use batches::{batch_bytes, column_bytes, take_rows};
 pub use encoded_keys::EncodedKeys;
 pub use key_hash::HashedKey;
 pub use key_table::{KeyRef, KeyTable};

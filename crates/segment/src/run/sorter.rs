@@ -1,7 +1,7 @@
 //! Sorts the rows of a bulk load in memory.
 //!
-//! Most loads have many rows per key. So keys are numbered, and only distinct ones are sorted. The rows of a key usually come in the
-//! order of their times, and need no sorting.
+//! Most loads have many rows per key. So a key that comes with a number is sorted only once. Any other one is sorted once for each of its
+//! rows, which is quicker than a table of millions of keys. The rows of a key usually come in the order of their times, and need no sorting.
 //!
 //! The rows of a key are far apart. So each column is sorted as a whole, which reads each of its cache lines from memory once. Gathering
 //! a few rows of all columns at a time would read them again and again.
@@ -11,17 +11,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use arrow::{
-    array::{ArrayRef, RecordBatch, UInt32Array},
-    compute::take,
-};
-use lineate_types::{TimestampUs, limits};
+use arrow::array::{ArrayRef, RecordBatch, UInt32Array};
+use lineate_types::{Bucket, TimestampUs, limits};
 
 use super::{
-    EncodedKeys, RowKey, RunKeys, SortedRun,
-    batches::{RowBatches, column_bytes},
-    distinct_keys::DistinctKeys,
+    BatchKeys, EncodedKeys, RowKey, RunKeys, SortedRun,
+    batches::{RowBatches, column_bytes, take_rows},
     group::KeyGroups,
+    keys::ascend_in_groups,
     rank_columns::RankColumns,
 };
 use crate::{Error, Result, schema::ViewSchema};
@@ -35,21 +32,35 @@ pub struct RunSorter {
     batches: RowBatches,
     /// The size of the values of each column.
     column_bytes: Vec<usize>,
-    keys: DistinctKeys,
-    /// For each number of a [`RowKey`], the number of the key in `keys` or [`NOT_FOUND`]. This is small beside `keys`.
+    /// For each number of a [`RowKey`], the number of its entry or [`NOT_FOUND`].
     found: Vec<u32>,
-    /// For each row, the number of its key.
-    key_numbers: Vec<u32>,
+    /// The bucket of each *entry*, which is a key to sort. Entries are in the order of their first rows, which have their values.
+    buckets: Vec<Bucket>,
+    /// The size of the keys of all entries.
+    key_bytes: usize,
+    /// The entries and ordinals of the rows. A single list would need new memory each time that it grows.
+    parts: Vec<Part>,
+}
+
+/// Consecutive rows.
+#[derive(Debug, Default)]
+struct Part {
+    /// For each row, the number of its entry.
+    entries: Vec<u32>,
     /// For each row, its position in the load.
     ordinals: Vec<i64>,
 }
 
-/// Stands for the number of a key that was not looked up yet.
+/// Stands for the entry of a key that no row had yet.
 const NOT_FOUND: u32 = u32::MAX;
 /// The memory use per row, not counting columns and keys.
 const BYTES_PER_ROW: usize = size_of::<u32>() + size_of::<i64>();
 /// The additional memory use per row while rows are sorted: their order, and their times in this order.
 const SORTING_BYTES_PER_ROW: usize = 32;
+/// The additional memory use per entry while rows are sorted, not counting two copies of its key.
+const SORTING_BYTES_PER_ENTRY: usize = 32;
+/// The number of rows below which a part gets further ones.
+const PART_ROWS: usize = 256;
 /// The number of rows up to which small batches are joined. If the batches of a file are split into ranges of buckets,
 /// the parts have about this size.
 const JOINED_ROWS: usize = 1_024;
@@ -61,10 +72,10 @@ impl RunSorter {
             column_bytes: vec![0; schema.arrow().fields().len()],
             schema,
             batches: RowBatches::joining(JOINED_ROWS),
-            keys: DistinctKeys::default(),
             found: Vec::new(),
-            key_numbers: Vec::new(),
-            ordinals: Vec::new(),
+            buckets: Vec::new(),
+            key_bytes: 0,
+            parts: Vec::new(),
         }
     }
 
@@ -74,8 +85,8 @@ impl RunSorter {
     /// The batch is not canonical, the number of ordinals differs from that of rows, or the rows would need more than
     /// [`limits::SORT_BYTES`]. The sorter does not change then.
     pub fn push(&mut self, batch: &RecordBatch, ordinals: impl ExactSizeIterator<Item = i64>) -> Result<()> {
-        let keys = EncodedKeys::of(batch, &self.schema)?;
-        self.push_keyed(batch, ordinals.enumerate().map(|(row, ordinal)| (RowKey::new(&keys, row), ordinal)))
+        let keys = BatchKeys::without_numbers(&EncodedKeys::of(batch, &self.schema)?);
+        self.push_keyed(batch, ordinals.enumerate().map(|(row, ordinal)| (keys.key_of_range(row), ordinal)))
     }
 
     /// Like [`RunSorter::push`], for rows with known keys. `rows` are the key and the position of each. Keys that have the same number,
@@ -102,49 +113,49 @@ impl RunSorter {
         }
         self.batches.push(batch.clone(), batch_bytes)?;
         self.column_bytes.iter_mut().zip(of_columns).for_each(|(total, bytes)| *total += bytes);
-        // Keys with a number are looked up only once.
-        let (first, mut unknown) = (self.key_numbers.len(), Vec::new());
-        self.key_numbers.reserve(expected);
-        self.ordinals.extend(rows.enumerate().map(|(row, (key, ordinal))| {
+        let mut part = self.parts.pop_if(|last| last.entries.len() < PART_ROWS).unwrap_or_default();
+        part.entries.reserve(expected);
+        part.ordinals.reserve(expected);
+        for (key, ordinal) in rows {
             let found = key.number().and_then(|number| self.found.get(number)).copied().unwrap_or(NOT_FOUND);
-            if found == NOT_FOUND {
-                unknown.push((first + row, key));
-            }
-            self.key_numbers.push(found);
-            ordinal
-        }));
-        self.look_up(&unknown);
+            part.entries.push(if found == NOT_FOUND { self.add_entry(key) } else { found });
+            part.ordinals.push(ordinal);
+        }
+        self.parts.push(part);
         Ok(())
     }
 
-    /// Sets the key numbers of some rows.
-    fn look_up(&mut self, rows: &[(usize, RowKey<'_>)]) {
-        let numbers = self.keys.numbers_of(rows.iter().map(|(_, key)| key.get()));
-        for ((row, key), found) in rows.iter().zip(numbers) {
-            *self.key_numbers.get_mut(*row).expect("invariant: the row was added") = found;
-            if let Some(number) = key.number() {
-                self.found.resize(self.found.len().max(number + 1), NOT_FOUND);
-                *self.found.get_mut(number).expect("invariant: it was made long enough") = found;
-            }
+    /// Adds an entry, and returns its number.
+    #[inline]
+    fn add_entry(&mut self, key: RowKey<'_>) -> u32 {
+        let (entry, (bucket, bytes)) = (self.buckets.len() as u32, key.bucket_and_bytes());
+        self.buckets.push(bucket);
+        self.key_bytes += bytes;
+        if let Some(number) = key.number() {
+            self.found.resize(self.found.len().max(number + 1), NOT_FOUND);
+            *self.found.get_mut(number).expect("invariant: it was made long enough") = entry;
         }
+        entry
     }
 
     /// Returns the memory use in bytes.
     pub fn bytes(&self) -> usize {
         let columns = self.column_bytes.iter().sum::<usize>() + self.batches.batch_overhead();
-        columns + self.keys.memory_bytes() + self.rows() * BYTES_PER_ROW
+        let keys = size_of_val(self.found.as_slice()) + size_of_val(self.buckets.as_slice());
+        columns + keys + self.rows() * BYTES_PER_ROW
     }
 
     /// Returns the memory use in bytes while the rows are sorted.
     pub fn sorting_bytes(&self) -> usize {
         // Columns are joined and sorted one after the other.
         let widest = self.column_bytes.iter().copied().max().unwrap_or(0);
-        self.bytes() + widest + self.rows() * SORTING_BYTES_PER_ROW
+        let keys = 2 * self.key_bytes + self.buckets.len() * SORTING_BYTES_PER_ENTRY;
+        self.bytes() + widest + keys + self.rows() * SORTING_BYTES_PER_ROW
     }
 
     /// Returns the number of rows.
     pub fn rows(&self) -> usize {
-        self.ordinals.len()
+        self.batches.rows() as usize
     }
 
     /// Returns the rows in run order. The rows of a bulk load have no commit time yet. So pass [`TimestampUs::MAX`],
@@ -153,9 +164,9 @@ impl RunSorter {
     /// # Errors
     /// The distinct keys have more than `u32::MAX` bytes.
     pub fn finish(self, commit_time: TimestampUs) -> Result<SortedRun> {
-        let Self { schema, batches, column_bytes, keys, key_numbers, ordinals, found: _ } = self;
-        let mut groups = KeyGroups::of_numbers(keys.keys(), &key_numbers)?;
-        drop((keys, key_numbers));
+        let mut groups = self.groups()?;
+        let Self { schema, batches, column_bytes, parts, .. } = self;
+        let ordinals = parts.into_iter().map(|part| part.ordinals).collect::<Vec<Vec<i64>>>().concat();
         let mut of_ranks: BTreeMap<usize, ArrayRef> = BTreeMap::new();
         for position in RankColumns::positions(&schema) {
             of_ranks.insert(position, batches.column(schema.arrow(), position)?);
@@ -171,7 +182,7 @@ impl RunSorter {
         drop(ordinals);
         let order = UInt32Array::from(order);
         for column in of_ranks.values_mut() {
-            *column = take(column, &order, None)?;
+            *column = take_rows(column, &order)?;
         }
         let ranks = RankColumns::of_columns(|position| of_ranks.get(&position), &schema)?;
         let times = ranks.row_times(sorted_ordinals, commit_time);
@@ -186,12 +197,30 @@ impl RunSorter {
         let batches = RowBatches::of(rows, column_bytes.iter().sum())?;
         Ok(SortedRun::new(RunKeys::new(keys, starts, times)?, Arc::new(batches), places))
     }
+
+    /// Groups the rows by their keys.
+    fn groups(&self) -> Result<KeyGroups> {
+        let entries = self.parts.iter().map(|part| part.entries.as_slice()).collect::<Vec<&[u32]>>().concat();
+        // A row is the first one of its entry if that is the next new one.
+        let (mut first_rows, mut next) = (vec![0_u32; self.buckets.len()], 0_usize);
+        for (row, entry) in (0_u32..).zip(&entries) {
+            let Some(first) = first_rows.get_mut(next) else { break };
+            *first = row;
+            next += usize::from(*entry as usize == next);
+        }
+        let batches = self.batches.slices(0..self.batches.rows());
+        let keys = EncodedKeys::of_rows(batches, &self.schema, &first_rows, &self.buckets, self.key_bytes)?;
+        KeyGroups::of_numbers(&keys, &entries)
+    }
 }
 
 /// Sorts the rows of each key by rank. All are committed together.
 fn sort_by_rank(groups: &mut KeyGroups, ranks: &RankColumns<'_>, ordinals: &[i64]) {
     let event_times: Vec<i64> =
         groups.rows.iter().map(|row| ranks.event_times.value(*row as usize)).collect();
+    if ascend_in_groups(&event_times, &groups.starts) {
+        return;
+    }
     // Event times usually decide, so the others are read only if they are equal.
     let rest = |row: u32| (ranks.created_time(row as usize), ordinals.get(row as usize));
     let (mut later, mut timed) = (event_times.as_slice(), Vec::new());

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use arrow::{
-    array::{AsArray, RecordBatch, TimestampMicrosecondArray},
+    array::{Array, AsArray, RecordBatch, TimestampMicrosecondArray},
     compute::{concat_batches, max, min},
     datatypes::{FieldRef, SchemaRef, TimestampMicrosecondType},
 };
@@ -312,14 +312,23 @@ impl PendingRows {
     fn add(&mut self, batch: &RecordBatch) -> Vec<Vec<RecordBatch>> {
         let sizes = RowSizes::of(batch);
         let (mut pages, mut start) = (Vec::new(), 0);
-        for row in 0..batch.num_rows() {
-            self.rows += 1;
-            self.bytes += sizes.get(row);
+        let mut end = 0;
+        while end < batch.num_rows() {
+            // Short rows of one size are added up to the end of their page at once.
+            let count = match sizes {
+                RowSizes::Alike(bytes) if bytes < SHORT_ROW_BYTES => {
+                    (limits::SEGMENT_PAGE_ROWS - self.rows).min(batch.num_rows() - end)
+                }
+                _ => 1,
+            };
+            self.rows += count;
+            self.bytes += count as u64 * sizes.get(end);
+            end += count;
             if self.rows == limits::SEGMENT_PAGE_ROWS || self.bytes >= limits::SEGMENT_ROW_GROUP_BYTES as u64
             {
-                self.parts.push(batch.slice(start, row + 1 - start));
+                self.parts.push(batch.slice(start, end - start));
                 pages.push(std::mem::take(self).parts);
-                start = row + 1;
+                start = end;
             }
         }
         if start < batch.num_rows() {
@@ -329,6 +338,8 @@ impl PendingRows {
     }
 }
 
+/// A page with rows below this size is never cut short.
+const SHORT_ROW_BYTES: u64 = (limits::SEGMENT_ROW_GROUP_BYTES / limits::SEGMENT_PAGE_ROWS) as u64;
 /// The maximum number of rows to gather at a time when a sorted run is written.
 const WRITE_ROWS: usize = limits::SEGMENT_PAGE_ROWS * 4;
 /// The approximate size of the rows to gather at a time.
@@ -393,7 +404,12 @@ pub fn write_run_unsynced(
 }
 
 fn widen(range: &mut Option<TimeRange>, times: &TimestampMicrosecondArray) {
-    for time in [min::<TimestampMicrosecondType>(times), max::<TimestampMicrosecondType>(times)] {
+    let both = |(least, most): (i64, i64), time: &i64| (least.min(*time), most.max(*time));
+    let bounds = match times.null_count() == 0 && !times.is_empty() {
+        true => <[i64; 2]>::from(times.values().iter().fold((i64::MAX, i64::MIN), both)).map(Some),
+        false => [min::<TimestampMicrosecondType>(times), max::<TimestampMicrosecondType>(times)],
+    };
+    for time in bounds {
         *range = time.map(|time| TimeRange::with(*range, TimestampUs(time))).or(*range);
     }
 }

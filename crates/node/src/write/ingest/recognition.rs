@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use lineate_intake::{ForeignFile, Intake, Notice, NoticeKind, RowOrder};
+use lineate_intake::{Intake, Notice, NoticeKind, RowOrder};
 use lineate_ledger::Record;
 use lineate_replica::{Cancellation, Replica};
 use lineate_state::{LoadId, level::Level};
@@ -213,9 +213,7 @@ impl Recognition {
                 continue;
             }
             // A value that does not fit its column differs from all that do.
-            if let Ok(values) =
-                path_values(&self.view, &self.intake, &ForeignFile::open_as(file.upload.path(), &path)?)
-            {
+            if let Ok(values) = path_values(&self.view, &self.intake, &file.upload.open(&path)?) {
                 found.push(EarlierFile { identity, load, path, values });
             }
         }

@@ -139,7 +139,7 @@ impl Source {
                 "upload {id} has the hash {hash}, but the request says {stated}; send the file again"
             )));
         }
-        let opened = ForeignFile::open_as(upload.path(), &file.path)?;
+        let opened = upload.open(&file.path)?;
         let format = opened.format()?.family();
         let values = path_values(view, intake, &opened)?;
         let sheet = intake.sheet_used(&opened)?;
@@ -162,7 +162,7 @@ impl Source {
     }
 
     pub(super) fn open(&self) -> lineate_intake::Result<ForeignFile> {
-        ForeignFile::open_as(self.upload.path(), &self.path)
+        self.upload.open(&self.path)
     }
 
     /// The BLAKE3 hash of its bytes.
