@@ -145,13 +145,15 @@ impl<'a> RangeWriter<'a> {
     /// Distributes rows to the sorters of their ranges.
     fn split(&mut self, slice: &Slice) -> Result<()> {
         let room = 2 * slice.rows.num_rows() / usize::from(limits::BUCKET_RANGES);
-        let mut rows_of_ranges: Vec<Vec<u32>> = BucketRange::all().map(|_| Vec::with_capacity(room)).collect();
+        let mut rows_of_ranges: Vec<Vec<u32>> =
+            BucketRange::all().map(|_| Vec::with_capacity(room)).collect();
         for (row, bucket) in (0_u32..).zip(slice.keys.buckets()) {
             let rows = rows_of_ranges.get_mut(usize::from(bucket.range().0));
             rows.expect("invariant: every bucket is in one of the ranges").push(row);
         }
         let ranges = BucketRange::all().zip(rows_of_ranges).filter(|(_, rows)| !rows.is_empty());
-        let mut parts: Vec<_> = ranges.map(|(range, rows)| (range, UInt32Array::from(rows), Vec::new())).collect();
+        let mut parts: Vec<_> =
+            ranges.map(|(range, rows)| (range, UInt32Array::from(rows), Vec::new())).collect();
         // A column stays in the cache while all ranges take their rows. All columns together would not.
         for column in slice.rows.columns() {
             for (_, rows, columns) in &mut parts {

@@ -58,7 +58,9 @@ pub mod values;
 pub use created_times::{Calendar, CreatedTimeRule};
 pub use dialect::check_file_options;
 pub use file_schema::FileSchema;
-pub use files::{FileFormat, ForeignFile, HashedFile, IntakeBatches, Read, RowOrder, is_json_lines, read_ahead};
+pub use files::{
+    FileFormat, ForeignFile, HashedFile, IntakeBatches, Read, RowOrder, is_json_lines, read_ahead,
+};
 pub use keys::{convert_columns, convert_keys, convert_request};
 pub use lineate_segment::{Error, Result};
 pub use names::{Reading, folded};

@@ -184,6 +184,9 @@ fn train(name: Name, snapshot: TimestampUs, number: u64) -> Result<Work> {
         hashes: commitment(number, 0),
         source: None,
         run: None,
-        further_sources: None, parts: None, download: None };
+        further_sources: None,
+        parts: None,
+        download: None,
+    };
     Ok(Work { command: Command::CreateDataset(draft), files: vec![spine, output] })
 }

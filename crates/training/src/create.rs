@@ -240,8 +240,17 @@ async fn make_of(
     let (draft, blobs, worker) = working.await??;
     worker.cancellation.check()?;
     (worker.progress)(Progress { phase: "recording", done: 0, total: None, unit: "", rows: 0 });
-    let Drafted { mut draft, hashes, mut sources, earliest, left_out, costs, with_values, unanswered, doubts } =
-        draft;
+    let Drafted {
+        mut draft,
+        hashes,
+        mut sources,
+        earliest,
+        left_out,
+        costs,
+        with_values,
+        unanswered,
+        doubts,
+    } = draft;
     let mut noticed = notices.of_file(&spine_path);
     noticed.extend(chosen_time);
     noticed.extend(worker.plan.failure_notices());
@@ -375,7 +384,10 @@ impl Worker {
 
     /// The size of windows with at most some labels.
     pub(crate) fn window_size(&self, labels: usize) -> Result<WindowSize> {
-        Ok(WindowSize { labels: labels.clamp(1, limits::TRAINING_WINDOW_ROWS), feature_bytes: label_bytes(self)? })
+        Ok(WindowSize {
+            labels: labels.clamp(1, limits::TRAINING_WINDOW_ROWS),
+            feature_bytes: label_bytes(self)?,
+        })
     }
 
     /// Describes the files of the labels. They were read as one table, so all have the same facts.

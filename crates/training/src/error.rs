@@ -88,7 +88,9 @@ pub type Result<T> = std::result::Result<T, Error>;
 impl HasKind for Error {
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::Invalid(_) | Self::Contract { .. } | Self::InParts(_) | Self::PartTooLarge(_) => ErrorKind::Invalid,
+            Self::Invalid(_) | Self::Contract { .. } | Self::InParts(_) | Self::PartTooLarge(_) => {
+                ErrorKind::Invalid
+            }
             Self::HashesErased(_)
             | Self::ValuesErased(_)
             | Self::RowsErased { .. }

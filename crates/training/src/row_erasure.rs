@@ -617,13 +617,17 @@ fn with_impact(
         is_long.then(|| format!("only the first {NAMED_DATASETS} training sets that keep values are named"))
     });
     if has_parts && report.incomplete.is_none() {
-        report.incomplete = Some("training sets in parts are outside the store, and cannot be searched".to_owned());
+        report.incomplete =
+            Some("training sets in parts are outside the store, and cannot be searched".to_owned());
     }
     Ok(report)
 }
 
 /// The views of the service and of the targets of a training set.
-fn views_of<'c>(catalog: &'c Catalog, set: &DatasetState) -> impl Iterator<Item = &'c ViewDefinition> + use<'c> {
+fn views_of<'c>(
+    catalog: &'c Catalog,
+    set: &DatasetState,
+) -> impl Iterator<Item = &'c ViewDefinition> + use<'c> {
     let draft = &set.draft;
     let name = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
     let features = catalog.service(&draft.project, &name).into_iter().flat_map(|one| &one.features);

@@ -273,8 +273,9 @@ fn lost_rows(node: &Node, dataset: &DatasetState, view: &ViewDefinition) -> Opti
         return Some(Error::RowsRemoved { dataset, view: view.to_string(), before: removal.before });
     }
     // Only the labels of the erased keys read such rows. The training set has them until the erasure reaches it, and parts keep them.
-    let only_unfinished =
-        parts.is_none() && view.aggregates().is_none() && node.erasures().row_eraser().foreign_keys(view).is_empty();
+    let only_unfinished = parts.is_none()
+        && view.aggregates().is_none()
+        && node.erasures().row_eraser().foreign_keys(view).is_empty();
     let erased_at =
         erasure_since(node, view.recorded_history(), *snapshot, only_unfinished, &[]).transpose()?;
     Some(erased_at.map_or_else(

@@ -98,7 +98,9 @@ fn training_column(app: &App, view: &ViewDefinition, feature: &Name) -> Result<O
 async fn of_dataset(visit: &Visit, subject: &Subject) -> Result<Vec<Block>> {
     let (page, dataset) = (visit.page_number()?, datasets::show(&visit.app, &subject.reference())?);
     if dataset.parts.is_some() {
-        return Ok(vec![Block::quiet("This training set is in parts, whose rows are outside the store. So it has no profiles.")]);
+        return Ok(vec![Block::quiet(
+            "This training set is in parts, whose rows are outside the store. So it has no profiles.",
+        )]);
     }
     let names =
         dataset.columns.iter().skip((page - 1) * PAGE_COLUMNS).take(PAGE_COLUMNS).map(|one| one.name.clone());

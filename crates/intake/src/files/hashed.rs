@@ -228,7 +228,9 @@ mod tests {
             let file = HashedFile::of_all(&paths, &|_| true).expect("hashes").remove(0);
             fs::write(&paths[0], after).expect("writes");
             let opened = ForeignFile::open_hashed(Arc::new(file), "rows").expect("opens");
-            opened.naming(|| opened.read_at(1, opened.bytes() as usize - 1)).map_err(|error| error.to_string())
+            opened
+                .naming(|| opened.read_at(1, opened.bytes() as usize - 1))
+                .map_err(|error| error.to_string())
         };
         assert!(read_after(&[&before[..], &b"more"[..]].concat()).expect("reads") == before[1..]);
         let flipped = |position: usize| {

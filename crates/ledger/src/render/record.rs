@@ -313,7 +313,10 @@ fn dataset_fields(dataset: &Dataset, context: RecordContext<'_>) -> Value {
     }
     if let (Some(fields), Some(parts)) = (fields.as_object_mut(), &dataset.parts) {
         let (location, files) = ((context.text)(parts.location), parts.files.len());
-        fields.insert("parts".to_owned(), json!({"location": location, "files": files, "bytes": parts.bytes()}));
+        fields.insert(
+            "parts".to_owned(),
+            json!({"location": location, "files": files, "bytes": parts.bytes()}),
+        );
     }
     fields
 }

@@ -325,7 +325,9 @@ fn the_rows_of_a_training_set_in_parts_are_those_of_its_parts() {
     let record = in_parts(&[4, 0, 6]);
     record.check().expect("its sample does not count");
     assert!([location, hashes].iter().all(|text| record.commitments().contains(text)));
-    for (rows, why) in [(&[][..], "is empty"), (&[4, 5][..], "do not add up"), (&[u64::MAX, 11][..], "do not add up")] {
+    for (rows, why) in
+        [(&[][..], "is empty"), (&[4, 5][..], "do not add up"), (&[u64::MAX, 11][..], "do not add up")]
+    {
         let error = in_parts(rows).check().expect_err("is refused").to_string();
         assert!(error.contains(why), "{error}");
     }

@@ -128,7 +128,9 @@ pub(crate) fn dataset(version: u32, service: Hash, views: &[Hash], inputs: &[Has
         files: vec![File { bytes: 4_096, rows: 336_776 }],
         hashes: sealed("columns and files"),
         principal: sealed("ada"),
-        run: None, parts: None })
+        run: None,
+        parts: None,
+    })
 }
 
 pub(crate) fn run(uuid: u8, inputs: &[Hash]) -> Record {

@@ -122,7 +122,8 @@ impl Uploads {
         let making = spawn_blocking(move || {
             let file = File::create(&path).map_err(|cause| full_or_io(&path, cause))?;
             let info = UploadInfo { id, hash: Hash::of(b""), bytes: 0 };
-            let upload = Upload { info, number, begun: now, hold: None, path, in_place: None, _permit: permit };
+            let upload =
+                Upload { info, number, begun: now, hold: None, path, in_place: None, _permit: permit };
             Ok::<_, Error>((file, upload))
         });
         let (file, upload) = making.await??;
@@ -149,7 +150,8 @@ impl Uploads {
             })
         });
         let files = hashing.await?;
-        let files = files.map_err(|cause| Error::Invalid(format!("a file cannot be read in place: {cause}")))?;
+        let files =
+            files.map_err(|cause| Error::Invalid(format!("a file cannot be read in place: {cause}")))?;
         let add = |file: HashedFile| -> Result<UploadInfo> {
             let (permit, number) = (self.permit()?, self.next.fetch_add(1, Ordering::Relaxed));
             let info = UploadInfo { id: random_id(), hash: file.hash(), bytes: file.bytes() };

@@ -38,7 +38,8 @@ impl KeyGroups {
         for some in starts.chunks(KEYS_AT_ONCE) {
             // The keys are far apart. Reading many before the first is used lets the processor overlap these reads.
             let first_rows = some.iter().filter_map(|start| rows.get(*start as usize));
-            let key_of = |row: &u32| keys.get(*row as usize).expect("invariant: the sorted rows belong to keys");
+            let key_of =
+                |row: &u32| keys.get(*row as usize).expect("invariant: the sorted rows belong to keys");
             let found: Vec<KeyRef<'_>> = first_rows.map(key_of).collect();
             black_box(found.iter().filter_map(|key| key.bytes.last()).fold(0_u8, |all, byte| all ^ byte));
             found.into_iter().try_for_each(|key| distinct.push(key))?;
@@ -154,7 +155,8 @@ fn sorted_rows(keys: &EncodedKeys) -> (Vec<u32>, Vec<u32>) {
 
 /// Sorts words. Their high bits are evenly distributed, so these divide them into small bins first.
 fn sorted(words: Vec<u128>) -> Vec<u128> {
-    let (least, most) = words.iter().fold((u128::MAX, 0_u128), |(least, most), word| (least.min(*word), most.max(*word)));
+    let (least, most) =
+        words.iter().fold((u128::MAX, 0_u128), |(least, most), word| (least.min(*word), most.max(*word)));
     let bits = (words.len() / BIN_WORDS).max(2).ilog2();
     let shift = (u128::BITS - most.saturating_sub(least).leading_zeros()).saturating_sub(bits);
     let bin_of = |word: &u128| ((word - least) >> shift) as u32;

@@ -99,7 +99,12 @@ impl KeyEncoder {
     }
 
     /// Like [`Self::encode`], if these are the values of the only key column. Only the keys that are not known are encoded.
-    fn encode_words(&mut self, values: &[u64], batch: &RecordBatch, schema: &ViewSchema) -> Result<BatchKeys> {
+    fn encode_words(
+        &mut self,
+        values: &[u64],
+        batch: &RecordBatch,
+        schema: &ViewSchema,
+    ) -> Result<BatchKeys> {
         let (columns, rows) = (key_columns(batch, schema)?, values.len());
         let (mut numbers, mut buckets) = (Vec::with_capacity(rows), Vec::with_capacity(rows));
         let (mut missing, mut bytes) = (Vec::with_capacity(KEYS_AT_ONCE), Vec::new());

@@ -28,7 +28,11 @@ const REACH: usize = 16;
 impl WordKeys {
     /// An empty table, which grows up to so many bytes.
     pub(super) fn new(most_bytes: usize) -> Self {
-        Self { slots: vec![[0; 3]; LEAST_SLOTS], added: 0, most_slots: MOST_SLOTS.min(most_bytes / size_of::<Slot>()) }
+        Self {
+            slots: vec![[0; 3]; LEAST_SLOTS],
+            added: 0,
+            most_slots: MOST_SLOTS.min(most_bytes / size_of::<Slot>()),
+        }
     }
 
     /// Reads the first slots of some keys. These reads do not depend on each other, so the processor overlaps them.
@@ -54,7 +58,9 @@ impl WordKeys {
     pub(super) fn add(&mut self, value: u64, number: u32, bucket: Bucket) {
         if 2 * self.added >= self.slots.len() {
             let grown = vec![[0; 3]; 2 * self.slots.len()];
-            for slot in std::mem::replace(&mut self.slots, grown).into_iter().filter(|[.., known]| *known != 0) {
+            for slot in
+                std::mem::replace(&mut self.slots, grown).into_iter().filter(|[.., known]| *known != 0)
+            {
                 self.place(slot);
             }
         }
@@ -73,7 +79,9 @@ impl WordKeys {
     fn search(&self, value: u64) -> Option<usize> {
         let (first, mask) = (self.place_of(value), self.slots.len() - 1);
         let ends_search = |slot: &Slot| value_of(slot) == value || matches!(slot, [.., 0]);
-        (first..first + REACH).map(|place| place & mask).find(|place| self.slots.get(*place).is_some_and(ends_search))
+        (first..first + REACH)
+            .map(|place| place & mask)
+            .find(|place| self.slots.get(*place).is_some_and(ends_search))
     }
 
     /// The slot at which the search for a key begins. Slots keep their order when the table grows.
@@ -97,7 +105,8 @@ mod tests {
     #[test]
     fn keys_are_remembered_until_the_table_is_full() {
         let (mut keys, mut count) = (WordKeys::new(100_000), 0_u32);
-        let (value, bucket) = (|key: u32| u64::from(key) << 20, |key: u32| Bucket(key as u16 % limits::BUCKETS));
+        let (value, bucket) =
+            (|key: u32| u64::from(key) << 20, |key: u32| Bucket(key as u16 % limits::BUCKETS));
         while !keys.is_full() {
             assert_eq!(keys.find(value(count)), None);
             keys.add(value(count), count, bucket(count));

@@ -160,7 +160,9 @@ fn describe(app: &App, state: &DatasetState, endpoints: Endpoints) -> Result<Fli
     let mut waiting = (0..).zip(&draft.files).peekable();
     while let Some((file, stored)) = waiting.next() {
         let (mut files, mut rows) = (1, stored.rows);
-        while let Some((_, next)) = waiting.next_if(|(_, next)| may_group && rows + next.rows <= ENDPOINT_ROWS) {
+        while let Some((_, next)) =
+            waiting.next_if(|(_, next)| may_group && rows + next.rows <= ENDPOINT_ROWS)
+        {
             (files, rows) = (files + 1, rows + next.rows);
         }
         for first_row in (0..rows.max(1)).step_by(ENDPOINT_ROWS as usize) {

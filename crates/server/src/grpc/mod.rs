@@ -22,9 +22,9 @@ use lineate_proto::v1::{
     datasets_server::DatasetsServer, derived_views_server::DerivedViewsServer,
     explanations_server::ExplanationsServer, governance_server::GovernanceServer,
     ledger_server::LedgerServer, lineage_server::LineageServer, models_server::ModelsServer,
-    online_server::OnlineServer, parts_server::PartsServer, reports_server::ReportsServer, roles_server::RolesServer,
-    row_hashes_server::RowHashesServer, runs_server::RunsServer, serving_server::ServingServer,
-    sources_server::SourcesServer, store_server::StoreServer,
+    online_server::OnlineServer, parts_server::PartsServer, reports_server::ReportsServer,
+    roles_server::RolesServer, row_hashes_server::RowHashesServer, runs_server::RunsServer,
+    serving_server::ServingServer, sources_server::SourcesServer, store_server::StoreServer,
 };
 use lineate_service::{App, methods::PUSH};
 use lineate_types::limits;

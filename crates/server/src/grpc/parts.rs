@@ -1,8 +1,8 @@
 //! The service `Parts`.
 
 use lineate_proto::v1::{
-    BeginDatasetRequest, BegunDataset, CommitDatasetRequest, CreateDatasetEvent, JoinPartEvent, PartListing, Piece,
-    ShowDatasetRequest, VerifyDatasetEvent, parts_server::Parts,
+    BeginDatasetRequest, BegunDataset, CommitDatasetRequest, CreateDatasetEvent, JoinPartEvent, PartListing,
+    Piece, ShowDatasetRequest, VerifyDatasetEvent, parts_server::Parts,
 };
 use lineate_service::{datasets::parts, streams::Events};
 use tonic::Streaming;

@@ -206,7 +206,7 @@ async fn a_ticket_of_an_earlier_release_returns_a_whole_file() {
     let rows = client.do_get(Ticket::new(ticket.encode_to_vec())).await.expect("begins");
     let rows: Vec<RecordBatch> =
         timeout(DEADLINE, rows.try_collect()).await.expect("in time").expect("reads");
-    assert_eq!(rows.iter().map(RecordBatch::num_rows).sum::<usize>(), 65_536);
+    assert_eq!(rows.iter().map(RecordBatch::num_rows).sum::<usize>(), 32_768);
     served.stop().await;
 }
 

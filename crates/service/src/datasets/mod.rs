@@ -13,9 +13,9 @@ use lineate_node::{ServicePlan, api::OnProgress};
 use lineate_proto::{
     file_options, match_mode,
     v1::{
-        CreateDatasetEvent, CreateDatasetRequest, Dataset, DatasetColumn, DatasetFile, DatasetParts, DownloadDatasetEvent,
-        Progress, VerifyDatasetEvent, VerifyDatasetRequest, VerifyReport, ViewCost, ViewMatches,
-        create_dataset_event, verify_dataset_event,
+        CreateDatasetEvent, CreateDatasetRequest, Dataset, DatasetColumn, DatasetFile, DatasetParts,
+        DownloadDatasetEvent, Progress, VerifyDatasetEvent, VerifyDatasetRequest, VerifyReport, ViewCost,
+        ViewMatches, create_dataset_event, verify_dataset_event,
         verify_report::{Check, Finding},
     },
 };
@@ -418,7 +418,8 @@ fn message(app: &App, state: &DatasetState) -> Dataset {
         Err(_) => Default::default(),
     };
     // Those of a sample are not the training set's.
-    let (hashes, files) = if draft.parts.is_some() { (Vec::new(), &[][..]) } else { (hashes, &draft.files[..]) };
+    let (hashes, files) =
+        if draft.parts.is_some() { (Vec::new(), &[][..]) } else { (hashes, &draft.files[..]) };
     let mut summary = summary(app, state);
     if let Some((shown, parts)) = summary.parts.as_mut().zip(draft.parts.as_ref()) {
         shown.location = app.node().texts().text(parts.location).unwrap_or_default();

@@ -6,9 +6,9 @@ use lineate_node::{Slot, api::OnProgress};
 use lineate_proto::{
     match_mode,
     v1::{
-        self, BeginDatasetRequest, BegunDataset, Column, CommitDatasetRequest, CreateDatasetEvent, JoinPartEvent,
-        JoinPartRequest, PartListing, Piece, Progress, VerifyDatasetEvent, VerifyPartRequest, begun_dataset::Holders,
-        create_dataset_event, join_part_event::Event, verify_dataset_event,
+        self, BeginDatasetRequest, BegunDataset, Column, CommitDatasetRequest, CreateDatasetEvent,
+        JoinPartEvent, JoinPartRequest, PartListing, Piece, Progress, VerifyDatasetEvent, VerifyPartRequest,
+        begun_dataset::Holders, create_dataset_event, join_part_event::Event, verify_dataset_event,
     },
 };
 use lineate_training::{BegunParts, JoinedPart, Part, PartsRequest, PartsToCommit, Ticket};
@@ -62,7 +62,8 @@ pub async fn begin(app: &App, request: BeginDatasetRequest) -> Result<BegunDatas
         ..Column::default()
     });
     let holders = app.node().cluster().holders_of_ranges().into_iter();
-    let holders = holders.map(|peers| Holders { nodes: peers.iter().map(|peer| peer.node().into()).collect() });
+    let holders =
+        holders.map(|peers| Holders { nodes: peers.iter().map(|peer| peer.node().into()).collect() });
     Ok(BegunDataset {
         ticket: ticket.into(),
         snapshot_us: app.time_us(snapshot),
@@ -79,7 +80,10 @@ pub async fn begin(app: &App, request: BeginDatasetRequest) -> Result<BegunDatas
 ///
 /// # Errors
 /// The request is too large, the ticket is invalid, the caller lacks the role in its project, or there are too many heavy requests.
-pub async fn join(app: &App, request: impl Stream<Item = Result<Piece, Status>>) -> Result<Events<JoinPartEvent>> {
+pub async fn join(
+    app: &App,
+    request: impl Stream<Item = Result<Piece, Status>>,
+) -> Result<Events<JoinPartEvent>> {
     let (JoinPartRequest { ticket, labels }, permit) = admit(app, request, limits::PART_LABEL_BYTES).await?;
     let ticket = open(app, ticket).await?;
     record_features(app, Some(&ticket.project), &ticket.service()).await?;
@@ -163,12 +167,14 @@ pub async fn verify(
     let state = blocking(move || find(&finder, &dataset)).await?;
     let verifying = |progress| async move {
         worker.note_summary(&state.draft.project, &title_of_dataset(&state));
-        let found = lineate_training::verify_part(worker.node(), state, part as usize, content, progress).await?;
+        let found =
+            lineate_training::verify_part(worker.node(), state, part as usize, content, progress).await?;
         let name = found.dataset.draft.files.iter().map(|file| Part(*file).name()).collect::<String>();
         let mut report = report(found);
         for finding in &mut report.findings {
             let is_of_column = finding.subject.starts_with("column ");
-            finding.subject = if is_of_column { format!("{name}, {}", finding.subject) } else { name.clone() };
+            finding.subject =
+                if is_of_column { format!("{name}, {}", finding.subject) } else { name.clone() };
         }
         Ok(report)
     };
@@ -187,8 +193,11 @@ async fn admit<Request: prost::Name + Default>(
     most_bytes: usize,
 ) -> Result<(Request, Slot)> {
     let (permit, waited) = (app.heavy_permit()?, app.bounds().send_timeout);
-    let request = timeout(waited, receive(request, most_bytes)).await.map_err(|_| Error::TimedOut { waited })??;
-    let too_large = || lineate_training::Error::PartTooLarge(format!("the request has more than {} MiB", most_bytes >> 20));
+    let request =
+        timeout(waited, receive(request, most_bytes)).await.map_err(|_| Error::TimedOut { waited })??;
+    let too_large = || {
+        lineate_training::Error::PartTooLarge(format!("the request has more than {} MiB", most_bytes >> 20))
+    };
     Ok((request.ok_or_else(too_large)?, permit))
 }
 

@@ -122,7 +122,10 @@ fn commands() -> Vec<Command> {
             hashes: hash(23),
             source: Some(source),
             run: None,
-            further_sources: None, parts: None, download: None }),
+            further_sources: None,
+            parts: None,
+            download: None,
+        }),
         Command::RegisterModel(RegisterModel {
             project: name("p"),
             name: name("m"),
@@ -309,7 +312,9 @@ fn row_erasures() -> [RowErasureStep; 5] {
             replaced: [hash(48)].into(),
             spine,
             files: vec![file],
-            rewritten, download: None }),
+            rewritten,
+            download: None,
+        }),
         RowErasureStep::Finish { erasure: 1 },
     ]
 }

@@ -57,7 +57,10 @@ impl Host {
             hashes: Hash::of(b"hashes"),
             source: None,
             run: None,
-            further_sources: None, parts: None, download: None }))
+            further_sources: None,
+            parts: None,
+            download: None,
+        }))
     }
 
     /// Creates a training set. Returns the inputs that it lists, and the number of sealed runs behind them.

@@ -6,7 +6,9 @@ use lineate_ledger::{
     record::{File, Parts},
 };
 use lineate_state::{
-    command::{Command, CreateDataset, DatasetErasure, FileDraft, Reply, Request, RowErasureStep, SpineDraft},
+    command::{
+        Command, CreateDataset, DatasetErasure, FileDraft, Reply, Request, RowErasureStep, SpineDraft,
+    },
     level::{Level, RaiseLevel},
     meta::DatasetState,
 };
@@ -44,7 +46,8 @@ fn created(host: &mut Host, draft: CreateDataset) -> DatasetState {
 /// Begins an erasure, and returns its step that leaves two of three rows.
 fn erasure_of(host: &mut Host, set: &DatasetState, download: Option<Hash>) -> DatasetErasure {
     let erasure = host.begin_erasure();
-    let hashes: Vec<Hash> = host.store.meta.hashes_of_rows(&set.record).expect("are read").into_iter().collect();
+    let hashes: Vec<Hash> =
+        host.store.meta.hashes_of_rows(&set.record).expect("are read").into_iter().collect();
     DatasetErasure {
         erasure,
         dataset: set.record,
@@ -107,7 +110,8 @@ fn a_file_that_an_erasure_keeps_is_not_replaced() {
     let set = created(&mut host, in_two_files());
     let mut step = DatasetErasure { rewritten: Vec::new(), ..erasure_of(&mut host, &set, None) };
     step.files[0] = set.draft.files[0];
-    let request = Request { agent: hash(90), position: None, command: erase(step), texts: None, erasures: None };
+    let request =
+        Request { agent: hash(90), position: None, command: erase(step), texts: None, erasures: None };
     assert_eq!(request.replaced_files().collect::<Vec<_>>(), [hash(43), hash(63)]);
 }
 

@@ -227,7 +227,9 @@ fn a_training_set_gets_files_without_the_erased_rows() {
         replaced: created.files().collect(),
         spine: SpineDraft { physical: hash(53), rows: 1, ..created.draft.spine.clone() },
         files: vec![FileDraft { physical: hash(54), bytes: 4, rows: 1 }],
-        rewritten: host.rewritten(&hashes.into_iter().collect::<Vec<_>>()), download: None };
+        rewritten: host.rewritten(&hashes.into_iter().collect::<Vec<_>>()),
+        download: None,
+    };
     let outdated = DatasetErasure { replaced: [hash(1)].into(), ..step.clone() };
     assert_eq!(refusal(host.erase(RowErasureStep::Dataset(outdated))), Refusal::RowsErased);
     assert_eq!(host.erase(RowErasureStep::Dataset(step.clone())), Reply::Done);

@@ -117,7 +117,10 @@ pub(crate) fn dataset() -> CreateDataset {
             load_name: None,
         }),
         run: None,
-        further_sources: None, parts: None, download: None }
+        further_sources: None,
+        parts: None,
+        download: None,
+    }
 }
 
 pub(crate) fn sealed(byte: u8, rows: u64) -> lineate_segment::segment::SegmentInfo {

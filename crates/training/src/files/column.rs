@@ -16,8 +16,8 @@ use parquet::{
     column::writer::ColumnCloseResult,
     errors::Result as ParquetResult,
     file::{
-        metadata::ColumnChunkMetaData, page_index::offset_index::OffsetIndexMetaData, properties::WriterProperties,
-        writer::SerializedRowGroupWriter,
+        metadata::ColumnChunkMetaData, page_index::offset_index::OffsetIndexMetaData,
+        properties::WriterProperties, writer::SerializedRowGroupWriter,
     },
 };
 
@@ -126,8 +126,8 @@ impl Writer {
             return Ok(Self::Direct(direct));
         }
         // Only a file has column writers. This one gets no rows.
-        let (_, columns) =
-            ArrowWriter::try_new(io::sink(), schema.clone(), Some(settings.clone()))?.into_serialized_writer()?;
+        let (_, columns) = ArrowWriter::try_new(io::sink(), schema.clone(), Some(settings.clone()))?
+            .into_serialized_writer()?;
         columns.create_column_writers(0).map(Self::Library)
     }
 

@@ -9,8 +9,10 @@ use lineate_storage::blob::BlobStore;
 use super::{RowGroup, TableWriter};
 use crate::{Result, threads};
 
-/// The rows of one of the first files. A window is cut into row groups of this size.
+/// The rows of one of the first files, at most. A window with more is cut into row groups of half this size or more.
 const SMALL_ROWS: usize = 65_536;
+/// The row groups of such a window, if it has enough rows.
+const WINDOW_GROUPS: usize = 16;
 /// The number of small files. A download opens all files, so the later ones are large.
 const SMALL_FILES: usize = 64;
 /// A later file ends with the row group that reaches this number of rows.
@@ -45,8 +47,11 @@ impl<'b> OutputFiles<'b> {
     }
 
     /// The most rows of a row group of the next window.
-    pub(crate) fn group_rows(&self) -> usize {
-        if self.file_rows() == SMALL_ROWS { SMALL_ROWS } else { usize::MAX }
+    pub(crate) fn group_rows(&self, labels: usize) -> usize {
+        match self.file_rows() == SMALL_ROWS && labels > SMALL_ROWS {
+            true => labels.div_ceil(WINDOW_GROUPS).clamp(SMALL_ROWS / 2, SMALL_ROWS),
+            false => usize::MAX,
+        }
     }
 
     fn file_rows(&self) -> usize {
@@ -74,17 +79,17 @@ impl<'b> OutputFiles<'b> {
     /// # Errors
     /// Those of [`Self::tables`].
     pub(crate) fn row_groups(&mut self, labels: usize) -> Result<Vec<RowGroup<'_>>> {
-        let count = labels.div_ceil(self.group_rows()).max(1);
+        let count = labels.div_ceil(self.group_rows(labels)).max(1);
         self.tables(count)?.iter_mut().map(TableWriter::row_group).collect()
     }
 
-    /// Ends the files that have enough rows. Only the last one can have fewer.
+    /// Ends the files of a window. The last one stays open if it has few rows.
     ///
     /// # Errors
     /// One cannot be written.
     pub(crate) fn end_full(&mut self) -> Result<()> {
-        let rows = self.file_rows() as u64;
-        self.end(self.open.iter().take_while(|table| table.rows() >= rows).count())
+        let stays_open = self.open.last().is_some_and(|table| table.rows() < self.file_rows() as u64);
+        self.end(self.open.len() - usize::from(stays_open))
     }
 
     /// Ends the last files, and returns all, with the columns that have at least one non-null value. An empty training set has one file, for

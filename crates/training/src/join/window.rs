@@ -124,7 +124,7 @@ pub(super) fn join_window(
         views,
         columns: columns.collect(),
         inputs: inputs.map(|feature| (*feature, Mutex::default())).collect(),
-        group_rows: files.as_ref().map(|files| files.group_rows()),
+        group_rows: files.as_ref().map(|files| files.group_rows(window.len())),
         buffers: Buffers::default(),
         early_room: Room::of(window.len()),
         later_room: Room::of_fixed_size(),
@@ -364,7 +364,8 @@ impl WindowJoin<'_> {
         {
             return Ok(vec![encoded]);
         }
-        let mut encoder = SlicedEncoder::new(self.join.schema.fields().get(column).expect(COLUMN), group_rows);
+        let mut encoder =
+            SlicedEncoder::new(self.join.schema.fields().get(column).expect(COLUMN), group_rows);
         for batch in self.join.spine.read(self.window, &[column])? {
             encoder.write(batch?.column(0))?;
         }

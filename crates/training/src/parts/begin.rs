@@ -77,7 +77,8 @@ pub async fn begin_parts(node: &Node, request: PartsRequest) -> Result<BegunPart
 }
 
 async fn begin(node: Node, request: PartsRequest, cancellation: Cancellation) -> Result<BegunParts> {
-    let PartsRequest { project, name, service, labels, time_column, mode, snapshot, split, targets } = request;
+    let PartsRequest { project, name, service, labels, time_column, mode, snapshot, split, targets } =
+        request;
     node.records().require_parts().await?;
     let plan = node.definitions().live_service_plan(project.as_ref(), &service)?;
     let split = split.map(|rule| Split::parse(&rule, &plan)).transpose()?;
@@ -111,7 +112,8 @@ async fn begin(node: Node, request: PartsRequest, cancellation: Cancellation) ->
         log_id: node.meta().read().ledger().log_id(),
     };
     let progress: OnProgress = Arc::new(|_| ());
-    let worker = Worker { node, plan, snapshot, mode, corrections, is_verification: false, progress, cancellation };
+    let worker =
+        Worker { node, plan, snapshot, mode, corrections, is_verification: false, progress, cancellation };
     let describe = move || {
         let labels = ForeignFile::from_bytes(LABELS, labels);
         if ticket.time_column.is_empty() {
@@ -125,7 +127,8 @@ async fn begin(node: Node, request: PartsRequest, cancellation: Cancellation) ->
             ticket: Signer::of_tickets(&worker.node)?.sign(&ticket),
             snapshot: ticket.snapshot,
             time_column: ticket.time_column,
-            part_rows: (limits::PART_BYTES as u64 / 2 / row_bytes).clamp(1, limits::TRAINING_WINDOW_ROWS as u64),
+            part_rows: (limits::PART_BYTES as u64 / 2 / row_bytes)
+                .clamp(1, limits::TRAINING_WINDOW_ROWS as u64),
             bucket_keys: bucket_keys(&worker.node, &worker.plan),
             plan: worker.plan.clone(),
         })
@@ -137,7 +140,8 @@ async fn begin(node: Node, request: PartsRequest, cancellation: Cancellation) ->
 fn bucket_keys(node: &Node, plan: &ServicePlan) -> Vec<(Name, KeyType)> {
     let rows = node.rows().read();
     let rows_of = |plan: &&ViewPlan| -> u64 {
-        let segments = rows.history(plan.view.read_history()).into_iter().flat_map(|rows| rows.sealed.values());
+        let segments =
+            rows.history(plan.view.read_history()).into_iter().flat_map(|rows| rows.sealed.values());
         segments.map(|sealed| sealed.segment.rows).sum()
     };
     let keyed = plan.views.iter().filter(|plan| plan.key_features.is_empty() && !plan.key_columns.is_empty());

@@ -59,8 +59,10 @@ pub async fn commit_parts(
         run,
         window_rows: limits::TRAINING_WINDOW_ROWS,
     };
-    let (labels, reader) = (LabelOptions { split: ticket.split.clone(), ..LabelOptions::default() }, node.clone());
-    let parts = tokio::task::spawn_blocking(move || JoinedParts::open(&reader, ticket, &receipts, location)).await?;
+    let (labels, reader) =
+        (LabelOptions { split: ticket.split.clone(), ..LabelOptions::default() }, node.clone());
+    let parts =
+        tokio::task::spawn_blocking(move || JoinedParts::open(&reader, ticket, &receipts, location)).await?;
     let parts = parts.inspect_err(|_| drop(node.writes().uploads().take(sample)))?;
     create_for(node, requester, request, labels, Some(Arc::new(parts)), progress).await
 }
@@ -70,7 +72,9 @@ impl JoinedParts {
         check_location(&location)?;
         if !(1..=limits::PARTS).contains(&receipts.len()) {
             let (parts, limit) = (receipts.len(), limits::PARTS);
-            return Err(Error::Invalid(format!("a training set has 1 to {limit} parts, but this one has {parts}")));
+            return Err(Error::Invalid(format!(
+                "a training set has 1 to {limit} parts, but this one has {parts}"
+            )));
         }
         let signer = Signer::of_receipts(node)?;
         let receipts = receipts.iter().map(|signed| signer.open(signed)).collect::<Result<Vec<Receipt>>>()?;
@@ -116,7 +120,10 @@ impl JoinedParts {
         let allowed = rows.min(1)..=rows.min(limits::PARTS_SAMPLE_ROWS as u64);
         if !allowed.contains(&sample.rows) {
             let (least, most) = allowed.into_inner();
-            return Err(Error::Invalid(format!("the sample has {} labels; send {least} to {most}", sample.rows)));
+            return Err(Error::Invalid(format!(
+                "the sample has {} labels; send {least} to {most}",
+                sample.rows
+            )));
         }
         sample.matches.iter_mut().for_each(|view| (view.filled, view.expired) = (0, 0));
         self.receipts.iter().for_each(|receipt| add_matches(&mut sample.matches, receipt));
@@ -137,7 +144,8 @@ impl JoinedParts {
 
     /// What is recorded, given the commitments to [`Self::texts`].
     pub(crate) fn recorded(&self, [hashes, location]: [Hash; 2]) -> record::Parts {
-        let files = self.receipts.iter().map(|one| record::File { bytes: one.file.bytes, rows: one.file.rows });
+        let files =
+            self.receipts.iter().map(|one| record::File { bytes: one.file.bytes, rows: one.file.rows });
         record::Parts { location: Commitment(location), hashes: Commitment(hashes), files: files.collect() }
     }
 }
@@ -145,13 +153,18 @@ impl JoinedParts {
 /// Every reader of the project sees the location, so it must not have a password or a signed query.
 fn check_location(location: &str) -> Result<()> {
     let invalid = |why: &str| Err(Error::Invalid(format!("the location of the parts {why}")));
-    if location.is_empty() || location.len() > limits::PARTS_LOCATION_BYTES || location.contains(char::is_control) {
+    if location.is_empty()
+        || location.len() > limits::PARTS_LOCATION_BYTES
+        || location.contains(char::is_control)
+    {
         return invalid(&format!("must be one line of 1 to {} bytes", limits::PARTS_LOCATION_BYTES));
     }
     let Some((_, rest)) = location.split_once("://") else { return Ok(()) };
     let user = rest.split('/').next().and_then(|authority| authority.rsplit_once('@'));
     match user.is_some_and(|(user, _)| user.contains(':')) || rest.contains('?') {
-        true => invalid("is recorded, so it must have no password and no query; pass these in the environment"),
+        true => {
+            invalid("is recorded, so it must have no password and no query; pass these in the environment")
+        }
         false => Ok(()),
     }
 }
@@ -162,7 +175,9 @@ mod tests {
 
     #[test]
     fn a_location_has_no_secret() {
-        for good in ["sets/why?", "s3://company/sets/a:b@c", "abfss://sets@company.dfs.core.windows.net/fraud"] {
+        for good in
+            ["sets/why?", "s3://company/sets/a:b@c", "abfss://sets@company.dfs.core.windows.net/fraud"]
+        {
             assert!(check_location(good).is_ok(), "{good}");
         }
         for bad in ["", "two\nlines", "s3://key:secret@company/sets", "https://company/sets?sig=secret"] {

@@ -47,8 +47,14 @@ pub struct JoinedPart {
 ///
 /// # Errors
 /// The labels do not fit the service or are too many, a segment is damaged, or the parts of the ticket can no longer be recorded.
-pub async fn join_part(node: &Node, ticket: Ticket, labels: Bytes, progress: OnProgress) -> Result<JoinedPart> {
-    let listed = node.tasks().list_work("training set", Some(ticket.project.clone()), ticket.name.to_string());
+pub async fn join_part(
+    node: &Node,
+    ticket: Ticket,
+    labels: Bytes,
+    progress: OnProgress,
+) -> Result<JoinedPart> {
+    let listed =
+        node.tasks().list_work("training set", Some(ticket.project.clone()), ticket.name.to_string());
     let (joiner, progress) = (node.clone(), listed.following(progress));
     node.tasks().work(|cancellation| join(joiner, ticket, labels, progress, cancellation)).await
 }
@@ -64,15 +70,18 @@ async fn join(
     let reader = node.clone();
     let erased = tokio::task::spawn_blocking(move || reader.erasures().read_erased_keys()).await??;
     ticket.check_unchanged(&node, &erased)?;
-    let (plan, targets, corrections) = (ticket.plan(&node)?, ticket.targets(&node)?, node.time().clock_corrections());
+    let (plan, targets, corrections) =
+        (ticket.plan(&node)?, ticket.targets(&node)?, node.time().clock_corrections());
     let (read, pinned) = (with_targets(&plan, &targets), (snapshot.at(), &corrections));
     let rules = LabelRules {
         erased: ErasedLabels::erased(&read, &erased),
-        targets: TargetJoin::open(&node, targets, &ticket.time_column, pinned, &progress, &cancellation).await?,
+        targets: TargetJoin::open(&node, targets, &ticket.time_column, pinned, &progress, &cancellation)
+            .await?,
         split: ticket.split.as_ref().map(|rule| Split::parse(rule, &plan)).transpose()?,
     };
     let mode = ticket.mode;
-    let worker = Worker { node, plan, snapshot, mode, corrections, is_verification: false, progress, cancellation };
+    let worker =
+        Worker { node, plan, snapshot, mode, corrections, is_verification: false, progress, cancellation };
     let joining = tokio::task::spawn_blocking(move || {
         let blobs = SmallBlobs::new(limits::PART_BYTES);
         match join_in(&blobs, &worker, &ticket, &read, rules, labels) {
@@ -99,7 +108,10 @@ fn join_in(
     let size = worker.window_size(limits::TRAINING_WINDOW_ROWS)?;
     let spine = store_spine(worker, labels, rules, &ticket.time_column, size, bytes, blobs)?;
     if spine.draft.rows > limits::TRAINING_WINDOW_ROWS as u64 {
-        return Err(Error::PartTooLarge(format!("a part has at most {} labels", limits::TRAINING_WINDOW_ROWS)));
+        return Err(Error::PartTooLarge(format!(
+            "a part has at most {} labels",
+            limits::TRAINING_WINDOW_ROWS
+        )));
     }
     ticket.check_rows_are_kept(&worker.node, read, spine.earliest)?;
     let join = Join::of(worker, StoredSpine::open(blobs, &spine.draft.physical)?, &spine.draft);

@@ -61,11 +61,15 @@ pub fn refuse_parts(dataset: &DatasetState) -> Result<()> {
 /// It is not in parts, or their hashes were erased or are damaged.
 pub fn list_parts(node: &Node, dataset: &DatasetState) -> Result<Vec<Part>> {
     let Some(parts) = &dataset.draft.parts else {
-        return Err(Error::Invalid(format!("dataset {} is not in parts: the store has its rows", title(dataset))));
+        return Err(Error::Invalid(format!(
+            "dataset {} is not in parts: the store has its rows",
+            title(dataset)
+        )));
     };
     let corrupt = |why: &str| lineate_node::Error::Corrupt(format!("dataset {}: {why}", title(dataset)));
     let recorded = node.meta().read().ledger().record(&dataset.record).map_err(lineate_node::Error::from)?;
-    if !matches!(recorded, Some(lineate_ledger::Record::Dataset(record)) if record.parts.as_ref() == Some(parts)) {
+    if !matches!(recorded, Some(lineate_ledger::Record::Dataset(record)) if record.parts.as_ref() == Some(parts))
+    {
         return Err(corrupt("its record is missing, or has other parts").into());
     }
     let hashes: Vec<Hash> =
@@ -74,7 +78,9 @@ pub fn list_parts(node: &Node, dataset: &DatasetState) -> Result<Vec<Part>> {
         return Err(corrupt("its record commits to another number of parts").into());
     }
     let files = hashes.into_iter().zip(&parts.files);
-    Ok(files.map(|(physical, file)| Part(FileDraft { physical, bytes: file.bytes, rows: file.rows })).collect())
+    Ok(files
+        .map(|(physical, file)| Part(FileDraft { physical, bytes: file.bytes, rows: file.rows }))
+        .collect())
 }
 
 fn title(DatasetState { draft, version, .. }: &DatasetState) -> String {

@@ -35,12 +35,17 @@ impl Signer {
     pub(super) fn open<T: for<'b> Decode<'b, ()>>(&self, signed: &[u8]) -> Result<T> {
         let what = self.what;
         // Their hashes are compared, so that the time does not tell how much of the tag is right.
-        let is_right = |(tag, encoded): &(&[u8; 32], &[u8])| Hash::of(*tag) == Hash::of(self.tag(encoded).as_bytes());
+        let is_right =
+            |(tag, encoded): &(&[u8; 32], &[u8])| Hash::of(*tag) == Hash::of(self.tag(encoded).as_bytes());
         let (_, encoded) = signed.split_first_chunk().filter(is_right).ok_or_else(|| {
-            Error::Invalid(format!("{what} is not from this store, or was changed; make the training set again"))
+            Error::Invalid(format!(
+                "{what} is not from this store, or was changed; make the training set again"
+            ))
         })?;
         codec::decode(what, encoded).map_err(|_| {
-            Error::Invalid(format!("{what} is from another release; make the training set when all nodes run one"))
+            Error::Invalid(format!(
+                "{what} is from another release; make the training set when all nodes run one"
+            ))
         })
     }
 

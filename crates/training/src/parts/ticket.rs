@@ -119,7 +119,12 @@ impl Ticket {
     }
 
     /// Checks that no retention has removed rows since, which labels from a time on may need.
-    pub(super) fn check_rows_are_kept(&self, node: &Node, read: &ServicePlan, earliest: TimestampUs) -> Result<()> {
+    pub(super) fn check_rows_are_kept(
+        &self,
+        node: &Node,
+        read: &ServicePlan,
+        earliest: TimestampUs,
+    ) -> Result<()> {
         let mut shrunk = read.clone();
         shrunk.views.retain(|plan| last_removal(node, &plan.view) > self.last_removal);
         match removed_rows(&node.rows().read(), &shrunk, earliest).is_empty() {

@@ -39,10 +39,19 @@ pub async fn verify_part(
     node.tasks().work(verify).await
 }
 
-fn compare(repetition: &Repetition, mut dataset: DatasetState, number: usize, content: Bytes) -> Result<VerifyReport> {
+fn compare(
+    repetition: &Repetition,
+    mut dataset: DatasetState,
+    number: usize,
+    content: Bytes,
+) -> Result<VerifyReport> {
     let parts = list_parts(&repetition.worker.node, &dataset)?;
     let Some(&Part(file)) = parts.get(number) else {
-        return Err(Error::Invalid(format!("dataset {} has {} parts, from number 0", title(&dataset), parts.len())));
+        return Err(Error::Invalid(format!(
+            "dataset {} has {} parts, from number 0",
+            title(&dataset),
+            parts.len()
+        )));
     };
     let blobs = MemBlobs::new();
     let found = blobs.put(&content)?.hash;
@@ -52,7 +61,11 @@ fn compare(repetition: &Repetition, mut dataset: DatasetState, number: usize, co
     if found != file.physical {
         let fault = Some(format!("its bytes hash to {found}, so it is damaged or another file"));
         dataset.draft.rows = 0;
-        return Ok(repetition.report(dataset, Vec::new(), vec![FileCheck { physical: file.physical, fault }]));
+        return Ok(repetition.report(
+            dataset,
+            Vec::new(),
+            vec![FileCheck { physical: file.physical, fault }],
+        ));
     }
     let table = StoredSpine::open(&blobs, &found)?;
     let positions: Vec<usize> = (0..table.schema().fields().len()).collect();

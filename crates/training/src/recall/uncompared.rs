@@ -153,7 +153,8 @@ impl Search {
         for dataset in &datasets {
             self.cancellation.check()?;
             if !self.found.reasons.contains_key(&dataset.record)
-                && let Some(reason) = self.reason_of_parts(dataset, rows)?.or(self.reason_of_further_rows(dataset)?)
+                && let Some(reason) =
+                    self.reason_of_parts(dataset, rows)?.or(self.reason_of_further_rows(dataset)?)
             {
                 self.found.reasons.insert(dataset.record, reason);
             }

@@ -2,7 +2,10 @@
 
 use std::{ops::Range, sync::Arc};
 
-use arrow::{array::RecordBatch, datatypes::{Schema, SchemaRef}};
+use arrow::{
+    array::RecordBatch,
+    datatypes::{Schema, SchemaRef},
+};
 use lineate_segment::decoded_bytes::row_bytes;
 use lineate_storage::blob::{BlobFile, BlobStore};
 use lineate_types::Hash;

@@ -11,9 +11,9 @@ use bytes::Bytes;
 use lineate_node::{Node, api::EntityKeys};
 use lineate_state::meta::DatasetState;
 use lineate_training::{
-    DatasetFile, DatasetReport, DatasetRequest, DatasetRows, Error, JoinedPart, PartsRequest, PartsToCommit, Result,
-    Targets, Ticket, begin_parts, commit_parts, create_split, erase_rows, join_part, list_parts, plan_erasure, verify,
-    verify_part,
+    DatasetFile, DatasetReport, DatasetRequest, DatasetRows, Error, JoinedPart, PartsRequest, PartsToCommit,
+    Result, Targets, Ticket, begin_parts, commit_parts, create_split, erase_rows, join_part, list_parts,
+    plan_erasure, verify, verify_part,
 };
 use lineate_types::{EntityKey, Hash, KeyValue, Requester, VersionedName, limits};
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
@@ -121,7 +121,13 @@ async fn commit<'p>(
     let receipts = parts.into_iter().map(|part| Bytes::from(part.receipt.clone())).collect();
     let [first, ..] = PARTS;
     let sample = upload(node, labels(first)).await;
-    let parts = PartsToCommit { ticket: ticket.clone(), receipts, location: "s3://sets/parted".into(), sample, run: None };
+    let parts = PartsToCommit {
+        ticket: ticket.clone(),
+        receipts,
+        location: "s3://sets/parted".into(),
+        sample,
+        run: None,
+    };
     commit_parts(node, Requester::from(&tester()), parts, quiet()).await
 }
 
@@ -141,7 +147,8 @@ fn columns(batches: &[RecordBatch]) -> Vec<(String, ArrayRef)> {
 }
 
 fn download(node: &Node, set: &DatasetState) -> Bytes {
-    let pieces: Vec<Bytes> = DatasetFile::open(node, set).expect("opens").map(|piece| piece.expect("is intact")).collect();
+    let pieces: Vec<Bytes> =
+        DatasetFile::open(node, set).expect("opens").map(|piece| piece.expect("is intact")).collect();
     pieces.concat().into()
 }
 
@@ -161,9 +168,14 @@ async fn parts_equal_one_training_set_despite_a_later_load() {
     assert_eq!((draft.all_rows(), draft.rows), (20, 7));
     assert_eq!((&draft.columns, &draft.matches), (&wanted.columns, &wanted.matches));
     assert_eq!(draft.spine.split, wanted.spine.split);
-    assert_eq!(list_parts(&node, &parted).expect("lists"), parts.iter().map(|one| one.part).collect::<Vec<_>>());
+    assert_eq!(
+        list_parts(&node, &parted).expect("lists"),
+        parts.iter().map(|one| one.part).collect::<Vec<_>>()
+    );
     for (number, part) in parts.iter().enumerate() {
-        let report = verify_part(&node, parted.clone(), number, part.content.clone(), quiet()).await.expect("compares");
+        let report = verify_part(&node, parted.clone(), number, part.content.clone(), quiet())
+            .await
+            .expect("compares");
         assert!(report.verified && report.columns.len() == draft.columns.len(), "{report:?}");
     }
     let other = verify_part(&node, parted.clone(), 0, parts[1].content.clone(), quiet()).await;
@@ -204,11 +216,14 @@ async fn an_erasure_names_parts_whose_sample_lacks_the_key() {
     commit(&node, &ticket, &parts).await.expect("is recorded");
     let plan = plan_erasure(&node, lga(), quiet()).await.expect("plans");
     assert!(plan.rows.datasets.is_empty() && plan.incomplete.is_some(), "{plan:?}");
-    let is_named = |(_, message): &(_, String)| message.contains("parted@v1") && message.contains("s3://sets/parted");
+    let is_named =
+        |(_, message): &(_, String)| message.contains("parted@v1") && message.contains("s3://sets/parted");
     assert!(plan.copies.iter().any(is_named), "{plan:?}");
 
     erase_rows(&node, &tester(), lga(), "order".into(), quiet()).await.expect("erases");
-    let verifying = |number: usize| verify_part(&node, state(&node, "parted"), number, parts[number].content.clone(), quiet());
+    let verifying = |number: usize| {
+        verify_part(&node, state(&node, "parted"), number, parts[number].content.clone(), quiet())
+    };
     assert!(verifying(0).await.expect("has no erased row").verified);
     let with_key = verifying(1).await;
     assert!(matches!(with_key, Err(Error::EventsErased { .. })), "{with_key:?}");
@@ -224,12 +239,15 @@ async fn an_erasure_replaces_only_the_file_with_the_key_and_the_hash_of_the_down
 
     let after = state(&node, "whole");
     let rows = |set: &DatasetState| set.draft.files.iter().map(|file| file.rows).collect::<Vec<_>>();
-    assert_eq!((rows(&before), rows(&after)), (vec![65_536, 65_536, 8_928], vec![65_536, 65_535, 8_928]));
-    let are_kept: Vec<bool> = before.draft.files.iter().zip(&after.draft.files).map(|(old, new)| old == new).collect();
-    assert_eq!(are_kept, [true, false, true]);
+    assert_eq!(rows(&before), [32_768, 32_768, 32_768, 32_768, 8_928]);
+    assert_eq!(rows(&after), [32_768, 32_768, 32_767, 32_768, 8_928]);
+    let are_kept: Vec<bool> =
+        before.draft.files.iter().zip(&after.draft.files).map(|(old, new)| old == new).collect();
+    assert_eq!(are_kept, [true, true, false, true, true]);
     let file = download(&node, &after);
     assert_eq!(after.draft.download, Some(Hash::of(&file)));
-    let left: ArrayRef = Arc::new(Int64Array::from_iter_values((0..140_000).filter(|number| *number != OF_LGA)));
+    let left: ArrayRef =
+        Arc::new(Int64Array::from_iter_values((0..140_000).filter(|number| *number != OF_LGA)));
     assert!(columns(&batches_of(file)).contains(&("label".to_owned(), left)));
     node.shutdown().await.expect("stops");
 }

@@ -334,7 +334,9 @@ impl<'a> Converter<'a> {
             files: old.files.iter().map(|file| record::File { bytes: file.bytes, rows: file.rows }).collect(),
             hashes,
             principal: old.principal,
-            run: None, parts: None });
+            run: None,
+            parts: None,
+        });
         let old::values::Spine { physical, bytes, rows, time_column, .. } = draft.spine;
         let columns = draft
             .columns
@@ -363,7 +365,10 @@ impl<'a> Converter<'a> {
             matches: draft.matches,
             hashes: hashes.0,
             source: None,
-            run: None, parts: None, download: None };
+            run: None,
+            parts: None,
+            download: None,
+        };
         let (version, contract_version, created) = (old.version, old.contract_version, entry.commit_time);
         self.pairs.dataset(&DatasetState {
             version,

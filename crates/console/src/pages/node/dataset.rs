@@ -85,7 +85,8 @@ fn files_of_parts(outside: &DatasetParts) -> Section {
         .add("Location", Cell::code(&outside.location).or("erased"))
         .add("Files", Cell::number(outside.files))
         .add("Sample", sample);
-    let why = "Its rows are in Parquet files outside the store. So it has no profiles, and SQL cannot read it.";
+    let why =
+        "Its rows are in Parquet files outside the store. So it has no profiles, and SQL cannot read it.";
     Section::new("Parts", facts).and(Block::quiet(why))
 }
 
@@ -127,7 +128,8 @@ fn hashes(dataset: &Dataset) -> Section {
             None if column.from_spine => "labels",
             None => "service",
         };
-        let mut cells = vec![Cell::from(column.name.as_str()), Cell::code(&column.r#type), Cell::quiet(origin)];
+        let mut cells =
+            vec![Cell::from(column.name.as_str()), Cell::code(&column.r#type), Cell::quiet(origin)];
         cells.extend(has_hashes.then(|| Cell::hash(&column.logical_hash)));
         cells
     };
@@ -135,9 +137,7 @@ fn hashes(dataset: &Dataset) -> Section {
     titles.extend(has_hashes.then_some("Hash of the values"));
     Section::new(
         "Columns",
-        Table::new(&titles)
-            .at_most(dataset.columns.len())
-            .rows(dataset.columns.iter().map(row)),
+        Table::new(&titles).at_most(dataset.columns.len()).rows(dataset.columns.iter().map(row)),
     )
 }
 

@@ -71,8 +71,20 @@ pub(crate) async fn run(
     let Arguments { name, output: directory } = arguments;
     let started = Instant::now();
     let part = begin(&directory)?;
-    let Dataset { project, name, version, rows, views, service, mode, snapshot_us, files, targets, parts, .. } =
-        client.show_dataset(&name).await?;
+    let Dataset {
+        project,
+        name,
+        version,
+        rows,
+        views,
+        service,
+        mode,
+        snapshot_us,
+        files,
+        targets,
+        parts,
+        ..
+    } = client.show_dataset(&name).await?;
     let dataset = format!("{project}/{name}@v{version}");
     let refusal = |why: String| Error::Uncertifiable { dataset: dataset.clone(), why };
     if parts.is_some() {

@@ -60,7 +60,8 @@ impl Report for DatasetListing {
                 number::time(dataset.commit_time_us),
                 number::short_hash(&dataset.record),
             ];
-            table.row(cells.into_iter().chain(dataset.parts.as_ref().map(|parts| number::count(parts.files))));
+            table
+                .row(cells.into_iter().chain(dataset.parts.as_ref().map(|parts| number::count(parts.files))));
         }
         page.table(&table);
         let names: BTreeSet<_> = self.datasets.iter().map(|one| (&one.project, &one.name)).collect();

@@ -91,7 +91,10 @@ impl PartFiles {
             Found::Nothing => Err(finding(ErrorKind::NotFound, "the file is missing".to_owned())),
             Found::OtherSize(bytes) => {
                 let (found, recorded) = (number::counted(bytes, "byte"), number::count(part.bytes));
-                Err(finding(ErrorKind::Corrupt, format!("the file has {found}, but {recorded} were recorded")))
+                Err(finding(
+                    ErrorKind::Corrupt,
+                    format!("the file has {found}, but {recorded} were recorded"),
+                ))
             }
             Found::Content(content) => match Hash::of(&content).to_string() {
                 hash if hash == part.hash => Ok(Bytes::from(content)),

@@ -87,7 +87,11 @@ pub(super) fn facts(page: &mut Page, dataset: &Dataset) {
             (files, "", String::new())
         }
         Some(parts) => (
-            format!("{} outside the store · {}", number::counted(parts.files, "part"), number::bytes(parts.bytes)),
+            format!(
+                "{} outside the store · {}",
+                number::counted(parts.files, "part"),
+                number::bytes(parts.bytes)
+            ),
             if parts.location.is_empty() { "(erased)" } else { parts.location.as_str() },
             format!("{} in the store, for monitors", number::counted(parts.sample_rows, "row")),
         ),

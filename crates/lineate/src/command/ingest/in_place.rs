@@ -13,7 +13,8 @@ pub(super) async fn offer(store: &Embedded, files: &[UploadSource]) -> Option<Ve
     if files.len() > limits::LOAD_FILES {
         return None;
     }
-    let paths: Vec<PathBuf> = files.iter().map(|file| file.path().map(Path::to_owned)).collect::<Option<_>>()?;
+    let paths: Vec<PathBuf> =
+        files.iter().map(|file| file.path().map(Path::to_owned)).collect::<Option<_>>()?;
     let bytes: Option<u64> = paths.iter().map(|path| Some(path.metadata().ok()?.len())).sum();
     let mut bar = Bar::new();
     let uploads = store.upload_in_place(paths, bar.bytes("hashing", bytes)).await.ok()?;

@@ -50,7 +50,10 @@ fn datasets(session: &Session, node: &Node, last: Option<FullName>) -> Page {
             draft.mode.map(|mode| mode.as_str()),
             session.corrections.time_of(draft.snapshot),
             draft.all_rows(),
-            draft.parts.as_ref().map_or_else(|| draft.files.iter().map(|file| file.bytes).sum(), |parts| parts.bytes()),
+            draft
+                .parts
+                .as_ref()
+                .map_or_else(|| draft.files.iter().map(|file| file.bytes).sum(), |parts| parts.bytes()),
             session.corrections.time_of(dataset.created),
             dataset.record,
         ]
