@@ -29,7 +29,7 @@ nav:
   - Concepts: [data-model.md, time.md, guarantees.md]
   - Build features: [definitions.md, files.md, streaming.md, windows.md, derived-views.md, on-demand.md, preview.md, recipes.md, backfill.md, undo.md]
   - Sources: [sources.md, kafka.md, postgresql.md, delta-sources.md]
-  - Train and serve: [training-sets.md, targets.md, models.md, serving.md, other-languages.md]
+  - Train and serve: [training-sets.md, targets.md, spark.md, models.md, serving.md, other-languages.md]
   - Monitor: [rules.md, checks.md, monitoring.md, promotion-gates.md, console.md]
   - Audit: [lineage.md, explain.md, evidence.md, audit-log.md, report.md, erasing.md]
   - Integrate: [sql.md, json-api.md, resp.md, delta.md, mlflow.md, openlineage.md, tools.md]

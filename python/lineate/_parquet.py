@@ -80,9 +80,12 @@ def read_batches(
 
 def writable(rows: pa.Table) -> pa.Table:
     """The same rows, as they can be written."""
-    if _KNOWS_NULL_VECTORS:
-        return rows
-    return rows.cast(pa.schema([field.with_type(_list(field.type)) for field in rows.schema]))
+    return rows if _KNOWS_NULL_VECTORS else rows.cast(writable_schema(rows.schema))
+
+
+def writable_schema(schema: pa.Schema) -> pa.Schema:
+    """The columns of `writable`."""
+    return schema if _KNOWS_NULL_VECTORS else pa.schema([field.with_type(_list(field.type)) for field in schema])
 
 
 def _copy_floats(floats: pa.Array, target: Any) -> None:

@@ -55,7 +55,8 @@ def location_of(output: str | os.PathLike[str]) -> str:
     if not _URL.match(text):
         return os.path.abspath(local_path(text))
     # Options could also send the credentials of a reader to another server.
-    if "?" in text or urlsplit(text).password is not None:
+    # A password with `/`, as keys of AWS often have, looks like a port that is no number.
+    if "?" in text or urlsplit(text).password is not None or re.match(r"[^/]*//[^/:\[]*:(?!\d+/).*@", text):
         advice = "set variables such as `AWS_ACCESS_KEY_ID` and `AWS_ENDPOINT_URL` instead"
         raise InvalidError(f"the URL of a training set is recorded, so it cannot have credentials or options; {advice}")
     # That is what Hadoop calls S3.

@@ -251,7 +251,7 @@ class Making:
         except LineateError as error:
             untidy = [f"{found.name} was recorded, but its directory may have parts that are not in it: {error}"]
         notices = (_wire.Notice.FromString(notice) for one in written for notice in one.notices)
-        warn(_notices.merged(notices), [*untidy, *self._warnings, *made.warnings, *found._gaps()])
+        warn([*_notices.merged(notices), *made.notices], [*untidy, *self._warnings, *made.warnings, *found._gaps()])
         return self._store._used(found)
 
 
@@ -295,7 +295,7 @@ def begin(
     request = _wire.BeginDatasetRequest(
         name=client.reference(name or service_name.partition("@")[0]),
         service=service_name,
-        labels=encoded(schema.empty_table()),
+        labels=encoded(pa.Table.from_batches([], schema)),
         time_column=time or "",
         mode=mode or "",
         snapshot_us=to_us(snapshot),
@@ -368,7 +368,8 @@ def listing(client: Client, dataset: str) -> Listing:
     Raises:
         NotFoundError: Its location was erased.
     """
-    listed = client.connection.read("Parts.List", _wire.ShowDatasetRequest(dataset=dataset))
+    request = _wire.ShowDatasetRequest(dataset=dataset)
+    listed = _patience.when_not_busy(lambda: client.connection.read("Parts.List", request))
     if not listed.location:
         raise NotFoundError(f"the location of {listed.dataset} was erased, so its parts cannot be found; make it again")
     return Listing(listed.dataset, listed.location, tuple(map(Part.of, listed.parts)))

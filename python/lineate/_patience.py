@@ -80,6 +80,18 @@ def patiently(attempt: Callable[[int], _Result], nodes: Sequence[int], down_s: f
         patience.wait(errors)
 
 
+def when_not_busy(attempt: Callable[[], _Result]) -> _Result:
+    """Repeats an ordinary request while the server is busy. It has its own retries for all else."""
+    patience = _Patience(DOWN_S)
+    while True:
+        try:
+            return attempt()
+        except LineateError as error:
+            if not is_busy(error):
+                raise
+            patience.wait([error])
+
+
 def read(connection: Connection, method: str, request: Any, down_s: float = DOWN_S) -> Any:
     """Sends a request with one answer that can be repeated."""
 

@@ -82,7 +82,7 @@ class Rows(ABC):
     def save(self, path: str | os.PathLike[str]) -> None:
         """Writes a Parquet file, to a local path or to a URL such as `s3://bucket/a.parquet`, and replaces what is
         there. The URL can be one of `az://`, or any that PyArrow supports."""
-        schema = _parquet.writable(self.schema.empty_table()).schema
+        schema = _parquet.writable_schema(self.schema)
         with writing(path, or_url=True), staged(path) as file, pq.ParquetWriter(file, schema) as writer:
             try:
                 for batch in self.batches():

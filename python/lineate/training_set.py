@@ -211,7 +211,7 @@ class TrainingSet(TrainingSetFacts, Rows):
             yield from _parts.read_part(directory, part, columns, rows)
 
     def _write(self, path: Path, schema: pa.Schema, batches: Iterator[pa.RecordBatch]) -> None:
-        with writing(path), pq.ParquetWriter(path, _parquet.writable(schema.empty_table()).schema) as writer:
+        with writing(path), pq.ParquetWriter(path, _parquet.writable_schema(schema)) as writer:
             for batch in batches:
                 if batch.num_rows:
                     writer.write_table(_parquet.writable(pa.Table.from_batches([batch])))

@@ -16,7 +16,7 @@ from pathlib import Path
 from program import ROOT, Lineate, Server, environment
 
 METHODS = ["GET", "POST", "PUT", "PATCH", "DELETE"]
-PACKAGE_MODULES = ["lineate", "lineate.aio", "lineate.flight", "lineate.inference"]
+PACKAGE_MODULES = ["lineate", "lineate.aio", "lineate.flight", "lineate.inference", "lineate.spark"]
 FEAST_MODULES = ["lineate.feast", "lineate.feast.engine", "lineate.feast.offline", "lineate.feast.online"]
 UNKNOWN = "zzzzzz"
 

@@ -118,8 +118,11 @@ def _data(facts: Facts) -> Iterator[_Statement]:
         made = f"from {', '.join(one.views) or 'no view'} as they were at {shown_time(one.snapshot_us)}"
         split = f" It is split by {one.split}." if one.split else ""
         yield f"The training set {name} was made with {size}, {made}.{split}", _record(one.record)
+        if one.HasField("parts"):
+            yield f"The rows of {name} are in files outside the store, which no erasure changes.", _record(one.record)
         for rows, erasure in shown.erasures():
             what = f"{rows:,} of the rows" if rows else "some values"
+            what += " of the store's sample" * one.HasField("parts")
             yield f"At {shown_time(erasure.commit_time_us)}, an erasure removed {what} of {name}.", _record(erasure.id)
     described = {one.record for one in (*facts.datasets, *facts.views)}
     for view in facts.views:

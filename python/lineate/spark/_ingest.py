@@ -93,7 +93,7 @@ def ingest(
 
 def _types_of(store: Store, view: str, columns: Mapping[str, str]) -> dict[str, str]:
     """The types of the features of a view, by their names in the frame."""
-    features = store._describe("view", view).view.features
+    features = _patience.when_not_busy(lambda: store._describe("view", view)).view.features
     return {columns.get(feature.name, feature.name): feature.type for feature in features}
 
 

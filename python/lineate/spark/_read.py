@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import math
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
@@ -71,12 +72,12 @@ def _frame(
 
 def _divided(tickets: Sequence[bytes], rows: int) -> list[bytes]:
     """The tickets for the ranges of a view, each divided by buckets if the view is large."""
-    pieces = max(-(-rows // (len(tickets) * _VIEW_PARTITION_ROWS)), 1)
+    pieces = max(math.ceil(rows / (len(tickets) * _VIEW_PARTITION_ROWS)), 1)
     found = []
     for encoded in tickets:
         ticket = _wire.ViewTicket.FromString(encoded)
         first, end = ticket.rows.first_bucket, ticket.rows.end_bucket
-        step = -((first - end) // pieces)
+        step = math.ceil((end - first) / pieces)
         for start in range(first, end, step):
             ticket.rows.first_bucket, ticket.rows.end_bucket = start, min(start + step, end)
             found.append(ticket.SerializeToString())

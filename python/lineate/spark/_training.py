@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING
 
 import pyarrow as pa
 
-from .. import _buckets, _parts, _wire
+from .. import _buckets, _parts, _patience, _wire
 from .._part_files import Part
 from .._times import TimeLike
 from ..definitions import Service
-from ..errors import InvalidError, ResourceExhaustedError, needing, unexpected
+from ..errors import ConflictError, InvalidError, ResourceExhaustedError, needing, unexpected
 from ..report import VerifyReport
 from ..store import Store, _name
 from ..targets import Target
@@ -61,7 +61,8 @@ def training_set(
 
     Raises:
         AlreadyExistsError: `output` has a training set or other Parquet files.
-        ConflictError: Rows were erased meanwhile, or a retention has removed some that the labels may need.
+        ConflictError: Rows were erased meanwhile, a retention has removed some that the labels may need, or the
+            number of labels has changed.
     """
     _tasks.check_types(store, frame=labels)
     with needing("blake3", "`lineate.spark.training_set`"):
@@ -69,7 +70,7 @@ def training_set(
 
     spark = labels.sparkSession
     reach = _tasks.Reach.of(spark, store)
-    request_data = store._describe("service", _name(service)).service.request
+    request_data = _patience.when_not_busy(lambda: store._describe("service", _name(service))).service.request
     with _parts.begin(
         store,
         _types.schema_for_store(labels, {column.name: column.type for column in request_data}),
@@ -87,13 +88,18 @@ def training_set(
         with _tasks.own_errors():
             count = labels.count()
         job, partitions = _planned(making.job, count, len(store._client.connection.addresses), bool(part_rows))
-        written = _tasks.results(_divided(labels, job, partitions), functools.partial(_joined, reach, job))
+        joined = _tasks.results(_divided(labels, job, partitions), functools.partial(_joined, reach, job))
+        if (sent := sum(rows for rows, _ in joined)) != count:
+            raise ConflictError(
+                f"Spark counted {count:,} labels and then computed {sent:,}, so some may be lost or doubled; "
+                "write the labels to files, and make the training set from those"
+            )
 
         def sample(chosen: list[tuple[Part, list[int]]]) -> list[pa.Table]:
             numbers = _tasks.numbers(spark, len(chosen), _SAMPLE_TASKS)
             return _tasks.results(numbers, functools.partial(_sampled, job, chosen))
 
-        return making.commit(written, sample)
+        return making.commit([one for _, written in joined for one in written], sample)
 
 
 def _planned(job: _parts.Job, count: int, nodes: int, is_size_fixed: bool) -> tuple[_parts.Job, int]:
@@ -141,9 +147,21 @@ def _divided(labels: DataFrame, job: _parts.Job, partitions: int) -> DataFrame:
     return frame.repartitionByRange(partitions, *order).sortWithinPartitions(*order).drop(_BUCKET, _SCATTER)
 
 
-def _joined(reach: _tasks.Reach, job: _parts.Job, batches: Iterator[pa.RecordBatch]) -> list[_parts.Written]:
+def _joined(
+    reach: _tasks.Reach, job: _parts.Job, batches: Iterator[pa.RecordBatch]
+) -> list[tuple[int, list[_parts.Written]]]:
+    """The number of labels of a partition, and its parts."""
+    rows = 0
+
+    def counted() -> Iterator[pa.RecordBatch]:
+        nonlocal rows
+        for batch in batches:
+            rows += batch.num_rows
+            yield batch
+
     with reach.connected() as connection:
-        return job.join(connection, _types.for_store(batches, job.schema), _tasks.turn())
+        written = job.join(connection, _types.for_store(counted(), job.schema), _tasks.turn())
+    return [(rows, written)]
 
 
 def _sampled(
@@ -167,7 +185,7 @@ def verify(
     client = store._client
     # A run that verifies a training set does not train on it.
     request = _wire.ShowDatasetRequest(dataset=client.reference(name))
-    found = TrainingSet(client, client.connection.read("Datasets.Show", request))
+    found = TrainingSet(client, _patience.when_not_busy(lambda: client.connection.read("Datasets.Show", request)))
     if not found._is_in_parts:
         return found.verify()
     listed = _parts.listing(client, found.name)
