@@ -315,7 +315,7 @@ fn dataset_fields(dataset: &Dataset, context: RecordContext<'_>) -> Value {
         let (location, files) = ((context.text)(parts.location), parts.files.len());
         fields.insert(
             "parts".to_owned(),
-            json!({"location": location, "files": files, "bytes": parts.bytes()}),
+            json!({"location": location, "files": files, "bytes": parts.bytes(), "hashes": (context.text)(parts.hashes)}),
         );
     }
     fields

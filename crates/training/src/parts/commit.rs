@@ -160,8 +160,9 @@ fn check_location(location: &str) -> Result<()> {
         return invalid(&format!("must be one line of 1 to {} bytes", limits::PARTS_LOCATION_BYTES));
     }
     let Some((_, rest)) = location.split_once("://") else { return Ok(()) };
-    let user = rest.split('/').next().and_then(|authority| authority.rsplit_once('@'));
-    match user.is_some_and(|(user, _)| user.contains(':')) || rest.contains('?') {
+    // A password can have a slash.
+    let user = rest.rsplit_once('@').and_then(|(user, _)| user.split('/').next());
+    match user.is_some_and(|user| user.contains(':')) || rest.contains('?') {
         true => {
             invalid("is recorded, so it must have no password and no query; pass these in the environment")
         }
@@ -180,7 +181,7 @@ mod tests {
         {
             assert!(check_location(good).is_ok(), "{good}");
         }
-        for bad in ["", "two\nlines", "s3://key:secret@company/sets", "https://company/sets?sig=secret"] {
+        for bad in ["", "two\nlines", "s3://key:sec/ret@company/sets", "https://company/sets?sig=secret"] {
             assert!(check_location(bad).is_err(), "{bad}");
         }
     }
