@@ -601,8 +601,7 @@ pub struct CreateDataset {
     /// The files of the labels after the first one, if there are any. In the state, one is `None` once its hash is erased. Since level 4.
     #[n(14)]
     pub further_sources: Option<Vec<Option<SourceDraft>>>,
-    /// The files with its rows, if they are outside the store. Then `spine`, `rows`, `files` and `hashes` are those of a sample, while
-    /// `matches` and the split count all rows. Since level 13.
+    /// Its files, if they are outside the store. Then `spine`, `rows`, `files` and `hashes` are a sample's, but not the split. Since level 13.
     #[n(15)]
     pub parts: Option<Parts>,
     /// If it has several files, the hash of the one file that a download makes of them. It is not part of the record. Since level 13.
