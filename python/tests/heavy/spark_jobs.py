@@ -40,6 +40,7 @@ SETTINGS = {
     "spark.ui.enabled": "false",
     "spark.ui.showConsoleProgress": "false",
     "spark.log.level": "error",
+    "spark.databricks.delta.snapshotPartitions": 1,
     "spark.sql.shuffle.partitions": "2",
     "spark.sql.session.timeZone": "Asia/Tokyo",
 }
