@@ -457,7 +457,7 @@ fn with_progress(phase: &'static str, datasets: Vec<DatasetState>) -> Vec<(Progr
     datasets.into_iter().map(pair).collect()
 }
 
-fn title(dataset: &DatasetState) -> String {
+pub(crate) fn title(dataset: &DatasetState) -> String {
     format!("{}/{}@v{}", dataset.draft.project, dataset.draft.name, dataset.version)
 }
 

@@ -84,6 +84,8 @@ def ingest(
             # An earlier round has taken effect after all.
             report.already_loaded, report.rows = False, rows_in_doubt
         skipped = f"nothing was loaded: {report.view} has a load named `{once}` already"
+        if rows_in_doubt:
+            skipped = f"{report.view} has one load named `{once}`; an answer was lost, so it may be this one"
         warn(_notices.merged(report.notices), [skipped] if report.already_loaded else report.warnings)
         _log_readers(report.view, report.live_models)
         return _load_of(report, request.view)

@@ -28,7 +28,7 @@ pub use self::{
     ticket::Ticket,
     verify::verify_part,
 };
-use crate::{Error, Result};
+use crate::{Error, Result, row_erasure::title};
 pub(crate) use commit::JoinedParts;
 
 /// The digits of its hash in the name of a file.
@@ -81,8 +81,4 @@ pub fn list_parts(node: &Node, dataset: &DatasetState) -> Result<Vec<Part>> {
     Ok(files
         .map(|(physical, file)| Part(FileDraft { physical, bytes: file.bytes, rows: file.rows }))
         .collect())
-}
-
-fn title(DatasetState { draft, version, .. }: &DatasetState) -> String {
-    format!("{}/{}@v{version}", draft.project, draft.name)
 }
