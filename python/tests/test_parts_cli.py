@@ -114,6 +114,17 @@ def test_an_ordinary_set_has_no_parts(program):
         assert run.code == 2 and f"{words[0]} is for a training set in parts" in run.stderr
 
 
+def test_a_diff_with_an_ordinary_version_claims_no_changed_column(shared, program, tmp_path):
+    shared.training_set(labels(range(ROWS)), "things", name="mixed")
+    in_parts(shared, "mixed", tmp_path / "mixed")
+    shared.training_set(labels(range(ROWS)).append_column("weight", [[1.0] * ROWS]), "things", name="mixed")
+    for other, columns in [("v1", []), ("v3", ["weight"])]:
+        found = program.json("diff", f"dataset:mixed@{other}", "dataset:mixed@v2")
+        differences = [one for pair in found["changed"] for one in pair["differences"]]
+        assert [one["of"] for one in differences if one["what"] == "column"] == columns
+        assert "its values were not compared" in str(found["caveats"])
+
+
 def test_show_and_list_name_the_parts(program, fraud):
     size = {"files": PARTS, "bytes": sum(file.stat().st_size for file in fraud)}
     shown = program.json("dataset", "show", "fraud")

@@ -102,7 +102,12 @@ pub fn nodes(app: &App, request: &DiffRequest, progress: &dyn Fn(Progress)) -> R
         let is_readable = may_read(app, left) && may_read(app, right);
         let is_told = told.contains(&left.id) && told.contains(&right.id);
         let mut differences = match is_readable && !is_told {
-            true => differences(facts(app, left.id), facts(app, right.id)),
+            true => {
+                // Unless both have hashes, columns are compared by type alone. A caveat says so.
+                let hashes =
+                    column_hashes(app, left.id).zip(column_hashes(app, right.id)).unwrap_or_default();
+                differences(facts(app, left.id, &hashes.0), facts(app, right.id, &hashes.1))
+            }
             false => Vec::new(),
         };
         if is_readable
@@ -241,7 +246,7 @@ fn differences(left: Facts, mut right: Facts) -> Vec<Difference> {
 
 /// The properties of a record that can differ between versions. Nothing if it is damaged, which `verify` reports. Reads erasable texts from
 /// disk, so it must run on a blocking thread.
-fn facts(app: &App, id: Hash) -> Facts {
+fn facts(app: &App, id: Hash, column_hashes: &[Hash]) -> Facts {
     let record = app.node().meta().read().ledger().record(&id).ok().flatten();
     match record {
         Some(Record::Model(model)) => {
@@ -257,7 +262,9 @@ fn facts(app: &App, id: Hash) -> Facts {
         Some(Record::Dataset(dataset)) => {
             let name = VersionedName { name: dataset.name, version: Some(dataset.version) };
             let state = app.node().records().dataset(&dataset.project, &name);
-            state.map(|state| dataset_facts(app, &state, &dataset.inputs, &dataset.spine)).unwrap_or_default()
+            state
+                .map(|state| dataset_facts(app, &state, &dataset.inputs, &dataset.spine, column_hashes))
+                .unwrap_or_default()
         }
         Some(Record::View(view)) => {
             let name = VersionedName { name: view.name, version: Some(view.version) };
@@ -300,15 +307,21 @@ fn run_facts(app: &App, at: Hash) -> Facts {
     facts
 }
 
+/// A training set whose rows and labels are in the store, unlike those of a set in parts.
+fn stored_set(app: &App, id: Hash) -> Option<DatasetState> {
+    let meta = app.node().meta().read();
+    meta.datasets().find(|state| state.record == id && state.draft.parts.is_none()).cloned()
+}
+
+/// The hash of the values of each column of a stored training set.
+fn column_hashes(app: &App, id: Hash) -> Option<Vec<Hash>> {
+    app.node().texts().open_hashes(Commitment(stored_set(app, id)?.draft.hashes)).ok().flatten()
+}
+
 /// The labels that only one of two versions of a training set has. Says nothing if their columns differ. `most` is the number of labels
 /// that may still be read.
 fn labels(app: &App, versions: [Hash; 2], most: &mut u64, progress: &dyn Fn(Progress)) -> Option<Difference> {
-    let dataset = |id: Hash| {
-        let meta = app.node().meta().read();
-        // The labels of parts are not in the store. A caveat says so.
-        meta.datasets().find(|state| state.record == id && state.draft.parts.is_none()).cloned()
-    };
-    let datasets = [dataset(versions[0])?, dataset(versions[1])?];
+    let datasets = [stored_set(app, versions[0])?, stored_set(app, versions[1])?];
     let [left, right] = datasets.each_ref().map(|dataset| &dataset.draft.spine);
     if left.physical == right.physical {
         return None;
@@ -363,11 +376,14 @@ fn short(hash: &Hash) -> String {
 }
 
 /// What a training set was made of, and the beginning of the hash of each column's values.
-fn dataset_facts(app: &App, state: &DatasetState, inputs: &BTreeSet<Hash>, spine: &Spine) -> Facts {
+fn dataset_facts(
+    app: &App,
+    state: &DatasetState,
+    inputs: &BTreeSet<Hash>,
+    spine: &Spine,
+    hashes: &[Hash],
+) -> Facts {
     let draft = &state.draft;
-    // Without them, columns are compared by type alone.
-    let hashes = app.node().texts().open_hashes(Commitment(draft.hashes)).ok().flatten().unwrap_or_default();
-    let hashes = if draft.parts.is_some() { Vec::new() } else { hashes };
     let mut path = spine.source.and_then(|labels| lineage::note(app, labels)).unwrap_or_default();
     path.extend(spine.further_sources.iter().map(|further| format!(" and {} more", further.len())));
     let labels = match &draft.parts {
