@@ -137,6 +137,19 @@ def test_overflow_in_a_feature_is_null_and_counted(server, store):
     assert "`big + 1`, an expression in the aggregates of view `sums`, failed once" in said
 
 
+def test_a_plan_warns_of_what_is_probably_not_meant(store):
+    counts = {"wrong": ln.Count("x > 1", over="1d"), "skipped": ln.Count(over="1d", where="doc ->> 'f' > 1")}
+    warnings = "\n".join(store.plan(ln.Aggregates("counts", THING, EVENTS, counts)).warnings)
+    assert "a count of `x > 1` includes false" in warnings and "read as an integer" in warnings
+    right = {"right": ln.Count("x", over="1d", where="CAST(doc ->> 'f' AS DOUBLE) > 1")}
+    warnings = store.plan(ln.Aggregates("counts", THING, EVENTS, right)).warnings
+    assert [warning for warning in warnings if "created_time" not in warning] == []
+    with pytest.raises(ln.InvalidError, match=r"write `as_of\(\)`"):
+        store.plan(ln.Service("timed", ["v.t"], on_demand={"age": "event_timestamp - v__t"}))
+    with pytest.raises(ln.InvalidError, match=r"CAST\(doc ->> 'f' AS DOUBLE\)"):
+        store.plan(ln.Aggregates("counts", THING, EVENTS, {"total": ln.Sum("doc ->> 'f'", over="1d")}))
+
+
 def test_columns_keep_their_names(store):
     rows = store.sql("SELECT cents * cents, price / 3, ifnull(d, d), length([n]), x > 1 FROM v").to_arrow()
     assert rows.schema.names == [

@@ -107,6 +107,9 @@ impl From<DataFusionError> for Error {
             DataFusionError::Execution(why) if why.starts_with("get_field function requires all") => {
                 (ErrorKind::Invalid, COMPUTED_KEY.to_owned())
             }
+            DataFusionError::Execution(why) if why.contains("type Utf8 is not Struct") => {
+                (ErrorKind::Invalid, FIELD_OF_TEXT.to_owned())
+            }
             DataFusionError::Execution(why) => (ErrorKind::Invalid, without_coercion(why).to_owned()),
             DataFusionError::IoError(cause) => of_temporary_file(cause),
             DataFusionError::ArrowError(cause, _) => match cause.as_ref() {
@@ -128,8 +131,16 @@ impl From<DataFusionError> for Error {
 const COMPUTED_KEY: &str = "the key in `map[key]` must be a constant; for a key from a column, write `map_extract(map, key)[1]`, \
                             which is null if the map lacks the key";
 
+/// The error for `doc['a']` and `doc.a` of JSON.
+const FIELD_OF_TEXT: &str =
+    "only maps and structs have fields like this; for a field of JSON, write `doc ->> 'a'`";
+
 /// Parts of the planner's messages, and what to write instead.
-const ADVICE: [(&[&str], &str); 6] = [
+const ADVICE: [(&[&str], &str); 7] = [
+    (
+        &["arithmetic expression Utf8", "Utf8 to valid types", "Utf8View to valid types"],
+        "To calculate with a text, cast it, as in `CAST(doc ->> 'a' AS DOUBLE)`. `a || b` joins texts, and `md5_number_lower(text)` is a hash as a number.",
+    ),
     (
         &["Interval(MonthDayNano) / ", "Duration(µs) / ", "Duration(µs) * ", " * Duration(µs)"],
         "For the minutes between two times, write `extract(epoch FROM b - a) / 60`.",
@@ -152,7 +163,10 @@ const ADVICE: [(&[&str], &str); 6] = [
 
 /// Describes an error of the planner. The command line only keeps the line breaks that are followed by spaces.
 fn of_plan(why: &str) -> String {
-    let message = why.replace("\nDid you mean", " Did you mean").replace("\n\t", "\n  ");
+    // The engine takes arguments that fit none of several signatures for a bug of its own.
+    let no_match = why.find("No function matches").filter(|_| why.starts_with("Internal error"));
+    let message = no_match.and_then(|start| why.get(start..)).unwrap_or(why);
+    let message = message.replace("\nDid you mean", " Did you mean").replace("\n\t", "\n  ");
     if let Some((_, advice)) = ADVICE.iter().find(|(signs, _)| signs.iter().any(|sign| why.contains(*sign))) {
         return format!("{message}\n  {advice}");
     }
@@ -310,7 +324,9 @@ pub(crate) fn passed_on(error: impl Into<Error>) -> DataFusionError {
 
 #[cfg(test)]
 mod tests {
-    use std::fmt;
+    use std::{fmt, sync::Arc};
+
+    use arrow::datatypes::{DataType, Field, Schema};
 
     use super::*;
 
@@ -319,6 +335,21 @@ mod tests {
         let error =
             without_panic::<()>(|| std::panic::resume_unwind(Box::new("on purpose"))).expect_err("it panics");
         assert_eq!(error.to_string(), "the query panicked: on purpose");
+    }
+
+    #[test]
+    fn mistakes_with_text_and_json_say_what_to_write() {
+        let columns = Arc::new(Schema::new(vec![Field::new("doc", DataType::Utf8, true)]));
+        for (text, advice) in [
+            ("doc['a']", "write `doc ->> 'a'`"),
+            ("2 * (doc ->> 'a')", "`CAST(doc ->> 'a' AS DOUBLE)`"),
+            ("md5(doc) % 10", "`md5_number_lower(text)`"),
+            ("doc + '-'", "`a || b`"),
+            ("round(doc ->> 'a')", "explicit type casts"),
+        ] {
+            let message = crate::compile(text, &columns).expect_err(text).to_string();
+            assert!(message.contains(advice) && !message.contains("bug"), "{text}: {message}");
+        }
     }
 
     #[test]

@@ -5,10 +5,13 @@ use std::collections::BTreeSet;
 use datafusion::{
     common::{
         DFSchema, ScalarValue,
-        tree_node::{TreeNode, TreeNodeRecursion},
+        tree_node::{Transformed, TreeNode, TreeNodeRecursion},
     },
     error::Result as EngineResult,
-    logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, utils::merge_schema},
+    logical_expr::{
+        BinaryExpr, Cast, Expr, ExprSchemable, LogicalPlan, Operator, TryCast, utils::merge_schema,
+    },
+    optimizer::analyzer::type_coercion::TypeCoercionRewriter,
 };
 use lineate_node::sql::WRONG_VALUES;
 
@@ -22,9 +25,40 @@ const DIVISION: &str =
 const CARET: &str = "`^` of two integers is their exclusive or, so 3 ^ 2 is 1; write `power(a, b)` for 9";
 const MERGED_KEYS: &str = "if a subquery compares two values that differ only in an operator, such as `a + b` and `a - b`, with the outer query, this revision computes only one of them; run `lineate apply --upgrade`, or write `b + a` for the first";
 const MONTHS: &str = "in a comparison of lengths, a month has 30 days and a year 360; for the calendar, compare times, as in `born + INTERVAL '18 years' <= asked`";
+const TEXT_AS_INTEGER: &str = "text beside an integer is read as an integer, which fails for a text such as '7.5'; cast the text, as in `CAST(doc ->> 'a' AS DOUBLE) > 5`";
+const FIRST_ITEM: &str = "lists start at 1, so `list[0]` is always null; write `list[1]` for the first item";
+
+/// The warnings about the expression of a feature or a rule, before its types are coerced.
+pub(crate) fn of_written(written: Expr, schema: &DFSchema) -> EngineResult<BTreeSet<String>> {
+    let coerced = |expression: Expr| expression.rewrite(&mut TypeCoercionRewriter::new(schema));
+    let mut found = of_expression(&coerced(written.clone())?.data, schema)?;
+    // A query needs no such warning, because it fails as a whole.
+    if casts_text_to_integer(&coerced(without_casts(written)?)?.data, schema)? {
+        found.insert(TEXT_AS_INTEGER.to_owned());
+    }
+    Ok(found)
+}
+
+/// Turns each `CAST` into a `TRY_CAST`, so that those which the engine adds can be told from the author's.
+fn without_casts(written: Expr) -> EngineResult<Expr> {
+    let changed = written.transform(|part| match part {
+        Expr::Cast(Cast { expr, field }) => Ok(Transformed::yes(Expr::TryCast(TryCast { expr, field }))),
+        other => Ok(Transformed::no(other)),
+    });
+    Ok(changed?.data)
+}
+
+fn casts_text_to_integer(expression: &Expr, schema: &DFSchema) -> EngineResult<bool> {
+    expression.exists(|part| match part {
+        Expr::Cast(Cast { expr, field }) if field.data_type().is_integer() && expr.as_literal().is_none() => {
+            Ok(expr.get_type(schema).is_ok_and(|from| from.is_string()))
+        }
+        _ => Ok(false),
+    })
+}
 
 /// The warnings about an expression whose types are coerced.
-pub(crate) fn of_expression(expression: &Expr, schema: &DFSchema) -> EngineResult<BTreeSet<String>> {
+fn of_expression(expression: &Expr, schema: &DFSchema) -> EngineResult<BTreeSet<String>> {
     let mut found = BTreeSet::new();
     expression.apply(|part| {
         if let Expr::BinaryExpr(BinaryExpr {
@@ -36,6 +70,12 @@ pub(crate) fn of_expression(expression: &Expr, schema: &DFSchema) -> EngineResul
         }
         if chain_of(part).is_some_and(|operators| operators.contains(&Operator::BitwiseXor)) {
             found.insert(CARET.to_owned());
+        }
+        if let Expr::ScalarFunction(call) = part
+            && call.name() == "array_element"
+            && matches!(call.args.as_slice(), [_, Expr::Literal(ScalarValue::Int64(Some(0)), _)])
+        {
+            found.insert(FIRST_ITEM.to_owned());
         }
         if compares_months(part) {
             found.insert(MONTHS.to_owned());

@@ -21,7 +21,6 @@ use datafusion::{
     },
     execution::{SessionState, SessionStateDefaults},
     logical_expr::{Expr, Volatility},
-    optimizer::analyzer::type_coercion::TypeCoercionRewriter,
     physical_expr::{PhysicalExpr, expressions::cast},
     sql::sqlparser::ast::ExprWithAlias,
 };
@@ -258,10 +257,7 @@ impl Expression for Computed {
             |revision| simplified(Rules::of(revision), text, schema.inner()).ok().map(|read| read.expression);
         let warnings = || -> Result<_> {
             let written = planned(Rules::of(revision_of(schema.inner())), text, schema)?;
-            Ok(warnings::of_expression(
-                &written.rewrite(&mut TypeCoercionRewriter::new(schema))?.data,
-                schema,
-            )?)
+            Ok(warnings::of_written(written, schema)?)
         };
         let (first, fourth, latest) = (read(Revision::FIRST), read(Revision::FOURTH), read(Revision::LATEST));
         let since_fourth = (fourth != latest).then_some("for the seconds of a duration or an interval");

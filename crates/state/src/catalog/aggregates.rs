@@ -206,6 +206,9 @@ fn result_type(function: AggregateFunction, value: &EventExpression) -> Result<D
                 format!("write `{name}: CAST({text} AS DOUBLE)`, or `AS BIGINT` if the values are below 2^63")
             }
             DataType::Duration => format!("for microseconds, write `{name}: CAST({text} AS BIGINT)`"),
+            DataType::String | DataType::Json => {
+                format!("`count`, `distinct` and `last_k` take it, and for numbers, write `{name}: CAST({text} AS DOUBLE)`")
+            }
             DataType::Bool => format!("to count where it is true, write `count: \"*\", where: {text}`"),
             DataType::List(_) | DataType::Map(_) | DataType::Struct(_) | DataType::Vector { .. } => {
                 "write an expression that returns a single value".to_owned()

@@ -167,6 +167,9 @@ fn resolve_feature(
         let words = || expression.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         match later.iter().find(|other| words().any(|word| word == other.name.as_str())) {
             Some(other) => invalid(format!("{why}; to use `{}`, define it before `{name}`", other.name)),
+            None if why.contains("No field named event_timestamp") => {
+                invalid(format!("{why}; for the time of the label or the lookup, write `as_of()`"))
+            }
             None => invalid(why),
         }
     })?;

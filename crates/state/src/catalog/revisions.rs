@@ -212,6 +212,14 @@ impl Reviewer<'_> {
         let expressions = self.event_expressions(view);
         let mut doubts: Vec<String> =
             expressions.iter().flat_map(|(text, columns)| self.engine.warnings(text, columns)).collect();
+        let aggregates = view.aggregates().into_iter().flat_map(|aggregates| &aggregates.features);
+        let counts = aggregates.filter(|aggregate| aggregate.function.as_str() == "count");
+        let counted = counts.filter_map(|count| count.value.as_ref());
+        let conditions: BTreeSet<&String> =
+            counted.filter(|value| value.data_type == DataType::Bool).map(|value| &value.text).collect();
+        doubts.extend(conditions.into_iter().map(|text| {
+            format!("a count of `{text}` includes false; to count where it is true, make it the `where` of a count of all events")
+        }));
         let Some(sql) = view.derived().map(|derived| derived.sql.to_lowercase()) else { return doubts };
         let words = sql.split(|letter: char| !letter.is_ascii_alphanumeric() && !"_@".contains(letter));
         let histories: BTreeSet<&str> =

@@ -92,6 +92,32 @@ async fn the_first_revision_keeps_its_values() {
 }
 
 #[tokio::test]
+async fn text_that_is_read_as_an_integer_and_the_index_0_get_a_warning() {
+    let columns = row().await.schema();
+    let (text, index) = (Some("read as an integer"), Some("lists start at 1"));
+    for (sql, expected) in [
+        ("doc ->> 'f' > 1", text),
+        ("1 = doc ->> 'f'", text),
+        ("doc ->> 'f' IN (1, 2)", text),
+        ("doc ->> 'f' BETWEEN 1 AND cents", text),
+        ("coalesce(doc ->> 'f', 0)", text),
+        ("CAST(x AS TEXT) > 1", text),
+        ("doc ->> 'f' > 1.0", None),
+        ("doc ->> 'f' = '1'", None),
+        ("CAST(doc ->> 'f' AS DOUBLE) > 1", None),
+        ("CAST(doc ->> 'long' AS BIGINT) > 1", None),
+        ("cents > '5'", None),
+        ("make_array(n, id)[0]", index),
+        ("make_array(n, id)[1]", None),
+        ("doc ->> 0", None),
+    ] {
+        let warnings = compile(sql, &columns).expect(sql).expression.review().warnings;
+        assert_eq!(warnings.len(), usize::from(expected.is_some()), "{sql}: {warnings:?}");
+        assert!(warnings.iter().zip(expected).all(|(warning, part)| warning.contains(part)), "{sql}");
+    }
+}
+
+#[tokio::test]
 async fn the_fourth_revision_keeps_its_parts_of_intervals() {
     let row = row().await;
     for (sql, value, is_revised) in [
