@@ -38,7 +38,11 @@ def infer(
     `data` and `files` are as in `Store.ingest`. `keys` and `time` name the columns that say what a row is about and
     when it happened, if their names and values do not tell. `label` is the column that a model predicts, which does not
     become a feature. With `no_key`, all rows are about one thing. Print the view, and use `dataclasses.replace` to
-    change it. Raw events get an `identity`, so that all events of one key and time count, and embeddings a vector type.
+    change it. Embeddings get a vector type.
+
+    Raw events get an `identity`, so that all events of one key and time count, but only if some rows share their keys
+    and time, or a column of ids tells them apart. Otherwise, add one before you define `Aggregates` over them:
+    `dataclasses.replace(view, identity="row")`, or `identity=[]` if the keys and the time identify an event.
 
     A `DataWarning` says if each time begins a day, because values of the whole day are known at its end, which
     `created_time="date + 1d"` says. Another one says if times have no zone, because they are read as UTC.

@@ -13,6 +13,7 @@ from dataclasses import KW_ONLY, dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from . import _html
+from ._fields import check_not_column, check_several, check_single, check_windows
 from ._times import TimeLike, from_us, to_us
 from .errors import InvalidError, WrongTypeError
 from .files import FileOptions, _stated
@@ -113,6 +114,8 @@ class _Usable:
         if pool not in (None, "avg"):
             advice = 'write `pool="avg"`, or leave it out to get a list'
             raise InvalidError(f"`{pool}` is not a pool for view `{self.name}`; {advice}")
+        if any(isinstance(feature, list | tuple) for feature in features):
+            raise WrongTypeError('`use` takes features one by one, as in `use("a", "b")`; a list needs `*` before it')
         fields = {
             "view": self.name,
             "features": list(features),
@@ -123,6 +126,10 @@ class _Usable:
             "hidden": hidden or None,
         }
         used = _Use(_without_empty(fields))
+        for feature in (*features, *used.get("exclude", ())):
+            check_not_column(feature, with_view=False)
+        for source in used.get("keys", {}).values():
+            check_not_column(source, with_view=True)
         used.view = self
         return used
 
@@ -249,6 +256,9 @@ class Aggregate:
             raise WrongTypeError("an `Aggregate` has no function; use `Count`, `Sum` or another one")
         if not isinstance(self.for_each, Mapping) or any(isinstance(one, str) for one in self.for_each.values()):
             raise WrongTypeError('`for_each` is a dictionary of lists, such as {"channel": ["web", "shop"]}')
+        check_single(self, value="one column or expression, as text", where="one condition; join several with AND")
+        check_single(self, k="one `int`", at="one `float`", half_life="one duration", description="text")
+        check_windows(self)
 
     def document(self, name: str) -> dict[str, Any]:
         """The aggregate as in a YAML file."""
@@ -453,6 +463,8 @@ class Service:
             found = type(self.features).__name__
             expected = "expected a list, such as [view]"
             raise WrongTypeError(f"the features of service `{self.name}` are a {found}; {expected}")
+        for used in self.features:
+            check_not_column(used, with_view=True)
 
     def document(self) -> dict[str, Any]:
         """The service as in a YAML file."""
@@ -501,6 +513,9 @@ class Check:
     every: Duration | None = None
     """How often a server runs it; by default, every hour."""
 
+    def __post_init__(self) -> None:
+        check_single(self, fails="one query, as text", every="one duration")
+
     def document(self) -> dict[str, Any]:
         """The check as in a YAML file."""
         return {"name": self.name, "fails": self.fails} | _without_empty({"every": duration_text(self.every)})
@@ -533,6 +548,8 @@ class Gate:
     """Callers, users or groups of which one must evaluate and approve a version, such as `"group:corp:model-risk"`."""
 
     def __post_init__(self) -> None:
+        check_single(self, label="one column", group="one column", split='"test" or "validation"', uses="one `int`")
+        check_several(self, expect="a condition", slices="a column", approvers="a name")
         self._tested()
 
     def _tested(self) -> tuple[str | None, str, str | None]:
@@ -580,7 +597,7 @@ class Monitor:
     ignore: str | Sequence[str] = ()
     """Columns or views whose drift is not watched."""
     gate: Gate | None = None
-    """What a version must achieve to get the alias."""
+    """What a version must achieve to get the alias. Applying the monitor without it removes the gate of the alias."""
 
     def __post_init__(self) -> None:
         if not isinstance(self.model, str):
@@ -588,6 +605,9 @@ class Monitor:
         if not isinstance(self.gate, Gate | None):
             example = 'lineate.Gate("holdout@v1", label="churned", expect=["auc >= 0.8"])'
             raise WrongTypeError(f"the gate of monitor `{self.model}` must be a gate, such as {example}")
+        check_single(self, labels="one query, as text")
+        check_single(self, window="one duration", max_age="one duration", labels_after="one duration")
+        check_several(self, expect="a condition", ignore="a column or view")
 
     @property
     def name(self) -> str:

@@ -6,6 +6,7 @@ Mistakes that are made often have classes of their own, below that of their kind
 from __future__ import annotations
 
 import contextlib
+import json
 import re
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
@@ -242,6 +243,13 @@ _IN_PYTHON = [
 ]
 """What messages of the program and the server say about the command line, and the same in this package."""
 
+_ADVICE_IN_YAML = re.compile(
+    r"\b(?:add|as in|at most|or|percentile is|say|set|such as|write) "
+    r'`(?P<field>count: "\*", where|\w+): (?P<value>[^`]+)`(?! \(in Python)'
+    r"|rename one of (?:them|the views) with `as`$"
+)
+_TEXT_FIELDS = {"created_time", "group", "half_life", "identity", "naive_times", "over", "pool", "was"}
+
 _REFINED: dict[str, type[LineateError]] = {
     "missing_column": MissingColumnError,
     "missing_key": MissingKeyError,
@@ -320,7 +328,24 @@ def in_python(text: str) -> str:
     """What the program or the server says, with the names of this package."""
     for option, parameter in _IN_PYTHON:
         text = option.sub(parameter, text)
-    return text
+    return _ADVICE_IN_YAML.sub(_with_argument, text)
+
+
+def _with_argument(advice: re.Match[str]) -> str:
+    """Advice in YAML, followed by the same in Python. Both are needed, because `Store.apply` takes both."""
+    field, value = advice["field"], advice["value"]
+    if field is None:
+        argument = "use(alias=...)"
+    elif field.endswith("where"):
+        argument = f"Count(where={json.dumps(value, ensure_ascii=False)})"
+    elif field in ("at", "k"):
+        argument = f"{field}={value}"
+    elif field in _TEXT_FIELDS:
+        listed = re.findall(r"[^][, ]+", value) if value.startswith("[") else value
+        argument = f"{field}={json.dumps(listed, ensure_ascii=False)}"
+    else:
+        return advice[0]
+    return f"{advice[0]} (in Python, `{argument}`)"
 
 
 def of_kind(kind: str, message: str) -> LineateError:

@@ -57,8 +57,16 @@ class Plan:
         lines = ((change.name, line) for change in self.changes for line in change.details)
         return [f"{name}: {line.removeprefix(_WARNING)}" for name, line in lines if line.startswith(_WARNING)]
 
+    def _of_watches(self) -> list[str]:
+        """The consequences for monitors and checks, such as a removed gate. Each begins with the definition's name."""
+        watches = (change for change in self.changes if change.name.startswith(("monitor ", "check ")))
+        return [f"{change.name}: {consequence}" for change in watches for consequence in change.consequences]
+
+    def _has_changes(self) -> bool:
+        return any(change.kind != "unchanged" for change in self.changes)
+
     def __str__(self) -> str:
-        if all(change.kind == "unchanged" for change in self.changes):
+        if not self._has_changes():
             return "\n".join(["nothing to change", *(_WARNING + warning for warning in self.warnings)])
         marks = {word: mark for mark, word in _MARKS.values()}
         lines = []

@@ -52,6 +52,7 @@ from .errors import (
     InvalidError,
     MissingColumnError,
     MissingKeyError,
+    NotFoundError,
     ResourceExhaustedError,
     ServerTooOldError,
     WrongTypeError,
@@ -167,7 +168,8 @@ class Store:
         The views that a `Service` holds as objects are applied with it, unless YAML is among the definitions.
 
         A definition keeps the rules of the release that created it. If a later correction could change its values, the
-        plan warns, and `upgrade` makes a corrected version. With `quiet`, its warnings are logged.
+        plan warns, and `upgrade` makes a corrected version. With `quiet`, its warnings are logged, and so is what
+        follows for monitors and checks, such as that a gate is removed.
 
         Raises:
             ConflictError: It was not confirmed.
@@ -176,8 +178,10 @@ class Store:
         files = self._definition_files(definitions)
         planned = self._planned(files, upgrade)
         plan = Plan.of(planned)
+        printed = []
         if not quiet or (plan.confirmations and not yes):
             print(plan)
+            printed = plan._of_watches() if plan._has_changes() else []
         else:
             for warning in plan.warnings:
                 logging.getLogger("lineate").warning("%s", warning)
@@ -194,13 +198,18 @@ class Store:
         self._edits.forget()
         if applied.repeated:
             applied.changes.extend(planned.changes)
-        return Plan.of(applied)
+        done = Plan.of(applied)
+        # Some are only known now, because queries are tried once their tables exist.
+        for consequence in done._of_watches():
+            if consequence not in printed:
+                logging.getLogger("lineate").warning("%s", consequence)
+        return done
 
     def preview(
         self,
         labels: Data,
         *definitions: Definition | str | os.PathLike[str],
-        service: str | None = None,
+        service: str | Service | None = None,
         time: str | None = None,
         mode: str | None = None,
         targets: Mapping[str, Target] | None = None,
@@ -217,11 +226,19 @@ class Store:
         Raises:
             InvalidError: A definition is wrong, or needs rows that the store lacks, as a new `View` does.
         """
-        check_texts(service=service, time=time, mode=mode)
+        check_texts(time=time, mode=mode)
+        name = "" if service is None else _name(service)
+        if service not in definitions:
+            self._edits.warn_if_edited(service)
+        try:
+            defined = self._definition_files(definitions)
+        except NotFoundError as error:
+            error._add("if that is the name of a service, pass it as `service=`")
+            raise
         request = _wire.PreviewRequest(
-            definitions=self._definition_files(definitions),
+            definitions=defined,
             # Definitions name their project.
-            service=(service or "") if definitions else self._client.reference(service or ""),
+            service=name if definitions else self._client.reference(name),
             time_column=time or "",
             mode=mode or "",
             file_options=_file_options(files),

@@ -11,6 +11,7 @@ from .definitions import Duration, duration_us
 from .errors import InvalidError, check_texts, unexpected
 
 _LONGEST_US = 2**63 - 1
+_EXAMPLE = 'Target("stats.trips_28d", after="28d")'
 
 
 @dataclass(frozen=True)
@@ -34,10 +35,15 @@ class Target:
 def _messages(targets: Mapping[str, Target] | None) -> list[Any]:
     if targets is None:
         return []
-    if not isinstance(targets, Mapping) or not all(
-        isinstance(name, str) and isinstance(target, Target) for name, target in targets.items()
-    ):
-        raise unexpected(targets, 'targets by their names, such as {"trips": Target("stats.trips_28d", after="28d")}')
+    if not isinstance(targets, Mapping):
+        raise unexpected(targets, f'targets by their names, such as {{"trips": {_EXAMPLE}}}')
+    for name, target in targets.items():
+        if not isinstance(name, str):
+            raise unexpected(name, "text for the name of a target")
+        if not isinstance(target, Target):
+            raise unexpected(
+                target, f"a `Target` for `{name}`: a feature some time after each label, such as {_EXAMPLE}"
+            )
     return [
         _wire.Target(name=name, feature=target.feature, after_us=duration_us(target.after))
         for name, target in targets.items()

@@ -1,6 +1,7 @@
 """Definitions in Python: their words, files of them on the command line, and what `infer` makes of events."""
 
 import datetime
+import re
 import sys
 
 import lineate
@@ -8,6 +9,7 @@ import numpy as np
 import pandas as pd
 import pytest
 import yaml
+from lineate.errors import in_python
 from program import ROOT, Lineate, environment
 
 USER = lineate.Entity("user", {"user_id": "int64"})
@@ -73,6 +75,53 @@ def test_an_option_that_does_not_exist_names_the_way_out():
         lineate.Avg("amount", half_life="1d", over="7d")
     with pytest.raises(lineate.InvalidError, match='`max` is not a pool for view `vectors`; write `pool="avg"`'):
         lineate.View("vectors", USER).use(pool="max")
+
+
+def test_a_wrong_argument_is_refused_where_it_is_written():
+    view, gate = lineate.View("v", USER), {"test": "t@v1", "label": "y", "expect": "f1 > 0"}
+    for make, advice in [
+        (lambda: lineate.Count(over=7), '`over` of `Count` is 7; write a duration with its unit, such as "7d"'),
+        (lambda: lineate.Count(over="7d", offset=0), '"0d"'),
+        (lambda: lineate.Sum("a", over=["1d", 28]), '"28d"'),
+        (lambda: lineate.TopK(["a", "b"], k=3, over="7d"), "give one column or expression"),
+        (lambda: lineate.Count(over="7d", where=["a", "b"]), "join several with AND"),
+        (lambda: lineate.Percentile("a", at=[0.5, 0.9], over="7d"), "give one `float`"),
+        (lambda: lineate.Gate(**gate, group=["a", "b"]), "`group` of `Gate` is ['a', 'b']; give one column"),
+        (lambda: lineate.Gate(**gate, slices=[["a", "b"]]), "give a column as text, or a list"),
+        (lambda: lineate.Monitor("m@live", expect=0.7), "give a condition as text"),
+        (lambda: lineate.Monitor("m@live", labels=pd.DataFrame()), "is a `DataFrame`; give one query"),
+        (lambda: view.use(keys={"dest": "st__seq_all"}), "write `st.seq_all`"),
+        (lambda: view.use(exclude=["v__a"]), "write `a`"),
+        (lambda: view.use(["a", "b"]), "a list needs `*`"),
+        (lambda: lineate.Service("s", ["v__a"]), "write `v.a`"),
+    ]:
+        with pytest.raises(lineate.InvalidError, match=re.escape(advice)):
+            make()
+
+
+def test_advice_in_yaml_is_also_given_in_python(shared):
+    events = lineate.View("taps", USER, {"hit": "bool"}, identity="row")
+
+    def stats(aggregate, of=events):
+        return lineate.Aggregates("tapped", USER, of, {"n": aggregate})
+
+    for definition, advice in [
+        (stats(lineate.Count(over="900d", half_life="3d")), '`over: [768d]` (in Python, `over=["768d"]`)'),
+        (stats(lineate.Sum("hit", over="1d")), '(in Python, `Count(where="hit")`)'),
+        (stats(lineate.Count(over="1d"), lineate.View("taps", USER, {"hit": "bool"})), '`identity="row"`'),
+        (lineate.Service("twice", [events, events]), "with `as` (in Python, `use(alias=...)`)"),
+    ]:
+        with pytest.raises(lineate.InvalidError, match=re.escape(advice)) as refused:
+            shared.plan(definition)
+        assert in_python(refused.value.message) == refused.value.message
+    for of_user in ("found `over: [7d]`", "there is no column `as`", "the value is `note: a, b`"):
+        assert in_python(of_user) == of_user
+
+
+def test_numbers_and_empty_lists_stand_for_text_where_the_server_takes_them(shared):
+    events = lineate.View("taps", USER, {"hit": "bool"}, identity="row")
+    ones = lineate.Sum(1, over="1d", where=[], description=2024)
+    assert "view ones@v1" in str(shared.plan(lineate.Aggregates("ones", USER, events, {"n": ones})))
 
 
 def apply(place: Lineate, *words: str):

@@ -190,6 +190,21 @@ def test_a_plan_says_what_the_test_set_of_a_gate_lacks(store, offers):
     assert "holdout@v1 is not split" in part
 
 
+def test_a_quiet_apply_logs_what_a_gate_loses_and_that_a_query_fails(store, caplog):
+    def logged(quiet=True, **settings):
+        caplog.clear()
+        store.apply(lineate.Monitor("route@production", **settings), quiet=quiet)
+        return [one.getMessage().removeprefix("monitor route@production: ") for one in caplog.records]
+
+    gate = {"test": "holdout@v1", "label": "churned", "expect": "auc > 0.5"}
+    logged(gate=lineate.Gate(**gate, approvers="ann"))
+    assert logged(gate=lineate.Gate(**gate)) == ["its gate loses its approvers, so a promotion needs no approval"]
+    assert logged(quiet=False) == logged(gate=lineate.Gate(**gate)) == []
+    assert logged(max_age="90d") == ["its gate is removed, so any version can get the alias"]
+    (failure,) = logged(quiet=False, labels="SELECT prediction_id, label FROM absent", expect="auc > 0.5")
+    assert "its query fails" in failure and logged() == []
+
+
 def scored_slices(errors, groups):
     """SliceLine's score of the groups of two columns and of their pairs, with pandas."""
     found = {}

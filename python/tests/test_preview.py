@@ -117,6 +117,17 @@ def test_a_histogram_is_read_by_a_column(shop):
         shop.preview(candidates((7, "b")), MIX % ("branch_id", "string", "mix__h_7d[candidate]"))
 
 
+def test_a_service_is_named_by_text_or_by_its_object(shop):
+    labels, idle = candidates((7, 1)), lineate.Service("idle", ["recent.trips_7d"])
+    chosen = shop.preview(labels, lineate.Service("other", ["profiles.home"]), idle, service=idle)
+    shop.apply(idle, quiet=True)
+    assert chosen.features == shop.preview(labels, service=idle).features == ["recent__trips_7d"]
+    with pytest.warns(lineate.DataWarning, match="differs from the stored definition"):
+        assert shop.preview(labels, service=lineate.Service("idle", ["profiles.home"])).features == chosen.features
+    with pytest.raises(lineate.NotFoundError, match="there is no file `idle`; .* pass it as `service=`"):
+        shop.preview(labels, "idle")
+
+
 def test_the_maps_of_a_data_frame_can_be_sent_again(shop):
     definitions = MIX % ("receipt", "string", "map_extract(mix__h_7d, candidate)[1]")
     frame = shop.preview(candidates((9, "1"), (7, "3"), (9, "1"), (8, "3")), definitions).to_pandas()

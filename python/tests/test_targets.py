@@ -114,6 +114,7 @@ def test_a_wrong_target_is_refused_and_nothing_is_recorded(shop):
     for options, why in [
         ({"targets": {"x": Target("stats.trips_8d", after="7d")}}, "did you mean `trips_7d`"),
         ({"targets": {"x": Target("trips_7d", after="7d")}}, "write VIEW.FEATURE"),
+        ({"targets": {"y": "text"}}, "`str` is not understood; expected a `Target` for `y`: a feature some time after"),
         ({"targets": {"branch_id": TRIPS["trips"]}}, "branch_id"),
         ({"targets": TRIPS, "complete_until": "2999-01-01"}, "choose an earlier time for `complete_until`"),
     ]:

@@ -1,0 +1,55 @@
+"""Checks the arguments of definitions. The server could only name a line of the JSON that is made of them."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Iterable
+
+from .errors import InvalidError, WrongTypeError
+
+_Single = str | int | float | datetime.timedelta | None
+"""Where the server expects text, it also takes a number."""
+
+
+def check_single(definition: object, **expected: str) -> None:
+    """Checks that each of these fields has one value, if the definition has the field."""
+    for name, what in expected.items():
+        value = getattr(definition, name, None)
+        is_left_out = isinstance(value, list | dict) and not value
+        if not isinstance(value, _Single) and not is_left_out:
+            raise _wrong(definition, name, f"give {what}")
+
+
+def check_several(definition: object, **expected: str) -> None:
+    """Checks that each of these fields has text, or a flat list."""
+    for name, what in expected.items():
+        value = getattr(definition, name)
+        is_nested = isinstance(value, list | tuple) and not all(isinstance(one, _Single) for one in value)
+        if is_nested or not isinstance(value, Iterable | None):
+            raise _wrong(definition, name, f"give {what} as text, or a list of such texts")
+
+
+def check_windows(aggregate: object) -> None:
+    """Checks that the windows and offsets of an aggregate are durations."""
+    for name in ("over", "offset"):
+        value = getattr(aggregate, name)
+        if isinstance(value, Iterable) and not isinstance(value, list | tuple):
+            continue
+        for one in value if isinstance(value, list | tuple) else [value]:
+            if not isinstance(one, str | datetime.timedelta | None):
+                days = one if type(one) is int and one >= 0 else 7
+                raise _wrong(aggregate, name, f'write a duration with its unit, such as "{days}d", or a `timedelta`')
+
+
+def check_not_column(text: object, *, with_view: bool) -> None:
+    """Checks that a feature is not named like its column in a result, `VIEW__FEATURE`."""
+    if isinstance(text, str) and "__" in text and "." not in text:
+        view, _, feature = text.partition("__")
+        wanted = f"{view}.{feature}" if with_view else feature
+        raise InvalidError(f"`{text}` is the name of a column in results; to name that feature, write `{wanted}`")
+
+
+def _wrong(definition: object, name: str, advice: str) -> WrongTypeError:
+    value = getattr(definition, name)
+    shown = repr(value) if isinstance(value, _Single | list | tuple) else f"a `{type(value).__name__}`"
+    return WrongTypeError(f"`{name}` of `{type(definition).__name__}` is {shown}; {advice}")
