@@ -137,23 +137,28 @@ def test_the_claims_know_targets_lists_and_hidden_features():
     def paid(time, pid, amount):
         return {"card": 1, "shop": 71, "time": time, "pid": pid, "amount": amount}
 
+    def limit(card, time, amount):
+        return {"card": card, "time": time, "amount": amount}
+
     late, repeated, corrected = paid(-1, "c", 33), paid(-2, "a", 7), paid(-6, "a", 14)
     operations = [
-        push("limits", [{"card": card, "time": -5, "amount": 7 * card} for card in (2, 3, 4)]),
+        push("limits", [limit(card, -5, 7 * card) for card in (2, 3, 4)]),
         push("pay", [paid(-6, "a", 12), paid(-4, "b", 13), repeated, paid(-2, "b", 4), paid(-1, "a", 3)]),
         join(0, "event", "both", True),
         join(0, "event", "cards"),
         # No refresh has read `pay`, so only the target does.
         join(0, "served", "grades", True),
         OPERATIONS["Train"]("registered", 0),
-        push("pay", [late, repeated, corrected, paid(-2, "b", None) | {"deleted": True}]),
+        push("pay", [paid(-7, "c", 5), late, repeated, corrected, paid(-2, "b", None) | {"deleted": True}]),
         recall(6, "pay", "since"),
         OPERATIONS["Diff"](0, True),
-        push("limits", [{"card": 2, "time": -5, "amount": 25}]),
+        # Corrected, repeated, late and deleted.
+        push("limits", [limit(2, -5, 25), limit(3, -5, 21), limit(3, -4, 9), limit(4, -3, None) | {"deleted": True}]),
         recall(9, "limits", "since"),
         OPERATIONS["Diff"](1, True),
         certify(1),
         certify(0),
+        join(0, "event", "cards"),
         OPERATIONS["Withdraw"](1, "pay"),
         OPERATIONS["Promote"](5, True),
         # Card 1 has it in its lists.
@@ -163,10 +168,12 @@ def test_the_claims_know_targets_lists_and_hidden_features():
     run = runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
 
     assert run.error is None
-    columns = ["later", "stamp", "peers__amount", "pooled__amount", *(f"habits__{one.name}" for one in answers.HABITS)]
+    columns = ["later", "stamp", "peers__amount", "pooled__amount", "peers__emb", "pooled__emb"]
+    columns += [f"habits__{one.name}" for one in answers.HABITS]
     assert [column for column in columns if not run.effects["Recall", f"counted {column}"]] == []
-    twice = [("Recall", "counted pooled__amount"), ("Diff", "other values"), ("Certify", "accepted")]
-    assert [run.effects[effect] for effect in twice] == [2, 2, 2]
+    twice = [("Recall", f"counted pooled__{feature}") for feature in ("amount", "emb")]
+    twice += [("Diff", "other values"), ("Certify", "accepted")]
+    assert [run.effects[effect] for effect in twice] == [2, 2, 2, 2]
     assert run.effects["Withdraw", "named a set with its model"] == run.effects["Promote", "refused"] == 1
 
 

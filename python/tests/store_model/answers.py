@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, replace
 from functools import lru_cache
+from hashlib import md5
 from math import fmod, inf
 
 import pyarrow as pa
@@ -17,6 +18,10 @@ NEWEST = 2**63
 """A snapshot that sees every commit."""
 DERIVED_FEATURE = {"profile": "total", "grade": "excess"}
 HABITS = [feature for aggregate in definitions.habits("amount") for feature in _expanded(aggregate)]
+SCORES = {
+    pid: weight + int.from_bytes(md5(pid.encode()).digest()[8:], "little") % 100
+    for pid, weight in definitions.WEIGHTS.items()
+}
 Events = tuple[tuple[int, str, str | None, int | None], ...]
 """The time, the id that orders ties, the `pid` and the amount of each event."""
 _remembered = lru_cache(maxsize=2**15)
@@ -152,19 +157,22 @@ def habits(of_key: Events | None, time: int) -> dict:
     columns = {
         "amount": [(at, amount) for at, _, amount in paid],
         "pid": [(at, pid) for at, _, pid, _ in of_key if pid is not None],
+        definitions.HOURS: [(at, at // (DAY_US // 24)) for at, *_ in of_key],
+        definitions.SCORE: [(at, SCORES[pid]) for at, _, pid, _ in of_key if pid in SCORES],
     }
     return {one.name: value_at(one, columns.get(one.value, of_peers), time, pa.int64()) for one in HABITS}
 
 
 def lists(limits, cards: list[int] | str | None, point: Point) -> dict:
-    """The limits of a list of cards, and their average."""
-    columns = [prefix + limits.shape.amount_name for prefix in definitions.LISTED]
+    """The amounts and embeddings of a list of cards, and their averages."""
+    columns = [prefix + name for name in (limits.shape.amount_name, "emb") for prefix in definitions.LISTED]
     if cards in (None, ABSENT):
         return dict.fromkeys(columns, ABSENT)
     rows = [latest(limits, card, point) for card in cards]
-    amounts = [None if row in (ABSENT, EXPIRED) else row.values["amount"] for row in rows]
+    found = [{} if row in (ABSENT, EXPIRED) else row.values for row in rows]
+    amounts, vectors = ([values.get(feature) for values in found] for feature in ("amount", "emb"))
     (average,) = pooled([None if amount is None else [amount] for amount in amounts]) or [None]
-    return dict(zip(columns, (amounts, average), strict=True))
+    return dict(zip(columns, (amounts, average, vectors, pooled(vectors)), strict=True))
 
 
 def last_refresh(view, point: Point):

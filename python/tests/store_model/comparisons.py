@@ -51,7 +51,11 @@ def expect_rows(route: str, where: str, server: list[dict], model: list[dict]) -
 
 def expect_table(route: str, where: str, server: pa.Table, model: list[dict]) -> None:
     """Compares rows in any order, and reports those that one side lacks."""
-    found, wanted = (Counter(tuple(sorted(row.items())) for row in rows) for rows in (rows_of(server), model))
+
+    def cells(row: dict) -> tuple:
+        return tuple((name, tuple(value) if isinstance(value, list) else value) for name, value in sorted(row.items()))
+
+    found, wanted = (Counter(map(cells, rows)) for rows in (rows_of(server), model))
     expect(route, where, *([dict(row) for row in more.elements()] for more in (found - wanted, wanted - found)))
 
 

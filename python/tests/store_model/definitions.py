@@ -2,9 +2,10 @@
 
 `limits` is a plain view with a TTL, and `pay` has events. `by_card` and `by_shop` are windows over `pay`. `profile` is
 derived from `pay`, and `grade` from `profile` and `limits`. `habits` has further aggregates of `pay`. The service
-`both` returns them, and `cards` hides them and looks up `limits` by a list from them.
+`both` returns them, and `cards` hides them and looks up the amounts and embeddings of `limits` by a list from them.
 """
 
+import json
 from dataclasses import dataclass
 
 DAY_US = 86_400_000_000
@@ -26,6 +27,10 @@ PEER_MODULUS = 5
 LISTED = ("peers__", "pooled__")
 """How the columns begin that a list of keys returns."""
 TARGET_DAYS = WINDOW_DAYS[0]
+EMBEDDING = "vector<float32,2>"
+HOURS = "date_diff('hour', DATE '1970-01-01', time)"
+WEIGHTS = {"a": 200, "b": 700}
+SCORE = f"CAST('{json.dumps(WEIGHTS)}' ->> pid AS BIGINT) + CAST(md5_number_lower(pid) % 100 AS BIGINT)"
 
 
 @dataclass(frozen=True)
@@ -45,7 +50,8 @@ class Shape:
 
     def features(self) -> dict[str, tuple[str, str]]:
         """The name and type of each feature, by the name that it always has in the model."""
-        features = {"pid": ("pid", "string"), "shop": (self.shop_name, "int64")} if self.identity else {}
+        of_events = {"pid": ("pid", "string"), "shop": (self.shop_name, "int64")}
+        features = of_events if self.identity else {"emb": ("emb", EMBEDDING)}
         features["amount"] = (self.amount_name, self.amount_type)
         return features | ({"extra": ("extra", "float64")} if self.has_extra else {})
 
@@ -56,6 +62,11 @@ class Rules:
 
     hold_from: int = 70
     reject_from: int = 1000
+
+
+def embedding(amount: int | None) -> list[float] | None:
+    """That of a limit. It follows from the amount, so each correction changes it."""
+    return None if amount is None or amount % 11 == 0 else [amount / 8, float(amount % 3 - 1)]
 
 
 def keys_of(service: str) -> list[str]:
@@ -129,6 +140,9 @@ def habits(amount: str) -> list[dict]:
         {"name": "peers", "last_k": peer, "k": 3, "over": ["all"]},
         {"name": "others", "last_k": peer, "k": 3, "unique": True, "over": ["3d", "all"]},
         {"name": "heat", "sum": amount, "half_life": "7h", "over": ["3d"]},
+        {"name": "pace", "count": "pid", "half_life": "1d", "over": ["3d"]},
+        {"name": "first", "min": HOURS, "over": ["all"]},
+        {"name": "score", "avg": SCORE, "over": ["all"]},
     ]
 
 
@@ -166,7 +180,7 @@ def _windows(key: str, amount: str) -> dict:
 
 
 def _lists(source: str, limit: str) -> list[dict]:
-    listed = {"view": "limits", "features": [limit], "keys": {"card": f"{source}.peers_all"}}
+    listed = {"view": "limits", "features": [limit, "emb"], "keys": {"card": f"{source}.peers_all"}}
     return [listed | {"as": "peers"}, listed | {"as": "pooled", "pool": "avg"}]
 
 

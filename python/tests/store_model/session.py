@@ -11,7 +11,7 @@ import pyarrow as pa
 from lineate._times import to_us
 from program import serving
 
-from .definitions import DAY_US, Shape, document
+from .definitions import DAY_US, EMBEDDING, Shape, document, embedding
 from .model import History, Model, Row, Watch, WatchedFile, Write
 
 TIMESTAMP = pa.timestamp("us", "UTC")
@@ -109,11 +109,13 @@ class Session:
         """The row of the model for the cells in an operation. Those that it lacks are null."""
         created = self.micros(cells.get("created")) if self.model.view(view).shape.has_created else None
         values = {feature: cells.get(feature) for feature in ("pid", "shop", "amount", "extra")}
+        values["emb"] = embedding(values["amount"])
         return Row(cells["card"], self.micros(cells["time"]), created, values, cells.get("deleted", False))
 
     def cells(self, row: Row) -> dict:
         """The inverse of `row`, but never a deletion."""
-        return {"card": row.card, "time": self.time(row.time), "created": self.time(row.created), **row.values}
+        values = {feature: value for feature, value in row.values.items() if feature != "emb"}
+        return {"card": row.card, "time": self.time(row.time), "created": self.time(row.created), **values}
 
     def table(self, view: str, rows: list[Row]) -> pa.Table:
         """Rows with the columns of all versions of a view, since earlier ones can receive them, too."""
@@ -122,7 +124,8 @@ class Session:
             columns["created"] = pa.array([row.created for row in rows], TIMESTAMP)
         for version in self.model.versions[view]:
             for feature, (name, kind) in version.shape.features().items():
-                columns[name] = pa.array([row.values[feature] for row in rows], kind)
+                arrow_type = pa.list_(pa.float32()) if kind == EMBEDDING else kind
+                columns[name] = pa.array([row.values[feature] for row in rows], arrow_type)
         return pa.table(columns | {"__deleted": [row.deleted for row in rows]})
 
     def wrote(self, kind: str, view: str, commit: int, record: str, histories: list[History]) -> None:
