@@ -101,7 +101,7 @@ services:
     features: ["stats.*", "lifetime.*", "audience.*"]
   - name: history
     features:
-      - {{view: lifetime, features: [seen_all, spent_all], hidden: true}}
+      - {{view: lifetime, features: [seen_all, spent_all, first_all], hidden: true}}
       - stats.seen_3h
       - {{view: movies, as: seen, keys: {{movie_id: lifetime.seen_all}}, features: [title, emb]}}
       - {{view: movies, as: pooled, keys: {{movie_id: lifetime.seen_all}}, features: [emb, scores], pool: avg}}
@@ -110,6 +110,7 @@ services:
     on_demand:
       - {{name: half, expression: lifetime__spent_all / 2, hidden: true}}
       - {{name: quarter, expression: half / 2}}
+      - {{name: hours, expression: "date_diff('hour', lifetime__first_all, as_of()) + user_id"}}
 """
 KEYS = {"taste": ["user_id", "movie_id"], "history": ["user_id"]}
 """What callers send to each service."""

@@ -1,6 +1,8 @@
 """A preview has the values of a training set, and changes nothing."""
 
 import json
+import re
+import urllib.request
 
 import lineate
 import pytest
@@ -35,6 +37,11 @@ services:
     request: [{name: price, type: float64}]
     on_demand: [{name: left_over, expression: sales__total_7d - price}]
 """
+LIVE = """
+project: shop
+views: [{name: ever, entity: customer, events: purchases, aggregates: [{name: trips, count: "*", over: [all]}]}]
+services: [{name: live, features: [ever.trips_all]}]
+"""
 LABELS = "customer_id,branch_id,price,event_timestamp\n7,007,1,2024-03-08T00:00:00Z\n8,b,2,2024-03-08T00:00:00Z\n"
 
 
@@ -62,12 +69,21 @@ def test_a_reader_previews_what_a_training_set_has_after_apply(place):
         lineate.connect(server.address, token=token) as reader,
     ):
         stock(store)
+        store.apply(LIVE, quiet=True)
+        store.get("live", [{"customer_id": 7}, {"customer_id": 8}])
+
+        def cache():
+            request = urllib.request.Request(f"http://{server.address}/metrics")
+            request.add_header("Authorization", f"Bearer {admin}")
+            with urllib.request.urlopen(request) as page:
+                return dict(re.findall(r"^lineate_cache_(entries|\w+_total) (\S+)$", page.read().decode(), re.M))
 
         def state():
             status = server.client.json("--token", admin, "cluster", "status")
-            return status["open_rows"], store.verify().head, store.views(), store.services()
+            return status["open_rows"], store.verify().head, store.views(), store.services(), cache()
 
         before = state()
+        assert int(cache()["entries"]) > 0
         windows = reader.preview(labels, IDEA)
         assert windows.features == ["recent__spent_7d", "sales__total_7d"]
         assert windows.to_arrow(columns=windows.features).to_pydict() == {
