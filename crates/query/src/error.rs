@@ -136,7 +136,7 @@ const FIELD_OF_TEXT: &str =
     "only maps and structs have fields like this; for a field of JSON, write `doc ->> 'a'`";
 
 /// Parts of the planner's messages, and what to write instead.
-const ADVICE: [(&[&str], &str); 7] = [
+const ADVICE: [(&[&str], &str); 8] = [
     (
         &["arithmetic expression Utf8", "Utf8 to valid types", "Utf8View to valid types"],
         "To calculate with a text, cast it, as in `CAST(doc ->> 'a' AS DOUBLE)`. `a || b` joins texts, and `md5_number_lower(text)` is a hash as a number.",
@@ -146,6 +146,10 @@ const ADVICE: [(&[&str], &str); 7] = [
         "For the minutes between two times, write `extract(epoch FROM b - a) / 60`.",
     ),
     (&["function 'dateadd'", "function 'date_add'"], "For a later time, write `t + n * INTERVAL '1 day'`."),
+    (
+        &["table function 'unnest'"],
+        "For the items of a list in each row, write `SELECT id, unnest(list) FROM t`.",
+    ),
     (&["function 'hash'"], "For a hash that never changes, write `md5(text)` or `md5_number_lower(text)`."),
     (
         &["Invalid function 'json", "function 'get_json_object'"],
