@@ -3,9 +3,11 @@
 import asyncio
 import dataclasses
 import datetime
+import functools
 import json
 import re
 import sys
+import types
 import uuid
 import warnings
 from concurrent.futures import ThreadPoolExecutor
@@ -22,7 +24,7 @@ from bank import assert_equal
 from lineate import _buckets, _notices, _parts, _patience, _wire
 from lineate._part_files import location_of
 from lineate.errors import lost_connection
-from lineate.spark import _types
+from lineate.spark import _tasks, _training, _types
 from losing import losing
 from program import ROOT, Lineate, serving
 from test_derived_views import eventually
@@ -37,6 +39,7 @@ services:
 """
 NOW = datetime.datetime.now(datetime.timezone.utc).replace(microsecond=0)
 DAY = datetime.timedelta(days=1)
+BUSY = "too many loads, joins or verifications (limit 8); retry later"
 THING = lineate.Entity("thing", {"id": "int64"})
 
 
@@ -283,11 +286,17 @@ def test_more_tasks_than_slots_wait(store, tmp_path):
         assert len(making.commit([one for some in written for one in some])) == 64
 
 
-def test_a_request_goes_to_other_nodes_and_its_waiting_ends(monkeypatch):
-    now, asked = [0.0], []
+@pytest.fixture
+def now(monkeypatch):
+    """The seconds that `_patience` has paused, on a clock of its own."""
+    now = [0.0]
     monkeypatch.setattr(_patience, "time", type("Clock", (), {"monotonic": lambda: now[0] + 1, "sleep": None}))
     _patience.time.sleep = lambda pause_s: now.__setitem__(0, now[0] + pause_s)
-    busy = "too many loads, joins or verifications (limit 8); retry later"
+    return now
+
+
+def test_a_request_goes_to_other_nodes_and_its_waiting_ends(now):
+    asked, busy = [], BUSY
 
     def attempt(node, is_free=lambda: False):
         asked.append(node)
@@ -306,6 +315,48 @@ def test_a_request_goes_to_other_nodes_and_its_waiting_ends(monkeypatch):
     with pytest.raises(lineate.ResourceExhaustedError):
         _patience.patiently(attempt, [1])
     assert now == [0.0]
+
+
+def test_an_ordinary_request_is_repeated_only_while_the_server_is_busy(now):
+    def attempt(error, until_s):
+        if now[0] < until_s:
+            raise error
+        return "done"
+
+    for error in (lost_connection("refused"), lineate.ResourceExhaustedError("the disk is full")):
+        with pytest.raises(type(error)):
+            _patience.when_not_busy(functools.partial(attempt, error, 1))
+    assert now == [0.0]
+    assert _patience.when_not_busy(lambda: attempt(lineate.ResourceExhaustedError(BUSY), 1000)) == "done"
+    now[0] = 0.0
+    with pytest.raises(lineate.ResourceExhaustedError, match="was repeated for"):
+        _patience.when_not_busy(lambda: attempt(lineate.ResourceExhaustedError(BUSY), 10_000))
+    assert 3600 <= now[0] < 3610
+
+
+def test_balances_add_up_to_nothing_only_for_the_rows_of_one_attempt():
+    def balances(*batches):
+        found = _training._balances(pa.array(batch, pa.int64()) for batch in batches)
+        return [number for batch in found for number in batch.to_pylist()]
+
+    low, high = -(2**63), 2**63 - 1
+    first, other = balances([high, 5], [], [high - 9, low + 3]), balances([high, 6, high - 9, low + 3])
+    assert sum(first) % 2**64 == sum(other) % 2**64 == 0 and balances() == balances([]) == []
+    assert balances([low + 3], [high - 9, 5, high]) == first[::-1]
+    assert all(sum(first[:cut] + other[cut:]) % 2**64 for cut in (1, 2, 3))
+
+
+def test_the_settings_of_spark_are_restored_after_the_last_job():
+    before = {_tasks._CHECKSUMS[0]: "false", _tasks._CHECKSUMS[1]: "true"}
+    settings = dict(before)
+    conf = types.SimpleNamespace(get=settings.get, set=settings.__setitem__, unset=settings.pop)
+    first, second = (_tasks._checksums.turned_on(types.SimpleNamespace(conf=conf)) for _ in range(2))
+    first.__enter__()
+    with pytest.raises(RuntimeError), second:
+        first.__exit__(None, None, None)
+        assert settings == dict.fromkeys(_tasks._CHECKSUMS, "true")
+        raise RuntimeError
+    assert settings == before
 
 
 def test_buckets_are_those_of_the_format():

@@ -6,6 +6,7 @@ import contextlib
 import os
 import pickle
 import re
+import threading
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -14,7 +15,7 @@ import pyarrow as pa
 
 from .. import errors
 from .._connection import Access, Connection
-from ..errors import InvalidError, LineateError, UnsupportedError, needing, unexpected
+from ..errors import ConflictError, InvalidError, LineateError, UnsupportedError, needing, unexpected
 from ..store import Store
 
 if TYPE_CHECKING:
@@ -23,6 +24,15 @@ if TYPE_CHECKING:
 _OLDEST = (4, 1)
 _RAISED = re.compile(r"^\s*lineate\.errors\.(\w+): (.*)$", re.M)
 """An error of this package in the traceback of a task."""
+_CHECKSUMS = tuple(
+    f"spark.sql.shuffle.orderIndependentChecksum.{name}"
+    for name in ("enabled", "enableFullRetryOnMismatch", "enableQueryLevelRollbackOnMismatch")
+)
+"""With these settings, Spark notices if a lost part of a shuffle has other rows when it is computed again."""
+_ROWS_CHANGED = re.compile(
+    r"stage failure: (A shuffle map stage with|Task with) indeterminate|failure: cannot rollback"
+)
+"""How it ends the job then, unless it can repeat all tasks that have read the former rows."""
 
 _Result = TypeVar("_Result")
 
@@ -111,6 +121,48 @@ def numbers_in(batches: Iterator[pa.RecordBatch]) -> Iterator[int]:
         yield from batch.column(0).to_pylist()
 
 
+class _Checksums:
+    """Threads share the settings of a session, so these are restored when the last job of this process has ended."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._jobs = 0
+        self._changed: list[tuple[SparkSession, str, str | None]] = []
+
+    @contextlib.contextmanager
+    def turned_on(self, spark: SparkSession) -> Iterator[None]:
+        try:
+            with self._lock:
+                self._jobs += 1
+                for name in _CHECKSUMS:
+                    if (before := spark.conf.get(name, None)) != "true":
+                        self._changed.append((spark, name, before))
+                        spark.conf.set(name, "true")
+            yield
+        finally:
+            with self._lock:
+                self._jobs -= 1
+                while self._changed and not self._jobs:
+                    session, name, before = self._changed.pop()
+                    # The session may have ended.
+                    with contextlib.suppress(Exception):
+                        if before is None:
+                            session.conf.unset(name)
+                        else:
+                            session.conf.set(name, before)
+
+
+_checksums = _Checksums()
+
+
+def rows_changed() -> ConflictError:
+    """The error for a job whose tasks have read different versions of a shuffle."""
+    return ConflictError(
+        "Spark computed a lost part of the data frame again and got other rows, so some may be lost or doubled, and "
+        "nothing was recorded; try again, or write the frame to files first and read it from those"
+    )
+
+
 def results(frame: DataFrame, work: Callable[[Iterator[pa.RecordBatch]], list[_Result]]) -> list[_Result]:
     """What a function returns for all partitions, in their order. Spark keeps only one attempt for each.
 
@@ -120,7 +172,7 @@ def results(frame: DataFrame, work: Callable[[Iterator[pa.RecordBatch]], list[_R
     def task(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         yield pa.record_batch({"result": pa.array([pickle.dumps(work(batches))], pa.binary())})
 
-    with own_errors():
+    with _checksums.turned_on(frame.sparkSession), own_errors():
         # It would take a name with a dot for the field of a struct.
         rows = frame.toDF(*(f"c{at}" for at in range(len(frame.columns)))).mapInArrow(task, "result binary").collect()
     return [result for row in rows for result in pickle.loads(row[0])]
@@ -128,12 +180,14 @@ def results(frame: DataFrame, work: Callable[[Iterator[pa.RecordBatch]], list[_R
 
 @contextlib.contextmanager
 def own_errors() -> Iterator[None]:
-    """If a job fails with an error of this package, raises that instead of Spark's."""
+    """If a job fails with an error of this package or because its rows changed, raises that instead of Spark's."""
     try:
         yield
     except LineateError:
         raise
     except Exception as error:
+        if _ROWS_CHANGED.search(str(error)):
+            raise rows_changed() from error
         found = _RAISED.findall(str(error))
         kind: Any = getattr(errors, found[-1][0], None) if found else None
         if not (isinstance(kind, type) and issubclass(kind, LineateError)):

@@ -31,7 +31,7 @@ _PARTS_PER_NODE = 4
 _SMALLEST_ROWS = 20_000
 """Fewer labels are not divided further to occupy all nodes."""
 _SAMPLE_TASKS = 256
-_BUCKET, _SCATTER = "__lineate_bucket", "__lineate_scatter"
+_BUCKET, _SCATTER, _BALANCE = "__lineate_bucket", "__lineate_scatter", "__lineate_balance"
 
 
 def training_set(
@@ -62,7 +62,7 @@ def training_set(
     Raises:
         AlreadyExistsError: `output` has a training set or other Parquet files.
         ConflictError: Rows were erased meanwhile, a retention has removed some that the labels may need, or the
-            number of labels has changed.
+            labels have changed while Spark computed them.
     """
     _tasks.check_types(store, frame=labels)
     with needing("blake3", "`lineate.spark.training_set`"):
@@ -89,7 +89,9 @@ def training_set(
             count = labels.count()
         job, partitions = _planned(making.job, count, len(store._client.connection.addresses), bool(part_rows))
         joined = _tasks.results(_divided(labels, job, partitions), functools.partial(_joined, reach, job))
-        if (sent := sum(rows for rows, _ in joined)) != count:
+        if sum(balance for _, balance, _ in joined) % 2**64:
+            raise _tasks.rows_changed()
+        if (sent := sum(rows for rows, _, _ in joined)) != count:
             raise ConflictError(
                 f"Spark counted {count:,} labels and then computed {sent:,}, so some may be lost or doubled; "
                 "write the labels to files, and make the training set from those"
@@ -99,7 +101,7 @@ def training_set(
             numbers = _tasks.numbers(spark, len(chosen), _SAMPLE_TASKS)
             return _tasks.results(numbers, functools.partial(_sampled, job, chosen))
 
-        return making.commit([one for _, written in joined for one in written], sample)
+        return making.commit([one for _, _, written in joined for one in written], sample)
 
 
 def _planned(job: _parts.Job, count: int, nodes: int, is_size_fixed: bool) -> tuple[_parts.Job, int]:
@@ -122,16 +124,21 @@ def _divided(labels: DataFrame, job: _parts.Job, partitions: int) -> DataFrame:
     """The labels in the order of the store's files: by bucket, then by key. So a part reads few of their pages.
 
     A hash of the row divides the labels of a frequent key. It must be no random number: a repeated task would send rows
-    to other partitions than before.
+    to other partitions than before. The last column has `_balances`.
     """
-    from pyspark.sql import functions, types
+    from pyspark.sql import functions
 
     def column(name: str) -> Column:
         return functions.col(f"`{name.replace('`', '``')}`")
 
-    unhashable = (types.MapType, types.ArrayType, types.StructType, types.VariantType, types.UserDefinedType)
-    hashed = [column(field.name) for field in labels.schema if not isinstance(field.dataType, unhashable)]
+    def hashable(name: str, kind: str) -> Column:
+        return column(name).cast("string") if '"map"' in kind or '"variant"' in kind else column(name)
+
+    hashed = [hashable(field.name, field.dataType.json()) for field in labels.schema]
+    # The optimiser moves a deterministic function, for example to before a limit.
+    balances = functions.arrow_udf(_balances, "long").asNondeterministic()
     frame, order = labels.withColumn(_SCATTER, functions.xxhash64(*hashed)), []
+    frame = frame.withColumn(_BALANCE, balances(column(_SCATTER)))
     if job.bucket_keys:
         key_types = [key_type for _, key_type in job.bucket_keys]
 
@@ -147,21 +154,39 @@ def _divided(labels: DataFrame, job: _parts.Job, partitions: int) -> DataFrame:
     return frame.repartitionByRange(partitions, *order).sortWithinPartitions(*order).drop(_BUCKET, _SCATTER)
 
 
+def _balances(hashes: Iterator[pa.Array]) -> Iterator[pa.Array]:
+    """A number for each label that a task sends into the shuffle. They add up to 0 modulo 2^64, in any order of rows.
+
+    So do those of all joined labels, unless some are from an attempt of this task that had other rows. Spark's own
+    checksums miss this with push-based shuffles, and in Spark 4.1 if no task that reads the shuffle has finished yet.
+    """
+    import pyarrow.compute as pc
+
+    whole = pa.chunked_array(list(hashes), pa.int64())
+    total = pc.sum(whole)
+    for chunk in whole.chunks:
+        yield pc.subtract(pc.multiply(chunk, len(whole)), total)
+
+
 def _joined(
     reach: _tasks.Reach, job: _parts.Job, batches: Iterator[pa.RecordBatch]
-) -> list[tuple[int, list[_parts.Written]]]:
-    """The number of labels of a partition, and its parts."""
-    rows = 0
+) -> list[tuple[int, int, list[_parts.Written]]]:
+    """The number of labels of a partition, the sum of their `_balances`, and its parts."""
+    import pyarrow.compute as pc
+
+    rows = balance = 0
 
     def counted() -> Iterator[pa.RecordBatch]:
-        nonlocal rows
+        nonlocal rows, balance
         for batch in batches:
+            last = batch.num_columns - 1
             rows += batch.num_rows
-            yield batch
+            balance += pc.sum(batch.column(last), min_count=0).as_py()
+            yield batch.select(range(last))
 
     with reach.connected() as connection:
         written = job.join(connection, _types.for_store(counted(), job.schema), _tasks.turn())
-    return [(rows, written)]
+    return [(rows, balance, written)]
 
 
 def _sampled(

@@ -24,6 +24,8 @@ import pyarrow.parquet as pq
 import pytest
 import stock
 from lineate import _buckets, _parts, _patience, _wire
+from lineate._change import UPLOAD
+from lineate.errors import lost_connection
 from node_usage import measured
 from oracle.compare import compare
 from program import DEADLINE_S, ROOT, Lineate, running_cluster, serving
@@ -302,8 +304,125 @@ def test_failed_tasks_lose_and_double_nothing(spark, store, tmp_path, monkeypatc
 
     # These labels differ each time that they are computed.
     changing = rows.withColumn("draw", F.udf(lambda: uuid.uuid4().hex).asNondeterministic()())
-    made = lineate.spark.training_set(store, changing, "fraud", output=tmp_path / "set", part_rows=400)
-    assert sorted(pq.read_table(tmp_path / "set")["id"].to_pylist()) == list(range(1000)) and made.verify()
+    changing = changing.withColumn("now", F.current_timestamp()).limit(900)
+    made = lineate.spark.training_set(store, changing, "fraud", time="at", output=tmp_path / "set", part_rows=400)
+    ids = pq.read_table(tmp_path / "set")["id"].to_pylist()
+    assert len(ids) == len(set(ids)) == 900 and made.verify()
+
+
+def reversed_after(spark, killed):
+    """1,000 payments. Once the file `killed` exists, each partition gives its ids to its cards in reverse."""
+
+    def task(batches):
+        ids = pa.Table.from_batches(batches)["id"].to_pylist()
+        yield pa.record_batch({"id": ids[::-1] if killed.exists() else ids, "card": ids})
+
+    rows = spark.range(0, 1000, 1, 4).mapInArrow(task, "id long, card long")
+    others = "timestamp'2024-01-01 00:00:00Z' AS at", "card AS merchant_id", "2.5D AS amount"
+    return rows.selectExpr("struct(id) AS payment", "concat('c', card) AS card_id", *others)
+
+
+def with_a_lost_executor(spark, marks, tasks, first_finishes):
+    """As `_tasks.results`. When the tasks of the first job have read their rows, an executor is killed.
+
+    The first task is on the other one. It finishes at once, or after Spark has computed the lost rows again.
+    """
+    results, killed = lineate.spark._tasks.results, marks / "killed"
+
+    def waiting(work, batches):
+        def until_marked(name):
+            while not (marks / name).exists():
+                time.sleep(0.05)
+
+        partition, batches = TaskContext.get().partitionId(), list(batches)
+        if killed.exists():
+            (marks / "again").touch()
+            until_marked("first")
+            return work(iter(batches))
+        found = work(iter(batches))
+        # The parent is the daemon that an executor has for Python.
+        executor = Path(f"/proc/{os.getppid()}/stat").read_text().split()[3]
+        (marks / f"task-{partition}-{executor}").touch()
+        if partition or not first_finishes:
+            until_marked("again")
+        if not partition:
+            (marks / "first").touch()
+        return found
+
+    def losing(frame, work):
+        if killed.exists():
+            return results(frame, work)
+        with ThreadPoolExecutor() as threads:
+            job = threads.submit(results, frame, lambda batches: waiting(work, batches))
+            try:
+                until(lambda: job.done() or len(list(marks.glob("task-*"))) == tasks)
+                places = [int(mark.name.split("-")[2]) for mark in sorted(marks.glob("task-*"))]
+                (other,) = set(executors(spark)) & set(places) - {places[0]}
+                killed.touch()
+                os.kill(other, signal.SIGKILL)
+                until(job.done)
+                return job.result()
+            finally:
+                for name in ("again", "first"):
+                    (marks / name).touch()
+
+    marks.mkdir()
+    # Those that were killed are replaced. The driver counts, too.
+    until(lambda: spark.sparkContext._jsc.sc().getExecutorMemoryStatus().size() == 3)
+    return losing
+
+
+@pytest.fixture
+def without_checksums(spark):
+    """The defaults of Spark 4.1. A job must leave the settings as they are."""
+    names = [f"spark.sql.shuffle.orderIndependentChecksum.{name}" for name in ("enabled", "enableFullRetryOnMismatch")]
+    for name in names:
+        spark.conf.set(name, "false")
+    before = spark.conf.getAll
+    yield
+    after = spark.conf.getAll
+    for name in names:
+        spark.conf.unset(name)
+    assert after == before
+
+
+@pytest.mark.usefixtures("without_checksums")
+def test_labels_that_change_after_an_executor_is_lost_are_refused(spark, store, tmp_path, monkeypatch):
+    # As with push-based shuffles, for which Spark ignores its checksums.
+    monkeypatch.setattr(lineate.spark._tasks, "_CHECKSUMS", ())
+    monkeypatch.setattr(lineate.spark._tasks, "results", with_a_lost_executor(spark, tmp_path / "marks", 4, True))
+    labels = reversed_after(spark, tmp_path / "marks/killed")
+    with pytest.raises(lineate.ConflictError, match="got other rows.* to files"):
+        made = lineate.spark.training_set(store, labels, "fraud", output=tmp_path / "set", part_rows=400)
+        pytest.fail(f"{len(made)} labels have {len(made.to_arrow().flatten()['payment.id'].unique())} different ids")
+    assert not list((tmp_path / "set").glob("*.parquet")) and store.datasets() == []
+
+
+@pytest.mark.usefixtures("without_checksums")
+def test_a_load_whose_rows_change_behind_a_running_task_is_refused(spark, store, tmp_path, monkeypatch):
+    monkeypatch.setattr(lineate.spark._tasks, "results", with_a_lost_executor(spark, tmp_path / "marks", 4, False))
+    rows = reversed_after(spark, tmp_path / "marks/killed").withColumn("amount", F.col("payment.id").cast("double"))
+    with pytest.raises(lineate.ConflictError, match="got other rows.* to files"):
+        count = lineate.spark.ingest(store, "payments", rows.drop("payment").repartition(4, "card_id"))
+        pytest.fail(f"{count} rows have {len(store.history('payments').to_arrow()['amount'].unique())} different ids")
+    assert store.history("payments").to_arrow().num_rows == 0
+
+
+def test_labels_whose_number_changes_are_refused(spark, store, tmp_path, monkeypatch):
+    results, counted = lineate.spark._tasks.results, tmp_path / "counted"
+
+    def shrinking(batches):
+        return (batch.slice(int(counted.exists())) for batch in batches)
+
+    def after_counting(frame, work):
+        counted.touch()
+        return results(frame, work)
+
+    monkeypatch.setattr(lineate.spark._tasks, "results", after_counting)
+    labels = payments(spark, 100, 1, partitions=1)
+    with pytest.raises(lineate.ConflictError, match="counted 100 labels and then computed 99"):
+        lineate.spark.training_set(store, labels.mapInArrow(shrinking, labels.schema), "fraud", output=tmp_path / "set")
+    assert not list((tmp_path / "set").glob("*.parquet")) and store.datasets() == []
 
 
 def test_a_job_that_fails_raises_the_error_of_the_server_and_leaves_nothing(spark, store, tmp_path):
@@ -346,6 +465,29 @@ def test_tasks_run_again_if_the_leader_dies_with_their_uploads(spark, cluster, m
     monkeypatch.setattr(_patience.PatientChange, "send", after_a_death)
     assert lineate.spark.ingest(cluster.store, "payments", payments(spark, 5000, 1).drop("id")) == 5000
     assert len(rounds) == 2 and lineate.spark.read(spark, cluster.store, "view:payments").count() == 5000
+
+
+def test_a_load_takes_effect_once_if_its_answer_and_its_uploads_are_lost(spark, store, monkeypatch):
+    connection, rows = store._client.connection, payments(spark, 10, 1, partitions=1).drop("id")
+    follow, faults, without_uploads = connection.follow, [], lineate.NotFoundError("the upload is unknown")
+    without_uploads._remedy = UPLOAD
+
+    def faulty(*arguments, **options):
+        """The first request takes effect. When it is repeated, the server has lost its uploads."""
+        if len(faults) == 2:
+            follow(*arguments, **options)
+        if faults:
+            raise faults.pop()
+        return follow(*arguments, **options)
+
+    monkeypatch.setattr(connection, "follow", faulty)
+    faults += [without_uploads, lost_connection("lost")]
+    with pytest.warns(lineate.DataWarning, match="has one load named `monday`; an answer was lost, so it may be this"):
+        named = lineate.spark.ingest(store, "payments", rows, once="monday")
+    faults += [without_uploads, lost_connection("lost")]
+    unnamed = lineate.spark.ingest(store, "payments", rows)
+    assert (named, named.already_loaded, unnamed, unnamed.already_loaded, faults) == (0, True, 10, False, [])
+    assert store.history("payments").to_arrow().num_rows == 20
 
 
 def refusals(store):
@@ -418,7 +560,7 @@ def test_every_type_is_read_and_taken_back(spark, tmp_path, monkeypatch):
             assert lineate.spark.ingest(store, "copy", frame.drop("__commit_time")) == 3
         assert repr(history("copy").to_pylist()) == repr(expected.to_pylist())
 
-        labels = frame.select("id", "site", "at", F.col("wait").alias("age"), F.col("lot").alias("my.lot"))
+        labels = frame.select("id", "site", "at", F.col("wait").alias("age"), F.col("lot").alias("my.lot"), "waits")
         made = lineate.spark.training_set(store, labels, "every", output=tmp_path / "set")
         found = made.to_arrow().sort_by("at")
         assert found["age"] == expected["wait"] and made.verify()
