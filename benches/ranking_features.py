@@ -5,6 +5,8 @@
 Polars and DuckDB compute the same values in the same run. A second store has ten times the events of the same cards, to
 show how the time of a training set and the memory of `over: all` grow. The group `windows` has plain windows, for
 comparison. It needs Linux and the packages of `python/requirements.txt`. The program needs no SQL.
+
+With `--against`, another release takes the place of the peers. Before 0.11, that needs `--only windows`.
 """
 
 from __future__ import annotations
@@ -336,15 +338,44 @@ def measure(directory: Path, events: int, groups: list[str], runs: int, grows: b
         print("\nAll events are older than a day. Those of the last day would be kept one by one.")
 
 
+def compare_releases(directory: Path, events: int, groups: list[str], runs: int, other: str) -> None:
+    """Prints the speed beside another program's. Each has its own store, and goes first in every other turn."""
+    print("| group | this program, s | the other, s | processor of each, s | speed in each turn, times the other's |")
+    print("|---|---:|---:|---:|---:|", flush=True)
+    with contextlib.ExitStack() as servers:
+        pair = []
+        for name, program in (("this", binary()), ("other", other)):
+            os.environ["LINEATE_BIN"] = str(program)
+            data = generate(directory / name, events, events // EVENTS_PER_CARD, events // EVENTS_PER_LABEL)
+            pair.append(servers.enter_context(loaded(data)))
+            pair[-1].define(groups)
+        for group in groups:
+            costs: tuple[list[Cost], list[Cost]] = ([], [])
+            for run in range(runs):
+                for side in (run % 2, 1 - run % 2):
+                    costs[side].append(pair[side].make(group))
+                    pair[side].settle()
+            ours, theirs = (pq.read_table(served.data.directory / "Lineate.parquet") for served in pair)
+            if not ours.equals(theirs):
+                raise SystemExit(f"the programs do not agree in `{group}`")
+            seconds = " | ".join(spread([cost.seconds for cost in of_side]) for of_side in costs)
+            cpu_s = " / ".join(f"{statistics.median(cost.cpu_s for cost in of_side):.3g}" for of_side in costs)
+            speed = spread([second.seconds / first.seconds for first, second in zip(*costs, strict=True)])
+            print(f"| {group} | {seconds} | {cpu_s} | {speed} |", flush=True)
+
+
 def main() -> None:
-    """Prints three tables in Markdown."""
+    """Prints tables in Markdown."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program", nargs="?", default=os.environ.get("LINEATE_BIN"), help="default: LINEATE_BIN")
     parser.add_argument("--events", type=int, default=2_000_000, help="the second store has ten times as many")
     parser.add_argument("--runs", type=int, default=3, help="of each training set beside the peers")
     parser.add_argument("--only", nargs="+", choices=GROUPS, default=list(GROUPS), help="some of the groups")
     parser.add_argument("--no-growth", action="store_true", help="leave out the second store")
+    parser.add_argument("--against", metavar="PROGRAM", help="compare with another build of `lineate` instead")
     arguments = parser.parse_args()
+    if arguments.against and not Path(arguments.against).is_file():
+        parser.error(f"there is no file {arguments.against}")
     if not arguments.program or not Path(arguments.program).is_file():
         parser.error("name the file of a release build of `lineate`, here or in LINEATE_BIN")
     if not 1_000 <= arguments.events <= 100_000_000 or arguments.runs < 1:
@@ -355,7 +386,10 @@ def main() -> None:
     warnings.simplefilter("ignore", lineate.DataWarning)
     print(subprocess.run([binary(), "--version"], check=True, capture_output=True, text=True).stdout.strip())
     with tempfile.TemporaryDirectory() as name:
-        measure(Path(name), arguments.events, arguments.only, arguments.runs, grows=not arguments.no_growth)
+        if arguments.against:
+            compare_releases(Path(name), arguments.events, arguments.only, arguments.runs, arguments.against)
+        else:
+            measure(Path(name), arguments.events, arguments.only, arguments.runs, grows=not arguments.no_growth)
 
 
 if __name__ == "__main__":
