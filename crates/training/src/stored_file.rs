@@ -9,7 +9,7 @@ use bytes::Bytes;
 use lineate_node::Node;
 use lineate_state::{command::FileDraft, level::Level, meta::DatasetState};
 use lineate_storage::blob::{BlobFile, BlobStore};
-use lineate_types::{Hash, Hasher, limits};
+use lineate_types::{Hash, Hasher, PieceHasher, limits};
 use parquet::{
     errors::{ParquetError, Result as ParquetResult},
     file::metadata::{
@@ -17,10 +17,12 @@ use parquet::{
     },
 };
 
-use crate::{Error, Result, files::BlobChunks, parts::refuse_parts};
+use crate::{Error, Result, files::BlobChunks, parts::refuse_parts, threads};
 
 /// Bytes that are read and hashed at a time. They stay in the CPU cache.
 const HASHED_BYTES: usize = 256 * 1024;
+/// Bytes that one thread hashes before it takes the next ones.
+const PIECE_BYTES: usize = 4 * HASHED_BYTES;
 
 /// The bytes of a training set as one Parquet file, in pieces of at most [`limits::CHUNK_BYTES`]. Ends with an error if
 /// a stored file does not match its hash.
@@ -67,6 +69,35 @@ impl DatasetFile {
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
+
+    /// Hashes all its bytes with several threads, without checking the stored files. The size of pieces is one for a [`PieceHasher`].
+    fn hash(&self, piece_bytes: usize) -> Result<Hash> {
+        let piece = |start: u64| start..self.bytes.min(start + piece_bytes as u64);
+        let pieces: Vec<Range<u64>> = (0..self.bytes).step_by(piece_bytes).map(piece).collect();
+        let hashed = threads::spread(threads::available(), &pieces, |piece| self.hash_piece(piece))?;
+        Ok(PieceHasher::merge(&hashed))
+    }
+
+    fn hash_piece(&self, piece: &Range<u64>) -> Result<[u8; 32]> {
+        let (mut hasher, mut passed) = (PieceHasher::new(piece, self.bytes), 0);
+        let mut part_of_next = |length: u64| {
+            let [start, end] = [piece.start, piece.end].map(|bound| bound.saturating_sub(passed).min(length));
+            passed += length;
+            start..end
+        };
+        for Stored { file, wanted, .. } in &self.stored {
+            let part = part_of_next(wanted.end - wanted.start);
+            for start in part.clone().step_by(HASHED_BYTES) {
+                let length = HASHED_BYTES.min((part.end - start) as usize);
+                hasher.update(&file.read_scratch(wanted.start + start, length)?);
+            }
+        }
+        if let Some(footer) = &self.footer {
+            let part = part_of_next(footer.len() as u64);
+            hasher.update(&footer.slice(part.start as usize..part.end as usize));
+        }
+        Ok(hasher.finish())
+    }
 }
 
 impl Iterator for DatasetFile {
@@ -95,15 +126,7 @@ pub(crate) fn download_hash(node: &Node, files: &[FileDraft]) -> Option<Hash> {
         return None;
     }
     let stored = files.iter().map(|file| Stored::open(node.files().blobs().as_ref(), file.physical));
-    let DatasetFile { stored, footer, .. } = DatasetFile::of(stored.collect::<Result<_>>().ok()?).ok()?;
-    let mut hasher = Hasher::new();
-    for Stored { file, wanted, .. } in stored {
-        for start in wanted.clone().step_by(HASHED_BYTES) {
-            hasher.update(&file.read_scratch(start, HASHED_BYTES.min((wanted.end - start) as usize)).ok()?);
-        }
-    }
-    hasher.update(&footer?);
-    Some(Hash::finish(&hasher))
+    DatasetFile::of(stored.collect::<Result<_>>().ok()?).ok()?.hash(PIECE_BYTES).ok()
 }
 
 impl Stored {
@@ -259,6 +282,16 @@ mod tests {
             reader.build().expect("reads").map(|batch| batch.expect("decodes")).collect();
         let read = concat_batches(&parts[0].schema(), &read).expect("alike");
         assert_eq!(read, concat_batches(&parts[0].schema(), &parts).expect("alike"));
+    }
+
+    #[test]
+    fn the_hash_of_a_download_is_the_same_in_pieces_of_any_size() {
+        let blobs = MemBlobs::new();
+        let parts = [0..300_000, 0..1, 0..3, 0..200_000].map(rows);
+        let file = DatasetFile::of(parts.iter().map(|rows| stored(&blobs, rows)).collect()).expect("joins");
+        assert!(file.bytes() > 3 * 1024, "it has several pieces");
+        let hashes = [1024, 2048, PIECE_BYTES].map(|size| file.hash(size).expect("is whole"));
+        assert_eq!(hashes, [Hash::of(&bytes(file)); 3]);
     }
 
     #[test]

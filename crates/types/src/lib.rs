@@ -30,6 +30,7 @@ mod past_time;
 mod peer_id;
 mod percent;
 mod period;
+mod piece_hasher;
 mod principal;
 #[doc(hidden)]
 pub mod program_version;
@@ -65,6 +66,8 @@ pub use past_time::PastTime;
 pub use peer_id::{ParsePeerIdError, PeerId};
 pub use percent::{PercentError, percent_decode};
 pub use period::{Period, PeriodFinder};
+#[doc(hidden)]
+pub use piece_hasher::PieceHasher;
 pub use principal::{Fingerprint, Principal, Requester, SessionId, SessionPosition};
 pub use revision::{Revision, WIDE_QUOTIENTS};
 pub use run_ref::RunRef;

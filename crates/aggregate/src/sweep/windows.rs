@@ -60,6 +60,8 @@ pub(super) struct Buffers {
     has_totals: Option<bool>,
     /// The events so far that are greater than all later ones, with their words.
     peaks: Vec<(usize, i64)>,
+    /// Room for the peaks among the new events of one label.
+    new_peaks: Vec<(usize, i64)>,
 }
 
 impl LabelWindows {
@@ -277,7 +279,7 @@ impl Buffers {
 
     /// These windows of a label end at the same event, so the maximum of each is the first peak in it.
     fn maxima_on_time(&mut self, inverted: i64, lengths: &mut [LabelWindows]) {
-        let Self { words, peaks, .. } = self;
+        let Self { words, peaks, new_peaks, .. } = self;
         peaks.clear();
         let mut next = 0;
         for label in 0_usize.. {
@@ -285,12 +287,8 @@ impl Buffers {
             let Some(end) = lengths.last().and_then(|longest| Some(longest.events.get(label)?.end)) else {
                 break;
             };
-            for (word, event) in words.get(next..end).unwrap_or_default().iter().zip(next..) {
-                while peaks.last().is_some_and(|(_, peak)| *peak <= word ^ inverted) {
-                    peaks.pop();
-                }
-                peaks.push((event, word ^ inverted));
-            }
+            let new = (next..end).zip(words.get(next..end).unwrap_or_default());
+            add_peaks(peaks, new.map(|(event, word)| (event, word ^ inverted)), new_peaks);
             next = end;
             for windows in lengths.iter_mut() {
                 let Some(events) = windows.events.get(label) else { continue };
@@ -311,6 +309,30 @@ impl Buffers {
             windows.maxima.push(tree.max(events.clone()));
         }
     }
+}
+
+/// Adds events with their words, and drops all that are not greater than each later one. From the end, that takes no branch for each event.
+#[inline]
+fn add_peaks(
+    peaks: &mut Vec<(usize, i64)>,
+    mut events: impl DoubleEndedIterator<Item = (usize, i64)> + ExactSizeIterator,
+    room: &mut Vec<(usize, i64)>,
+) {
+    let Some(last) = events.next_back() else { return };
+    if room.len() < events.len() {
+        room.resize(events.len(), last);
+    }
+    let (mut greatest, mut found) = (last.1, 0);
+    for (event, word) in events.rev() {
+        *room.get_mut(found).expect("invariant: there is room for each event") = (event, word);
+        found += usize::from(word > greatest);
+        greatest = greatest.max(word);
+    }
+    while peaks.last().is_some_and(|(_, peak)| *peak <= greatest) {
+        peaks.pop();
+    }
+    peaks.extend(room.iter().take(found).rev());
+    peaks.push(last);
 }
 
 /// Returns false if the totals of the words might not be exact.

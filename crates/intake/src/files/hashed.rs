@@ -16,16 +16,15 @@ use std::{
     thread,
 };
 
-use blake3::hazmat::{HasherExt, Mode, merge_subtrees_non_root, merge_subtrees_root};
 use bytes::Bytes;
 use lineate_os::FileExt;
-use lineate_types::{Hash, Hasher, limits};
+use lineate_types::{Hash, PieceHasher, limits};
 
 /// The bytes for each checksum.
 const BLOCK_BYTES: usize = 16 * 1024;
 /// The bytes that are read at a time. They stay in the cache while they are hashed.
 const BUFFER_BYTES: usize = 16 * BLOCK_BYTES;
-/// The bytes that a thread hashes at a time. As a power of two, they are a subtree of BLAKE3.
+/// The bytes that a thread hashes at a time.
 const PIECE_BYTES: u64 = 8 * 1024 * 1024;
 /// The size of all files that are hashed together. Their checksums take 64 MiB then.
 const MOST_BYTES: u64 = 256 * 1024 * 1024 * 1024;
@@ -46,7 +45,7 @@ struct Piece<'a> {
     path: &'a Path,
     file_bytes: u64,
     bytes: Range<u64>,
-    /// The hash of its file if it has all bytes, and otherwise the chaining value of its subtree.
+    /// The result of its [`PieceHasher`].
     hash: [u8; 32],
     checksums: Vec<u32>,
 }
@@ -68,7 +67,7 @@ impl HashedFile {
         let files = paths.iter().zip(sizes).zip(files).map(|((path, bytes), pieces)| Self {
             path: path.clone(),
             bytes,
-            hash: Hash::from_bytes(merged(&pieces, true)),
+            hash: PieceHasher::merge(&pieces.iter().map(|piece| piece.hash).collect::<Vec<_>>()),
             checksums: pieces.into_iter().flat_map(|piece| piece.checksums).collect(),
             has_changed: AtomicBool::new(false),
         });
@@ -128,8 +127,7 @@ impl<'a> Piece<'a> {
 
     /// Computes its hash and its checksums. `buffer` has [`BUFFER_BYTES`].
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<()> {
-        let (file, mut hasher) = (File::open(self.path)?, Hasher::new());
-        hasher.set_input_offset(self.bytes.start);
+        let (file, mut hasher) = (File::open(self.path)?, PieceHasher::new(&self.bytes, self.file_bytes));
         for offset in self.bytes.clone().step_by(BUFFER_BYTES) {
             let (bytes, _) = buffer.split_at_mut(BUFFER_BYTES.min((self.bytes.end - offset) as usize));
             file.read_exact_at(bytes, offset)?;
@@ -140,8 +138,7 @@ impl<'a> Piece<'a> {
         if self.bytes.end == self.file_bytes && file.read_exact_at(&mut [0], self.file_bytes).is_ok() {
             return Err(io::Error::other("the file is longer than it declares"));
         }
-        let is_whole = self.file_bytes <= PIECE_BYTES;
-        self.hash = if is_whole { *hasher.finalize().as_bytes() } else { hasher.finalize_non_root() };
+        self.hash = hasher.finish();
         Ok(())
     }
 }
@@ -174,22 +171,11 @@ fn read_all(pieces: Vec<&mut Piece<'_>>, on_bytes: &(dyn Fn(u64) -> bool + Sync)
     })
 }
 
-/// The hash of all pieces of a file if they are the root, and otherwise the chaining value of their subtree.
-fn merged(pieces: &[Piece<'_>], is_root: bool) -> [u8; 32] {
-    if let [only] = pieces {
-        return only.hash;
-    }
-    let (left, right) = pieces.split_at(pieces.len().next_power_of_two() / 2);
-    let (left, right) = (merged(left, false), merged(right, false));
-    match is_root {
-        true => *merge_subtrees_root(&left, &right, Mode::Hash).as_bytes(),
-        false => merge_subtrees_non_root(&left, &right, Mode::Hash),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
+
+    use lineate_types::Hasher;
 
     use super::*;
     use crate::ForeignFile;
