@@ -228,7 +228,8 @@ class Store:
         """
         check_texts(time=time, mode=mode)
         name = "" if service is None else _name(service)
-        if service not in definitions:
+        has_yaml = not all(isinstance(one, Definition) for one in definitions)
+        if not has_yaml and not any(isinstance(one, Service) and one.name == name for one in definitions):
             self._edits.warn_if_edited(service)
         try:
             defined = self._definition_files(definitions)

@@ -136,7 +136,11 @@ const FIELD_OF_TEXT: &str =
     "only maps and structs have fields like this; for a field of JSON, write `doc ->> 'a'`";
 
 /// Parts of the planner's messages, and what to write instead.
-const ADVICE: [(&[&str], &str); 8] = [
+const ADVICE: [(&[&str], &str); 9] = [
+    (
+        &["arithmetic expression Timestamp(", "arithmetic expression Date32"],
+        "Write a length as `INTERVAL '1 day'`, and a time as `TIMESTAMP '2024-01-01'` or `CAST(text AS TIMESTAMP)`.",
+    ),
     (
         &["arithmetic expression Utf8", "Utf8 to valid types", "Utf8View to valid types"],
         "To calculate with a text, cast it, as in `CAST(doc ->> 'a' AS DOUBLE)`. `a || b` joins texts, and `md5_number_lower(text)` is a hash as a number.",
@@ -349,6 +353,7 @@ mod tests {
             ("2 * (doc ->> 'a')", "`CAST(doc ->> 'a' AS DOUBLE)`"),
             ("md5(doc) % 10", "`md5_number_lower(text)`"),
             ("doc + '-'", "`a || b`"),
+            ("CAST(doc AS TIMESTAMP) + doc", "`INTERVAL '1 day'`"),
             ("round(doc ->> 'a')", "explicit type casts"),
         ] {
             let message = crate::compile(text, &columns).expect_err(text).to_string();

@@ -33,7 +33,8 @@ pub(crate) fn of_written(written: Expr, schema: &DFSchema) -> EngineResult<BTree
     let coerced = |expression: Expr| expression.rewrite(&mut TypeCoercionRewriter::new(schema));
     let mut found = of_expression(&coerced(written.clone())?.data, schema)?;
     // A query needs no such warning, because it fails as a whole.
-    if casts_text_to_integer(&coerced(without_casts(written)?)?.data, schema)? {
+    let marked = without_casts(written).and_then(coerced);
+    if marked.and_then(|marked| casts_text_to_integer(&marked.data, schema)).unwrap_or(false) {
         found.insert(TEXT_AS_INTEGER.to_owned());
     }
     Ok(found)
