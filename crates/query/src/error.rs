@@ -111,6 +111,11 @@ impl From<DataFusionError> for Error {
                 (ErrorKind::Invalid, FIELD_OF_TEXT.to_owned())
             }
             DataFusionError::Execution(why) => (ErrorKind::Invalid, without_coercion(why).to_owned()),
+            DataFusionError::Internal(why) if why.contains(NO_SIGNATURE) => {
+                let function = why.split(NO_SIGNATURE).next().unwrap_or_default();
+                let advice = "cast them, as in `CAST(doc ->> 'a' AS DOUBLE)`";
+                (ErrorKind::Invalid, format!("{function} takes no arguments of these types; {advice}"))
+            }
             DataFusionError::IoError(cause) => of_temporary_file(cause),
             DataFusionError::ArrowError(cause, _) => match cause.as_ref() {
                 ArrowError::IoError(_, cause) => of_temporary_file(cause),
@@ -126,6 +131,9 @@ impl From<DataFusionError> for Error {
         Self::Engine { kind, message }
     }
 }
+
+/// The engine takes arguments that fit none of several signatures for a bug of its own. This follows the function in its message.
+const NO_SIGNATURE: &str = " failed to match any signature";
 
 /// The error for `map[column]`.
 const COMPUTED_KEY: &str = "the key in `map[key]` must be a constant; for a key from a column, write `map_extract(map, key)[1]`, \
@@ -171,8 +179,7 @@ const ADVICE: [(&[&str], &str); 9] = [
 
 /// Describes an error of the planner. The command line only keeps the line breaks that are followed by spaces.
 fn of_plan(why: &str) -> String {
-    // The engine takes arguments that fit none of several signatures for a bug of its own.
-    let no_match = why.find("No function matches").filter(|_| why.starts_with("Internal error"));
+    let no_match = why.find("No function matches").filter(|_| why.contains(NO_SIGNATURE));
     let message = no_match.and_then(|start| why.get(start..)).unwrap_or(why);
     let message = message.replace("\nDid you mean", " Did you mean").replace("\n\t", "\n  ");
     if let Some((_, advice)) = ADVICE.iter().find(|(signs, _)| signs.iter().any(|sign| why.contains(*sign))) {
@@ -354,7 +361,7 @@ mod tests {
             ("md5(doc) % 10", "`md5_number_lower(text)`"),
             ("doc + '-'", "`a || b`"),
             ("CAST(doc AS TIMESTAMP) + doc", "`INTERVAL '1 day'`"),
-            ("round(doc ->> 'a')", "explicit type casts"),
+            ("round(doc ->> 'a')", "'round' takes no arguments of these types"),
         ] {
             let message = crate::compile(text, &columns).expect_err(text).to_string();
             assert!(message.contains(advice) && !message.contains("bug"), "{text}: {message}");
