@@ -145,7 +145,7 @@ def test_a_plan_warns_of_what_is_probably_not_meant(store):
     warnings = store.plan(ln.Aggregates("counts", THING, EVENTS, right)).warnings
     assert [warning for warning in warnings if "created_time" not in warning] == []
     with pytest.raises(ln.InvalidError, match=r"write `as_of\(\)`"):
-        store.plan(ln.Service("timed", ["v.t"], on_demand={"age": "event_timestamp - v__t"}))
+        store.plan(ln.Service("timed", ["v.signup"], on_demand={"age": "event_timestamp - v__signup"}))
     with pytest.raises(ln.InvalidError, match=r"CAST\(doc ->> 'f' AS DOUBLE\)"):
         store.plan(ln.Aggregates("counts", THING, EVENTS, {"total": ln.Sum("doc ->> 'f'", over="1d")}))
 
