@@ -55,10 +55,15 @@ pub struct Review {
     pub is_corrected: bool,
     /// If the values of the revisions only differ in rare cases, these cases: "for NaN or -0.0".
     pub differs_only: Option<&'static str>,
-    /// The cases in which the latest revision differs from the second and the third: "for a float beside a decimal".
-    pub since_second: Option<&'static str>,
-    /// The cases in which it differs from the fourth.
-    pub since_fourth: Option<&'static str>,
+    /// The revisions after the second that changed its values, in ascending order, each with the cases: "for a float beside a decimal".
+    pub changes: Vec<(Revision, &'static str)>,
+}
+
+impl Review {
+    /// The cases of the earliest change that a revision lacks. Not for the first revision, which has [`Self::differs_only`].
+    pub fn difference_since(&self, revision: Revision) -> Option<&'static str> {
+        self.changes.iter().find(|(changed_in, _)| *changed_in > revision).map(|(_, cases)| *cases)
+    }
 }
 
 /// An expression that can be evaluated.

@@ -260,9 +260,10 @@ impl Expression for Computed {
             Ok(warnings::of_written(written, schema)?)
         };
         let (first, fourth, latest) = (read(Revision::FIRST), read(Revision::FOURTH), read(Revision::LATEST));
-        let since_fourth = (fourth != latest).then_some("for the seconds of a duration or an interval");
-        let since_second = match read(Revision::THIRD) != fourth {
-            true if planned(Rules::of(Revision::LATEST), text, schema)
+        let in_fifth =
+            (fourth != read(Revision::FIFTH)).then_some("for the seconds of a duration or an interval");
+        let in_fourth = match read(Revision::THIRD) != fourth {
+            true if planned(Rules::of(Revision::FIFTH), text, schema)
                 .is_ok_and(|it| corrections::has_long_number(&it)) =>
             {
                 Some("for digits that a float64 does not hold")
@@ -273,9 +274,9 @@ impl Expression for Computed {
             true => Some("for a float beside a decimal"),
             false => self.wide.as_ref().map(|_| "for quotients from 10^21 on"),
         };
+        let changes = [(Revision::FOURTH, in_fourth), (Revision::FIFTH, in_fifth)];
         Review {
-            since_second: since_second.or(since_fourth),
-            since_fourth,
+            changes: changes.into_iter().filter_map(|(revision, cases)| Some((revision, cases?))).collect(),
             warnings: warnings().into_iter().flatten().collect(),
             is_corrected: first != latest,
             differs_only: first.zip(latest).and_then(|(first, latest)| {

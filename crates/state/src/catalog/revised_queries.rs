@@ -37,7 +37,7 @@ pub(super) fn difference(catalog: &Catalog, revision: Revision, derived: &Derive
     let before_fourth =
         (revision < Revision::FOURTH).then(|| until_fourth(revision, &words, &types)).flatten();
     before_fourth.or_else(|| {
-        has_interval_part(&words, &types)
+        (revision < Revision::FIFTH && has_interval_part(&words, &types))
             .then_some("in which its query could take wrong days or seconds from an interval")
     })
 }

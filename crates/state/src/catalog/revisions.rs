@@ -12,6 +12,15 @@ use crate::level::Level;
 /// The most features or views that one warning names.
 const NAMED: usize = 5;
 
+/// Each revision, and the first level at which all nodes can read it. Its length forces a row for a new revision.
+const REVISION_LEVELS: [(Revision, Level); Revision::LATEST.number() as usize] = [
+    (Revision::FIRST, Level::FIRST),
+    (Revision::SECOND, Level::REVISIONS),
+    (Revision::THIRD, Level::REMAINING_ROWS),
+    (Revision::FOURTH, Level::MIXED_NUMBERS),
+    (Revision::FIFTH, Level::GOVERNANCE),
+];
+
 /// How a request chooses the revisions of its definitions. Internal.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,13 +50,13 @@ pub trait ExpressionEngine {
         None
     }
 
-    /// The cases in which the latest revision could compute other values than the second and the third, if there are any.
-    fn since_second(&self, _text: &str, _columns: &[(String, DataType)]) -> Option<&'static str> {
-        None
-    }
-
-    /// Like [`Self::since_second`], for the fourth revision.
-    fn since_fourth(&self, _text: &str, _columns: &[(String, DataType)]) -> Option<&'static str> {
+    /// The cases in which the latest revision could compute other values than one after the first, if there are any.
+    fn difference_since(
+        &self,
+        _revision: Revision,
+        _text: &str,
+        _columns: &[(String, DataType)],
+    ) -> Option<&'static str> {
         None
     }
 
@@ -83,13 +92,14 @@ impl Revising {
 
     /// The latest revision that a store of some level accepts.
     pub fn latest_at(level: Level) -> Revision {
-        match level {
-            _ if level >= Level::GOVERNANCE => Revision::LATEST,
-            _ if level >= Level::MIXED_NUMBERS => Revision::FOURTH,
-            _ if level >= Level::REMAINING_ROWS => Revision::THIRD,
-            _ if level >= Level::REVISIONS => Revision::SECOND,
-            _ => Revision::FIRST,
-        }
+        let accepted = REVISION_LEVELS.into_iter().rfind(|(_, needed)| *needed <= level);
+        accepted.map_or(Revision::FIRST, |(revision, _)| revision)
+    }
+
+    /// The level that a store needs for definitions of a revision.
+    pub fn level_of(revision: Revision) -> Level {
+        let row = REVISION_LEVELS.into_iter().find(|(listed, _)| *listed >= revision);
+        row.expect("invariant: the table ends with the latest revision").1
     }
 
     /// The revision of a new version, given that of the one before it.
@@ -273,8 +283,7 @@ impl Reviewer<'_> {
     ) -> Option<&'static str> {
         match revision {
             Revision::FIRST => self.engine.differs_only(text, columns),
-            Revision::FOURTH => self.engine.since_fourth(text, columns),
-            _ => self.engine.since_second(text, columns),
+            _ => self.engine.difference_since(revision, text, columns),
         }
     }
 

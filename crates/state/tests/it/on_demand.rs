@@ -159,9 +159,17 @@ fn a_revision_is_only_stored_from_its_level_on() {
     };
     assert!(!define(Level::REVISIONS, Revision::THIRD));
     assert!(!define(Level::REMAINING_ROWS, Revision::FOURTH));
-    assert!(!define(Level::RANKING_FEATURES, Revision::LATEST));
-    assert!(define(Level::GOVERNANCE, Revision::LATEST));
-    let levels =
-        [Level::WATCHES, Level::REVISIONS, Level::REMAINING_ROWS, Level::MIXED_NUMBERS, Level::GOVERNANCE];
-    assert_eq!(levels.map(Revising::latest_at).map(Revision::number), [1, 2, 3, 4, 5]);
+    assert!(!define(Level::RANKING_FEATURES, Revision::FIFTH));
+    assert!(define(Level::GOVERNANCE, Revision::FIFTH));
+}
+
+#[test]
+fn released_levels_keep_their_revisions() {
+    let revisions = (1..=13).map(|level| Revising::latest_at(Level(level)).number());
+    assert_eq!(revisions.collect::<Vec<_>>(), [1, 1, 1, 1, 1, 1, 2, 3, 4, 4, 4, 5, 5]);
+    for revision in (1..).map_while(Revision::new) {
+        let level = Revising::level_of(revision);
+        assert_eq!(Revising::latest_at(level), revision);
+        assert!(level <= Level::SUPPORTED);
+    }
 }

@@ -24,12 +24,13 @@ impl ExpressionEngine for Engine {
         expressions::review(self.0, text, columns).differs_only
     }
 
-    fn since_second(&self, text: &str, columns: &[(String, DataType)]) -> Option<&'static str> {
-        expressions::review(self.0, text, columns).since_second
-    }
-
-    fn since_fourth(&self, text: &str, columns: &[(String, DataType)]) -> Option<&'static str> {
-        expressions::review(self.0, text, columns).since_fourth
+    fn difference_since(
+        &self,
+        revision: Revision,
+        text: &str,
+        columns: &[(String, DataType)],
+    ) -> Option<&'static str> {
+        expressions::review(self.0, text, columns).difference_since(revision)
     }
 
     fn warnings(&self, text: &str, columns: &[(String, DataType)]) -> Vec<String> {

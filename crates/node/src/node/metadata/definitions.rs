@@ -7,7 +7,7 @@ use lineate_state::{
     catalog::{ExpressionEngine, Revising, authored, watches::Watch},
     level::Level,
 };
-use lineate_types::{Name, NodeKind, NodeRef, Requester, VersionedName};
+use lineate_types::{Name, NodeKind, NodeRef, Requester, Revision, VersionedName};
 
 use crate::{
     Error, Result,
@@ -87,7 +87,7 @@ impl DefinitionsHandle<'_> {
     #[doc(hidden)]
     pub async fn revising(self, upgrade: bool) -> Result<Revising> {
         let replica = &self.node.inner.replica;
-        match replica.require_level(Level::GOVERNANCE).await {
+        match replica.require_level(Revising::level_of(Revision::LATEST)).await {
             Err(Error::State(lineate_state::Error::Conflict(_))) if !upgrade => {}
             required => required?,
         }

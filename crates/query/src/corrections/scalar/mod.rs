@@ -21,6 +21,8 @@ mod nullif;
 mod ordering;
 mod overloads;
 mod patterns;
+#[cfg(test)]
+mod recorded_revisions;
 mod simplifier;
 #[cfg(test)]
 mod tests;

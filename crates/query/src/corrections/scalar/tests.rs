@@ -14,7 +14,7 @@ use lineate_types::Revision;
 use crate::compile;
 
 /// The section, the SQL and the right value of each case.
-fn cases() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
+pub(super) fn cases() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
     let sections = include_str!("../../../tests/corrections.txt").split("\n[").skip(1);
     sections.filter_map(|section| section.split_once(']')).flat_map(|(name, lines)| {
         lines.lines().filter_map(|line| line.split_once(" => ")).map(move |(sql, right)| (name, sql, right))
@@ -32,7 +32,7 @@ async fn run(engine: &SessionContext, sql: &str) -> EngineResult<RecordBatch> {
         .unwrap_or_else(|| RecordBatch::new_empty(arrow::datatypes::Schema::empty().into())))
 }
 
-async fn row() -> RecordBatch {
+pub(super) async fn row() -> RecordBatch {
     let columns: Vec<String> =
         cases().filter(|case| case.0 == "row").map(|(_, name, sql)| format!("{sql} AS {name}")).collect();
     let engine = SessionContext::new_with_config(
@@ -130,7 +130,7 @@ async fn the_fourth_revision_keeps_its_parts_of_intervals() {
         let compiled = compile(sql, &with_revision(&row.schema(), Revision::FOURTH)).expect(sql);
         let values =
             compiled.expression.evaluate(&row.project(&compiled.inputs).expect("has them")).expect(sql);
-        let since_fourth = compiled.expression.review().since_fourth;
+        let since_fourth = compiled.expression.review().difference_since(Revision::FOURTH);
         assert_eq!((text(&values).as_str(), since_fourth.is_some()), (value, is_revised), "{sql}");
     }
 }

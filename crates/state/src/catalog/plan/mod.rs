@@ -75,13 +75,14 @@ pub struct Resolved {
 impl Resolved {
     /// The level of the store that these definitions need.
     pub fn level(&self) -> Level {
+        let of_views = self.views.iter().map(|view| view.revision);
+        let revisions = of_views.chain(self.services.iter().map(|service| service.revision));
+        revisions.map(Revising::level_of).fold(self.level_without_revisions(), Level::max)
+    }
+
+    fn level_without_revisions(&self) -> Level {
         let mut watches = self.watches.iter().flatten().filter_map(|change| change.watch.as_ref());
         if watches.any(|watch| watch.approvers().is_some()) {
-            return Level::GOVERNANCE;
-        }
-        let of_views = self.views.iter().map(|view| view.revision);
-        let revision = of_views.chain(self.services.iter().map(|service| service.revision)).max();
-        if revision > Some(Revision::FOURTH) {
             return Level::GOVERNANCE;
         }
         if self.has_ranking_features() {
@@ -92,12 +93,6 @@ impl Resolved {
         }
         if self.watches.iter().flatten().any(|change| matches!(change.watch, Some(Watch::Source(_)))) {
             return Level::SOURCES;
-        }
-        match revision {
-            None | Some(Revision::FIRST) => {}
-            Some(Revision::SECOND) => return Level::REVISIONS,
-            Some(Revision::THIRD) => return Level::REMAINING_ROWS,
-            Some(_) => return Level::MIXED_NUMBERS,
         }
         if self.watches.is_some() {
             return Level::WATCHES;
