@@ -28,6 +28,7 @@ pub mod tasks;
 mod type_limits;
 mod value_sizes;
 mod values;
+mod walk;
 
 use error::{Error, Result};
 pub use executor::execute;

@@ -2,10 +2,10 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{Expr, Ident, VisitMut, visit_expressions_mut};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, VisitMut};
 use lineate_types::OnDemandFeature;
 
-use crate::{Error, Result};
+use crate::{Error, Result, walk::visit_expressions_mut};
 
 /// Replaces each call by the column [`OnDemandFeature::AS_OF`]. `has_column` says whether there is one.
 ///

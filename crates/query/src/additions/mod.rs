@@ -23,13 +23,16 @@ use datafusion::{
     logical_expr::ScalarUDF,
     sql::{
         parser::Statement,
-        sqlparser::ast::{self, Expr, Visit, VisitMut, visit_expressions, visit_expressions_mut},
+        sqlparser::ast::{self, Expr, Visit, VisitMut},
     },
 };
 use function::Function;
 use lineate_types::Revision;
 
-use crate::{Error, Result, statement};
+use crate::{
+    Error, Result, statement,
+    walk::{visit_expressions, visit_expressions_mut},
+};
 
 /// The functions of the engine's feature `crypto_expressions`.
 const HASHES: [&str; 6] = ["digest", "md5", "sha224", "sha256", "sha384", "sha512"];

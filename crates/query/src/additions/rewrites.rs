@@ -6,14 +6,13 @@ use datafusion::sql::sqlparser::{
     ast::{
         AccessExpr, BinaryOperator, CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
         FunctionArguments, LambdaFunction, TypedString, Value, ValueWithSpan, Visit, VisitMut,
-        visit_expressions_mut,
     },
     dialect::GenericDialect,
     parser::Parser,
 };
 
 use super::{find, syntax::takes_lambda, times::MULTIPLY_INTERVAL};
-use crate::{Error, Result, corrections::is_far};
+use crate::{Error, Result, corrections::is_far, walk::visit_expressions_mut};
 
 /// What a function or an operator stands for.
 struct Template {

@@ -15,9 +15,11 @@ use datafusion::{
     optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule},
     sql::{
         parser::Statement,
-        sqlparser::ast::{self, Value, ValueWithSpan, visit_expressions_mut},
+        sqlparser::ast::{self, Value, ValueWithSpan},
     },
 };
+
+use crate::walk::visit_expressions_mut;
 
 /// Returns a time with its seconds, or `None` if the text is not a time that lacks them.
 pub(crate) fn with_seconds(text: &str) -> Option<String> {

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use datafusion::sql::{
     parser::Statement,
     sqlparser::{
-        ast::{Expr, TableFactor, Visit, Visitor},
+        ast::{Expr, TableFactor, Visitor},
         dialect::{Dialect, GenericDialect, Precedence},
         keywords::Keyword::{DISTINCT, FROM, IS, NOT, NoKeyword},
         parser::{Parser, ParserError},
@@ -13,7 +13,7 @@ use datafusion::sql::{
     },
 };
 
-use crate::{Error, Result};
+use crate::{Error, Result, walk};
 
 /// Parses `IS [NOT] DISTINCT FROM`, if that comes next. The parser would take a following `AND` or `OR` into the right operand.
 pub(crate) fn distinct_from(parser: &mut Parser<'_>, left: &Expr) -> Option<Result<Expr, ParserError>> {
@@ -81,7 +81,7 @@ fn is_misread(number: &str, alias: &str) -> bool {
 pub(crate) fn refuse_samples(statement: &Statement) -> Result<()> {
     match statement {
         Statement::Explain(explain) => refuse_samples(&explain.statement),
-        Statement::Statement(statement) if statement.visit(&mut FindSample).is_break() => Err(Error::Invalid(
+        Statement::Statement(statement) if walk::visit(statement, &mut FindSample).is_break() => Err(Error::Invalid(
             "TABLESAMPLE is not supported; write `WHERE random() < 0.1`, or `WHERE id % 10 = 0` for the same rows each time".to_owned(),
         )),
         _ => Ok(()),

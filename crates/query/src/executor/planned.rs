@@ -31,6 +31,7 @@ use crate::{
     plan_checks,
     protocol::Sources,
     statement::{self, Parsed},
+    walk,
 };
 
 /// A statement that is planned for one session.
@@ -210,7 +211,7 @@ impl Planned {
 fn cast_to_time(statement: &Statement) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     if let Statement::Statement(statement) = statement {
-        let _: ControlFlow<()> = ast::visit_expressions(statement.as_ref(), |expression| {
+        let _: ControlFlow<()> = walk::visit_expressions(statement.as_ref(), |expression| {
             if let ast::Expr::Cast { expr, data_type: ast::DataType::Timestamp(..), .. } = expression
                 && let ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(name), .. }) =
                     expr.as_ref()

@@ -5,15 +5,17 @@ use std::{mem, ops::ControlFlow};
 
 use datafusion::sql::{
     parser::Statement,
-    sqlparser::ast::{Join, JoinOperator, Select, TableFactor, TableWithJoins, VisitMut, VisitorMut},
+    sqlparser::ast::{Join, JoinOperator, Select, TableFactor, TableWithJoins, VisitorMut},
 };
+
+use crate::walk;
 
 /// Puts parentheses around each `ASOF JOIN` of a statement.
 pub(super) fn nest_asof_joins(statement: &mut Statement) {
     match statement {
         Statement::Statement(statement) => {
             // This visitor never breaks off.
-            let _: ControlFlow<()> = statement.visit(&mut Nesting);
+            let _: ControlFlow<()> = walk::visit_mut(statement, &mut Nesting);
         }
         Statement::Explain(explain) => nest_asof_joins(&mut explain.statement),
         // They are refused.

@@ -11,9 +11,11 @@ use std::{collections::BTreeMap, ops::ControlFlow, ptr};
 use datafusion::sql::{
     parser::{CopyToSource, Statement},
     sqlparser::ast::{
-        BinaryOperator, Expr, GroupByExpr, ObjectName, Query, Select, SelectItem, Value, Visit, Visitor,
+        BinaryOperator, Expr, GroupByExpr, ObjectName, Query, Select, SelectItem, Value, Visitor,
     },
 };
+
+use crate::walk;
 
 /// The most copies of an operand of `ALL` or `ANY`.
 const COMPARED_COPIES: usize = 6;
@@ -99,13 +101,13 @@ pub(super) fn expansion(statement: &Statement) -> Expansion {
 fn visit(statement: &Statement, counter: &mut Counter) {
     // The counter never breaks off.
     let _: ControlFlow<()> = match statement {
-        Statement::Statement(statement) => statement.visit(counter),
+        Statement::Statement(statement) => walk::visit(statement, counter),
         Statement::Explain(explain) => {
             visit(&explain.statement, counter);
             ControlFlow::Continue(())
         }
         Statement::CopyTo(copy) => match &copy.source {
-            CopyToSource::Query(query) => query.visit(counter),
+            CopyToSource::Query(query) => walk::visit(query, counter),
             CopyToSource::Relation(_) => ControlFlow::Continue(()),
         },
         Statement::CreateExternalTable(_) | Statement::Reset(_) => ControlFlow::Continue(()),

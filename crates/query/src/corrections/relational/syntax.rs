@@ -5,24 +5,21 @@ use std::{mem, ops::ControlFlow};
 use datafusion::sql::{
     parser::Statement,
     sqlparser::ast::{
-        Expr, PipeOperator, Query, Select, SelectItem, SetExpr, TableFactor, UnaryOperator, VisitMut,
-        VisitorMut,
+        Expr, PipeOperator, Query, Select, SelectItem, SetExpr, TableFactor, UnaryOperator, VisitorMut,
     },
 };
 
 use super::using::{self, Scope};
-use crate::{Error, Result};
+use crate::{Error, Result, walk};
 
 /// Returns the scopes that have such joins. See [`double_cast`] for `doubles_casts`.
 pub(super) fn prepare(statement: &mut Statement, doubles_casts: bool) -> Result<Vec<Scope>> {
     let mut clauses = Clauses { doubles_casts, ..Clauses::default() };
     match statement {
-        Statement::Statement(statement) => match statement.visit(&mut clauses) {
-            ControlFlow::Continue(()) => Ok(clauses.finished),
-            ControlFlow::Break((clause, advice)) => {
-                Err(Error::Invalid(format!("{clause} is not supported; {advice}")))
-            }
-        },
+        Statement::Statement(statement) => {
+            let _: ControlFlow<()> = walk::visit_mut(statement, &mut clauses);
+            clauses.refusal.map_or(Ok(clauses.finished), Err)
+        }
         Statement::Explain(explain) => prepare(&mut explain.statement, doubles_casts),
         // They are refused later.
         Statement::CopyTo(_) | Statement::CreateExternalTable(_) | Statement::Reset(_) => Ok(Vec::new()),
@@ -72,11 +69,19 @@ struct Clauses {
     current: Scope,
     around: Vec<Scope>,
     finished: Vec<Scope>,
+    /// Why the walk broke off.
+    refusal: Option<Error>,
+}
+
+impl Clauses {
+    fn refuse(&mut self, clause: &str, advice: &str) -> ControlFlow<()> {
+        self.refusal = Some(Error::Invalid(format!("{clause} is not supported; {advice}")));
+        ControlFlow::Break(())
+    }
 }
 
 impl VisitorMut for Clauses {
-    /// A clause, and what to write instead.
-    type Break = (&'static str, &'static str);
+    type Break = ();
 
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
         if self.doubles_casts {
@@ -91,7 +96,7 @@ impl VisitorMut for Clauses {
         let loses_keys =
             |step: &PipeOperator| matches!(step, PipeOperator::Join(join) if using::is_outer(join));
         if query.pipe_operators.iter().any(loses_keys) {
-            return ControlFlow::Break(("an outer join with USING or NATURAL after `|>`", "write `ON`"));
+            return self.refuse("an outer join with USING or NATURAL after `|>`", "write `ON`");
         }
         ControlFlow::Continue(())
     }
@@ -110,13 +115,13 @@ impl VisitorMut for Clauses {
 
     fn post_visit_select(&mut self, select: &mut Select) -> ControlFlow<Self::Break> {
         if !select.connect_by.is_empty() {
-            return ControlFlow::Break(("CONNECT BY", "write `WITH RECURSIVE`"));
+            return self.refuse("CONNECT BY", "write `WITH RECURSIVE`");
         }
         for item in &select.projection {
             if let SelectItem::Wildcard(options) | SelectItem::QualifiedWildcard(_, options) = item
                 && options.opt_ilike.is_some()
             {
-                return ControlFlow::Break(("`* ILIKE`", "name the columns"));
+                return self.refuse("`* ILIKE`", "name the columns");
             }
         }
         using::group_by_keys(select, &self.current.bare_names);
@@ -129,10 +134,10 @@ impl VisitorMut for Clauses {
     fn post_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Self::Break> {
         match factor {
             TableFactor::Table { with_ordinality: true, .. } => {
-                ControlFlow::Break(("WITH ORDINALITY", "write `row_number() OVER (ORDER BY …)`"))
+                self.refuse("WITH ORDINALITY", "write `row_number() OVER (ORDER BY …)`")
             }
             TableFactor::Table { partitions, .. } if !partitions.is_empty() => {
-                ControlFlow::Break(("PARTITION after a table", "write `WHERE`"))
+                self.refuse("PARTITION after a table", "write `WHERE`")
             }
             TableFactor::NestedJoin { table_with_joins, .. } => {
                 using::nest(table_with_joins, &mut self.current);

@@ -16,13 +16,14 @@ use datafusion::{
     sql::{
         parser::Statement,
         sqlparser::ast::{
-            self, BinaryOperator, NamedWindowExpr, UnaryOperator, Value, VisitMut, VisitorMut,
-            WindowFrameBound, WindowSpec, WindowType,
+            self, BinaryOperator, NamedWindowExpr, UnaryOperator, Value, VisitorMut, WindowFrameBound,
+            WindowSpec, WindowType,
         },
     },
 };
 
 use super::{constants::Digits, decimals::digits_of};
+use crate::walk;
 
 /// The operator that takes a number through the planner. No statement can have it.
 const CARRIER: &str = "long number";
@@ -36,7 +37,7 @@ pub(crate) fn keep_digits(statement: &mut Statement) {
     match statement {
         Statement::Explain(explain) => keep_digits(&mut explain.statement),
         Statement::Statement(statement) => {
-            let _: ControlFlow<()> = statement.visit(&mut KeepDigits);
+            let _: ControlFlow<()> = walk::visit_mut(statement, &mut KeepDigits);
         }
         Statement::CopyTo(_) | Statement::CreateExternalTable(_) | Statement::Reset(_) => {}
     }
