@@ -38,6 +38,11 @@ pub enum Error {
     /// The server refused a request, or is away.
     #[error("the server failed: {0}")]
     Server(#[from] lineate_client::Error),
+    /// The published report would get the figures of this other kind of build.
+    #[error(
+        "benches/REPORT.md needs a release build, but this one is {0}; use --release, or write another page with --output"
+    )]
+    NoReleaseBuild(String),
     /// An answer is not what the data makes it.
     #[error("wrong answer: {0}")]
     Wrong(String),

@@ -150,8 +150,12 @@ async fn main() -> ExitCode {
 
 async fn write_report(arguments: ReportArguments) -> Result<()> {
     let root = xtask::tree::root();
-    if cfg!(debug_assertions) {
-        eprintln!("bench: this is not a release build; the figures say nothing about speed");
+    let kind = Machine::build_kind(&arguments.shared.program()?);
+    if kind != "release" {
+        if arguments.output.is_none() {
+            return Err(Error::NoReleaseBuild(kind));
+        }
+        eprintln!("bench: this is not a release build ({kind}); do not publish its figures");
     }
     // It also makes the flights.
     python::prepare(&root)?;

@@ -16,6 +16,7 @@ const COMMIT_DIGITS: usize = 8;
 fn main() {
     let level = env::var("OPT_LEVEL").unwrap_or_default();
     println!("cargo::rustc-env=PROGRAM_OPT_LEVEL={level}");
+    println!("cargo::rustc-env=PROGRAM_BUILD_KIND={}", build_kind(&level));
     println!("cargo::rerun-if-changed=build.rs");
     // Unoptimised, the program has a million addresses that the loader would adjust at each start, and tests start it thousands of times.
     if level == "0" && env::var("TARGET").is_ok_and(|target| target == "x86_64-unknown-linux-gnu") {
@@ -34,6 +35,26 @@ fn main() {
     println!("cargo::rustc-env=PROGRAM_BUILD_METADATA={metadata}");
     let with = if env::var_os("CARGO_FEATURE_CONNECTORS").is_some() { "with" } else { "without" };
     println!("cargo::rustc-env=PROGRAM_CONNECTORS={with} connectors");
+}
+
+/// Tells a plain release build from those whose speed differs. Cargo does not show a script what `--config` sets for other packages.
+fn build_kind(opt_level: &str) -> &'static str {
+    if opt_level == "0" {
+        return "unoptimised";
+    }
+    // `PROFILE` also says "release" for a profile that inherits from it. This path ends in PROFILE/build/PACKAGE/out.
+    let output = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
+    let is_release = output.ancestors().nth(3).is_some_and(|profile| profile.ends_with("release"));
+    let is_overridden = env::vars_os().any(|(name, value)| {
+        name.to_string_lossy().starts_with("CARGO_PROFILE_RELEASE_")
+            || (name == "CARGO_INCREMENTAL" && value == "1")
+    });
+    if !is_release || opt_level != "3" || is_overridden {
+        return "custom";
+    }
+    // `cargo xtask optimised` sets it.
+    println!("cargo::rerun-if-env-changed=BUILD_KIND");
+    if env::var("BUILD_KIND").is_ok_and(|kind| kind == "optimised") { "optimised" } else { "release" }
 }
 
 /// Returns the commit that is checked out, and watches the files that change with it.

@@ -38,8 +38,8 @@ fi
 data=$(cd "$data" && pwd)
 if [[ -z ${LINEATE:-} ]]; then
     step "The program"
-    cargo build --locked --manifest-path "$root/Cargo.toml" --package lineate
-    LINEATE=${CARGO_TARGET_DIR:-$root/target}/debug/lineate
+    cargo build --locked --profile quick --manifest-path "$root/Cargo.toml" --package lineate
+    LINEATE=${CARGO_TARGET_DIR:-$root/target}/quick/lineate
 fi
 lineate() { printf '$ lineate %s\n' "$*"; "$LINEATE" --data-dir "$work/store" "$@"; }
 

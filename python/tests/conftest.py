@@ -5,6 +5,7 @@ import os
 
 import pytest
 import stock
+from file_times import FileTimes
 from program import Lineate, binary, serving
 from wire import Messages, Wire
 
@@ -24,6 +25,10 @@ SLOWEST = {
     "test_store_model",
     "test_tampering",
 }
+
+
+def pytest_configure(config):
+    config.pluginmanager.register(FileTimes())
 
 
 @pytest.hookimpl(wrapper=True)

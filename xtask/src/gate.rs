@@ -73,13 +73,13 @@ pub const REST: &[Stage<'static>] = &[
     &[&["bench", "python"], &["test-rest"]],
 ];
 
-/// The tests that take too long for CI.
+/// The tests that take too long for CI. They run the optimised program, and never beside a build.
 pub const LONG: &[Stage<'static>] = &[
     &[&["build-tools"]],
-    &[&["build"], &["packages"]],
+    &[&["build", "optimised"], &["packages"]],
     // Most of these Rust tests break clusters, one at a time, and leave the cores idle.
     &[&["test-long"], &["python-long"]],
-    &[&["bench-long"]],
+    &[&["bench-long", "semver"]],
 ];
 
 /// What `.ci/run` checks while it compiles, and `cargo xtask ci` afterwards.
@@ -90,6 +90,10 @@ pub const INSTALL: [&str; 2] = ["build-tools", "packages"];
 
 /// The arguments of cargo in the first command of the README.
 const FIRST_COMMAND: &str = "run --locked --profile quick --no-default-features -p lineate -- demo";
+
+/// The release that `semver` compares with, and the crates that programs of users import.
+const SEMVER_BASELINE: &str = "cb68f5ea";
+const SEMVER_PACKAGES: [&str; 3] = ["lineate-client", "lineate-proto", "lineate-types"];
 
 /// The steps, in order.
 pub const STEPS: &[Step] = &[
@@ -110,8 +114,18 @@ pub const STEPS: &[Step] = &[
         about: "no dependency has a known flaw (needs the internet)",
         run: advisories,
     },
-    Step { name: "unify", about: "the tests reuse the dependencies of the first build", run: unify_step },
+    Step { name: "unify", about: "all commands share their compiled dependencies", run: unify_step },
     Step { name: "build", about: "the programs and all Rust tests compile", run: build },
+    Step {
+        name: "optimised",
+        about: "builds a whole optimised program, which is soon rebuilt after an edit",
+        run: optimised,
+    },
+    Step {
+        name: "semver",
+        about: "the Rust client breaks no program of release 0.13.0; installs cargo-semver-checks in target",
+        run: semver,
+    },
     Step { name: "clippy", about: "clippy has no warning, tests included", run: clippy },
     Step { name: "doc", about: "the documentation builds without a warning", run: doc },
     Step { name: "demo", about: "the first command of the README works", run: demo },
@@ -149,12 +163,12 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "python",
         about: "the Python tests, except the long ones, in .venv (needs python3)",
-        run: |context| python_tests(context, &long::PYTHON_WITHOUT),
+        run: |context| python_tests(context, Tier::Rest, &long::PYTHON_WITHOUT),
     },
     Step {
         name: "bench",
         about: "the main benchmarks work, tried once and tiny",
-        run: |context| bench(context, &long::BENCH_WITHOUT),
+        run: |context| bench(context, Tier::Rest, &long::BENCH_WITHOUT),
     },
     Step {
         name: "test-long",
@@ -164,12 +178,12 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "python-long",
         about: "the Python tests with the mark `long`",
-        run: |context| python_tests(context, &long::PYTHON),
+        run: |context| python_tests(context, Tier::Long, &long::PYTHON),
     },
     Step {
         name: "bench-long",
         about: "almost every benchmark works, tried once and tiny",
-        run: |context| bench(context, &[]),
+        run: |context| bench(context, Tier::Long, &[]),
     },
 ];
 
@@ -319,12 +333,26 @@ fn advisories(context: &Context) -> Result<Outcome, Error> {
 }
 
 fn cargo_deny(context: &Context, checks: &[&str]) -> Result<Outcome, Error> {
-    let mut deny = process::in_directory(&context.root, packages::cargo_deny(&context.root)?);
+    let mut deny =
+        process::in_directory(&context.root, packages::cargo_tool(&context.root, &packages::CARGO_DENY)?);
     show(context, deny.args(["--locked", "check"]).args(checks))
 }
 
 fn build(context: &Context) -> Result<Outcome, Error> {
     show(context, programs::cargo(&context.root, "build").args(programs::ALL_TARGETS))
+}
+
+fn optimised(context: &Context) -> Result<Outcome, Error> {
+    println!("the program is {}", programs::build_incremental_release(&context.root)?.display());
+    Ok(found(0))
+}
+
+fn semver(context: &Context) -> Result<Outcome, Error> {
+    let tool = packages::cargo_tool(&context.root, &packages::CARGO_SEMVER_CHECKS)?;
+    let mut checks = process::in_directory(&context.root, tool);
+    // By itself, the tool takes a step from 0.13 to 0.14 for a major release, and allows any break.
+    checks.args(["semver-checks", "--release-type", "minor", "--baseline-rev", SEMVER_BASELINE]);
+    show(context, checks.args(SEMVER_PACKAGES.map(|package| format!("--package={package}"))))
 }
 
 fn clippy(context: &Context) -> Result<Outcome, Error> {
@@ -409,7 +437,7 @@ fn test(context: &Context) -> Result<Outcome, Error> {
     };
     // Arguments may name packages, which cargo overlooks beside `--workspace`.
     match context.arguments.iter().any(|word| word.starts_with("-p") || word.starts_with("--package")) {
-        true => command.args(["--package", "lineate-unify"]),
+        true => command.args(["--package", programs::UNIFY]),
         false => command.args(programs::WORKSPACE),
     };
     if context.arguments.is_empty() {
@@ -434,20 +462,25 @@ fn site(context: &Context) -> Result<Outcome, Error> {
     Ok(Outcome::Passed { skips: Vec::new() })
 }
 
-fn python_tests(context: &Context, usual: &[&str]) -> Result<Outcome, Error> {
+fn python_tests(context: &Context, tier: Tier, usual: &[&str]) -> Result<Outcome, Error> {
     if !python::exists(&context.root) {
         let reason = "skip[no-python3]: no python3 of 3.11 or later with the venv module".to_owned();
         return Ok(Outcome::Skipped { reason });
     }
     python::prepare(&context.root)?;
-    let finished = python::test(&context.root, &arguments_or(context, usual))?;
+    let program = programs::for_tests(&context.root, tier)?;
+    let finished = python::test_program(&context.root, &program, &arguments_or(context, usual))?;
     Ok(Outcome::Passed { skips: finished.skips })
 }
 
-fn bench(context: &Context, usual: &[&str]) -> Result<Outcome, Error> {
+fn bench(context: &Context, tier: Tier, usual: &[&str]) -> Result<Outcome, Error> {
     let programs = programs::build(&context.root)?;
     let mut smoke = process::in_directory(&context.root, programs.join("lineate-bench"));
-    smoke.arg("smoke").arg("--lineate").arg(programs.join("lineate")).args(arguments_or(context, usual));
+    smoke
+        .arg("smoke")
+        .arg("--lineate")
+        .arg(programs::for_tests(&context.root, tier)?)
+        .args(arguments_or(context, usual));
     let finished = process::show(&mut smoke)?;
     Ok(Outcome::Passed { skips: finished.skips })
 }
@@ -524,7 +557,15 @@ mod tests {
     #[test]
     fn ci_runs_each_step_once() {
         let mut planned = [QUICK, REST, LINTS].concat().concat().concat();
-        planned.extend(["advisories", "test", "test-long", "python-long", "bench-long"]);
+        planned.extend([
+            "advisories",
+            "optimised",
+            "semver",
+            "test",
+            "test-long",
+            "python-long",
+            "bench-long",
+        ]);
         let mut names: Vec<_> = STEPS.iter().map(|step| step.name).collect();
         planned.sort_unstable();
         names.sort_unstable();

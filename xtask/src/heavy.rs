@@ -3,9 +3,9 @@
 //!
 //! None of them is ever skipped: a test installs what it needs, or fails.
 
-use std::{env, path::Path, process::Command};
+use std::{path::Path, process::Command};
 
-use crate::{Error, process, programs, python};
+use crate::{Error, process, programs, python, tiers::Tier};
 
 /// Where they are. The `pytest.ini` there names their files, which pytest does not find otherwise.
 const TESTS: &str = "python/tests/heavy";
@@ -22,10 +22,7 @@ const NO_TESTS: i32 = 5;
 /// One fails, or none is selected.
 pub fn run(root: &Path, arguments: &[String]) -> Result<(), Error> {
     python::prepare(root)?;
-    let program = match env::var_os(programs::PROGRAM) {
-        Some(program) => root.join(program),
-        None => programs::build(root)?.join("lineate"),
-    };
+    let program = programs::for_tests(root, Tier::Rest)?;
     let pytest = |mut python: Command, files: &str| {
         python.env(programs::PROGRAM, &program).args(["-m", "pytest", TESTS, "-o", files]).args(arguments);
         python

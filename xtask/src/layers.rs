@@ -186,7 +186,7 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         name: "sim",
-        may_import: &["types", "storage", "ledger", "segment", "state", "consensus", "node"],
+        may_import: &["types", "storage", "ledger", "segment", "state", "consensus", "node", "unify"],
     },
 ];
 

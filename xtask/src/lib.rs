@@ -8,7 +8,7 @@
 //! Invariants:
 //! - a step has exactly three ends: passed, failed, skipped; a skip carries an id listed in `docs/testing.md`;
 //! - `tidy` and `layers` read the checkout and change nothing, so they run as tests too;
-//! - no step builds with optimisations, and nothing names a machine or a package mirror.
+//! - no step of CI builds with optimisations, and nothing names a machine or a package mirror.
 
 #![expect(clippy::print_stdout, reason = "a task runner speaks on stdout")]
 

@@ -26,6 +26,9 @@ fn main() -> ExitCode {
     match words.split_first().map(|(first, rest)| (first.as_str(), rest)) {
         Some(("demo-picture", rest)) => return draw(picture::make, rest),
         Some(("console-picture", rest)) => return draw(screenshot::make, rest),
+        Some(("check", crates)) if crates.iter().all(|name| !name.starts_with('-')) => {
+            return exit_code(programs::check(&tree::root(), crates));
+        }
         Some(("cluster", rest)) => return run_cluster(rest),
         Some(("docs", [])) => return exit_code(python::update_docs(&tree::root())),
         Some(("explore", rest)) => return run_explore(rest),
@@ -156,6 +159,10 @@ impl Request {
         for word in own {
             match word.as_str() {
                 "help" | "-h" | "--help" => return Ok(Self::Help),
+                "check" if own.iter().any(|word| word == "--help") => return Ok(Self::Help),
+                "check" => {
+                    return Err("write `cargo xtask check [CRATE...]`, without options or steps".into());
+                }
                 "ci" => stages.extend([gate::QUICK, gate::REST, gate::LINTS].concat()),
                 "quick" => stages.extend(gate::QUICK),
                 "rest" => stages.extend(gate::REST),
@@ -180,6 +187,9 @@ impl Request {
             (true, true) => {
                 steps = gate::steps_of(&stages);
                 steps.retain(|step| install || !gate::INSTALL.contains(&step.name));
+                if programs::named(&context.root).is_some() {
+                    steps.retain(|step| step.name != "optimised");
+                }
             }
             (false, true) => return Ok(Self::Help),
             (false, false) => {}
@@ -199,11 +209,13 @@ fn help() -> String {
         "\
 The tasks of this repository.
 
+  cargo xtask check [CRATE...]                  whether these crates compile, such as `state`; without one, the whole workspace
+  cargo xtask optimised                         a whole optimised program for profiles and comparisons, in target/optimised/release
   cargo xtask quick                             the tests that need only Rust and a C compiler; it installs nothing
   cargo xtask rest [--install]                  the other tests of CI: SQL, the command line, real clusters, Python
   cargo xtask ci [--install]                    the whole gate: both of these, then clippy and rustdoc
   cargo xtask STEP...  [-- ARGUMENTS]           some steps; ARGUMENTS go to the program of a single step
-  cargo xtask long [--install]                  the tests that take too long for the gate; it goes on after a failure
+  cargo xtask long [--install]                  the tests too long for the gate, on the optimised program or LINEATE_BIN; it goes on after a failure
   cargo xtask heavy [-k WORD]                   run the examples for other tools; compare figures with theirs; replay real data
   cargo xtask cluster up --nodes 3 --dir DIR    a cluster in the background, to break; see `cluster --help`
   cargo xtask explore [ROUNDS]                  the property tests with new seeds; the gate has a fixed one

@@ -13,6 +13,18 @@ pub(crate) struct Package {
     arguments: &'static [&'static str],
 }
 
+/// A subcommand of cargo that a step installs when it first needs it.
+pub(crate) struct CargoTool {
+    name: &'static str,
+    version: &'static str,
+    is_in_conda_forge: bool,
+}
+
+pub(crate) const CARGO_DENY: CargoTool =
+    CargoTool { name: "cargo-deny", version: "0.19.0", is_in_conda_forge: true };
+pub(crate) const CARGO_SEMVER_CHECKS: CargoTool =
+    CargoTool { name: "cargo-semver-checks", version: "0.51.0", is_in_conda_forge: false };
+
 /// What the client of Kafka is compiled with. It is C, but its `configure` fails without a compiler of C++.
 pub(crate) const FOR_THE_BUILD: &[Package] = &[
     Package { name: "g++", program: "c++", arguments: &["--version"] },
@@ -76,29 +88,28 @@ pub(crate) fn install(root: &Path, packages: &[Package]) -> Vec<&'static str> {
     self::missing(root, packages)
 }
 
-/// Returns `cargo-deny`. If it is not on the `PATH`, it is installed in the target directory: from conda-forge if micromamba is there,
+/// Returns a tool. If it is not on the `PATH`, it is installed in the target directory: from conda-forge if micromamba can get it there,
 /// or else from its source.
 ///
 /// # Errors
 /// It cannot be installed.
-pub(crate) fn cargo_deny(root: &Path) -> Result<PathBuf, Error> {
-    const NAME: &str = "cargo-deny";
-    const VERSION: &str = "0.19.0";
-    if process::works(root, NAME, &["--version"]) {
-        return Ok(NAME.into());
+pub(crate) fn cargo_tool(root: &Path, tool: &CargoTool) -> Result<PathBuf, Error> {
+    let CargoTool { name, version, is_in_conda_forge } = *tool;
+    if process::works(root, name, &["--version"]) {
+        return Ok(name.into());
     }
-    let directory = programs::target(root).join(format!("tools/{NAME}-{VERSION}"));
-    let program = directory.join("bin").join(NAME);
+    let directory = programs::target(root).join(format!("tools/{name}-{version}"));
+    let program = directory.join("bin").join(name);
     if program.exists() {
         return Ok(program);
     }
-    if process::works(root, "micromamba", &["--version"]) {
+    if is_in_conda_forge && process::works(root, "micromamba", &["--version"]) {
         let mut micromamba = process::in_directory(root, "micromamba");
         micromamba.args(["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge"]);
-        process::show(micromamba.arg("--prefix").arg(directory).arg(format!("{NAME}=={VERSION}")))?;
+        process::show(micromamba.arg("--prefix").arg(directory).arg(format!("{name}=={version}")))?;
     } else {
-        let install = ["install", "--locked", "--debug", NAME, "--version", VERSION, "--root"];
-        process::show(process::cargo(root).args(install).arg(directory))?;
+        let install = ["install", "--locked", "--debug", name, "--version", version, "--root"];
+        process::show(process::cargo(root).args(install).arg(directory).env("CARGO_PROFILE_DEV_DEBUG", "0"))?;
     }
     Ok(program)
 }

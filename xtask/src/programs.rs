@@ -6,13 +6,15 @@ use std::{
     process::{Command, ExitStatus},
 };
 
-use crate::{Error, process};
+use crate::{Error, process, tiers::Tier};
 
 /// Names `lineate` to the programs that run it.
 pub const PROGRAM: &str = "LINEATE_BIN";
 
 /// Selects all packages but the one that is only a build dependency, whose features would change those of the others.
 pub(crate) const WORKSPACE: &[&str] = &["--workspace", "--exclude", "protobuf-build"];
+/// Selecting this package beside another gives dependencies the features that they have in the whole workspace.
+pub(crate) const UNIFY: &str = "lineate-unify";
 /// Selects everything that has source.
 pub(crate) const ALL_TARGETS: [&str; 3] = ["--bins", "--examples", "--tests"];
 /// The profile of the README's first command. All steps use it, so that nothing is compiled twice.
@@ -67,6 +69,63 @@ pub(crate) fn first_build(root: &Path) -> PathBuf {
 /// It does not build.
 pub fn build_optimised(root: &Path) -> Result<PathBuf, Error> {
     run(root, &["build", "--release", "--package", "lineate"]).map(|target| target.join("release"))
+}
+
+/// Builds `lineate` with the optimisations and the compiled dependencies of `--release`, and returns its path. Our crates are compiled in
+/// small units, of which an edit repeats only a few.
+pub(crate) fn build_incremental_release(root: &Path) -> Result<PathBuf, Error> {
+    // Only the finished program goes here, so that it never takes the place of the release build.
+    let directory = target(root).join("optimised");
+    let mut cargo = process::cargo(root);
+    cargo.args(["build", "--locked", "--release", "--package", "lineate", "--target-dir"]).arg(&directory);
+    cargo.args([
+        "--config",
+        "profile.release.incremental=true",
+        "--config",
+        "profile.release.codegen-units=256",
+    ]);
+    cargo
+        .env("CARGO_BUILD_BUILD_DIR", target(root))
+        .env("BUILD_KIND", "optimised")
+        .env_remove("CARGO_INCREMENTAL");
+    process::show(&mut cargo).map(|_| directory.join("release/lineate"))
+}
+
+/// The program that [`PROGRAM`] names, unless that is the one of [`build`]. The README exports its path, and tests must not run it stale.
+/// Internal.
+#[doc(hidden)]
+pub fn named(root: &Path) -> Option<PathBuf> {
+    let named = root.join(env::var_os(PROGRAM)?);
+    let resolved = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    (resolved(&named) != resolved(&directory(root).join("lineate"))).then_some(named)
+}
+
+/// The program that the tests of a tier run. Unless [`PROGRAM`] names one, it is built.
+pub(crate) fn for_tests(root: &Path, tier: Tier) -> Result<PathBuf, Error> {
+    match named(root) {
+        Some(named) => {
+            println!("{PROGRAM} names {}, which is tested as it is", named.display());
+            Ok(named)
+        }
+        None if tier == Tier::Long => build_incremental_release(root),
+        None => Ok(build(root)?.join("lineate")),
+    }
+}
+
+/// Checks the types of all targets of some crates, or of the whole workspace. `state` is short for `lineate-state`. Internal.
+///
+/// # Errors
+/// Something does not compile.
+#[doc(hidden)]
+pub fn check(root: &Path, crates: &[String]) -> Result<(), Error> {
+    let mut cargo = process::cargo(root);
+    cargo.args(["check", "--locked", "--profile", PROFILE, "--all-targets", "--keep-going"]);
+    cargo.args(if crates.is_empty() { WORKSPACE } else { &["--package", UNIFY] });
+    for name in crates {
+        let prefix = if name.starts_with("lineate") || name == "xtask" { "" } else { "lineate-" };
+        cargo.arg(format!("--package={prefix}{name}"));
+    }
+    process::show(&mut cargo).map(drop)
 }
 
 /// Runs `lineate-harness`, which keeps clusters in the background. `up` builds all programs first; the other commands use what

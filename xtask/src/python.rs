@@ -8,7 +8,7 @@ use std::{
     thread,
 };
 
-use crate::{Error, process, programs};
+use crate::{Error, process, programs, tiers::Tier};
 
 /// The pinned packages.
 const REQUIREMENTS: &str = "python/requirements.txt";
@@ -102,14 +102,23 @@ pub fn prepare_heavy(root: &Path) -> Result<PathBuf, Error> {
     Ok(python)
 }
 
-/// Builds the program and runs the tests under `python/` on it, the files beside each other. Prints every skip with its reason,
-/// and the slowest tests.
+/// Runs the tests under `python/` on the program that `LINEATE_BIN` names, or else builds it. Files run beside each other. Prints every
+/// skip with its reason, the slowest tests, and the times of each file.
 ///
 /// # Errors
 /// When the program does not build or a test fails.
 pub fn test(root: &Path, arguments: &[String]) -> Result<process::Finished, Error> {
+    test_program(root, &programs::for_tests(root, Tier::Rest)?, arguments)
+}
+
+/// Like [`test()`], on this program.
+pub(crate) fn test_program(
+    root: &Path,
+    program: &Path,
+    arguments: &[String],
+) -> Result<process::Finished, Error> {
     let mut pytest = interpreter(root);
-    pytest.env(programs::PROGRAM, programs::build(root)?.join("lineate"));
+    pytest.env(programs::PROGRAM, program);
     let first_build = programs::first_build(root);
     if first_build.exists() {
         pytest.env("LINEATE_FIRST_BUILD", first_build);

@@ -56,8 +56,12 @@ pub(crate) fn run(root: &Path, wanted: &[Tier]) -> Result<process::Finished, Err
         return Err(Error::Output { program: format!("the tests of {package}"), why });
     }
     tests.retain(|test| wanted.contains(&tiers::of(&test.package, &test.name)));
-    let lineate = programs::directory(root).join("lineate");
-    let lineate = std::env::var_os(programs::PROGRAM).map_or(lineate, |named| root.join(named));
+    let lineate = match wanted {
+        [Tier::Long] => programs::for_tests(root, Tier::Long)?,
+        // These tests expect the build without SQL, which was compiled with them.
+        [Tier::Quick] => programs::directory(root).join("lineate"),
+        _ => programs::for_tests(root, Tier::Rest)?,
+    };
     summarize(run_all(&tests, &lineate))
 }
 

@@ -33,7 +33,6 @@ impl Machine {
     pub fn read(root: &Path, scratch: &Path, lineate: &Path) -> Self {
         let (processor, processors) = processor(&read("/proc/cpuinfo"));
         let system = read("/proc/sys/kernel/osrelease");
-        let profile = if cfg!(debug_assertions) { "dev, not optimised" } else { "release" };
         // Only what the program and the benchmarks are built from. The page and the results change with every workload.
         let status = ["status", "--porcelain", "--untracked-files=no", "--", ":!*.md", ":!benches/results"];
         let changed = said(root, "git", &status).is_some();
@@ -46,9 +45,16 @@ impl Machine {
             ("commit", format!("{commit}{}", if changed { " and changes not committed" } else { "" })),
             ("lineate", said(root, lineate, &["--version"]).unwrap_or_default()),
             ("compiler", said(root, "rustc", &["--version"]).unwrap_or_default()),
-            ("profile", profile.to_owned()),
+            ("profile", Self::build_kind(lineate)),
         ];
         Self { facts }
+    }
+
+    /// How the measured program says it was built. It is `release` only if the benchmarks are optimised, too. Internal.
+    #[doc(hidden)]
+    pub fn build_kind(lineate: &Path) -> String {
+        let kind = said(Path::new("."), lineate, &["--build-kind"]).unwrap_or_else(|| "unknown".to_owned());
+        if cfg!(debug_assertions) { format!("{kind}, with unoptimised benchmarks") } else { kind }
     }
 }
 

@@ -40,7 +40,7 @@ fn main() -> ExitCode {
     allocator::keep_free_memory();
     // If this fails, fewer segments and connections are open at once.
     let _ = lineate_os::raise_descriptor_limit();
-    if let Some(code) = this_build::run_as_executor() {
+    if let Some(code) = this_build::run_as_executor().or_else(this_build::print_kind_if_asked) {
         return code;
     }
     lineate_types::program_version::set_build(this_build::METADATA);

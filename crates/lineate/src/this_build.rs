@@ -1,7 +1,7 @@
 //! What this build of the program has: a version, optimisation, DataFusion (the feature `sql`), and readers of topics and tables
 //! (`connectors`).
 
-use std::process::ExitCode;
+use std::{io::Write, process::ExitCode};
 
 use lineate_node::sql::SqlPlugin;
 use lineate_server::TaskPlugin;
@@ -49,6 +49,14 @@ pub(crate) fn run_as_executor() -> Option<ExitCode> {
         return Some(lineate_query::execute());
     }
     None
+}
+
+/// Prints `release`, `optimised`, `unoptimised` or `custom`, if `--build-kind` is the only argument. Benchmarks ask for it.
+pub(crate) fn print_kind_if_asked() -> Option<ExitCode> {
+    std::env::args_os().skip(1).eq(["--build-kind"]).then(|| {
+        let written = writeln!(std::io::stdout(), env!("PROGRAM_BUILD_KIND"));
+        ExitCode::from(u8::from(written.is_err()))
+    })
 }
 
 /// What this build lacks, and how to get it; none if it lacks nothing.

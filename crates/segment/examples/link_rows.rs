@@ -2,7 +2,8 @@
 //! an int64 key and 5 float features. There are 100,000 entities, and event times are mostly in ascending order. Rows
 //! are prepared on another thread, as in a node.
 //!
-//! Run it on an idle machine: `cargo run --release -p lineate-segment --example link_rows`.
+//! Build it with `cargo build --release -p lineate-segment -p lineate-unify --example link_rows`, and run
+//! `target/release/examples/link_rows` on an idle machine.
 #![allow(clippy::print_stdout)]
 
 use std::{error::Error, hint::black_box, sync::Arc, thread, time::Duration, time::Instant};

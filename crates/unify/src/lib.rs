@@ -1,4 +1,5 @@
-//! Lets the first build, the tests and the build with SQL share their compiled dependencies. It has no code.
+//! Lets all commands share their compiled dependencies. It has no code.
 //!
-//! Cargo compiles a package again, with everything that depends on it, when another of its features is enabled. So the manifest of this
-//! crate always enables the features that DataFusion and the tests would add. `cargo xtask unify` names any that are missing.
+//! Cargo compiles a package again, with everything that depends on it, when another of its features is enabled, and it chooses features by the
+//! selected packages. So the manifest of this crate enables what the whole workspace would add. The programs depend on it, and `cargo xtask`
+//! selects it beside any other crate. `cargo xtask unify` names the features that are missing.

@@ -3,7 +3,7 @@
 use lineate_harness::Serial;
 use lineate_jepsen::scenario::cluster;
 
-/// Another seed: `cargo run -p lineate-jepsen -- cluster --crashes 8 --seed N`.
+/// Another seed: `cargo run --profile quick -p lineate-jepsen -- cluster --crashes 8 --seed N`.
 const SEED: u64 = 3;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -13,7 +13,7 @@ async fn a_cluster_loses_nothing_when_its_nodes_lose_each_other() {
     let summary = match cluster::run(options).await {
         Ok(summary) => summary,
         Err(error) => panic!(
-            "{}\nagain: cargo run -p lineate-jepsen -- cluster --crashes 8 --seed {SEED} --longest-life-ms 1500",
+            "{}\nagain: cargo run --profile quick -p lineate-jepsen -- cluster --crashes 8 --seed {SEED} --longest-life-ms 1500",
             error.chain()
         ),
     };

@@ -2,7 +2,7 @@
 
 use lineate_jepsen::scenario::{Place, crash};
 
-/// Another seed: `cargo run -p lineate-jepsen -- kill --crashes 4 --seed N`.
+/// Another seed: `cargo run --profile quick -p lineate-jepsen -- kill --crashes 4 --seed N`.
 const SEED: u64 = 2;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -12,7 +12,7 @@ async fn a_killed_server_loses_nothing_acknowledged_and_doubles_nothing() {
     let summary = match crash::run(place, options).await {
         Ok(summary) => summary,
         Err(error) => panic!(
-            "{}\nagain: cargo run -p lineate-jepsen -- kill --crashes 4 --seed {SEED} --longest-life-ms 1500",
+            "{}\nagain: cargo run --profile quick -p lineate-jepsen -- kill --crashes 4 --seed {SEED} --longest-life-ms 1500",
             error.chain()
         ),
     };

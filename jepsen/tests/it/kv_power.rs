@@ -2,7 +2,7 @@
 //! disk loses its power, and the next process finds at least what was synced, and a prefix of the rest.
 //!
 //! The writer is this test binary again, told by its environment what to do: an engine that is closed, and not
-//! killed, may make durable what it never synced. More of it: `KV_POWER_SEEDS=100 cargo test -p lineate-jepsen --test
+//! killed, may make durable what it never synced. More of it: `KV_POWER_SEEDS=100 cargo xtask test -- -p lineate-jepsen --test
 //! it kv_power`, or from another seed on with `KV_POWER_FIRST_SEED`.
 
 use std::{

@@ -1,4 +1,4 @@
-//! Real servers under real faults, few enough of them for the gate; `cargo run -p lineate-jepsen` does many.
+//! Real servers under real faults, few enough of them for the gate; `cargo run --profile quick -p lineate-jepsen` does many.
 
 mod cluster;
 mod full_disk;

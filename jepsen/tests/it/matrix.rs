@@ -4,7 +4,7 @@ use std::{fs, process::Command};
 
 use lineate_harness::{Serial, program};
 
-/// Another seed: `cargo run -p lineate-jepsen -- matrix --short --fault kill --fault isolated-leader --fault one-way --seed N`.
+/// Another seed: `cargo run --profile quick -p lineate-jepsen -- matrix --short --fault kill --fault isolated-leader --fault one-way --seed N`.
 const ARGUMENTS: [&str; 10] = [
     "matrix",
     "--short",

@@ -13,7 +13,7 @@ async fn a_cluster_loses_nothing_when_it_is_operated() {
     let summary = match cluster::operate(options).await {
         Ok(summary) => summary,
         Err(error) => panic!(
-            "{}\nagain: cargo run -p lineate-jepsen -- operation --crashes {ROUNDS} --seed 5 --longest-life-ms 800",
+            "{}\nagain: cargo run --profile quick -p lineate-jepsen -- operation --crashes {ROUNDS} --seed 5 --longest-life-ms 800",
             error.chain()
         ),
     };

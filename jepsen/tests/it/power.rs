@@ -9,7 +9,7 @@ use lineate_jepsen::{
 
 use crate::skip;
 
-/// Another seed: `cargo run -p lineate-jepsen -- power --crashes 3 --seed N`.
+/// Another seed: `cargo run --profile quick -p lineate-jepsen -- power --crashes 3 --seed N`.
 const SEED: u64 = 5;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -21,7 +21,7 @@ async fn a_server_without_power_loses_nothing_acknowledged_and_doubles_nothing()
     let options = crash::Options { crashes: 3, seed: SEED, longest_life_ms: 1_500 };
     if let Err(error) = crash::run(place, options).await {
         panic!(
-            "{}\nagain: cargo run -p lineate-jepsen -- power --crashes 3 --seed {SEED} --longest-life-ms 1500",
+            "{}\nagain: cargo run --profile quick -p lineate-jepsen -- power --crashes 3 --seed {SEED} --longest-life-ms 1500",
             error.chain()
         );
     }

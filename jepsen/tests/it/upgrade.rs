@@ -13,7 +13,9 @@ async fn nodes_are_upgraded_in_turn_while_clients_work() {
     let _serial = Serial::acquire();
     let summary = match cluster::upgrade(OPTIONS, Path::new(NEXT)).await {
         Ok(summary) => summary,
-        Err(error) => panic!("{}\nagain: cargo run -p lineate-jepsen -- upgrade", error.chain()),
+        Err(error) => {
+            panic!("{}\nagain: cargo run --profile quick -p lineate-jepsen -- upgrade", error.chain())
+        }
     };
     assert!(
         summary.rows > 0 && summary.lookups > 0 && summary.windows > 0,

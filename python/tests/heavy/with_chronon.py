@@ -14,7 +14,7 @@ def test_windows_have_the_values_of_chronon():
     values = Path(os.environ.get("LINEATE_CHRONON", "")).resolve()
     advice = f"set LINEATE_CHRONON to a directory with {' and '.join(FILES)}, or pass -k 'not chronon'"
     assert all((values / name).exists() for name in FILES), advice
-    test = ["test", "--locked", "--profile", "quick", "--package", "lineate-aggregate", "--tests", "chronon"]
+    test = ["xtask", "test", "--", "--package", "lineate-aggregate", "--tests", "chronon"]
     variables = os.environ | {"LINEATE_CHRONON": str(values)}
     ended = subprocess.run(
         [installed.required("cargo"), *test], cwd=ROOT, env=variables, capture_output=True, text=True

@@ -82,7 +82,7 @@ impl Finder {
 fn copy_delta_table(table: &Path, _: &Path, _: &dyn Fn(Progress)) -> Result<super::LocalCopy, Error> {
     Err(Error::Input(format!(
         "{} is a table of Delta Lake, which this build cannot read; use one with the feature `connectors`, as from `cargo build \
-         --release`, or export its rows to Parquet, and name that",
+         --release -p lineate`, or export its rows to Parquet, and name that",
         table.display()
     )))
 }

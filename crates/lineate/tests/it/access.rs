@@ -547,7 +547,7 @@ fn nodes_trust_only_each_other_and_all_know_the_same_callers() {
             .expect("copies");
     }
     let _serial = Serial::acquire();
-    let mut cluster = Cluster::new(Path::new(env!("CARGO_BIN_EXE_lineate")), place.path(), 3).expect("ports");
+    let mut cluster = Cluster::new(crate::program::path(), place.path(), 3).expect("ports");
     for number in cluster.numbers() {
         let file = |name: &str| place.path().join("certs").join(name);
         let node = cluster.command(number).envs([STEADY_LEADER]);

@@ -39,7 +39,7 @@ fn certificates_warn_before_they_expire_and_are_renewed_while_the_cluster_runs()
     fs::copy(place.path().join("c/authority.pem"), place.path().join("old.pem")).expect("copies");
     expire(&place, 1, 61 * DAY);
     expire(&place, 2, 59 * DAY);
-    let program = std::path::Path::new(env!("CARGO_BIN_EXE_lineate"));
+    let program = crate::program::path();
     let mut cluster = Cluster::new(program, place.path(), 2).expect("free ports");
     let directory = place.path().join("c");
     for node in cluster.numbers() {

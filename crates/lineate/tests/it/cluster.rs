@@ -58,7 +58,7 @@ impl Three {
     /// With so many nodes.
     fn of(nodes: u16, settings: &[(&str, &str)]) -> Self {
         let (serial, place) = (Serial::acquire(), Place::new());
-        let program = std::path::Path::new(env!("CARGO_BIN_EXE_lineate"));
+        let program = crate::program::path();
         let mut cluster = Cluster::new(program, place.path(), nodes).expect("free ports");
         for number in cluster.numbers() {
             cluster.command(number).envs([STEADY_LEADER]).envs(settings.iter().copied());

@@ -12,7 +12,7 @@ fn a_cluster_loses_nothing_when_it_is_broken_from_outside() {
     let ports = ReservedPorts::new(30).expect("free ports");
     let output = Command::new("bash")
         .args([script, "--short", "--port", &ports.first().to_string()])
-        .env("LINEATE_BIN", env!("CARGO_BIN_EXE_lineate"))
+        .env("LINEATE_BIN", crate::program::path())
         .output()
         .expect("bash runs");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

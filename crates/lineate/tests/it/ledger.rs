@@ -1,6 +1,6 @@
 //! `lineate ledger`: signed checkpoints and proofs, and what is never signed.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, process::Command};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use lineate_evidence::{Checkpoint, note::Verifier};
@@ -178,7 +178,7 @@ fn a_server_signs_with_its_key() {
 /// Founds a cluster of three nodes that have the same key.
 fn signing_cluster(place: &Place) -> Cluster {
     new_key(place, "key.pem");
-    let program = Path::new(env!("CARGO_BIN_EXE_lineate"));
+    let program = crate::program::path();
     let mut cluster = Cluster::new(program, place.path(), 3).expect("free ports");
     for number in cluster.numbers() {
         // Each node keeps its last signed checkpoint beside its key.

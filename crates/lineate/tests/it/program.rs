@@ -1,9 +1,11 @@
 //! Running the program.
 
 use std::{
+    ffi::OsString,
     io::Write,
     path::{Path, PathBuf},
     process::{Command, Stdio},
+    sync::LazyLock,
 };
 
 use lineate_harness::{Process, Server};
@@ -67,7 +69,7 @@ pub(crate) fn spawn_in(directory: &Path, arguments: &[&str]) -> Process {
 
 /// The program with these arguments, to be started.
 pub(crate) fn command(directory: &Path, arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_lineate"));
+    let mut command = Command::new(path());
     command.args(arguments).current_dir(directory);
     for name in [
         "LINEATE_ADDR",
@@ -188,3 +190,9 @@ flight,origin,dest,event_timestamp,late
 3,JFK,JFK,2013-06-01T15:00:00Z,
 4,EWR,JFK,2013-06-03T00:00:00Z,true
 ";
+
+/// The program under test: the one that `LINEATE_BIN` names, or else the one that was built with these tests.
+pub(crate) fn path() -> &'static Path {
+    static NAMED: LazyLock<Option<OsString>> = LazyLock::new(|| std::env::var_os("LINEATE_BIN"));
+    NAMED.as_ref().map_or(Path::new(env!("CARGO_BIN_EXE_lineate")), Path::new)
+}

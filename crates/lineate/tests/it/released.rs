@@ -203,7 +203,7 @@ fn backup_of_format_4_is_restored_with_the_same_answers() {
 #[test]
 fn cluster_of_format_4_starts_answers_and_takes_writes() {
     let fixture = Fixture::of(4);
-    let program = Path::new(env!("CARGO_BIN_EXE_lineate"));
+    let program = crate::program::path();
     let mut cluster = Cluster::new(program, fixture.place.path(), 3).expect("free ports");
     for number in cluster.numbers() {
         assert!(cluster.data_dir(number).join("MEMBER").exists());

@@ -40,7 +40,11 @@ fn pages_tell_health_figures_and_the_state() {
 
 #[test]
 fn only_a_program_that_is_not_optimised_says_so_when_it_serves_or_reports_times() {
-    let is_optimised = env!("PROGRAM_OPT_LEVEL") != "0";
+    let is_optimised =
+        crate::program::run_in(std::path::Path::new("."), &["--build-kind"], "").text() != "unoptimised\n";
+    if crate::program::path() == env!("CARGO_BIN_EXE_lineate") {
+        assert_eq!(is_optimised, env!("PROGRAM_OPT_LEVEL") != "0");
+    }
     let place = Place::new();
     place.json("apply weather.yaml");
     let loaded = place.embedded(&["ingest", "weather", "history.csv"]).text();
@@ -100,7 +104,7 @@ fn the_address_comes_from_the_environment_unless_a_directory_is_named() {
     place.prepare();
     let serving = serve(place.path());
     let status = |arguments: &[&str]| {
-        let output = Command::new(env!("CARGO_BIN_EXE_lineate"))
+        let output = Command::new(crate::program::path())
             .args(arguments)
             .current_dir(place.path())
             .env("LINEATE_ADDR", &serving.address)

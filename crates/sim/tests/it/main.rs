@@ -17,7 +17,7 @@ fn expect_nothing_found(runs: u64) -> Vec<&'static str> {
     let counts = run_many(1..=runs, SHORT).unwrap_or_else(|found| {
         let (seed, lines, error) = (found.seed, &found.failure.lines, found.failure.error.chain());
         panic!(
-            "{}\n\nseed {seed}: {error}\nagain: cargo run -p lineate-sim -- --seed {seed} --seconds {}",
+            "{}\n\nseed {seed}: {error}\nagain: cargo run --profile quick -p lineate-sim -- --seed {seed} --seconds {}",
             lines.join("\n"),
             SHORT.seconds
         )

@@ -33,7 +33,7 @@ struct Busy {
 impl Busy {
     fn start(count: u16) -> Self {
         let (serial, place) = (Serial::acquire(), Place::new());
-        let program = std::path::Path::new(env!("CARGO_BIN_EXE_lineate"));
+        let program = crate::program::path();
         let mut cluster = Cluster::with_network(program, place.path(), count).expect("free ports");
         for number in cluster.numbers() {
             cluster.command(number).envs([STEADY_LEADER]);
