@@ -20,6 +20,11 @@ PAGES = ROOT / "target/site-pages"
 REQUIREMENTS = ROOT / "python/requirements-site.txt"
 # A link to source code elsewhere becomes plain text.
 PUBLISHED = {"docs", "examples", "cluster", "proto", "schemas"}
+# The contributors' book, which the search leaves out.
+BOOK = [
+    *(DOCS / name for name in ("contributors.md", "design", "formats", "testing.md")),
+    *(ROOT / name for name in ("ARCHITECTURE.md", "CONTRIBUTING.md", "benches", "crates", "jepsen")),
+]
 DOWNLOADS = {".png", ".svg", ".ipynb"}
 CODE_OR_LINK = re.compile(r"^```(?s:.*?)^```|\[(?P<text>[^\[\]]*)\]\((?P<path>[^):#\s]+)(?P<anchor>#[^)]*)?\)", re.M)
 
@@ -46,8 +51,10 @@ def place(source: Path) -> Path:
 
 
 def markdown(source: Path) -> str:
-    """The page of a file or a directory. A search finds guides first, and no source code."""
+    """The page of a file or a directory. A search finds guides first, and neither source code nor `BOOK`."""
     if source.suffix == ".md":
+        if any(source.is_relative_to(part) for part in BOOK):
+            return f"---\nsearch: {{exclude: true}}\n---\n{source.read_text()}"
         boost = {DOCS: 2, DOCS / "reference": 0.5}.get(source.parent, 0.1)
         return f"---\nsearch: {{boost: {boost}}}\n---\n{source.read_text()}"
     head = f"---\nsearch: {{exclude: true}}\n---\n# {source.relative_to(ROOT)}\n\n"

@@ -25,13 +25,14 @@ not_in_nav: |
   /files/
 nav:
   - Overview: README.md
-  - Start: [install.md, python.md, cli.md, feast.md]
-  - Concepts: [data-model.md, time.md, guarantees.md]
-  - Build features: [definitions.md, files.md, streaming.md, windows.md, derived-views.md, on-demand.md, preview.md, recipes.md, backfill.md, undo.md]
+  - From CSV to a monitored model: [install.md, training-sets.md, models.md, serving.md, monitoring.md]
+  - Quickstarts: [python.md, cli.md, feast.md]
+  - Concepts: [data-model.md, time.md, guarantees.md, known-limits.md]
+  - Build features: [definitions.md, files.md, streaming.md, windows.md, derived-views.md, on-demand.md, preview.md, recipes.md, backfill.md, undo.md, removing-data.md]
   - Sources: [sources.md, kafka.md, postgresql.md, delta-sources.md]
-  - Train and serve: [training-sets.md, targets.md, spark.md, models.md, serving.md, other-languages.md]
-  - Monitor: [rules.md, checks.md, monitoring.md, promotion-gates.md, console.md]
-  - Audit: [lineage.md, explain.md, evidence.md, audit-log.md, report.md, erasing.md]
+  - Train and serve: [targets.md, spark.md, other-languages.md]
+  - Monitor: [rules.md, checks.md, promotion-gates.md, console.md]
+  - Audit: [lineage.md, explain.md, proofs.md, evidence.md, audit-log.md, report.md, erasing.md]
   - Integrate: [sql.md, json-api.md, resp.md, delta.md, mlflow.md, openlineage.md, tools.md]
   - Operate: [configuration.md, access.md, sign-in.md, cluster.md, object-stores.md, backup.md, upgrading.md, runbook.md, performance.md]
   - Reference:
@@ -44,6 +45,17 @@ nav:
       - reference/errors.md
       - reference/limits.md
       - reference/metrics.md
+      - reference/windows.md
+      - reference/files.md
+      - reference/sources.md
+      - reference/sql.md
+      - reference/expressions.md
+      - reference/gates.md
+      - reference/lineage.md
+      - reference/evidence.md
+      - reference/access.md
+      - reference/revisions.md
+      - reference/compatibility.md
       - reference/server.md
       - reference/cluster.md
       - reference/platforms.md
@@ -54,8 +66,11 @@ nav:
       - reference/integrations.md
       - gRPC: files/proto/contents.md
       - glossary.md
-  - Internals:
+      - files/CHANGELOG.md
+  - Contributors' book:
+      - contributors.md
       - files/ARCHITECTURE.md
+      - files/CONTRIBUTING.md
       - Design: design/contents.md
       - Formats: formats/contents.md
       - testing.md
