@@ -4,6 +4,9 @@ One node is in use at a time. If it fails, it is the next one's turn. Retries go
 elect a leader, and end soon if too few nodes are left to elect one. A node that is only busy stays in use, and the
 next one gets this request.
 
+After a failure, the connections to that address are replaced: a load balancer may choose another node, and the TLS
+files may have changed. Requests in flight finish on the old connections.
+
 Every request has an end: a timeout, or for a stream of answers a limit on the silence of the server.
 """
 
@@ -15,8 +18,9 @@ import random
 import re
 import threading
 import time
+import weakref
 from collections.abc import Callable, Generator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import quote
 
@@ -28,6 +32,7 @@ from ._local import local_path
 from ._progress import Progress, shown
 from ._silence import EMPTY, KEEP_ALIVE, SilenceWatch, non_empty
 from ._spread import Holders, Spread
+from ._tls import TlsFiles, handshake_problem
 from ._token import Headers
 from .errors import InvalidError, LineateError, TimedOutError, UnavailableError, closed, from_rpc, lost_connection
 
@@ -46,6 +51,8 @@ _OPTIONS = [
     ("grpc.max_reconnect_backoff_ms", 500),
     # Despite its name, this is no pause, but the time that connecting and the handshakes may take.
     ("grpc.min_reconnect_backoff_ms", 5_000),
+    # A node that restarts can get a new IP address. The default is 30 seconds.
+    ("grpc.dns_min_time_between_resolutions_ms", 500),
     ("grpc.enable_http_proxy", 0),
     # Otherwise older releases of gRPC let a new channel in a fork share the connection of the parent.
     ("grpc.use_local_subchannel_pool", 1),
@@ -57,6 +64,8 @@ _REQUEST_TIMEOUT_S = 300.0
 _SEARCH_PAUSE_S = 2.0
 """The time between two searches for nodes."""
 _SEARCH_TIMEOUT_S = 2.0
+_RECONNECT_PAUSE_S = 2.0
+"""How long new connections stay despite failures, so that short timeouts neither abort nor multiply handshakes."""
 _MISSING_NODES = "missing_nodes"
 """The detail of an error that lists nodes without which the cluster has no majority."""
 _UNIX_AUTHORITY = [("grpc.default_authority", "localhost")]
@@ -65,6 +74,8 @@ _KEEPALIVE = [("grpc.keepalive_time_ms", 20_000), ("grpc.keepalive_timeout_ms", 
 _KEEPALIVE_OF_CLUSTER = [
     ("grpc.keepalive_time_ms", 2_000),
     ("grpc.keepalive_timeout_ms", 5_000),
+    # Newer releases of gRPC use this instead. A single server keeps the default of a minute, since it may only be busy.
+    ("grpc.http2.ping_timeout_ms", 5_000),
     # A request that waits sends no data, but pings.
     ("grpc.http2.max_pings_without_data", 0),
 ]
@@ -93,7 +104,7 @@ class Access:
         names = ("TOKEN", "TLS_CA", "TLS_CERT", "TLS_KEY")
         return cls(*(os.environ.get(f"LINEATE_{name}") or None for name in names))
 
-    def channel(self, address: str, *, of_cluster: bool) -> grpc.Channel:
+    def channel(self, address: str, *, of_cluster: bool, files: TlsFiles | None = None) -> grpc.Channel:
         """A channel that connects with the first request."""
         options = _OPTIONS + (_KEEPALIVE_OF_CLUSTER if of_cluster else _KEEPALIVE)
         if address.startswith(_UNIX):
@@ -102,8 +113,9 @@ class Access:
             return grpc.insecure_channel(_UNIX + path, options=options + _UNIX_AUTHORITY)
         if not self.tls_ca:
             return grpc.insecure_channel(address, options=options)
-        key, certificate = (self.pem(path) if path else None for path in (self.tls_key, self.tls_cert))
-        credentials = grpc.ssl_channel_credentials(self.pem(self.tls_ca), key, certificate)
+        pem = files.pem if files else self.pem
+        key, certificate = (pem(path) if path else None for path in (self.tls_key, self.tls_cert))
+        credentials = grpc.ssl_channel_credentials(pem(self.tls_ca), key, certificate)
         return grpc.secure_channel(address, credentials, options=options)
 
     def pem(self, path: str) -> bytes:
@@ -228,7 +240,7 @@ class Retry:
 
     def wait_if_unavailable(self, error: LineateError) -> None:
         """As `wait`, but raises every error that waiting does not help against."""
-        if not isinstance(error, UnavailableError):
+        if not (isinstance(error, UnavailableError) or error._is_lost_connection):
             raise error
         self.wait(error)
 
@@ -259,6 +271,18 @@ class _Seen:
                 self.point_us = point_us
 
 
+@dataclass(eq=False)
+class _Transport:
+    """The connections to one address. They close when the last reference is dropped, so each request holds one."""
+
+    channel: grpc.Channel
+    lookups: HttpLookups | None
+    kept_until_s: float
+    """Failures before this time are ignored."""
+    has_failed: bool = False
+    methods: dict[tuple[str, bool], Any] = field(default_factory=dict)
+
+
 class Connection:
     """One channel for each address, and connections for lookups."""
 
@@ -272,6 +296,7 @@ class Connection:
     ) -> None:
         access.check_paths()
         self._access = access
+        self._tls_files = TlsFiles(access.pem)
         self._timeout_s = timeout_s
         self._address_now = address_now
         """Where the server is after a connection to it was lost, if that can change."""
@@ -288,7 +313,12 @@ class Connection:
         self._searched_s = -_SEARCH_PAUSE_S
         self._seen = _Seen()
         self._spread, self._holders = Spread(len(self.addresses)), Holders(len(self.addresses))
+        _fork.begin(self)
         self._open()
+
+    def begin(self) -> None:
+        """Makes the lock for opening and closing transports. A signal handler may close them, so it is reentrant."""
+        self._lock = threading.RLock()
 
     @property
     def timeout_s(self) -> float:
@@ -300,12 +330,31 @@ class Connection:
         return self._about_client.current()
 
     def _open(self) -> None:
-        of_cluster = len(self.addresses) > 1
-        self._channels = [self._access.channel(address, of_cluster=of_cluster) for address in self.addresses]
-        self._lookups = [self._access.lookups(one, self._headers, of_cluster=of_cluster) for one in self.addresses]
-        self._methods: dict[tuple[int, str, bool], Any] = {}
+        with self._lock:
+            self._transports = [self._connect(address) for address in self.addresses]
+            self._replaced: weakref.WeakSet[_Transport] = weakref.WeakSet()
+            self._for_stale_lookups: dict[int, _Transport] = {}
         # Last, because other threads use the channels from now on.
         self._process = os.getpid()
+
+    def _connect(self, address: str, kept_s: float = 0.0) -> _Transport:
+        of_cluster = len(self.addresses) > 1
+        channel = self._access.channel(address, of_cluster=of_cluster, files=self._tls_files)
+        lookups = self._access.lookups(address, self._headers, of_cluster=of_cluster)
+        return _Transport(channel, lookups, time.monotonic() + kept_s)
+
+    def _transport(self, node: int | None) -> _Transport:
+        """The transport to the node in use, or to another one. If it has failed, it is replaced first."""
+        self._renew()
+        node = self.current if node is None else node
+        if self._transports[node].has_failed:
+            with self._lock:
+                if self._is_closed:
+                    raise closed()
+                if self._transports[node].has_failed:
+                    self._replaced.add(self._transports[node])
+                    self._transports[node] = self._connect(self.addresses[node], _RECONNECT_PAUSE_S)
+        return self._transports[node]
 
     def wait_for_answer(self) -> None:
         """Finds the first node that answers. If one does not answer soon, the next one is asked as well.
@@ -335,7 +384,15 @@ class Connection:
                 errors[node] = error
         where = " or ".join(self.addresses)
         advice = "start one with `lineate serve --data-dir DIR`, or open a directory with `lineate.open(DIR)`"
+        problems = (self._tls_problem(self.addresses[node]) for node in errors if errors[node]._is_lost_connection)
+        advice = next(filter(None, problems), advice)
         raise UnavailableError(f"no lineate server answers at {where}; {advice}") from errors[min(errors)]
+
+    def _tls_problem(self, address: str) -> str | None:
+        if address.startswith(_UNIX):
+            return None
+        authority = self._tls_files.pem(self._access.tls_ca) if self._access.tls_ca else None
+        return handshake_problem(address, authority, self._access.tls_cert, self._access.tls_key)
 
     def turn(self, failed: int) -> None:
         """Turns to the next node. If `failed` is not the node in use, another thread has turned already."""
@@ -345,11 +402,13 @@ class Connection:
 
     def close(self) -> None:
         """Closes all channels."""
-        self._is_closed = True
-        for channel in self._channels:
-            channel.close()
-        for lookups in filter(None, self._lookups):
-            lookups.close()
+        with self._lock:
+            self._is_closed = True
+            transports = [*self._transports, *self._replaced]
+        for transport in transports:
+            transport.channel.close()
+            if transport.lookups:
+                transport.lookups.close()
 
     def call(
         self,
@@ -364,35 +423,61 @@ class Connection:
 
         `request` is an iterator if the method takes a stream.
         """
-        if method == LOOKUP and timeout_s is not None:
-            deadline_s = time.monotonic() + timeout_s
-            self._renew()
-            lookups = self._lookups[self.current if node is None else node]
-            if lookups and (reply := lookups.look_up(request, timeout_s, self._headers)) is not None:
-                return reply
-            timeout_s = max(deadline_s - time.monotonic(), 0.0)
+        node = self.current if node is None else node
+        transport = self._transport(node)
+        is_stale = method == LOOKUP and request.max_staleness_us
+        if is_stale:
+            # Without a majority, a balancer takes no new connections, but the old ones still answer these lookups.
+            transport = self._for_stale_lookups.setdefault(node, transport)
         try:
-            return self._method(method, node)(request, timeout=timeout_s, metadata=[*self._headers, *headers])
-        except grpc.RpcError as error:
-            raise self._failure(error, method) from None
+            if method == LOOKUP and timeout_s is not None and transport.lookups:
+                deadline_s = time.monotonic() + timeout_s
+                if (reply := transport.lookups.look_up(request, timeout_s, self._headers)) is not None:
+                    return reply
+                timeout_s = max(deadline_s - time.monotonic(), 0.0)
+            try:
+                send = self._method(method, node, transport=transport)
+                return send(request, timeout=timeout_s, metadata=[*self._headers, *headers])
+            except grpc.RpcError as error:
+                raise self._failure(error, method) from None
+        except UnavailableError as error:
+            self._note_failure(transport, error)
+            if is_stale and error._retry_after_s is None:
+                self._for_stale_lookups.pop(node, None)
+            raise
 
     def _failure(self, error: grpc.RpcError, method: str) -> LineateError:
         found = from_rpc(error, method)
         self._is_lost |= found._is_lost_connection
         return found
 
+    def _note_failure(self, transport: _Transport, error: LineateError) -> LineateError:
+        """Lets the next request connect anew, if that can help. Returns the error."""
+        if not isinstance(error, UnavailableError) or error._retry_after_s is not None:
+            return error
+        if len(self.addresses) == 1:
+            can_help = not self.addresses[0].startswith(_UNIX)
+        else:
+            # Spread lookups have very short timeouts, and pings find a node that hangs.
+            can_help = not isinstance(error, TimedOutError)
+        if can_help and time.monotonic() >= transport.kept_until_s:
+            transport.has_failed = True
+        return error
+
     def stream(
         self, method: str, request: Any, *, encoded: bool = False, node: int | None = None
     ) -> Generator[Any, None, None]:
         """Sends a request once and returns the stream of replies. With `encoded`, they are bytes."""
-        call = self._method(method, node, encoded=encoded)(request, metadata=[*self._headers, (KEEP_ALIVE, "1")])
+        transport = self._transport(node)
+        send = self._method(method, node, encoded=encoded, transport=transport)
+        call = send(request, metadata=[*self._headers, (KEEP_ALIVE, "1")])
         watch = SilenceWatch(call)
         try:
             while (reply := watch.next()) is not None:
                 if reply is not EMPTY:
                     yield reply
         except grpc.RpcError as error:
-            raise watch.silence or self._failure(error, method) from None
+            raise self._note_failure(transport, watch.silence or self._failure(error, method)) from None
         finally:
             watch.end()
             call.cancel()
@@ -488,7 +573,9 @@ class Connection:
         """Asks all unknown nodes who they are, and does not wait for them."""
 
         def note(call: Any, position: int) -> None:
-            if not call.exception() and call.result().reads:
+            if failure := call.exception():
+                self._note_failure(self._transports[position], from_rpc(failure, "Admin.Health"))
+            elif call.result().reads:
                 self._numbers[position] = call.result().node
 
         for position, number in enumerate(self._numbers):
@@ -529,16 +616,17 @@ class Connection:
         if self._is_lost and self._address_now:
             self._follow_server(self._address_now())
 
-    def _method(self, name: str, position: int | None = None, *, encoded: bool = False) -> Any:
-        """A method of the node in use, or of another one."""
-        self._renew()
-        position = self.current if position is None else position
-        # Before the channels. If another thread replaces both, no method of an old channel gets among the new ones.
-        methods = self._methods
-        known = methods.get((position, name, encoded))
+    def _method(
+        self, name: str, position: int | None = None, *, encoded: bool = False, transport: _Transport | None = None
+    ) -> Any:
+        """A method of the node in use, or of another one. `transport` is that of the node, if the caller holds it."""
+        if self._is_closed:
+            raise closed()
+        transport = transport or self._transport(position)
+        known = transport.methods.get((name, encoded))
         if known is None:
             method = _wire.METHODS[name]
-            channel = self._channels[position]
+            channel = transport.channel
             make = {
                 (False, False): channel.unary_unary,
                 (False, True): channel.unary_stream,
@@ -548,7 +636,7 @@ class Connection:
             decode = bytes if encoded else method.reply.FromString
             read = non_empty(decode) if method.returns_stream else decode
             known = make(method.path, method.request.SerializeToString, read)
-            methods[position, name, encoded] = known
+            transport.methods[name, encoded] = known
         return known
 
     def _follow_server(self, address: str) -> None:

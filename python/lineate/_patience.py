@@ -31,7 +31,7 @@ def is_busy(error: LineateError) -> bool:
 
 
 def _is_passing(error: LineateError) -> bool:
-    return is_busy(error) or isinstance(error, UnavailableError | NotLeaderError)
+    return is_busy(error) or error._is_lost_connection or isinstance(error, UnavailableError | NotLeaderError)
 
 
 class _Patience:

@@ -266,6 +266,11 @@ _TEXTS = [
 ]
 """The same for invalid requests to older servers, which send no codes, by the message."""
 
+_INTERRUPTED = re.compile(
+    r"the upload was interrupted|the request ended before its last piece"
+    r"|the push was interrupted: h2 protocol error"
+)
+"""Servers call a stream of requests invalid if its connection broke, although it can be sent again."""
 _LOST = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED}
 # How gRPC reports some broken connections. An error of the server has details.
 _LOST |= {grpc.StatusCode.UNKNOWN, grpc.StatusCode.INTERNAL}
@@ -358,6 +363,7 @@ def from_rpc(error: grpc.RpcError, method: str) -> LineateError:
     call: Any = error
     for header, value in call.trailing_metadata() or ():
         if header == _HEADER and isinstance(value, bytes) and (found := from_status(value)):
+            found._is_lost_connection = bool(_INTERRUPTED.match(found.message))
             return found
     code, text = call.code(), call.details() or "no reason was given"
     if code in _LOST:
