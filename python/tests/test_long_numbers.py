@@ -13,8 +13,6 @@ from program import Server, serving
 from random_expressions import Expression, random_rows
 from test_random_expressions import IDS, Routes, differences
 
-pytestmark = pytest.mark.long
-
 BIG, HUGE = 10**20 + 1, 10**30
 WEI = [BIG - 1, BIG, -BIG, HUGE, HUGE + 1, 0]
 NEAR = Decimal("1.000000000000000001")

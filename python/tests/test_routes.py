@@ -284,18 +284,13 @@ def chosen(chance: random.Random, case: Case) -> list[str]:
     return [name for name in names if name not in labels] + [chance.choice(labels)]
 
 
-@pytest.mark.parametrize(
-    "case", [pytest.param(case, marks=pytest.mark.long) if n % 4 else case for n, case in enumerate(CASES)], ids=repr
-)
+@pytest.mark.parametrize("case", CASES, ids=repr)
 def test_a_value_of_another_type_is_converted_or_refused_by_all(routes, case):
     found = {route: outcome(routes, route, case) for route in chosen(random.Random(f"{SEED} {case}"), case)}
     assert found == dict.fromkeys(found, bits(case.stored)), REPLAY
 
 
-@pytest.mark.parametrize(
-    "column",
-    ["large", "single", *(pytest.param(column, marks=pytest.mark.long) for column in ("small", "real", "money"))],
-)
+@pytest.mark.parametrize("column", ["large", "single", "small", "real", "money"])
 def test_any_number_gets_the_same_bits_or_is_refused_by_all(routes, column):
     chance = random.Random(f"{SEED} {column}")
     whole = chance.choice([1, -1]) * 2 ** chance.randrange(63) + chance.randrange(-1, 2)

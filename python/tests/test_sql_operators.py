@@ -12,8 +12,6 @@ import pyarrow as pa
 import pytest
 from program import serving
 
-pytestmark = pytest.mark.long
-
 START = datetime(2024, 1, 1, tzinfo=UTC)
 ITEM = lineate.Entity("item", {"i": "int64"})
 COLUMNS = {

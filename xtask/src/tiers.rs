@@ -47,7 +47,6 @@ const ROWS: &[(&str, &str, Tier)] = &[
     // These need root, or files from elsewhere.
     ("lineate-aggregate", "chronon::", Tier::Rest),
     ("lineate-storage", "disk_full::", Tier::Rest),
-    ("lineate-training", "flights::", Tier::Rest),
 ];
 
 /// The tests that start clusters or break servers, named in the same way.
