@@ -84,6 +84,8 @@ impl RevisionEngine {
         let mut statement = statement::parse_in(sql, self.revision)?.statement;
         additions::rewrite_statement(&mut statement, self.revision)?;
         relational::prepare(self.revision, &mut state, &mut statement)?;
+        state.execution_props_mut().query_execution_start_time =
+            Some("2024-06-02T00:00:00Z".parse().expect("a time"));
         let plan = state.statement_to_plan(statement).await?;
         plan_checks::check(&plan)?;
         let operators = state.create_physical_plan(&with_written_names(plan)?).await?;
