@@ -83,6 +83,7 @@ fn explained(found: &Explanation) -> Page {
         .add("Entity", pairs(&found.keys))
         .add("Request", pairs(&found.request))
         .add("Time", Cell::time(found.as_of).and(past))
+        .add("Logged", Cell::time(found.logged_at))
         .add("Service", Cell::node(&format!("service:{}", found.service)))
         .add("Approved by then", Cell::joined(found.approvals.iter().map(approval), ", ").or("no"));
     let table = Table::new(&["Feature", "Value", "Status", "Age", "From", "Loads", "Files", "History"])

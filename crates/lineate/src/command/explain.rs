@@ -111,6 +111,7 @@ impl Report for Explained {
             .map(|rows| format!("{} with this id; the first one counts", number::counted(rows, "more row")));
         let others = joined(&all["other_models"], usize::MAX);
         page.facts([
+            ("logged", text(&all["logged_at"])),
             ("aliases", or_none(joined(&all["aliases"], usize::MAX))),
             ("approvals", or_none(approvals.join(", "))),
             ("service", text(&all["service"])),

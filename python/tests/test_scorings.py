@@ -1,0 +1,65 @@
+"""`explain` and `recall --predictions` with backtests, repeated ids, and models that learned from a bad load."""
+
+import re
+from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
+
+import lineate
+import pyarrow as pa
+import pytest
+from program import serving
+from shop import ask
+
+pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+
+DEFINITIONS = """\
+project: credit
+entities: [{name: customer, keys: [{name: id, type: int64}]}]
+views: [{name: people, entity: customer, event_time: at, features: [{name: income, type: float64}]}]
+services: [{name: scoring, features: [people.income]}]
+"""
+
+
+def ago(days):
+    return datetime.now(UTC) - timedelta(days=days)
+
+
+@pytest.fixture(scope="module", params=["plain", "governed"])
+def world(request, tmp_path_factory):
+    """The id `a1` is scored by the challenger v2, by the live v1, and by v1 again after a bad load."""
+    with serving(tmp_path_factory.mktemp("scorings")) as server, lineate.connect(server.address) as store:
+
+        def load(days, income):
+            return store.ingest("people", pa.table({"id": [7], "at": [ago(days)], "income": [income]}))
+
+        def score(version, output, prediction="a1", **options):
+            log = store.log_predictions(version)
+            log.add(store.get("scoring", {"id": 7}, **options), output, ids=[prediction])
+            log.close()
+
+        server.client.json("apply", "-", stdin=DEFINITIONS)
+        learned = load(100, 30.0)
+        loans = store.training_set(pa.table({"id": [7], "event_timestamp": [ago(50)]}), "scoring", name="loans")
+        store.promote(store.register_model("risk", datasets=[loans]), "production")
+        store.register_model("risk", parameters={"depth": 4})
+        unused = load(60, 29.0)
+        load(40, 31.0)
+        if request.param == "governed":
+            server.client.json("access", "govern", "credit", "--keep", "400d")
+        score("risk@v2", 0.5, "backtest", at=ago(30), mode="served")
+        score("risk@v2", 0.75)
+        score("risk@v1", 0.25)
+        bad = load(1, 0.0)
+        score("risk@v1", 0.875)
+        store.withdraw(learned.node, yes=True)
+        yield SimpleNamespace(server=server, client=server.client, store=store, learned=learned, unused=unused, bad=bad)
+
+
+def page(world, prediction, near=""):
+    return ask(world.server.address, "/explain", f"project=credit&prediction={prediction}&near={near}".encode()).text
+
+
+def test_a_backtest_says_when_it_was_logged(world):
+    logged = world.client.json("explain", "backtest")["logged_at"]
+    assert re.search(f"logged +{logged}", world.client.run("explain", "backtest").stdout)
+    assert "Logged" in page(world, "backtest")
