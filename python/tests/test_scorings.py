@@ -63,3 +63,10 @@ def test_a_backtest_says_when_it_was_logged(world):
     logged = world.client.json("explain", "backtest")["logged_at"]
     assert re.search(f"logged +{logged}", world.client.run("explain", "backtest").stdout)
     assert "Logged" in page(world, "backtest")
+
+
+def test_recall_searches_every_row_of_an_id(world):
+    found = world.store.recall_predictions(world.bad)
+    assert [(row["prediction_id"], row["model"]) for row in found.predictions.to_pylist()] == [("a1", "credit/risk@v1")]
+    assert (found.searched, found.incomplete, found.all_clear) == (4, [], False)
+    assert world.store.recall_predictions(world.unused).all_clear

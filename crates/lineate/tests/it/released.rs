@@ -414,10 +414,11 @@ fn store_and_backup_of_level_12_keep_their_roles_reads_and_approvals() {
         let reported = fixture.place.read(&format!("{directory}-person/reads.ndjson"));
         let mut reads = reported.lines().map(|read| serde_json::from_str::<Value>(read).expect("a row"));
         assert!(reads.any(|read| read["caller"] == "trainer" && read["certain"] == true));
+        // Both ids were logged twice, and the later rows are held.
         let recalled = fixture.json(&validator, "recall load:l2 --predictions");
         assert_eq!(
             (&recalled["predictions"][0]["prediction_id"], &recalled["searched"]),
-            (&json!("p1"), &json!(2))
+            (&json!("p1"), &json!(4))
         );
 
         fixture.json(&scorer, "get scoring --entity id=7");

@@ -5,7 +5,6 @@
 
 mod archive;
 mod document;
-mod first_rows;
 mod logged;
 mod origins;
 mod reach;

@@ -1,7 +1,7 @@
 //! Lists the predictions that depend on some rows.
 //!
 //! Each log is read once. Its predictions are judged in batches, each like the labels of a training set, so memory does not depend on their
-//! number.
+//! number. Every row but a tombstone is a prediction, even if its id is repeated or the row is held.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,8 +9,9 @@ use std::{
 };
 
 use arrow::{
-    array::{RecordBatch, UInt32Array},
-    compute::{concat_batches, take_record_batch},
+    array::{AsArray, BooleanArray, RecordBatch, UInt32Array},
+    compute::{concat_batches, filter_record_batch, take_record_batch},
+    error::ArrowError,
 };
 use lineate_node::{
     Error as NodeError, LogLayout, PredictionLog, ViewRows, WantedRows, api::Freshness, impact::Verdict,
@@ -21,8 +22,11 @@ use lineate_proto::v1::{
     progress::Unit,
     recalled_predictions::{Prediction, Summary},
 };
-use lineate_segment::{run::batch_bytes, schema::COMMIT_TIME_COLUMN};
-use lineate_state::catalog::{Catalog, watches::holds_rows_of};
+use lineate_segment::{
+    run::batch_bytes,
+    schema::{COMMIT_TIME_COLUMN, DELETED_COLUMN},
+};
+use lineate_state::catalog::Catalog;
 use lineate_training::{InputVerdict, LookupComparison, LookupMode, RepeatedLookups, RowLoss};
 use lineate_types::{
     ErrorKind, HasKind, Name, ServiceDefinition, TimestampUs, ViewDefinition, Withdrawals, limits,
@@ -31,7 +35,6 @@ use prost::Message;
 use tokio::runtime::Handle;
 
 use super::{
-    first_rows::FirstRows,
     logged::{self, LoggedService, text, times_in},
     lost_rows,
     reach::{Reach, ReachedRows},
@@ -96,7 +99,13 @@ pub async fn recall_predictions(
     let reach = blocking(move || Reach::of(&asking, &request, up_to)).await?;
     let (catalog, mut logs) = (app.catalog(), Vec::new());
     let projects: BTreeSet<Name> = catalog.views().map(|view| view.project.clone()).collect();
-    for log in projects.iter().flat_map(|project| predictions::logs(app, project)).collect::<Vec<_>>() {
+    let mut views: Vec<ViewDefinition> = Vec::new();
+    for log in projects.iter().flat_map(|project| predictions::logs(app, project)) {
+        let held = catalog.held_versions(&log).pop().cloned();
+        views.push(log);
+        views.extend(held);
+    }
+    for log in views {
         // The logs of a project only name services of another one if they have their columns.
         if is_own(&catalog, &reach, &log) || may_have_reached(&catalog, &reach, &log) {
             app.record_scan_of_view(Action::Query, &log).await?;
@@ -149,14 +158,17 @@ fn may_have_reached(catalog: &Catalog, reach: &Reach, view: &ViewDefinition) -> 
     })
 }
 
+fn without_tombstones(rows: &RecordBatch) -> std::result::Result<RecordBatch, ArrowError> {
+    let deleted = rows.column(rows.schema_ref().index_of(DELETED_COLUMN)?).as_boolean();
+    filter_record_batch(rows, &BooleanArray::from(!deleted.values()))
+}
+
 impl Search<'_> {
     /// Notes why predictions that depend on the rows may not be in these logs.
     fn note_missing(&mut self, searched: &[(ViewDefinition, ViewRows)]) {
         let Self { app, catalog, reach, incomplete, .. } = self;
         incomplete.extend(reach.incomplete.map(|doubt| doubt.to_string()));
-        let logs = catalog
-            .every_view()
-            .filter(|view| PredictionLog::of(view).is_some() && holds_rows_of(view).is_none());
+        let logs = catalog.every_view().filter(|view| PredictionLog::of(view).is_some());
         let newest: BTreeMap<_, _> = logs.map(|log| (log.history, log)).collect();
         for log in newest.into_values().filter(|log| may_have_reached(catalog, reach, log)) {
             let title = format!("{}/{log}", log.project);
@@ -186,12 +198,13 @@ impl Search<'_> {
     fn read(&mut self, log: &ViewDefinition, rows: &ViewRows) -> Result<()> {
         let columns: Vec<usize> = (0..ranked_history_schema(log).fields().len()).collect();
         let most_rows = BATCH_ROWS.min(BATCH_VALUES / columns.len());
-        let (mut first_rows, mut batch, mut failure) = (FirstRows::default(), Vec::new(), None);
+        let mut batch = Vec::new();
+        let mut failure = None;
         let (mut batch_rows, mut bytes) = (0, 0);
         let read = rows.read(0..limits::BUCKETS, &columns, None, &mut |read| {
-            let first = first_rows.push(&read)?;
-            (batch_rows, bytes) = (batch_rows + first.num_rows(), bytes + batch_bytes(&first));
-            batch.push(first);
+            let scored = without_tombstones(&read)?;
+            (batch_rows, bytes) = (batch_rows + scored.num_rows(), bytes + batch_bytes(&scored));
+            batch.push(scored);
             if batch_rows >= most_rows || bytes >= BATCH_BYTES {
                 (batch_rows, bytes) = (0, 0);
                 failure = self.judge_batch(log, &std::mem::take(&mut batch)).err();
@@ -202,7 +215,6 @@ impl Search<'_> {
             return Err(failure);
         }
         read?;
-        batch.extend(first_rows.finish());
         self.judge_batch(log, &batch)
     }
 
