@@ -92,15 +92,17 @@ class Explanation:
     logged_at: Time
     """When it was logged."""
     later_rows: int
-    """How many rows with its id were written later. The first one counts."""
+    """How many rows with its id were written later."""
     log_withdrawn: bool
     """Whether its row was withdrawn from the log."""
     other_models: list[str]
-    """Other models that have logged the same id."""
+    """Other models and versions that have logged the same id."""
     mode: str
     """`served`, unless a lookup of the past in another mode has more of the logged values."""
     features: dict[str, ExplainedFeature]
     """By name, in the order of the service."""
+    other_scorings: list[dict[str, Any]] = dataclasses.field(default_factory=list)
+    """The other rows with its id in its log, each with `model`, `logged_at` and `held`."""
 
 
 @dataclass(frozen=True)
@@ -166,5 +168,5 @@ def _table(predictions: Any) -> pa.Table:
 
 
 def _read(kind: type[_Read], document: dict[str, Any]) -> _Read:
-    """Ignores what later servers add."""
-    return kind(**{field.name: document[field.name] for field in dataclasses.fields(kind)})
+    """Ignores what later servers add. What earlier servers lack keeps its default."""
+    return kind(**{field.name: document[field.name] for field in dataclasses.fields(kind) if field.name in document})

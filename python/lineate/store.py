@@ -985,7 +985,7 @@ class Store:
     def explain(self, prediction_id: str, *, model: str | Model | None = None) -> explanations.Explanation:
         """What a model got for a logged prediction, and the loads and files behind each value.
 
-        `model` is only needed if several models have logged the id.
+        `model` is only needed if several models or versions have logged the id.
 
         Raises:
             NotFoundError: No log of the project has the prediction.

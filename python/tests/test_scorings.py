@@ -70,3 +70,13 @@ def test_recall_searches_every_row_of_an_id(world):
     assert [(row["prediction_id"], row["model"]) for row in found.predictions.to_pylist()] == [("a1", "credit/risk@v1")]
     assert (found.searched, found.incomplete, found.all_clear) == (4, [], False)
     assert world.store.recall_predictions(world.unused).all_clear
+
+
+def test_explain_honours_the_version_and_lists_the_other_rows(world):
+    assert world.store.explain("a1").output == 0.75
+    for model in ("risk@v1", "risk@production"):
+        found = world.store.explain("a1", model=model)
+        assert (found.model, found.output, found.other_models) == ("credit/risk@v1", 0.25, ["credit/risk@v2"])
+        assert [one["model"] for one in found.other_scorings] == ["credit/risk@v2", "credit/risk@v1"]
+        assert found.features["people__income"].matches
+        assert "has not logged" in world.client.refused("explain", "backtest", "--model", model, kind="not_found")

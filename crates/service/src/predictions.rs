@@ -1,6 +1,6 @@
 //! Logs predictions, and finds one in the logs.
 //!
-//! A caller can write a row with the same id again, delete it or withdraw it. The row that was committed first is the prediction.
+//! A caller can write a row with the same id again, delete it or withdraw it. Each row is a scoring; by default, the first one is found.
 //! In a governed project, the log only gets that row, and its view with held rows gets the later ones (`writes::governed`).
 
 mod definition;
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::TimestampMicrosecondType;
 use lineate_intake::values;
-use lineate_node::{LATER_ROW, PredictionLog};
+use lineate_node::{LogLayout, PredictionLog};
 use lineate_proto::v1::{Service, definition::Definition};
 use lineate_segment::schema::{COMMIT_TIME_COLUMN, DELETED_COLUMN, ORDINAL_COLUMN};
 use lineate_state::catalog::watches::{BROKEN_RULES, holds_rows_of};
@@ -61,7 +61,11 @@ pub struct LoggedRow {
     pub is_deletion: bool,
     /// Whether it was withdrawn.
     pub is_withdrawn: bool,
-    /// Whether it is the prediction. That is the first row that is no tombstone.
+    /// Whether it is in the view with the held rows of the log.
+    pub is_held: bool,
+    /// The version of its model, `project/name@vN`. Meaningless for a tombstone.
+    pub model: String,
+    /// Whether it is the row that was asked for.
     pub counts: bool,
     /// Its values, by their names in the log.
     pub values: BTreeMap<String, Value>,
@@ -108,7 +112,7 @@ pub async fn find_with_rows(
     app.check_project(project)?;
     let mut candidates = Vec::new();
     for log in logs(app, project) {
-        candidates.extend(rows_in(app, &log, id).await?.map(|(first, rows)| (first, rows, log)));
+        candidates.extend(rows_in(app, &log, id, "").await?.map(|(first, rows)| (first, rows, log)));
     }
     // Otherwise a writer could define another log, and replace a prediction through it.
     candidates.sort_by_key(|(first, ..)| first.committed);
@@ -128,43 +132,62 @@ pub async fn find_with_rows(
     other.unwrap_or_else(|| Err(lineate_node::Error::NotFound(why).into()))
 }
 
-/// Returns the row of an id that counts in a log, and all its rows. `None` if it has none but tombstones.
+/// Returns the row of an id that counts in a log, and all its rows. That is the first row of the model `version`, `name@vN`, even if it is
+/// held. If there is none, it is the first row of the log itself. Tombstones never count.
 pub(crate) async fn rows_in(
     app: &App,
     log: &ViewDefinition,
     id: &str,
+    version: &str,
 ) -> Result<Option<(CommittedRow, LoggedRows)>> {
     let key = [id.to_owned()];
-    let (committed, mut left_out) = key_rows::as_committed(app, log, &key).await?;
-    let mut rows: Vec<LoggedRow> = committed.iter().map(logged_row).collect();
-    let Some((row, first)) = rows.iter_mut().zip(committed).find(|(row, _)| !row.is_deletion) else {
-        return Ok(None);
-    };
-    row.counts = true;
+    let (mut committed, mut left_out) = key_rows::as_committed(app, log, &key).await?;
+    let mut rows: Vec<LoggedRow> = committed.iter().map(|row| logged_row(log, row)).collect();
     let held = app.catalog().held_versions(log).pop().cloned();
     if let Some(held) = held {
-        let (committed, more) = key_rows::as_committed(app, &held, &key).await?;
-        // Earlier ones followed a first row that was erased, or removed by the retention.
-        for mut row in committed.iter().filter(|row| row.committed >= first.committed).map(logged_row) {
-            if row.values.remove(BROKEN_RULES).is_some_and(|why| why == LATER_ROW) {
+        let (held_rows, more) = key_rows::as_committed(app, &held, &key).await?;
+        for held_row in held_rows {
+            let mut row = logged_row(&held, &held_row);
+            // A tombstone there only ends the holding of a row.
+            if !row.is_deletion {
+                row.values.remove(BROKEN_RULES);
                 rows.push(row);
+                committed.push(held_row);
             }
         }
         left_out += more;
-        // Stable, so the row that counts stays before those of its own batch.
-        rows.sort_by_key(|row| row.written);
     }
-    Ok(Some((first, LoggedRows { rows, left_out })))
+    let ending = format!("/{version}");
+    let of_version =
+        rows.iter().position(|row| !row.is_deletion && version.contains('@') && row.model.ends_with(&ending));
+    let position = of_version.or_else(|| rows.iter().position(|row| !row.is_deletion && !row.is_held));
+    let Some(position) = position else { return Ok(None) };
+    let Some((row, chosen)) = rows.iter_mut().zip(committed).nth(position) else { return Ok(None) };
+    row.counts = true;
+    // Stable, so a row of the log stays before the held ones of its own batch.
+    rows.sort_by_key(|row| row.written);
+    Ok(Some((chosen, LoggedRows { rows, left_out })))
 }
 
-fn logged_row(row: &CommittedRow) -> LoggedRow {
+fn logged_row(view: &ViewDefinition, row: &CommittedRow) -> LoggedRow {
     let cells = row.values.schema_ref().fields().iter().zip(row.values.columns());
     let mut values: BTreeMap<String, Value> = cells
         .filter(|(field, _)| ![COMMIT_TIME_COLUMN, ORDINAL_COLUMN].contains(&field.name().as_str()))
         .map(|(field, array)| (field.name().clone(), values::json(field, array, 0)))
         .collect();
     let is_deletion = values.remove(DELETED_COLUMN) == Some(Value::Bool(true));
-    LoggedRow { written: row.committed, is_deletion, is_withdrawn: row.is_withdrawn, counts: false, values }
+    let model = values.get(LogLayout::MODEL).and_then(Value::as_str).unwrap_or_default();
+    let model = if model.contains('/') { model.to_owned() } else { format!("{}/{model}", view.project) };
+    let is_held = holds_rows_of(view).is_some();
+    LoggedRow {
+        written: row.committed,
+        is_deletion,
+        is_held,
+        model,
+        is_withdrawn: row.is_withdrawn,
+        counts: false,
+        values,
+    }
 }
 
 /// Reads the prediction in a batch of one row.

@@ -58,7 +58,7 @@ pub(super) fn form(app: &App, id: &str) -> Option<Form> {
 pub(super) fn button(text: &str, model: &str, id: &str) -> Cell {
     let (project, version) = model.split_once('/').unwrap_or_default();
     let form = Form::post("explain", text).small().hidden("project", project).hidden("prediction", id);
-    Cell::button(form.hidden("near", version.split('@').next().unwrap_or_default()))
+    Cell::button(form.hidden("near", version))
 }
 
 /// The section of a load or seal that leads to its predictions. The search reads all logs, so it waits for a click.

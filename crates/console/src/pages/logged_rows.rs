@@ -9,7 +9,7 @@ use crate::html::{Block, Cell, Notice, Section, Table, Tone, words};
 pub(super) fn notice(logged: &LoggedRows) -> Option<Notice> {
     let change = change(logged)?;
     Some(Notice::warning(format!(
-        "This prediction was {change}. “What the model got” has the row that was logged first."
+        "This prediction was {change}. “What the model got” has the row that is marked as explained below."
     )))
 }
 
@@ -30,9 +30,9 @@ pub(super) fn section(logged: &LoggedRows) -> Option<Section> {
             false => Cell::joined(values, ", ").or("none"),
         };
         let mark = row.is_withdrawn.then(|| Cell::badge("withdrawn", Tone::Bad));
-        let order =
-            if row.counts { Cell::badge("counts", Tone::Good) } else { Cell::quiet("does not count") };
-        vec![Cell::time(row.written).and(order).and(mark), content]
+        let explained = row.counts.then(|| Cell::badge("explained", Tone::Good));
+        let held = row.is_held.then(|| Cell::badge("held", Tone::Plain));
+        vec![Cell::time(row.written).and(explained).and(held).and(mark), content]
     };
     let table = Table::new(&["Written", "Values that differ"]).at_most(logged.rows.len());
     let left_out = (logged.left_out > 0).then(|| {
@@ -44,6 +44,7 @@ pub(super) fn section(logged: &LoggedRows) -> Option<Section> {
 fn change(logged: &LoggedRows) -> Option<&'static str> {
     match logged.rows.as_slice() {
         [] => None,
+        [only] if only.is_held => Some("held"),
         [only] => only.is_withdrawn.then_some("withdrawn"),
         [.., last] if last.is_deletion => Some("deleted later"),
         _ => Some("written again"),

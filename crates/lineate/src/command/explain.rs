@@ -38,7 +38,7 @@ pub(crate) struct Arguments {
     /// The id of a logged prediction
     #[arg(value_name = "ID")]
     prediction: String,
-    /// The model, if several have logged this id
+    /// The model or its version, if several have logged this id
     #[arg(long, value_name = "NAME")]
     model: Option<String>,
     /// Write an archive (.zip) with the evidence of the model, as a file or a URL, and record its hash in the ledger
@@ -107,8 +107,7 @@ impl Report for Explained {
         let approvals: Vec<String> = items(&all["approvals"]).iter().map(approval).collect();
         let past = format!("a later one for this time, in mode `{}`", text(&all["mode"]));
         let later = all["later_rows"].as_u64().filter(|rows| *rows > 0);
-        let later = later
-            .map(|rows| format!("{} with this id; the first one counts", number::counted(rows, "more row")));
+        let later = later.map(|rows| format!("{} with this id", number::counted(rows, "more row")));
         let others = joined(&all["other_models"], usize::MAX);
         page.facts([
             ("logged", text(&all["logged_at"])),
@@ -145,6 +144,14 @@ impl Report for Explained {
             table.row([name.clone(), value, check(feature), loads, files.collect::<Vec<_>>().join(", ")]);
         }
         page.table(&table);
+        for other in items(&all["other_scorings"]) {
+            let held = if other["held"] == true { " (held)" } else { "" };
+            page.note(&format!(
+                "{} also logged this id at {}{held}",
+                text(&other["model"]),
+                text(&other["logged_at"])
+            ));
+        }
         for (name, feature) in features() {
             if feature["matches"] == false {
                 page.note(&format!("{name}: for that time, the store has {}", text(&feature["repeated"])));

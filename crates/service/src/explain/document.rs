@@ -6,7 +6,7 @@ use lineate_proto::v1::RecordedApproval;
 use lineate_types::{Hash, Name, TimestampUs};
 use serde_json::{Map, Value, json};
 
-use crate::predictions::LoggedRows;
+use crate::predictions::{LoggedRow, LoggedRows};
 
 /// What a model got for a prediction, and where that came from. Internal.
 #[doc(hidden)]
@@ -35,7 +35,7 @@ pub struct Explanation {
     pub logged_at: TimestampUs,
     /// The mode in which the lookup was repeated: `served`, unless a lookup of the past has more of the logged values.
     pub mode: &'static str,
-    /// The models of other logs with the same id.
+    /// The other models and versions that have logged the same id.
     pub other_models: Vec<String>,
     /// In the order of the service.
     pub features: Vec<ExplainedFeature>,
@@ -116,6 +116,10 @@ impl Explanation {
                 "self_approved": one.self_approved,
             })
         };
+        // Without their values: another row of the id can be about another person, and this document goes into archives.
+        let scoring = |row: &LoggedRow| json!({"model": row.model, "logged_at": row.written.to_string(), "held": row.is_held});
+        let other_scorings: Vec<Value> =
+            self.rows.rows.iter().filter(|row| !row.counts && !row.is_deletion).map(scoring).collect();
         let features: Map<String, Value> =
             self.features.iter().map(|one| (one.name.clone(), one.to_json())).collect();
         json!({
@@ -132,6 +136,7 @@ impl Explanation {
             "later_rows": self.rows.later_rows(),
             "log_withdrawn": self.rows.rows.iter().any(|row| row.counts && row.is_withdrawn),
             "other_models": self.other_models,
+            "other_scorings": other_scorings,
             "mode": self.mode,
             "features": features,
         })

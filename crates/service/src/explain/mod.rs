@@ -50,21 +50,70 @@ pub async fn explain(app: &App, request: &ExplainRequest) -> Result<ExplainReply
 /// Explains the prediction that a message names.
 ///
 /// # Errors
-/// Those of [`prediction`], or only other models have logged it.
+/// Those of [`prediction`], or only other models or versions have logged it.
 #[doc(hidden)]
 pub async fn of_request(app: &App, request: &ExplainRequest) -> Result<Explanation> {
     let name = request.model.strip_prefix("model:").unwrap_or(&request.model);
-    let name = name.split('@').next().and_then(|name| name.rsplit('/').next()).unwrap_or_default();
-    let found = prediction(app, &project_of(app, request)?, &request.prediction_id, name).await?;
-    if !name.is_empty() && !is_version_of(&found.model, name) {
-        let why = format!("`{name}` has not logged this prediction, but {} has", found.model);
+    let mut wanted = without_project(name).to_owned();
+    let project = project_of(app, request)?;
+    let id = request.prediction_id.as_str();
+    let node = parse::node(&format!("model:{project}/{wanted}")).ok();
+    if let Some(NodeRef::Alias { model, alias, .. }) = &node
+        && let Some(found) = Box::pin(of_alias(app, &project, id, model, alias)).await?
+    {
+        return Ok(found);
+    }
+    // If no version had the alias when it scored, the alias means today's version.
+    if wanted.contains('@')
+        && let Some(node) = node
+    {
+        app.check_project(&project)?;
+        let asking = app.clone();
+        let title =
+            blocking(move || Ok(asking.records().resolve(&node).ok().map(|model| model.title()))).await?;
+        if let Some(title) = title {
+            wanted = without_project(&title).to_owned();
+        }
+    }
+    let found = prediction(app, &project, id, &wanted).await?;
+    if !wanted.is_empty() && !is_version_of(&found.model, &wanted) {
+        let why = match found.rows.left_out {
+            0 => format!("`{wanted}` has not logged this prediction, but {} has", found.model),
+            unread => format!(
+                "`{wanted}` has none of the first rows with this id, and {unread} more were not searched; query the history of the log"
+            ),
+        };
         return Err(NodeError::NotFound(why).into());
     }
     Ok(found)
 }
 
-/// Explains a prediction in the logs of a project. If several have the id, it is that of `near`, which is the name of a model or a service,
-/// or else the one that was logged first.
+/// Explains the prediction of the version of a model that had an alias at the time of its lookup, if there is one.
+async fn of_alias(
+    app: &App,
+    project: &Name,
+    id: &str,
+    model: &Name,
+    alias: &Name,
+) -> Result<Option<Explanation>> {
+    let alias = alias.to_string();
+    let first = prediction(app, project, id, model.as_str()).await?;
+    if is_version_of(&first.model, model.as_str()) && first.aliases.contains(&alias) {
+        return Ok(Some(first));
+    }
+    for other in &first.other_models {
+        if is_version_of(other, model.as_str()) {
+            let found = prediction(app, project, id, without_project(other)).await?;
+            if found.aliases.contains(&alias) {
+                return Ok(Some(found));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Explains a prediction in the logs of a project. If several rows have the id, it is the first one of `near`, which is a model with or
+/// without a version, or a service. Otherwise it is the one that was logged first.
 ///
 /// # Errors
 /// No log has it, the caller lacks the role in the project of the log or of its service, or a segment is damaged.
@@ -78,21 +127,30 @@ pub async fn prediction(app: &App, project: &Name, id: &str, near: &str) -> Resu
     lookup::time(app, None, Freshness::default()).await?;
     let mut candidates = Vec::new();
     for log in predictions::logs(app, project) {
-        let found = predictions::rows_in(app, &log, id).await?;
+        let found = predictions::rows_in(app, &log, id, near).await?;
         candidates
             .extend(found.map(|(first, rows)| (logged::model(&log, &first.values, 0), first, rows, log)));
     }
     candidates.sort_by_cached_key(|(model, first, ..)| {
         let service = text(&first.values, LogLayout::SERVICE, 0);
-        (!is_version_of(model, near) && !is_version_of(&service, near), first.committed)
+        let is_of_service = !near.contains('@') && is_version_of(&service, near);
+        (!is_version_of(model, near) && !is_of_service, first.committed)
     });
-    let other_models = candidates.iter().skip(1).map(|(model, ..)| model.clone()).collect();
+    let mut other_models: Vec<String> = Vec::new();
+    for (_, _, logged, _) in &candidates {
+        for row in &logged.rows {
+            if !row.is_deletion && !other_models.contains(&row.model) {
+                other_models.push(row.model.clone());
+            }
+        }
+    }
     let Some((model, first, rows, log)) = candidates.into_iter().next() else {
         return Err(NodeError::NotFound(format!(
             "no log of project `{project}` has this prediction; check the id and the project, and whether it was logged, erased or is past the retention"
         ))
         .into());
     };
+    other_models.retain(|other| *other != model);
     let (permit, row) = (app.stream_permit_for(Some(project.clone()))?, first.values);
     let title = text(&row, LogLayout::SERVICE, 0);
     let service = LoggedService::of(app, &app.catalog(), &log, &title)?.map_err(NodeError::NotFound)?;
@@ -138,9 +196,14 @@ fn project_of(app: &App, request: &ExplainRequest) -> Result<Name> {
     Ok(app.catalog().project(named.as_ref())?)
 }
 
-/// Whether `[project/]name@vN` has a name.
-fn is_version_of(title: &str, name: &str) -> bool {
-    title.rsplit('/').next().and_then(|version| version.split('@').next()) == Some(name) && !name.is_empty()
+/// Whether `[project/]name@vN` is what `name` or `name@vN` asks for.
+fn is_version_of(title: &str, wanted: &str) -> bool {
+    let version = without_project(title);
+    !wanted.is_empty() && (version == wanted || version.split('@').next() == Some(wanted))
+}
+
+fn without_project(title: &str) -> &str {
+    title.rsplit('/').next().unwrap_or_default()
 }
 
 /// Explains the features of one lookup. Also returns its mode, and the keys that it has read. Blocks.
