@@ -103,6 +103,8 @@ class Explanation:
     """By name, in the order of the service."""
     other_scorings: list[dict[str, Any]] = dataclasses.field(default_factory=list)
     """The other rows with its id in its log, each with `model`, `logged_at` and `held`."""
+    model_warning: str | None = None
+    """Says that the model learned from rows that are withdrawn by now, or may have."""
 
 
 @dataclass(frozen=True)

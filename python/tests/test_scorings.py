@@ -80,3 +80,14 @@ def test_explain_honours_the_version_and_lists_the_other_rows(world):
         assert [one["model"] for one in found.other_scorings] == ["credit/risk@v2", "credit/risk@v1"]
         assert found.features["people__income"].matches
         assert "has not logged" in world.client.refused("explain", "backtest", "--model", model, kind="not_found")
+
+
+def test_a_model_that_learned_from_a_load_prevents_the_all_clear(world):
+    found = world.store.recall_predictions(world.learned)
+    assert (found.predictions.num_rows, found.all_clear) == (0, False)
+    assert found.incomplete == ["model:credit/risk@v1 learned from these rows, and made 2 of the searched predictions"]
+    warning = "model:credit/risk@v1 learned from rows that are withdrawn"
+    assert world.store.explain("a1", model="risk@v1").model_warning == warning
+    assert warning in world.client.run("explain", "a1", "--model", "risk@v1").stdout
+    assert "learned from rows" in page(world, "a1", "risk@v1")
+    assert world.store.explain("a1", model="risk@v2").model_warning is None

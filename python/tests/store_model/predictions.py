@@ -4,6 +4,7 @@ Like a claim, an answer must name each write without which a value differs, and 
 erasure, it may instead say that it cannot know.
 """
 
+import re
 from pathlib import PurePath
 
 import lineate
@@ -13,7 +14,7 @@ from lineate._times import from_us, to_us
 from lineate.features import _ipc
 from lineate.rows import without_extensions
 
-from . import origins
+from . import experiments, origins
 from .comparisons import Difference, _entities, expect
 from .definitions import LISTED
 from .model import Model, Prediction, Write
@@ -24,6 +25,7 @@ from .session import TIMESTAMP, Session
 SCORER = "bank/scorer@v1"
 ALTERED = {"by_card__count_2d": 1000}
 """A value that no lookup has, in any mode."""
+LEARNED = re.compile(r"(model:\S+) (?:may have )?learned from these rows.*, and made (\d+) of the searched predictions")
 COMPUTED = ("refresh", "fill", "release")
 """The kinds of writes that read other ones."""
 
@@ -123,6 +125,7 @@ class RecallPredictions:
             commits = {one.commit for one in _writes(model) if one.view == write.view and one.commit >= write.commit}
         else:
             return
+        _check_models(model, write, found)
         effects = set(_check_recall(model, commits, found))
         yield from effects
         if "listed" in effects and write in model.withdrawn:
@@ -143,6 +146,9 @@ def _check_values(model: Model, prediction: Prediction, found: lineate.Explanati
     facts = found.model, found.service, to_us(found.as_of), found.keys | found.request, found.later_rows
     wanted = prediction.model, f"bank/{service.reference}", prediction.as_of, prediction.entity, 0
     expect("explain", prediction.id, facts, wanted)
+    expect("explain", f"the other rows of {prediction.id}", found.other_scorings, [])
+    if prediction.model == SCORER:
+        expect("explain", "the warning about a model without inputs", found.model_warning, None)
     values = {column: as_in_arrow(feature.value) for column, feature in found.features.items()}
     expect("explained values", prediction.id, values, served | prediction.altered)
     for column, feature in found.features.items():
@@ -205,6 +211,17 @@ def _check_origins(session: Session, prediction: Prediction, found: lineate.Expl
             yield from (f"listed rows of {writes[commit].view}" for commit in decisive)
 
 
+def _check_models(model: Model, write: Write, found: lineate.RecalledPredictions):
+    """A recall names the models that would have learned something else, and counts their predictions."""
+    counts = {match[1]: int(match[2]) for match in map(LEARNED.fullmatch, found.incomplete) if match}
+    logged = [f"model:{one.model}" for one in model.predictions if not one.is_erased]
+    expect("recalled models", "their predictions", counts, {title: logged.count(title) for title in counts})
+    expect("recalled models", "whether one without inputs is named", f"model:{SCORER}" in counts, False)
+    changed = experiments.changed_without(model, write.rows(), [one for one in model.training_sets if one.models])
+    learned = {title for stored in changed for title in stored.models}
+    expect("recalled models", "those that are not named", learned - counts.keys(), set())
+
+
 def _check_recall(model: Model, commits: set[int], found: lineate.RecalledPredictions):
     listed, undecided = _features(found.predictions), _features(found.undecided)
     kept = [one.id for one in model.predictions if not one.is_erased]
@@ -212,8 +229,9 @@ def _check_recall(model: Model, commits: set[int], found: lineate.RecalledPredic
     expect("recalled predictions", "unknown or repeated ids", sorted(ids), sorted(set(ids) & set(kept)))
     if ids:
         expect("recalled predictions", "how many were searched", found.searched, len(kept))
+    doubts = [why for why in found.incomplete if not LEARNED.fullmatch(why)]
     if not model.erasures:
-        expect("recalled predictions", "why they are incomplete", found.incomplete, [])
+        expect("recalled predictions", "why they are incomplete", doubts, [])
 
     for prediction in model.predictions:
         # No write can change a prediction from before it.
@@ -223,7 +241,7 @@ def _check_recall(model: Model, commits: set[int], found: lineate.RecalledPredic
         own = {column for column, origin in rule.items() if origin.own & commits}
         features = listed.get(prediction.id, set())
         if prediction.precedes_erasure:
-            is_told = found.incomplete if prediction.is_erased else features or prediction.id in undecided
+            is_told = doubts if prediction.is_erased else features or prediction.id in undecided
             if changed and not is_told:
                 raise Difference("recalled predictions", prediction.id, "cleared", f"changed in {sorted(changed)}")
             yield from ["erased" if prediction.is_erased else "after an erasure"] * bool(changed)

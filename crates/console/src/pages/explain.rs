@@ -110,6 +110,7 @@ fn explained(found: &Explanation) -> Page {
         .about(Cell::from("Prediction in").and(super::parts::project(project.as_str())))
         .place("search")
         .notices(withdrawn)
+        .notices(found.model_warning.as_ref().map(|why| Notice::warning(format!("The version {why}."))))
         .notices(logged_rows::notice(&found.rows))
         .wide(Section::new("What the model got", facts).and(table))
         .wide(logged_rows::section(&found.rows))

@@ -110,6 +110,7 @@ impl Report for Explained {
         let later = later.map(|rows| format!("{} with this id", number::counted(rows, "more row")));
         let others = joined(&all["other_models"], usize::MAX);
         page.facts([
+            ("warning", all["model_warning"].as_str().unwrap_or_default().to_owned()),
             ("logged", text(&all["logged_at"])),
             ("aliases", or_none(joined(&all["aliases"], usize::MAX))),
             ("approvals", or_none(approvals.join(", "))),

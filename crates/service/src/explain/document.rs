@@ -37,6 +37,8 @@ pub struct Explanation {
     pub mode: &'static str,
     /// The other models and versions that have logged the same id.
     pub other_models: Vec<String>,
+    /// Says that the model learned from rows that are withdrawn by now, or may have.
+    pub model_warning: Option<String>,
     /// In the order of the service.
     pub features: Vec<ExplainedFeature>,
     /// All rows with the id.
@@ -137,6 +139,7 @@ impl Explanation {
             "log_withdrawn": self.rows.rows.iter().any(|row| row.counts && row.is_withdrawn),
             "other_models": self.other_models,
             "other_scorings": other_scorings,
+            "model_warning": self.model_warning,
             "mode": self.mode,
             "features": features,
         })

@@ -21,6 +21,7 @@ use lineate_ledger::{
 use lineate_node::{
     Error as NodeError, LogLayout,
     api::{EntityKeys, Freshness},
+    impact::{self, Verdict},
 };
 use lineate_proto::v1::{ExplainReply, ExplainRequest, RecordedApproval};
 use lineate_segment::matcher::Outcome;
@@ -165,6 +166,7 @@ pub async fn prediction(app: &App, project: &Name, id: &str, near: &str) -> Resu
         let (mode, features, keys) = features(&app, &service, &repeated, &lookup)?;
         app.note_read_of(Action::Lookup, &format!("view:{}/{log}", log.project), &keys);
         let (aliases, approvals) = standing(&app, &model, as_of)?;
+        let model_warning = model_warning(&app, &model);
         let sent = |names: &[(String, Name)]| {
             names.iter().map(|(name, logged)| (name.clone(), cell(&row, logged.as_str(), 0))).collect()
         };
@@ -182,6 +184,7 @@ pub async fn prediction(app: &App, project: &Name, id: &str, near: &str) -> Resu
             logged_at: first.committed,
             mode: mode.as_str(),
             other_models,
+            model_warning,
             features,
             rows,
         })
@@ -330,11 +333,28 @@ fn key_texts(key: &EntityKey) -> Vec<String> {
     texts
 }
 
-/// The aliases and the approvals that a version of a model had at a time. A row of a log can name one that does not exist. Blocks.
+/// The record of a version of a model, if the caller may see it. A row of a log can name one that does not exist. Blocks.
+fn model_node(app: &App, model: &str) -> Option<Node> {
+    let wanted = parse::node(&format!("model:{model}")).ok()?;
+    app.records().resolve(&wanted).ok().filter(|node| app.may_see(node))
+}
+
+/// Says that a version of a model learned from rows that are withdrawn by now. The rows are not named, because they can be in a project that
+/// the caller cannot read. Blocks.
+fn model_warning(app: &App, model: &str) -> Option<String> {
+    let withdrawals = impact::withdrawals_behind(app.node().meta(), model_node(app, model)?.id);
+    match withdrawals.iter().map(|input| input.verdict).max()? {
+        Verdict::Affected => Some(format!("model:{model} learned from rows that are withdrawn")),
+        Verdict::Possibly(doubt) => {
+            Some(format!("model:{model} may have learned from rows that are withdrawn: {doubt}"))
+        }
+        Verdict::NotAffected => None,
+    }
+}
+
+/// The aliases and the approvals that a version of a model had at a time. Blocks.
 fn standing(app: &App, model: &str, at: TimestampUs) -> Result<(Vec<String>, Vec<RecordedApproval>)> {
-    let wanted = parse::node(&format!("model:{model}")).ok();
-    let found = wanted.and_then(|wanted| app.records().resolve(&wanted).ok());
-    let Some(node) = found.filter(|node| app.may_see(node)) else { return Ok((Vec::new(), Vec::new())) };
+    let Some(node) = model_node(app, model) else { return Ok((Vec::new(), Vec::new())) };
     let (aliases, commit_time) = {
         let meta = app.node().meta().read();
         (aliases_at(&meta, &node, at), meta.clock_corrections().commit_time_at(at))

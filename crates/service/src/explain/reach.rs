@@ -1,4 +1,4 @@
-//! Follows the rows of a recall down the lineage, to the rows of views that lookups can have used.
+//! Follows the rows of a recall down the lineage, to the rows of views that lookups can have used, and to models.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,7 +6,7 @@ use std::{
 };
 
 use lineate_ledger::{Record, record::Kind};
-use lineate_node::impact::{self, Doubt, Impact, Origin, Verdict};
+use lineate_node::impact::{self, Doubt, Impact, Origin, Reached, Verdict};
 use lineate_proto::v1::{RecallPredictionsRequest, RecallRequest};
 use lineate_state::{
     catalog::watches::holds_rows_of,
@@ -21,6 +21,8 @@ use crate::{App, Result, lineage};
 /// The rows of a recall, and those that were computed from them.
 pub(super) struct Reach {
     histories: BTreeMap<HistoryId, ReachedRows>,
+    /// The models that were made from the rows, or may have been, by `project/name@vN`. Removed ones have made decisions, too.
+    pub(super) models: BTreeMap<String, Reached>,
     /// Why rows may be missing, if they may.
     pub(super) incomplete: Option<Doubt>,
 }
@@ -55,7 +57,9 @@ impl Reach {
         let start = Start::of(&app.node().meta().read(), &corrections, named)?;
         let records: Vec<Hash> = start.records.iter().copied().collect();
         let impact = impact::downstream(app.node().meta(), Origin::Records(&records));
-        let mut reach = Self { histories: BTreeMap::new(), incomplete: impact.incomplete() };
+        let mut reach =
+            Self { histories: BTreeMap::new(), models: BTreeMap::new(), incomplete: impact.incomplete() };
+        reach.add_models(&impact);
         for history in &start.pushed_to {
             reach
                 .rows(*history, *start.commits.start())
@@ -115,6 +119,13 @@ impl Reach {
         });
         rows.since = rows.since.min(commit_time);
         rows
+    }
+
+    fn add_models(&mut self, impact: &Impact) {
+        for model in impact.of_kind(Kind::Model) {
+            let title = model.node.title().trim_start_matches("model:").to_owned();
+            self.models.entry(title).or_insert_with(|| model.clone());
+        }
     }
 
     fn add_seals(&mut self, app: &App, impact: &Impact, start: &Start) -> Result<()> {

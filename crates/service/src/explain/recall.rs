@@ -51,6 +51,8 @@ const BATCH_VALUES: usize = 4 << 20;
 const BATCH_BYTES: usize = 32 << 20;
 /// How often a batch is halved to find the predictions whose lookups cannot be repeated.
 const HALVINGS: usize = 64;
+/// The models that a summary names, so that it fits into a message.
+const NAMED_MODELS: usize = 1_000;
 const DIFFERS: &str = "the logged values are not those of a repeated lookup";
 
 /// The search of one request. Its methods block.
@@ -64,6 +66,8 @@ struct Search<'a> {
     message: RecalledPredictions,
     message_bytes: usize,
     searched: u64,
+    /// How many of the searched predictions each reached model has made.
+    model_predictions: BTreeMap<String, u64>,
     incomplete: BTreeSet<String>,
 }
 
@@ -122,12 +126,23 @@ pub async fn recall_predictions(
     let app = app.clone();
     Ok(read_ahead(&app.clone(), permit, move |send| {
         let (message, incomplete) = (RecalledPredictions::default(), BTreeSet::new());
-        let mut search =
-            Search { app, catalog, reach, up_to, send, message, message_bytes: 0, searched: 0, incomplete };
+        let mut search = Search {
+            app,
+            catalog,
+            reach,
+            up_to,
+            send,
+            message,
+            message_bytes: 0,
+            searched: 0,
+            model_predictions: BTreeMap::new(),
+            incomplete,
+        };
         search.note_missing(&logs);
         for (log, rows) in &logs {
             search.read(log, rows)?;
         }
+        search.note_models();
         let incomplete = std::mem::take(&mut search.incomplete).into_iter().collect();
         search.message.summary = Some(Summary { searched: search.searched, incomplete });
         search.flush()
@@ -143,9 +158,10 @@ fn reached_services<'c>(catalog: &'c Catalog, reach: &Reach) -> Vec<&'c ServiceD
     catalog.every_service().filter(reads_them).collect()
 }
 
-/// Whether a log is in the project of a reached service.
+/// Whether a log is in the project of a reached service or model.
 fn is_own(catalog: &Catalog, reach: &Reach, log: &ViewDefinition) -> bool {
     reached_services(catalog, reach).iter().any(|service| service.project == log.project)
+        || reach.models.values().any(|model| model.node.project.as_ref() == Some(&log.project))
 }
 
 /// Whether a log has all columns of a reached service.
@@ -195,6 +211,45 @@ impl Search<'_> {
         }
     }
 
+    /// Notes the models that learned from the rows. Each prevents an all-clear, because not all its predictions need be logged.
+    fn note_models(&mut self) {
+        let mut notes: Vec<(u64, String)> = Vec::new();
+        for (title, model) in &self.reach.models {
+            if !self.app.may_see(&model.node) {
+                self.incomplete.insert(lineage::HIDDEN.to_owned());
+                continue;
+            }
+            let count = self.model_predictions.get(title).copied().unwrap_or(0);
+            let learned = match model.verdict.doubt() {
+                Some(doubt) => format!("may have learned from these rows ({doubt})"),
+                None => "learned from these rows".to_owned(),
+            };
+            notes.push((
+                count,
+                format!("model:{title} {learned}, and made {count} of the searched predictions"),
+            ));
+        }
+        // Those with the fewest predictions are only counted.
+        notes.sort();
+        let unnamed = notes.len().saturating_sub(NAMED_MODELS);
+        if unnamed > 0 {
+            self.incomplete.insert(format!("{unnamed} more models may have learned from these rows"));
+        }
+        self.incomplete.extend(notes.into_iter().skip(unnamed).map(|(_, note)| note));
+    }
+
+    fn count_model_predictions(&mut self, log: &ViewDefinition, rows: &RecordBatch) {
+        if self.reach.models.is_empty() {
+            return;
+        }
+        for row in 0..rows.num_rows() {
+            let model = logged::model(log, rows, row);
+            if self.reach.models.contains_key(&model) {
+                *self.model_predictions.entry(model).or_default() += 1;
+            }
+        }
+    }
+
     fn read(&mut self, log: &ViewDefinition, rows: &ViewRows) -> Result<()> {
         let columns: Vec<usize> = (0..ranked_history_schema(log).fields().len()).collect();
         let most_rows = BATCH_ROWS.min(BATCH_VALUES / columns.len());
@@ -234,6 +289,7 @@ impl Search<'_> {
                 Err(why) => self.add_undecided(log, &some, &why)?,
             }
         }
+        self.count_model_predictions(log, &rows);
         self.searched += rows.num_rows() as u64;
         let (phase, unit) = ("searching predictions".to_owned(), Unit::Rows.into());
         self.message.progress = Some(Progress { phase, done: self.searched, unit, ..Progress::default() });
