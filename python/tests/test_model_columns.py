@@ -133,3 +133,34 @@ def test_each_kind_of_dependency_leads_to_its_columns(opened):
     assert [tuple(row.values()) for row in rows if row["model"] == "direct"] == [
         ("credit", "direct", 1, "credit", "people", column, None) for column in ("id", "income")
     ]
+
+
+def test_columns_of_requests_are_listed_without_a_view(opened):
+    store = opened
+    services = """\
+  - name: asked
+    features: [other.amount]
+    request: [{name: sex, type: int64}]
+    on_demand: [{name: twice, expression: sex * 2}]
+  - {name: renamed, features: [{view: rates, keys: {cohort: sex}, features: [rate]}]}
+"""
+    store.apply(DEFINITIONS + services, quiet=True)
+
+    def train(name: str, service: str, labels):
+        return store.register_model(name, datasets=[store.training_set(labels, service, time="at", name=name)])
+
+    models = {name: train(name, name, LABELS.append_column("sex", [[1]])) for name in ("asked", "renamed", "apart")}
+    train("second", "apart", store.sql('SELECT id, "at", twice FROM asked__dataset'))
+    log = store.log_predictions(models["asked"])
+    log.add(store.get("asked", {"id": [1], "sex": [1]}), [0.5])
+    assert log.flush(30)
+    log.close()
+    for column in ("other_amount", "twice", "output"):
+        selected = f'SELECT id, as_of AS "at", {column} AS label FROM asked_predictions'
+        train(f"logged_{column}", "apart", store.sql(selected))
+
+    rows = store.sql("SELECT * FROM system.model_columns WHERE source_view IS NULL ORDER BY model").to_arrow()
+    assert [tuple(row.values()) for row in rows.to_pylist()] == [
+        ("credit", model, 1, "credit", None, "sex", None)
+        for model in ("asked", "logged_output", "logged_twice", "renamed", "second")
+    ]

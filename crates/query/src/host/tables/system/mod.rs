@@ -14,6 +14,7 @@ mod model_metrics;
 mod models;
 mod nodes;
 mod reads;
+mod request_columns;
 mod segments;
 mod services;
 mod sources;

@@ -10,6 +10,7 @@ use lineate_types::{Hash, Name};
 
 use super::{
     PAGE_ROWS, Page, SystemTable,
+    request_columns::{RequestColumns, RequestFinder},
     values::{
         ColumnType::{Number, Text},
         Row, row,
@@ -22,7 +23,7 @@ const PAGE_MODELS: usize = 16;
 /// Stands for the columns and reasons in projects that the caller may not read.
 const HIDDEN: &str = "it depends on a project that you cannot read";
 
-/// One row for each column of a view behind each version of a model, and one for each reason why there can be more.
+/// One row for each column of a view or a request behind each version of a model, and one for each reason why there can be more.
 pub(super) const MODEL_COLUMNS: SystemTable = SystemTable {
     name: "model_columns",
     columns: &[
@@ -49,6 +50,7 @@ struct Version {
 struct Remaining {
     versions: vec::IntoIter<Version>,
     finder: ModelColumns,
+    requests: RequestFinder,
 }
 
 impl Remaining {
@@ -64,7 +66,11 @@ impl Remaining {
             });
             versions.collect()
         };
-        Self { versions: versions.into_iter(), finder: ModelColumns::new(node) }
+        Self {
+            versions: versions.into_iter(),
+            finder: ModelColumns::new(node),
+            requests: RequestFinder::new(node),
+        }
     }
 }
 
@@ -72,7 +78,9 @@ fn model_columns(session: &Session, node: &Node, remaining: Option<Remaining>) -
     let mut remaining = remaining.unwrap_or_else(|| Remaining::all(session, node));
     let mut rows = Vec::new();
     for version in remaining.versions.by_ref().take(PAGE_MODELS) {
-        rows.extend(rows_of(session, &version, remaining.finder.behind(node, version.record)));
+        let mut behind = remaining.finder.behind(node, version.record);
+        let requested = remaining.requests.behind(node, version.record, &mut behind);
+        rows.extend(rows_of(session, &version, behind, requested));
         if rows.len() >= PAGE_ROWS {
             break;
         }
@@ -81,13 +89,20 @@ fn model_columns(session: &Session, node: &Node, remaining: Option<Remaining>) -
     Page::part(rows, has_more.then_some(remaining), self::model_columns)
 }
 
-fn rows_of(session: &Session, version: &Version, behind: ColumnsBehind) -> Vec<Row> {
+fn rows_of(
+    session: &Session,
+    version: &Version,
+    behind: ColumnsBehind,
+    requested: RequestColumns,
+) -> Vec<Row> {
     let ColumnsBehind { columns, unknown } = behind;
     let model = row![&version.project, &version.name, version.number];
     let (mut rows, mut reasons) = (Vec::new(), BTreeSet::new());
-    for (project, view, column) in columns {
+    let of_views = columns.into_iter().map(|(project, view, column)| (project, Some(view), column));
+    let of_requests = requested.into_iter().map(|(project, column)| (project, None::<Name>, column));
+    for (project, view, column) in of_views.chain(of_requests) {
         if session.may_read(Some(&project)) {
-            rows.push([model.clone(), row![&project, &view, column, None::<&str>]].concat());
+            rows.push([model.clone(), row![&project, view.as_ref(), column, None::<&str>]].concat());
         } else {
             reasons.insert(HIDDEN.to_owned());
         }
