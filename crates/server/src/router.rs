@@ -132,7 +132,8 @@ async fn pass(State(gate): State<Gate>, request: Request, next: Next) -> Respons
     let path = methods::known(request.uri().path(), is_grpc || is_method(request.uri().path()));
     let head = Head::new(path, is_grpc, request.headers(), Instant::now()).with_method(request.method());
     let activity = request.extensions().get::<Activity>().cloned();
-    let answering = std::pin::pin!(gate.pass(head, activity.as_ref(), next.run(gate.receive(request))));
+    let received = if is_grpc { gate.receive_call(request) } else { gate.receive(request) };
+    let answering = std::pin::pin!(gate.pass(head, activity.as_ref(), next.run(received)));
     // A call of gRPC can be a stream, whose batches reserve and release their memory one by one.
     let response = if is_grpc { answering.await } else { RequestMemory::default().scope(answering).await };
     if is_json { api::with_error_as_json(response).await } else { response }

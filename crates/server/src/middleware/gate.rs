@@ -94,6 +94,11 @@ impl Gate {
         request.map(|body| Body::new(RequestBody::new(body, self.0.stop.clone())))
     }
 
+    /// Like [`Self::receive`], and drains what a gRPC method leaves unread.
+    pub(crate) fn receive_call(&self, request: Request) -> Request {
+        request.map(|body| Body::new(RequestBody::new(body, self.0.stop.clone()).drained_on_drop()))
+    }
+
     /// Limits, times and counts a request. `answering` is not started if it is refused, or if its caller has given up.
     pub(crate) async fn pass(
         &self,

@@ -1,4 +1,7 @@
 //! The body of a request. During shutdown, a body that pauses is aborted, and one that keeps arriving may finish.
+//!
+//! A gRPC method can answer before its caller has ended the stream of requests. Dropping the body then would reset the stream, and HTTP/2
+//! closes a connection after too many late frames for such streams. So the rest is drained, which does not delay the answer.
 
 use std::{
     future::Future,
@@ -9,13 +12,21 @@ use std::{
 };
 
 use axum::body::{Body, Bytes, HttpBody};
+use futures::StreamExt;
 use http_body::{Frame, SizeHint};
 use lineate_service::Error;
-use tokio::time::{Sleep, sleep};
+use tokio::{
+    runtime::Handle,
+    time::{Sleep, sleep},
+};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 /// How long a body may pause during shutdown.
 const PAUSE: Duration = Duration::from_millis(500);
+/// How long a dropped body is drained. Meanwhile it counts among the streams of its connection.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// Draining ends after so many bytes.
+const DRAIN_BYTES: usize = 4 * 1024 * 1024;
 
 /// A request body that is being received.
 pub(crate) struct RequestBody {
@@ -24,11 +35,18 @@ pub(crate) struct RequestBody {
     stop: Arc<CancellationToken>,
     stopped: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
     pause: Option<Pin<Box<Sleep>>>,
+    needs_draining: bool,
 }
 
 impl RequestBody {
     pub(crate) fn new(body: Body, stop: Arc<CancellationToken>) -> Self {
-        Self { body, stop, stopped: None, pause: None }
+        Self { body, stop, stopped: None, pause: None, needs_draining: false }
+    }
+
+    /// The same body, which is drained if it is dropped before its end.
+    pub(crate) fn drained_on_drop(mut self) -> Self {
+        self.needs_draining = true;
+        self
     }
 
     /// Ready if the server is shutting down and the body has paused for too long.
@@ -54,6 +72,7 @@ impl HttpBody for RequestBody {
         let arrival = self.get_mut();
         if let Poll::Ready(frame) = Pin::new(&mut arrival.body).poll_frame(context) {
             arrival.pause = None;
+            arrival.needs_draining &= matches!(frame, Some(Ok(_)));
             return Poll::Ready(frame);
         }
         ready!(arrival.poll_given_up(context));
@@ -69,10 +88,39 @@ impl HttpBody for RequestBody {
     }
 }
 
+impl Drop for RequestBody {
+    fn drop(&mut self) {
+        if self.needs_draining
+            && !self.body.is_end_stream()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(drain(std::mem::take(&mut self.body), self.stop.clone()));
+        }
+    }
+}
+
+/// Discards the rest of a body, until it ends, a limit is reached or the server stops.
+async fn drain(body: Body, stop: Arc<CancellationToken>) {
+    let discarding = async move {
+        let mut frames = body.into_data_stream();
+        let mut discarded_bytes = 0;
+        while discarded_bytes < DRAIN_BYTES
+            && let Some(Ok(frame)) = frames.next().await
+        {
+            discarded_bytes += frame.len();
+        }
+    };
+    tokio::select! {
+        () = discarding => {}
+        () = sleep(DRAIN_TIMEOUT) => {}
+        () = stop.cancelled() => {}
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use axum::BoxError;
-    use futures::{FutureExt, StreamExt, stream};
+    use futures::{FutureExt, stream};
 
     use super::*;
 
