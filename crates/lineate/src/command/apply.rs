@@ -13,7 +13,8 @@ use lineate_client::{
         plan::{Change, ChangedAnswers, Kind},
     },
 };
-use lineate_types::{DurationUs, limits};
+use lineate_server::project_of_file;
+use lineate_types::{DurationUs, Name, limits};
 use serde_json::{Value, json};
 
 use self::python::PythonDefinitions;
@@ -110,6 +111,30 @@ impl Arguments {
             let interpreter = self.python.take();
             let running = progress::blocking(move |_| PythonDefinitions::run(&scripts, interpreter));
             self.of_python = Some(running.await??);
+        }
+        Ok(())
+    }
+
+    /// Refuses the files that were read if one names another project than `--project`. The server reports invalid files.
+    pub(super) fn check_project(&self, wanted: &Name) -> Result<(), Error> {
+        let check = |file: &str, named: &str| -> Result<(), Error> {
+            if named == wanted.as_str() {
+                return Ok(());
+            }
+            Err(Error::Usage(format!(
+                "{file}: it belongs to project `{named}`, but --project is `{wanted}`; nothing was applied; change `project` in \
+                 the file, or leave out --project"
+            )))
+        };
+        for file in &self.definitions {
+            if let Some(named) = project_of_file(file) {
+                check(&file.name, named.as_str())?;
+            }
+        }
+        if let Some(scripts) = &self.of_python
+            && let Some(named) = scripts.project()
+        {
+            check(&scripts.name, named)?;
         }
         Ok(())
     }

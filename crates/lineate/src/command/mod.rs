@@ -284,6 +284,10 @@ async fn run_in_session(
     telemetry::quiet();
     if let Command::Apply(arguments) = &mut command {
         interrupts.run(arguments.read()).await?;
+        // LINEATE_PROJECT is only a default, which a file overrides.
+        if let Some(wanted) = &global.project {
+            arguments.check_project(wanted)?;
+        }
     }
     let environment = |name: &str| std::env::var(name).ok();
     let connection = connection::options(&global, &environment)?;

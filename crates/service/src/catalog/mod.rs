@@ -36,6 +36,7 @@ pub use resolve::{
     has_project, has_service, has_source, newest_views, project, projects, snapshot, tags_of_view, versions,
     view, view_named,
 };
+pub use yaml::project_of_file;
 
 /// Sets the project of names without one.
 ///

@@ -4,7 +4,8 @@ use std::{cell::Cell, rc::Rc};
 
 use lineate_proto::v1::DefinitionFile;
 use lineate_state::catalog::authored::Definitions;
-use lineate_types::limits;
+use lineate_types::{Name, limits};
+use serde::{Deserialize, de::DeserializeOwned};
 
 use super::any_case::AnyCase;
 use crate::{Error, Result};
@@ -24,7 +25,7 @@ pub(crate) fn read(files: &[DefinitionFile]) -> Result<Definitions> {
     let mut all: Option<Definitions> = None;
     let expanded_bytes = Rc::new(Cell::new(0));
     for file in files {
-        let definitions = parse(file, expanded_bytes.clone())?;
+        let definitions: Definitions = parse(file, expanded_bytes.clone())?;
         if expanded_bytes.get() > EXPANDED_BYTES {
             return Err(Error::Invalid(
                 "the files have too many values; apply the definitions in several steps".into(),
@@ -50,8 +51,23 @@ pub(crate) fn read(files: &[DefinitionFile]) -> Result<Definitions> {
     all.ok_or_else(|| Error::Invalid("no definition file was given".into()))
 }
 
+/// The project that a definition file names, or `None` if it cannot be parsed. Internal.
+#[doc(hidden)]
+pub fn project_of_file(file: &DefinitionFile) -> Option<Name> {
+    #[derive(Deserialize)]
+    struct OnlyProject {
+        project: Name,
+    }
+
+    match parse::<Definitions>(file, Rc::default()) {
+        Ok(definitions) => Some(definitions.project),
+        // A later server can accept fields that this release does not know.
+        Err(_) => parse::<OnlyProject>(file, Rc::default()).ok().map(|named| named.project),
+    }
+}
+
 /// Parses a file, and adds its size to `expanded_bytes`.
-fn parse(file: &DefinitionFile, expanded_bytes: Rc<Cell<usize>>) -> Result<Definitions> {
+fn parse<T: DeserializeOwned>(file: &DefinitionFile, expanded_bytes: Rc<Cell<usize>>) -> Result<T> {
     if file.yaml.len() > limits::DEFINITION_BYTES {
         return Err(Error::Invalid(format!(
             "{}: it has {} bytes; the limit for definitions is {}",

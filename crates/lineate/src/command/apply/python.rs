@@ -28,7 +28,7 @@ const FIRST_PROJECT: &str = "main";
 #[derive(Debug)]
 pub(super) struct PythonDefinitions {
     /// The files, for errors.
-    name: String,
+    pub(super) name: String,
     /// As in a YAML file, but `project` can be missing.
     document: Map<String, Value>,
 }
@@ -92,6 +92,11 @@ impl PythonDefinitions {
             ))),
             Err(cause) => Err(Error::Input(format!("{name}: the definitions cannot be read: {cause}"))),
         }
+    }
+
+    /// The project that the files name, if any.
+    pub(super) fn project(&self) -> Option<&str> {
+        self.document.get("project")?.as_str()
     }
 
     /// The definitions as a file. Unless they name a project, they belong to that of the client, or else to the store's default.
