@@ -91,3 +91,13 @@ def test_a_model_that_learned_from_a_load_prevents_the_all_clear(world):
     assert warning in world.client.run("explain", "a1", "--model", "risk@v1").stdout
     assert "learned from rows" in page(world, "a1", "risk@v1")
     assert world.store.explain("a1", model="risk@v2").model_warning is None
+
+
+def test_a_model_whose_run_names_a_view_may_have_learned_from_fresh_pushes(world):
+    since = ago(0)
+    world.store.push("people", [{"id": 8, "at": ago(1), "income": 1.0}])
+    with world.store.run("train", code="") as run:
+        run.inputs("view:people")
+        run.model("fresh")
+    [why] = world.store.recall_predictions("view:people", since=since).incomplete
+    assert why.startswith("model:credit/fresh@v1 may have learned")

@@ -14,7 +14,7 @@ use lineate_state::{
     meta::{Meta, Withdrawal},
 };
 use lineate_training::Corrections;
-use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition};
+use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition, WithdrawnSpan};
 
 use crate::{App, Result, lineage};
 
@@ -60,6 +60,12 @@ impl Reach {
         let mut reach =
             Self { histories: BTreeMap::new(), models: BTreeMap::new(), incomplete: impact.incomplete() };
         reach.add_models(&impact);
+        // No record leads from rows that are not sealed yet to the runs that name their view. The walk of a withdrawal finds these.
+        if let Some(unsealed) = start.unsealed_rows(app) {
+            let of_unsealed = impact::downstream(app.node().meta(), Origin::Withdrawn(&unsealed));
+            reach.add_models(&of_unsealed);
+            reach.incomplete = reach.incomplete.or(of_unsealed.incomplete());
+        }
         for history in &start.pushed_to {
             reach
                 .rows(*history, *start.commits.start())
@@ -196,5 +202,25 @@ impl Start {
             records.extend(loads.map(|load| load.record));
         }
         Ok(Self { records, pushed_to, commits })
+    }
+
+    /// The pushed rows that have no record yet, as a planned withdrawal. `None` if there are none.
+    fn unsealed_rows(&self, app: &App) -> Option<Withdrawal> {
+        let at = TimestampUs::MAX;
+        let mut spans: BTreeMap<HistoryId, Vec<WithdrawnSpan>> = BTreeMap::new();
+        let stored = app.node().rows().read();
+        for history in &self.pushed_to {
+            let Some(runs) = stored.history(*history) else { continue };
+            for (_, run) in runs.unsealed() {
+                let first = run.summary.first_commit.max(*self.commits.start());
+                let last = run.summary.last_commit.min(*self.commits.end());
+                if first <= last {
+                    spans.entry(*history).or_default().push(WithdrawnSpan { first, last, at });
+                }
+            }
+        }
+        let first = spans.values().flatten().map(|span| span.first).min()?;
+        let rows = WithdrawnRows::Pushed { views: Vec::new(), first, last: *self.commits.end() };
+        Some(Withdrawal { at, rows, spans, record: None })
     }
 }
