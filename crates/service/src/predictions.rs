@@ -148,9 +148,12 @@ pub(crate) async fn rows_in(
         let (held_rows, more) = key_rows::as_committed(app, &held, &key).await?;
         for held_row in held_rows {
             let mut row = logged_row(&held, &held_row);
+            row.values.remove(BROKEN_RULES);
+            let is_released = rows.iter().any(|copy| {
+                !copy.is_held && !copy.is_deletion && copy.written > row.written && copy.values == row.values
+            });
             // A tombstone there only ends the holding of a row.
-            if !row.is_deletion {
-                row.values.remove(BROKEN_RULES);
+            if !row.is_deletion && !is_released {
                 rows.push(row);
                 committed.push(held_row);
             }

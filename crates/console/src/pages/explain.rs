@@ -105,7 +105,14 @@ fn explained(found: &Explanation) -> Page {
         Section::new("Other models with this id", Table::new(&["Model", "Prediction"]).rows(others))
     });
     let (id, project) = (found.prediction_id.as_str(), &found.project);
-    let command = format!("lineate explain --project {project} -- {}", words::for_shell(id));
+    let (option, argument) = match found.other_models.is_empty() {
+        true => (String::new(), String::new()),
+        false => (
+            format!(" --model {}", words::for_shell(&found.model)),
+            format!(", model={}", words::for_python(&found.model)),
+        ),
+    };
+    let command = format!("lineate explain --project {project}{option} -- {}", words::for_shell(id));
     Page::new(&words::cut(id, 80))
         .about(Cell::from("Prediction in").and(super::parts::project(project.as_str())))
         .place("search")
@@ -115,7 +122,10 @@ fn explained(found: &Explanation) -> Page {
         .wide(Section::new("What the model got", facts).and(table))
         .wide(logged_rows::section(&found.rows))
         .wide(others)
-        .elsewhere(Section::commands(&command, &format!("store.explain({})", words::for_python(id))))
+        .elsewhere(Section::commands(
+            &command,
+            &format!("store.explain({}{argument})", words::for_python(id)),
+        ))
 }
 
 fn approval(approval: &RecordedApproval) -> Cell {

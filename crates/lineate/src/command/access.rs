@@ -51,7 +51,7 @@ Examples:
   lineate access govern credit --stop
 
 Auditors find the reads of a governed project in the table system.reads. Withdrawing rows, replacing loads and shortening a retention \
-need the role operate there, and the first row of a prediction id is the one that counts.";
+need the role operate there, and the first row of a prediction id is the only one that enters the log. Later ones are held.";
 
 /// Manage who may use the store, and for what
 #[derive(Debug, Subcommand)]

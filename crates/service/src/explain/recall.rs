@@ -26,7 +26,7 @@ use lineate_segment::{
     run::batch_bytes,
     schema::{COMMIT_TIME_COLUMN, DELETED_COLUMN},
 };
-use lineate_state::catalog::Catalog;
+use lineate_state::catalog::{Catalog, watches::holds_rows_of};
 use lineate_training::{InputVerdict, LookupComparison, LookupMode, RepeatedLookups, RowLoss};
 use lineate_types::{
     ErrorKind, HasKind, Name, ServiceDefinition, TimestampUs, ViewDefinition, Withdrawals, limits,
@@ -140,7 +140,8 @@ pub async fn recall_predictions(
         };
         search.note_missing(&logs);
         for (log, rows) in &logs {
-            search.read(log, rows)?;
+            let releases = search.releases(log, &logs);
+            search.read(log, rows, &releases)?;
         }
         search.note_models();
         let incomplete = std::mem::take(&mut search.incomplete).into_iter().collect();
@@ -174,9 +175,16 @@ fn may_have_reached(catalog: &Catalog, reach: &Reach, view: &ViewDefinition) -> 
     })
 }
 
-fn without_tombstones(rows: &RecordBatch) -> std::result::Result<RecordBatch, ArrowError> {
+/// Leaves out tombstones, and the copies of held rows that `releases` have committed.
+fn scorings(
+    rows: &RecordBatch,
+    releases: &BTreeSet<TimestampUs>,
+) -> std::result::Result<RecordBatch, ArrowError> {
     let deleted = rows.column(rows.schema_ref().index_of(DELETED_COLUMN)?).as_boolean();
-    filter_record_batch(rows, &BooleanArray::from(!deleted.values()))
+    let committed = times_in(rows, COMMIT_TIME_COLUMN);
+    let is_copy = |row: usize| committed.get(row).is_some_and(|time| releases.contains(time));
+    let kept: Vec<bool> = (0..rows.num_rows()).map(|row| !deleted.value(row) && !is_copy(row)).collect();
+    filter_record_batch(rows, &BooleanArray::from(kept))
 }
 
 impl Search<'_> {
@@ -250,14 +258,39 @@ impl Search<'_> {
         }
     }
 
-    fn read(&mut self, log: &ViewDefinition, rows: &ViewRows) -> Result<()> {
+    /// The commit times of the releases into a log whose held rows are searched. Those have the time at which they were logged.
+    fn releases(
+        &self,
+        log: &ViewDefinition,
+        searched: &[(ViewDefinition, ViewRows)],
+    ) -> BTreeSet<TimestampUs> {
+        let meta = self.app.node().meta().read();
+        let mut releases = BTreeSet::new();
+        for (_, load) in meta.loads() {
+            if load.history == log.history
+                && let Some(from) = load.filled_from.and_then(|from| self.catalog.view_by_id(from.view))
+                && holds_rows_of(from) == Some(log.name.as_str())
+                && searched.iter().any(|(view, _)| view.history == from.history)
+            {
+                releases.insert(load.commit_time);
+            }
+        }
+        releases
+    }
+
+    fn read(
+        &mut self,
+        log: &ViewDefinition,
+        rows: &ViewRows,
+        releases: &BTreeSet<TimestampUs>,
+    ) -> Result<()> {
         let columns: Vec<usize> = (0..ranked_history_schema(log).fields().len()).collect();
         let most_rows = BATCH_ROWS.min(BATCH_VALUES / columns.len());
         let mut batch = Vec::new();
         let mut failure = None;
         let (mut batch_rows, mut bytes) = (0, 0);
         let read = rows.read(0..limits::BUCKETS, &columns, None, &mut |read| {
-            let scored = without_tombstones(&read)?;
+            let scored = scorings(&read, releases)?;
             (batch_rows, bytes) = (batch_rows + scored.num_rows(), bytes + batch_bytes(&scored));
             batch.push(scored);
             if batch_rows >= most_rows || bytes >= BATCH_BYTES {
