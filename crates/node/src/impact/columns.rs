@@ -3,11 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_bulk::same_feature;
-use lineate_state::meta::column_links;
+use lineate_state::{catalog::Catalog, meta::column_links};
 use lineate_types::{Computation, Feature, Name, ServiceDefinition, ServiceFeature, ViewDefinition, ViewId};
 
 /// Features of one view version, by name.
 pub(super) type Columns = BTreeSet<String>;
+
+/// Columns of requests, each after the project of its service.
+pub(super) type RequestColumns = BTreeSet<(Name, String)>;
 
 /// The features of a view that meet a condition.
 pub(super) fn matching(view: &ViewDefinition, is_wanted: impl Fn(&Feature) -> bool) -> Columns {
@@ -57,6 +60,33 @@ pub(super) fn linked_to(links: BTreeSet<Link>, columns: &Columns, to: &ViewDefin
     let linked: Columns =
         links.into_iter().filter(|(_, source)| columns.contains(source)).map(|(column, _)| column).collect();
     matching(to, |one| linked.contains(one.name.as_str()))
+}
+
+/// The columns of requests behind the used columns of a service. A key counts if its view has another name for it.
+pub(super) fn requested(
+    catalog: &Catalog,
+    service: &ServiceDefinition,
+    is_used: impl Fn(&str) -> bool,
+) -> RequestColumns {
+    let mut found = RequestColumns::new();
+    for column in service.request_columns() {
+        if is_used(column.name.as_str()) {
+            found.insert((service.project.clone(), column.name.to_string()));
+        }
+    }
+    // A view is also read if it only gives a used feature its keys.
+    let read_views = served(service, |feature| is_used(&feature.column()));
+    for feature in &service.features {
+        let Some(view) = catalog.view_by_id(feature.view) else { continue };
+        for (mapping, key) in feature.keys.iter().zip(&view.keys) {
+            let column = mapping.column.as_str();
+            let is_renamed = mapping.from.is_none() && column != key.name.as_str();
+            if is_renamed && (is_used(column) || read_views.contains_key(&view.id)) {
+                found.insert((service.project.clone(), column.to_owned()));
+            }
+        }
+    }
+    found
 }
 
 /// The features that a service reads for some of its own, by their view: those themselves, and the ones that give them their keys.

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use lineate_ledger::{graph::Node, record::Kind};
 use lineate_replica::{LogLayout, PredictionLog};
 use lineate_state::{catalog::Catalog, meta::Meta};
-use lineate_types::{ServiceDefinition, ServiceFeature, ViewDefinition, ViewId};
+use lineate_types::{ViewDefinition, ViewId};
 
-use super::columns::{self, Columns};
+use super::columns::{self, Columns, RequestColumns};
 
 /// The features of a log that describe a prediction, and have no values of other views.
 const DESCRIBING: [&str; 4] =
@@ -16,10 +16,17 @@ const DESCRIBING: [&str; 4] =
 /// Features of some views.
 pub(super) type Features = BTreeMap<ViewId, Columns>;
 
+/// What a logged column of a service is made from.
+#[derive(Default)]
+struct LoggedInputs {
+    stored: Features,
+    requested: RequestColumns,
+}
+
 /// What one version of a log is made from.
 pub(super) struct LogSources {
-    /// For each feature that is a column of a service, the stored features behind it in any service with that column.
-    logged: BTreeMap<String, Features>,
+    /// For each feature that is a column of a service, what is behind it in any service with that column.
+    logged: BTreeMap<String, LoggedInputs>,
     /// The versions of the model that writes to it, also removed ones.
     pub(super) models: Vec<Node>,
 }
@@ -33,7 +40,7 @@ impl LogSources {
         models: Vec<Node>,
     ) -> Self {
         // The services of other projects count for the columns that none of its own project has.
-        let (mut own, mut logged): (BTreeMap<String, Features>, BTreeMap<String, Features>) =
+        let (mut own, mut logged): (BTreeMap<String, LoggedInputs>, BTreeMap<String, LoggedInputs>) =
             Default::default();
         for service in catalog.every_service() {
             let Some((_, features)) = log.service(catalog, &format!("{}/{service}", service.project)) else {
@@ -41,7 +48,11 @@ impl LogSources {
             };
             let found = if service.project == view.project { &mut own } else { &mut logged };
             for (column, feature) in features {
-                add(found.entry(feature.name.to_string()).or_default(), &behind_column(service, &column));
+                let computed = service.computed_with(&column);
+                let is_used = |name: &str| name == column || computed.iter().any(|one| one.uses(name));
+                let inputs = found.entry(feature.name.to_string()).or_default();
+                add(&mut inputs.stored, &columns::served(service, |served| is_used(&served.column())));
+                inputs.requested.extend(columns::requested(catalog, service, is_used));
             }
         }
         logged.extend(own);
@@ -70,23 +81,28 @@ impl LogSources {
         })
     }
 
-    /// The stored features behind some columns of the log. An output depends on all that was logged.
+    /// The stored features behind some columns of the log.
     pub(super) fn behind(&self, view: &ViewDefinition, wanted: &Columns) -> Features {
-        let (has_output, mut features) = (self.has_output(view, wanted), Features::new());
-        for (_, behind) in self.logged.iter().filter(|(column, _)| has_output || wanted.contains(*column)) {
-            add(&mut features, behind);
+        let mut features = Features::new();
+        for inputs in self.inputs_of(view, wanted) {
+            add(&mut features, &inputs.stored);
         }
         features
     }
-}
 
-/// The stored features behind a column of a service. There are none behind a key or a column of requests.
-fn behind_column(service: &ServiceDefinition, column: &str) -> Features {
-    let computed = service.computed_with(column);
-    columns::served(service, |feature: &ServiceFeature| {
-        let name = feature.column();
-        name == column || computed.iter().any(|one| one.uses(&name))
-    })
+    /// The columns of requests behind some columns of the log.
+    pub(super) fn requested(&self, view: &ViewDefinition, wanted: &Columns) -> RequestColumns {
+        self.inputs_of(view, wanted).flat_map(|inputs| inputs.requested.iter().cloned()).collect()
+    }
+
+    /// An output depends on all that was logged.
+    fn inputs_of(&self, view: &ViewDefinition, wanted: &Columns) -> impl Iterator<Item = &LoggedInputs> {
+        let has_output = self.has_output(view, wanted);
+        self.logged
+            .iter()
+            .filter(move |(column, _)| has_output || wanted.contains(*column))
+            .map(|(_, inputs)| inputs)
+    }
 }
 
 fn add(features: &mut Features, more: &Features) {

@@ -1,4 +1,4 @@
-//! The columns of views behind a model (`docs/design/impact.md#the-columns-behind-a-model`).
+//! The columns of views and requests behind a model (`docs/design/impact.md#the-columns-behind-a-model`).
 //!
 //! Definitions say which columns were read, and loads say by which queries and runs these were written. So the walk follows both. If the
 //! records do not say what a model has learned from, the answer says that.
@@ -12,7 +12,7 @@ use lineate_ledger::{
 };
 use lineate_replica::PredictionLog;
 use lineate_state::{catalog::Catalog, meta::Meta};
-use lineate_types::{Hash, HistoryId, Name, ViewDefinition, ViewId};
+use lineate_types::{Hash, HistoryId, Name, ServiceDefinition, ViewDefinition, ViewId};
 
 use super::{
     Dependencies, Doubt,
@@ -41,6 +41,8 @@ pub struct ModelColumns {
 pub struct ColumnsBehind {
     /// The project, the view and the name of each column.
     pub columns: BTreeSet<(Name, Name, String)>,
+    /// The columns of requests, each after the project of its service.
+    pub requested: BTreeSet<(Name, String)>,
     /// Why there can be others, each with the project that the reason names.
     pub unknown: BTreeSet<(Option<Name>, String)>,
 }
@@ -161,6 +163,9 @@ impl ModelColumns {
         let views = names.flat_map(|(_, far)| dependencies.named_views(meta, *far));
         let named = views.map(ViewDefinition::recorded_history).collect();
         let visit = Visit { meta, catalog: &self.catalog, dependencies, near, reach, read_columns, named };
+        if kind == Kind::Service {
+            visit.note_request_columns(walk);
+        }
         let mut is_plain = *reach == Reach::Rows;
         for (dependency, far) in edges {
             let Some(far) = meta.ledger().graph().node(far) else { continue };
@@ -194,6 +199,7 @@ impl ModelColumns {
                 place.insert(LogSources::of(&self.catalog, view, log, models))
             }
         };
+        walk.found.requested.extend(sources.requested(view, wanted));
         for (source, features) in sources.behind(view, wanted) {
             let record = node.meta().read().view_record(source);
             if let Some((record, source)) = record.zip(self.catalog.view_by_id(source)) {
@@ -287,6 +293,24 @@ impl Visit<'_> {
         }
     }
 
+    /// Notes what the near service takes from its requests.
+    fn note_request_columns(&self, walk: &mut Walk) {
+        if let Some(service) = self.service() {
+            walk.found.requested.extend(columns::requested(self.catalog, service, |_| true));
+        } else {
+            let reason = format!("the definition of {} is lost", self.near.title());
+            walk.found.unknown.insert((self.near.project.clone(), reason));
+        }
+    }
+
+    /// The definition of the near record, which is a service.
+    fn service(&self) -> Option<&ServiceDefinition> {
+        let wanted = (self.near.project.as_ref(), self.near.name.as_ref(), self.near.version);
+        self.catalog
+            .every_service()
+            .find(|one| (Some(&one.project), Some(&one.name), Some(one.version)) == wanted)
+    }
+
     /// Whether the near record is a run that has the far one only as a test set, or is damaged.
     fn is_only_tested(&self, far: &GraphNode) -> bool {
         let inputs = match self.meta.ledger().record(&self.near.id) {
@@ -327,13 +351,7 @@ impl Visit<'_> {
 
     /// What the near service reads of the far view. All of the view if the catalog lacks the service.
     fn served(&self, far: &GraphNode) -> Option<Reach> {
-        let wanted = (self.near.project.as_ref(), self.near.name.as_ref(), self.near.version);
-        let mut services = self.catalog.every_service();
-        let Some(service) =
-            services.find(|one| (Some(&one.project), Some(&one.name), Some(one.version)) == wanted)
-        else {
-            return self.whole(far);
-        };
+        let Some(service) = self.service() else { return self.whole(far) };
         let view = self.view(far)?;
         Some(with_keys(
             view,

@@ -14,7 +14,6 @@ mod model_metrics;
 mod models;
 mod nodes;
 mod reads;
-mod request_columns;
 mod segments;
 mod services;
 mod sources;

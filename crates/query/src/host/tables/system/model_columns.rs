@@ -10,7 +10,6 @@ use lineate_types::{Hash, Name};
 
 use super::{
     PAGE_ROWS, Page, SystemTable,
-    request_columns::{RequestColumns, RequestFinder},
     values::{
         ColumnType::{Number, Text},
         Row, row,
@@ -50,7 +49,6 @@ struct Version {
 struct Remaining {
     versions: vec::IntoIter<Version>,
     finder: ModelColumns,
-    requests: RequestFinder,
 }
 
 impl Remaining {
@@ -66,11 +64,7 @@ impl Remaining {
             });
             versions.collect()
         };
-        Self {
-            versions: versions.into_iter(),
-            finder: ModelColumns::new(node),
-            requests: RequestFinder::new(node),
-        }
+        Self { versions: versions.into_iter(), finder: ModelColumns::new(node) }
     }
 }
 
@@ -78,9 +72,7 @@ fn model_columns(session: &Session, node: &Node, remaining: Option<Remaining>) -
     let mut remaining = remaining.unwrap_or_else(|| Remaining::all(session, node));
     let mut rows = Vec::new();
     for version in remaining.versions.by_ref().take(PAGE_MODELS) {
-        let mut behind = remaining.finder.behind(node, version.record);
-        let requested = remaining.requests.behind(node, version.record, &mut behind);
-        rows.extend(rows_of(session, &version, behind, requested));
+        rows.extend(rows_of(session, &version, remaining.finder.behind(node, version.record)));
         if rows.len() >= PAGE_ROWS {
             break;
         }
@@ -89,13 +81,8 @@ fn model_columns(session: &Session, node: &Node, remaining: Option<Remaining>) -
     Page::part(rows, has_more.then_some(remaining), self::model_columns)
 }
 
-fn rows_of(
-    session: &Session,
-    version: &Version,
-    behind: ColumnsBehind,
-    requested: RequestColumns,
-) -> Vec<Row> {
-    let ColumnsBehind { columns, unknown } = behind;
+fn rows_of(session: &Session, version: &Version, behind: ColumnsBehind) -> Vec<Row> {
+    let ColumnsBehind { columns, requested, unknown } = behind;
     let model = row![&version.project, &version.name, version.number];
     let (mut rows, mut reasons) = (Vec::new(), BTreeSet::new());
     let of_views = columns.into_iter().map(|(project, view, column)| (project, Some(view), column));
