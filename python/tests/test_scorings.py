@@ -1,6 +1,7 @@
 """`explain` and `recall --predictions` with backtests, repeated ids, and models that learned from a bad load."""
 
 import re
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
@@ -101,3 +102,27 @@ def test_a_model_whose_run_names_a_view_may_have_learned_from_fresh_pushes(world
         run.model("fresh")
     [why] = world.store.recall_predictions("view:people", since=since).incomplete
     assert why.startswith("model:credit/fresh@v1 may have learned")
+
+
+def test_a_prediction_that_a_rule_holds_counts_once_before_and_after_its_release(tmp_path):
+    with serving(tmp_path) as server, lineate.connect(server.address) as store:
+        store.apply(DEFINITIONS, quiet=True)
+        load = store.ingest("people", pa.table({"id": [7], "at": [ago(1)], "income": [1.0]}))
+        log = store.log_predictions(store.register_model("risk"))
+        log.add(store.get("scoring", {"id": 7}), 0.25, ids=["low"])
+        assert log.flush(30)
+        view = store.view("risk_predictions")
+        store.apply(replace(view, rules=[lineate.Rule("usual", "output < 0.5", "hold")]), yes=True, quiet=True)
+        log.add(store.get("scoring", {"id": 7}), 0.75, ids=["high"])
+        log.close()
+
+        def check(rows_in_log):
+            assert store.sql("SELECT * FROM risk_predictions").to_arrow().num_rows == rows_in_log
+            assert sorted(store.recall_predictions(load).predictions["prediction_id"].to_pylist()) == ["high", "low"]
+            found = store.explain("high")
+            assert (found.output, found.other_scorings) == (0.75, [])
+
+        check(rows_in_log=1)
+        store.apply(replace(view, rules=[lineate.Rule("usual", "output < 1.0", "hold")]), yes=True, quiet=True)
+        server.client.json("fill", "risk_predictions", "--from", "risk_predictions_held")
+        check(rows_in_log=2)

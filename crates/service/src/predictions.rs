@@ -133,7 +133,7 @@ pub async fn find_with_rows(
 }
 
 /// Returns the row of an id that counts in a log, and all its rows. That is the first row of the model `version`, `name@vN`, even if it is
-/// held. If there is none, it is the first row of the log itself. Tombstones never count.
+/// held. If there is none, it is the first row of the log itself, or else the first held one. Tombstones never count.
 pub(crate) async fn rows_in(
     app: &App,
     log: &ViewDefinition,
@@ -163,7 +163,8 @@ pub(crate) async fn rows_in(
     let ending = format!("/{version}");
     let of_version =
         rows.iter().position(|row| !row.is_deletion && version.contains('@') && row.model.ends_with(&ending));
-    let position = of_version.or_else(|| rows.iter().position(|row| !row.is_deletion && !row.is_held));
+    // The held rows are at the end.
+    let position = of_version.or_else(|| rows.iter().position(|row| !row.is_deletion));
     let Some(position) = position else { return Ok(None) };
     let Some((row, chosen)) = rows.iter_mut().zip(committed).nth(position) else { return Ok(None) };
     row.counts = true;
