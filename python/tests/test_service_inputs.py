@@ -173,6 +173,8 @@ def test_an_erased_key_in_a_list_takes_values_and_logged_predictions(server, sto
     left = server.client.json("erase", "--entity", "movie=6", "--order", "case 1", "--yes")["left"]
     # The log has no list of `taste`, which hides it.
     assert sum("logged predictions in cinema/ranker_predictions may keep values" in one for one in left) == 1
+    for place in ("cinema/rated has the key columns of movie", "cinema/users has keys of movie in its column seen"):
+        assert sum(place in one for one in left) == 1, place
     kept, cleared = store.sql("SELECT * FROM erased__dataset ORDER BY u").to_arrow().to_pylist()
     assert {name: kept[name] for name in EXPECTED} == {name: values[0] for name, values in EXPECTED.items()}
     assert [cleared[name] for name in ("each__title", "mean__emb", "age", "score")] == [None, None, None, 106]
@@ -211,6 +213,8 @@ def test_a_key_whose_event_was_erased_earlier_is_found_or_its_training_set_is_na
         return re.findall(r"cinema/(\w+)@v1", " ".join(server.client.json("erase", "--entity", *words)["left"]))
 
     assert "unshown" not in named("movie=8", "--plan")
+    of_movie, of_user = (server.client.run("erase", "--entity", key, "--plan").stdout for key in ("movie=8", "user=8"))
+    assert "cinema/visits has keys of movie in its column m" in of_movie and "has keys of" not in of_user
     named("hall=1", "--order", "case 2", "--yes")
     assert {"shown", "unshown"} & set(named("movie=8", "--order", "case 3", "--yes")) == {"unshown"}
     (row,) = store.sql("SELECT * FROM shown__dataset").to_arrow().to_pylist()

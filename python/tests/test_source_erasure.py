@@ -71,6 +71,8 @@ def test_rejected_messages_lose_their_payload_and_keep_their_place(server, store
         words = ["erase", "--entity", entity, "--order", "case 7"]
         planned, erased = server.client.json(*words, "--plan"), server.client.json(*words, "--yes")
         assert planned["views"] == erased["views"] == [{"name": "bank/pay_rejected@v1", "rows": 1}]
+        for left in (" ".join(planned["left"]), " ".join(erased["left"])):
+            assert "the source of view bank/pay (Delta table pay of lake)" in left and "rejected files" not in left
 
     erase("card=7001")
     erase('shop=the "marigold"')

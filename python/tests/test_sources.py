@@ -183,6 +183,8 @@ def test_a_bad_file_is_rejected_whole_until_it_is_retried_or_discarded(world):
     assert store.wait_for_source("orders", DEADLINE_S).rejected == 2
     assert amounts(store, "orders__history") == [(1, 10)]
     refund, text = rows(store, "SELECT place, error FROM orders_rejected ORDER BY place")
+    left = world.program.json("erase", "--entity", "customer=4711", "--plan")["left"]
+    assert sum("errors of rejected files in view shop/orders_rejected" in one for one in left) == 1
     assert (refund[0], text[0]) == ("orders/refund.csv", "orders/text.csv")
     assert "positive" in refund[1] and "amount" in text[1] and "`--" not in text[1]
     (result,) = store.check("source:orders").results

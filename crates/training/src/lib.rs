@@ -40,6 +40,7 @@ mod targets;
 mod threads;
 mod time_column;
 mod uncorrected;
+mod unsearched_places;
 mod verify;
 mod worker;
 

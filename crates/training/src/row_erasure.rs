@@ -36,6 +36,7 @@ use crate::{
     returning_rows,
     spine::{CopiedTable, StoredSpine, copy_marked},
     stored_file::download_hash,
+    unsearched_places,
 };
 
 /// The most training sets that a message names.
@@ -51,8 +52,8 @@ pub struct ErasureReport {
     pub queries: Vec<String>,
     /// The titles of the records that could not be searched for queries, because they or their texts are lost or damaged.
     pub unsearched: Vec<String>,
-    /// Messages about views and training sets that were computed from such rows, and in which the keys cannot be found, and about rows that
-    /// can return. Each has their project, unless it names none.
+    /// Messages about views and training sets that were computed from such rows, and in which the keys cannot be found, about rows that
+    /// can return, and about places that are not searched. Each has their project, unless it names none.
     #[doc(hidden)]
     pub copies: Vec<(Option<Name>, String)>,
     /// Why models and copies may be missing, if they may.
@@ -565,6 +566,7 @@ fn with_impact(
     let with_rows = catalog.every_view().filter(|view| has_rows(format!("{}/{view}", view.project)));
     let shrinking: BTreeSet<HistoryId> = with_rows.map(|view| view.history).collect();
     report.copies.extend(returning_rows::warnings(node, keys, &shrinking, apart));
+    report.copies.extend(unsearched_places::warnings(node, &catalog, keys));
     let has_other_keys = |view: &ViewDefinition| {
         let is_by_other_key = |other: &ViewDefinition| {
             other.recorded_history() == view.recorded_history()

@@ -179,7 +179,7 @@ impl LocatedReport {
         let only_values = datasets.iter().filter(|(_, part)| part.rows == 0);
         let mut not_searched: Vec<String> = hidden.iter().cloned().chain(plan.left).collect();
         not_searched.extend(only_values.map(|(_, part)| not_searched::in_rows_of_others(&part.name)));
-        not_searched.extend(not_searched::limits(&app, &catalog, &person.keys, &projects));
+        not_searched.extend(not_searched::limits(&app, &projects));
         let mut incomplete = hidden.unwrap_or(plan.incomplete);
         if !reads.is_current() && projects.iter().any(|project| app.node().read_recorder().records(project)) {
             not_searched.insert(0, not_searched::READS_WAIT.to_owned());

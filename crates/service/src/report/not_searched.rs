@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use lineate_node::api::EntityKeys;
-use lineate_state::catalog::Catalog;
-use lineate_types::{DurationUs, Name, ViewDefinition};
+use lineate_types::{DurationUs, Name};
 
 use crate::App;
 
@@ -32,27 +30,10 @@ pub(super) fn in_rows_of_others(dataset: &str) -> String {
     format!("training set {dataset} has values of the person only in the rows of others")
 }
 
-/// What follows from the definitions and the settings of the person's projects, and then the limits of every search.
-pub(super) fn limits(
-    app: &App,
-    catalog: &Catalog,
-    keys: &EntityKeys,
-    projects: &BTreeSet<Name>,
-) -> Vec<String> {
+/// What follows from the settings of the person's projects, and then the limits of every search.
+pub(super) fn limits(app: &App, projects: &BTreeSet<Name>) -> Vec<String> {
     let mut limits = BTreeSet::new();
     let governed = app.node().access().governed();
-    for (project, entity) in keys.keys() {
-        let views = catalog.views().filter(|view| {
-            !keys.contains_key(&(view.project.clone(), view.entity.clone()))
-                && has_key_unsearched(app, catalog, view, project, entity)
-        });
-        limits.extend(views.map(|view| {
-            format!(
-                "view {project}/{} has the key columns of {entity} among those of entity {}; name its keys with --entity, too",
-                view.name, view.entity
-            )
-        }));
-    }
     for project in projects {
         limits.insert(match governed.get(project) {
             Some(governed) => {
@@ -65,26 +46,4 @@ pub(super) fn limits(
         });
     }
     limits.into_iter().chain(LIMITS.map(str::to_owned)).collect()
-}
-
-/// Whether a view stores rows by a key that has all key columns of an entity and more, and these are no second key of the view.
-fn has_key_unsearched(
-    app: &App,
-    catalog: &Catalog,
-    view: &ViewDefinition,
-    project: &Name,
-    entity: &Name,
-) -> bool {
-    let Ok(defined) = catalog.entity(project, entity) else { return false };
-    view.project == *project
-        && view.aggregates().is_none()
-        && view.keys.len() > defined.keys.len()
-        && defined.keys.iter().all(|key| view.keys.iter().any(|own| own.name == key.name))
-        && app
-            .node()
-            .erasures()
-            .row_eraser()
-            .foreign_keys(view)
-            .iter()
-            .all(|key| key.entity() != (project, entity))
 }
