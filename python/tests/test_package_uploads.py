@@ -44,3 +44,13 @@ def test_a_load_that_fails_between_two_files_leaves_no_upload(tmp_path):
             assert time.monotonic() < deadline
             time.sleep(0.01)
         assert store.ingest(VIEW, paths[:2]) == 2
+
+
+@pytest.mark.long
+def test_an_erasure_removes_the_upload_of_a_refused_command(tmp_path):
+    [labels] = files(tmp_path, 1)
+    with serving(tmp_path) as server, lineate.connect(server.address) as store:
+        store.apply(VIEW, quiet=True)
+        server.client.refused("dataset", "create", "set", "--spine", labels.name, "--service", "typo", kind="not_found")
+        assert server.client.json("erase", "--entity", "user=0", "--order", "case 1", "--yes")["left"] == []
+        assert list((tmp_path / "store" / "tmp").glob("upload-*")) == []

@@ -107,11 +107,13 @@ impl Node {
     fn begin_tasks(&self, begun: impl IntoIterator<Item = JoinHandle<()>>) {
         let Inner { background, online, replica, uploads, work, tasks, .. } = self.inner.as_ref();
         let (stop, commands) = (work.stop(), replica.commands.clone());
+        let watched = replica.clone();
+        let erasures = move || watched.rows().erasures().begun();
         let running = [
             tokio::spawn(background.clone().run(stop.clone())),
             tokio::spawn(self.inner.read_recorder.clone().run(stop.clone())),
             tokio::spawn(online.clone().run_fills(stop.clone())),
-            tokio::spawn(uploads.clone().run_expiry(move || commands.now(), stop.clone())),
+            tokio::spawn(uploads.clone().run_expiry(move || commands.now(), erasures, stop.clone())),
         ];
         tasks.lock().unwrap_or_else(PoisonError::into_inner).extend(running.into_iter().chain(begun));
     }

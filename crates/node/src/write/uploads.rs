@@ -4,6 +4,9 @@
 //! Invariant: abandoned uploads never block new ones. Those of a hold are removed when it is released. Any other one is evicted when a new
 //! upload needs its place; its client can send it again.
 //!
+//! An erasure of rows cannot search uploads, so it removes the abandoned ones. It spares those of running requests, whose clients may be unable
+//! to send them again; these requests leave out erased rows themselves.
+//!
 //! The program that has a node in its own process can also name files. These stay where they are.
 //!
 //! An upload has no owner. Its id is random, so only the caller that sent it can name it.
@@ -19,7 +22,7 @@ use std::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
@@ -37,6 +40,8 @@ use crate::{Error, Result, api::UploadInfo};
 
 /// How often uploads that were not used in time are removed.
 const EXPIRY_PAUSE: Duration = Duration::from_secs(10);
+/// How long an erasure lets a complete upload without a hold wait for its request.
+const ERASURE_GRACE: Duration = Duration::from_secs(5);
 
 /// The uploaded files that are not used yet.
 pub struct Uploads {
@@ -56,6 +61,10 @@ struct Kept {
     uploads: BTreeMap<u64, Upload>,
     /// The holds that were not released yet.
     holds: BTreeSet<u64>,
+    /// The number of erasures of rows that were noticed.
+    erasures: u64,
+    /// Uploads with a lower number began before the last of these was noticed.
+    first_after_erasure: u64,
 }
 
 /// An uploaded file. Removed on drop, unless it is read in place.
@@ -65,6 +74,8 @@ pub struct Upload {
     pub info: UploadInfo,
     number: u64,
     begun: TimestampUs,
+    /// When its last byte was written. `None` until then, and for a file in place.
+    copied: Option<Instant>,
     hold: Option<u64>,
     path: PathBuf,
     /// `None` if the file is a copy.
@@ -122,8 +133,16 @@ impl Uploads {
         let making = spawn_blocking(move || {
             let file = File::create(&path).map_err(|cause| full_or_io(&path, cause))?;
             let info = UploadInfo { id, hash: Hash::of(b""), bytes: 0 };
-            let upload =
-                Upload { info, number, begun: now, hold: None, path, in_place: None, _permit: permit };
+            let upload = Upload {
+                info,
+                number,
+                begun: now,
+                copied: None,
+                hold: None,
+                path,
+                in_place: None,
+                _permit: permit,
+            };
             Ok::<_, Error>((file, upload))
         });
         let (file, upload) = making.await??;
@@ -157,7 +176,16 @@ impl Uploads {
             let info = UploadInfo { id: random_id(), hash: file.hash(), bytes: file.bytes() };
             let path = file.path().to_owned();
             let in_place = Some(Arc::new(file));
-            let upload = Upload { info, number, begun: now, hold: None, path, in_place, _permit: permit };
+            let upload = Upload {
+                info,
+                number,
+                begun: now,
+                copied: None,
+                hold: None,
+                path,
+                in_place,
+                _permit: permit,
+            };
             self.lock().uploads.insert(number, upload);
             Ok(info)
         };
@@ -192,11 +220,41 @@ impl Uploads {
     }
 
     /// Removes uploads that were not used in time, until the node stops. Their client may have died, or gone to another leader.
-    pub(crate) async fn run_expiry(self: Arc<Self>, now: impl Fn() -> TimestampUs, stop: CancellationToken) {
+    /// `erasures` returns the number of erasures of rows that have begun.
+    pub(crate) async fn run_expiry(
+        self: Arc<Self>,
+        now: impl Fn() -> TimestampUs,
+        erasures: impl Fn() -> u64,
+        stop: CancellationToken,
+    ) {
         while !stop.is_cancelled() {
             self.expire(now());
+            self.remove_abandoned_before(erasures(), Instant::now());
             stop.run_until_cancelled(sleep(EXPIRY_PAUSE)).await;
         }
+    }
+
+    /// Removes the abandoned uploads from before the last of so many erasures of rows. Returns false while it is too early to tell
+    /// whether one is abandoned.
+    pub(crate) fn remove_abandoned_before(&self, erasures: u64, now: Instant) -> bool {
+        let first_after_erasure = {
+            let mut kept = self.lock();
+            if kept.erasures < erasures {
+                kept.erasures = erasures;
+                kept.first_after_erasure = self.next.load(Ordering::Relaxed);
+            }
+            kept.first_after_erasure
+        };
+        let deadline = |upload: &Upload| -> Option<Instant> {
+            let copied = upload.copied?;
+            if upload.number < first_after_erasure && upload.hold.is_none() {
+                copied.checked_add(ERASURE_GRACE)
+            } else {
+                None
+            }
+        };
+        self.remove_if(|upload| deadline(upload).is_some_and(|deadline| deadline <= now));
+        self.lock().uploads.values().all(|upload| deadline(upload).is_none())
     }
 
     fn expire(&self, now: TimestampUs) {
@@ -258,6 +316,7 @@ impl UploadSink<'_> {
     /// Returns an error if the file cannot be written.
     pub async fn finish(mut self) -> Result<UploadInfo> {
         self.upload.info.hash = Hash::finish(&self.content.written().await?.hasher);
+        self.upload.copied = Some(Instant::now());
         let info = self.upload.info;
         let mut kept = self.uploads.lock();
         // If its hold was released meanwhile, it is removed like the others of that hold.
@@ -382,6 +441,26 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn an_erasure_removes_abandoned_uploads_and_spares_running_loads() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let reserve = DiskReserve::new(directory.path().to_owned(), Arc::new(SystemDisk));
+        let uploads = Uploads::new(directory.path().to_owned(), reserve);
+        let start = Instant::now();
+        let abandoned = upload(&uploads, None).await.expect("uploads");
+        let fresh = upload(&uploads, None).await.expect("uploads");
+        let held = upload(&uploads, Some(uploads.hold())).await.expect("uploads");
+        assert!(uploads.remove_abandoned_before(0, Instant::now() + ERASURE_GRACE), "nothing was erased");
+        assert!(!uploads.remove_abandoned_before(1, start), "requests may still come");
+        let in_use = uploads.take(fresh).expect("is kept");
+        let later = upload(&uploads, None).await.expect("uploads");
+
+        assert!(uploads.remove_abandoned_before(1, Instant::now() + ERASURE_GRACE));
+        assert_eq!(directory.path().read_dir().expect("is listed").count(), 3);
+        assert!(matches!(uploads.take(abandoned), Err(Error::NoUpload { .. })));
+        assert!(in_use.path().exists() && uploads.take(held).is_ok() && uploads.take(later).is_ok());
+    }
+
+    #[tokio::test]
     async fn an_unused_upload_is_removed_although_no_other_begins() {
         let directory = tempfile::tempdir().expect("a directory");
         let reserve = DiskReserve::new(directory.path().to_owned(), Arc::new(SystemDisk));
@@ -389,7 +468,8 @@ mod tests {
         for begun in [0, 1] {
             uploads.begin(TimestampUs(begun)).await.expect("begins").finish().await.expect("finishes");
         }
-        let expiry = uploads.clone().run_expiry(|| TimestampUs(limits::UPLOAD_US), CancellationToken::new());
+        let expiry =
+            uploads.clone().run_expiry(|| TimestampUs(limits::UPLOAD_US), || 0, CancellationToken::new());
         assert!(expiry.now_or_never().is_none(), "it goes on");
         assert_eq!(directory.path().read_dir().expect("is listed").count(), 1);
     }

@@ -1,6 +1,6 @@
 //! Erases texts, and the rows of entity keys.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Instant};
 
 use lineate_replica::ErasedKeys;
 use lineate_types::{Hash, NodeRef, PeerId, Requester};
@@ -96,14 +96,18 @@ impl<'a> ErasuresHandle<'a> {
     /// The log index of the last erasure or removal of which nothing is left on this node: neither in its log and its stored state, nor in
     /// files that nothing refers to any more, nor in memory, nor in the object store. 0 while something of the newest one is left.
     pub fn forgotten_index(self) -> u64 {
-        let Inner { replica, background, online, .. } = self.node.inner.as_ref();
+        let Inner { replica, background, online, uploads, .. } = self.node.inner.as_ref();
         let erased_at = replica.meta().erased_at();
+        // Removes abandoned uploads now. Their expiry would do so a little later.
+        let erasures = replica.rows().erasures().begun();
+        let are_uploads_gone = uploads.remove_abandoned_before(erasures, Instant::now());
         // A follower only finds unneeded files at its next comparison. Then it also doubts its promises, and drops the outputs of tasks.
         let has_compared =
             self.node.cluster().peer() == PeerId::LONE || replica.blobs.holdings().copied_index >= erased_at;
         // In this order, because files whose promises are void become garbage.
         let are_files_gone = has_compared && !replica.blobs.has_doubts() && !replica.blobs.is_waiting();
         let is_gone = are_files_gone
+            && are_uploads_gone
             && !replica.has_kept_leftovers()
             && !online.has_erased_rows()
             && replica.unneeded_objects().is_empty();
