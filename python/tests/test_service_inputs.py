@@ -13,6 +13,7 @@ import lineate
 import pyarrow as pa
 import pytest
 import redis
+import shop
 from program import module_of, serving
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
@@ -181,6 +182,8 @@ def test_an_erased_key_in_a_list_takes_values_and_logged_predictions(server, sto
     logged = store.sql("SELECT * FROM ranker_predictions ORDER BY prediction_id").to_arrow()
     assert logged["prediction_id"].to_pylist() == ["1", "2"]
     assert not {"users_paid", "mean_year", "year_now"} & set(logged.column_names)
+    page = shop.ask(server.address, "/verify", b"name=dataset:erased").text
+    assert "Partly verified" in page and "1 training set could not be compared" in page
 
 
 VISITS = """

@@ -57,12 +57,18 @@ pub(crate) async fn verify(visit: Visit) -> Result<Reply> {
     let what = node
         .as_ref()
         .map_or_else(|| Cell::from("this node's store"), |node| Cell::link(&node.title(), links::node(&id)));
-    let verdict = match report.verified {
-        true => Notice::good("Every check was done, and none found a problem."),
-        false => Notice::bad(format!(
-            "The checks found {}.",
-            words::counted(report.findings.len() as u64, "problem")
-        )),
+    let skipped = report.checks.iter().filter(|check| check.name.contains(verify::NOT_COMPARED));
+    let skipped: u64 = skipped.map(|check| check.count).sum();
+    let (title, verdict) = if !report.verified {
+        let problems = words::counted(report.findings.len() as u64, "problem");
+        ("Not verified", Notice::bad(format!("The checks found {problems}.")))
+    } else if skipped > 0 {
+        let sets = words::counted(skipped, "training set");
+        let text =
+            format!("{sets} could not be compared; the table says why. The other checks found no problem.");
+        ("Partly verified", Notice::warning(text))
+    } else {
+        ("Verified", Notice::good("The checks below found no problem."))
     };
     let finding = |finding: &Finding| {
         let needed = Cell::joined(finding.needed_by.iter().map(|title| Cell::node(title)), ", ");
@@ -84,7 +90,7 @@ pub(crate) async fn verify(visit: Visit) -> Result<Reply> {
         .map(|at| Cell::from(format!("at {} of the ledger", words::counted(at.size, "record"))));
     let python =
         if id.is_empty() { "store.verify()".to_owned() } else { format!("store.verify(\"{reference}\")") };
-    let page = Page::new(if report.verified { "Verified" } else { "Not verified" })
+    let page = Page::new(title)
         .about(Cell::from("Proofs of").and(what))
         .notice(verdict)
         .main((!report.findings.is_empty()).then(|| Section::new("Problems", findings)))

@@ -24,6 +24,7 @@ use lineate_proto::v1::{
 use lineate_state::meta::ModelState;
 use lineate_types::{ErrorKind, HasKind, Hash, Name, NodeRef, VersionedName};
 
+use super::NOT_COMPARED;
 use crate::{App, Result, blocking, datasets, lineage, messages};
 
 /// A node and everything it was made from.
@@ -70,28 +71,28 @@ pub(super) async fn node(app: &App, wanted: &NodeRef, progress: OnProgress) -> R
                 }));
             }
             Err(lineate_training::Error::InParts(_)) => {
-                let name = "training sets in parts, not compared here".to_owned();
+                let name = format!("training sets in parts, {NOT_COMPARED} here");
                 add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);
             }
             // What was erased was not damaged: `verify` of the whole store counts it, too.
             Err(lineate_training::Error::HashesErased(_)) => {
-                let name = "training sets not compared, their hashes were erased".to_owned();
+                let name = format!("training sets {NOT_COMPARED}, their hashes were erased");
                 add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);
             }
             Err(lineate_training::Error::ValuesErased(_)) => {
-                let name = "training sets not compared, values in them were erased".to_owned();
+                let name = format!("training sets {NOT_COMPARED}, values in them were erased");
                 add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);
             }
             Err(lineate_training::Error::RowsErased { .. }) => {
-                let name = "training sets not compared, rows in them were erased".to_owned();
+                let name = format!("training sets {NOT_COMPARED}, rows in them were erased");
                 add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);
             }
             Err(lineate_training::Error::EventsErased { .. }) => {
-                let name = "training sets not compared, events of their aggregates were erased".to_owned();
+                let name = format!("training sets {NOT_COMPARED}, events of their aggregates were erased");
                 add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);
             }
             Err(lineate_training::Error::RowsRemoved { .. }) => {
-                let name = "training sets not compared, rows of their views were removed".to_owned();
+                let name = format!("training sets {NOT_COMPARED}, rows of their views were removed");
                 add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);
             }
             // Its on-demand features cannot be computed here. That says nothing about the training set.

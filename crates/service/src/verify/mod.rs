@@ -18,6 +18,10 @@ use crate::{
 };
 use head::Head;
 
+/// Part of the name of each check that counts skipped training sets. Internal.
+#[doc(hidden)]
+pub const NOT_COMPARED: &str = "not compared";
+
 /// Verifies a node or the whole store. Streams progress, then the report.
 pub fn run(app: &App, request: VerifyRequest) -> Result<Events<VerifyEvent>> {
     let VerifyRequest { node, head } = request;
