@@ -242,6 +242,9 @@ def test_the_ledger_commits_to_the_explanation_in_an_archive(world, tmp_path):
     assert "about prediction 'p2' of credit/risk@v1" in verified(archive).stdout
     explanation.write_text(explanation.read_text().replace("0.875", "0.125"))
     assert "is not the explanation that the ledger has" in verified().stderr
+    explanation.unlink()
+    without = verified()
+    assert (without.returncode, without.stderr) == (1, "not intact: explanation.json is missing\n")
     world.client.verified()
 
 

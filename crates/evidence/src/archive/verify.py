@@ -172,8 +172,10 @@ def check(data: bytes, trusted: str | None = None, explanation: list[bytes] | No
     lines = [f"{len(entries)} records are unchanged, in the ledger {head}", f"signed by {signer}" if signer else "not signed"]
     if explanation:
         lines += explained(evidence[1], entries, evidence[3], *explanation)
-    elif any(fields[2] == "assertion" and cbor2.loads(record)[2][2] == "explanation" for fields, _, record in entries):
-        lines.append("no explanation was checked, because explanation.json is missing")
+    else:
+        # Only the archive of a prediction has the record of an explanation about its subject.
+        said = [cbor2.loads(record)[2] for fields, _, record in entries if fields[2] == "assertion"]
+        expect(not any(one[2] == "explanation" and one[1] == evidence[1] for one in said), "explanation.json is missing")
     return "\n".join(lines + accepted_gaps(entries, evidence[3]))
 
 
