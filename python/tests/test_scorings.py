@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import lineate
 import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 from program import serving
 from shop import ask
@@ -126,3 +127,28 @@ def test_a_prediction_that_a_rule_holds_counts_once_before_and_after_its_release
         store.apply(replace(view, rules=[lineate.Rule("usual", "output < 1.0", "hold")]), yes=True, quiet=True)
         server.client.json("fill", "risk_predictions", "--from", "risk_predictions_held")
         check(rows_in_log=2)
+
+
+@pytest.mark.long
+def test_a_prediction_that_a_fill_copies_counts_once(tmp_path):
+    with serving(tmp_path) as server, lineate.connect(server.address) as store:
+        store.apply(DEFINITIONS, quiet=True)
+        load = store.ingest("people", pa.table({"id": [7], "at": [ago(1)], "income": [1.0]}))
+        for model in ("risk", "other"):
+            log = store.log_predictions(store.register_model(model))
+            log.add(store.get("scoring", {"id": 7}), 0.25, ids=[model])
+            log.close()
+
+        def recalled_after_fill(*words):
+            assert server.client.json("fill", *words)["rows"] > 0
+            found = store.recall_predictions(load)
+            return sorted(found.predictions["prediction_id"].to_pylist()), found.searched
+
+        outputs = store.sql("SELECT prediction_id, as_of, output * 2 AS output FROM risk_predictions").to_arrow()
+        pq.write_table(outputs, tmp_path / "outputs.parquet")
+        with_values = recalled_after_fill("risk_predictions", "--values", "outputs.parquet")
+        # The earlier version is not searched, so its copies must be.
+        store.apply(replace(store.view("other_predictions"), created_time="known"), yes=True, quiet=True)
+        from_version = recalled_after_fill("other_predictions")
+        from_log = recalled_after_fill("other_predictions", "--from", "risk_predictions")
+        assert [with_values, from_version, from_log] == [(["other", "risk"], 2)] * 3

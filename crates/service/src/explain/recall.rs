@@ -1,7 +1,7 @@
 //! Lists the predictions that depend on some rows.
 //!
 //! Each log is read once. Its predictions are judged in batches, each like the labels of a training set, so memory does not depend on their
-//! number. Every row but a tombstone is a prediction, even if its id is repeated or the row is held.
+//! number. Every row but a tombstone or the copy of a searched row is a prediction, even if its id is repeated or the row is held.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,7 +29,7 @@ use lineate_segment::{
 use lineate_state::catalog::{Catalog, watches::holds_rows_of};
 use lineate_training::{InputVerdict, LookupComparison, LookupMode, RepeatedLookups, RowLoss};
 use lineate_types::{
-    ErrorKind, HasKind, Name, ServiceDefinition, TimestampUs, ViewDefinition, Withdrawals, limits,
+    ErrorKind, HasKind, HistoryId, Name, ServiceDefinition, TimestampUs, ViewDefinition, Withdrawals, limits,
 };
 use prost::Message;
 use tokio::runtime::Handle;
@@ -139,9 +139,9 @@ pub async fn recall_predictions(
             incomplete,
         };
         search.note_missing(&logs);
+        let mut copies = search.copying_loads(&logs);
         for (log, rows) in &logs {
-            let releases = search.releases(log, &logs);
-            search.read(log, rows, &releases)?;
+            search.read(log, rows, &copies.remove(&log.history).unwrap_or_default())?;
         }
         search.note_models();
         let incomplete = std::mem::take(&mut search.incomplete).into_iter().collect();
@@ -175,14 +175,14 @@ fn may_have_reached(catalog: &Catalog, reach: &Reach, view: &ViewDefinition) -> 
     })
 }
 
-/// Leaves out tombstones, and the copies of held rows that `releases` have committed.
+/// Leaves out tombstones, and the rows with one of the commit times of `copies`.
 fn scorings(
     rows: &RecordBatch,
-    releases: &BTreeSet<TimestampUs>,
+    copies: &BTreeSet<TimestampUs>,
 ) -> std::result::Result<RecordBatch, ArrowError> {
     let deleted = rows.column(rows.schema_ref().index_of(DELETED_COLUMN)?).as_boolean();
     let committed = times_in(rows, COMMIT_TIME_COLUMN);
-    let is_copy = |row: usize| committed.get(row).is_some_and(|time| releases.contains(time));
+    let is_copy = |row: usize| committed.get(row).is_some_and(|time| copies.contains(time));
     let kept: Vec<bool> = (0..rows.num_rows()).map(|row| !deleted.value(row) && !is_copy(row)).collect();
     filter_record_batch(rows, &BooleanArray::from(kept))
 }
@@ -258,39 +258,47 @@ impl Search<'_> {
         }
     }
 
-    /// The commit times of the releases into a log whose held rows are searched. Those have the time at which they were logged.
-    fn releases(
+    /// For each searched history, the commit times of the fills that have copied rows whose originals are searched, too. Only the
+    /// originals have the time at which they were logged.
+    fn copying_loads(
         &self,
-        log: &ViewDefinition,
         searched: &[(ViewDefinition, ViewRows)],
-    ) -> BTreeSet<TimestampUs> {
-        let meta = self.app.node().meta().read();
-        let mut releases = BTreeSet::new();
-        for (_, load) in meta.loads() {
-            if load.history == log.history
-                && let Some(from) = load.filled_from.and_then(|from| self.catalog.view_by_id(from.view))
-                && holds_rows_of(from) == Some(log.name.as_str())
-                && searched.iter().any(|(view, _)| view.history == from.history)
+    ) -> BTreeMap<HistoryId, BTreeSet<TimestampUs>> {
+        let node = self.app.node();
+        let logs: BTreeMap<HistoryId, &ViewDefinition> =
+            searched.iter().map(|(log, _)| (log.history, log)).collect();
+        // One pass serves all logs, and only picks their fills while it has the lock.
+        let mut fills = Vec::new();
+        for (_, load) in node.meta().read().loads() {
+            if let Some(from) = load.filled_from
+                && let Some(log) = logs.get(&load.history)
             {
-                releases.insert(load.commit_time);
+                fills.push((*log, from.view, load.commit_time));
             }
         }
-        releases
+        let mut copies: BTreeMap<HistoryId, BTreeSet<TimestampUs>> = BTreeMap::new();
+        for (log, from, commit_time) in fills {
+            let Some(from) = self.catalog.view_by_id(from) else { continue };
+            let is_same_log = holds_rows_of(from).unwrap_or(from.name.as_str())
+                == holds_rows_of(log).unwrap_or(log.name.as_str());
+            // The retention of another log may have left only the copies.
+            let is_whole =
+                node.rows().read().history(from.history).is_some_and(|rows| rows.removal.is_none());
+            if logs.contains_key(&from.history) && (is_same_log || is_whole) {
+                copies.entry(log.history).or_default().insert(commit_time);
+            }
+        }
+        copies
     }
 
-    fn read(
-        &mut self,
-        log: &ViewDefinition,
-        rows: &ViewRows,
-        releases: &BTreeSet<TimestampUs>,
-    ) -> Result<()> {
+    fn read(&mut self, log: &ViewDefinition, rows: &ViewRows, copies: &BTreeSet<TimestampUs>) -> Result<()> {
         let columns: Vec<usize> = (0..ranked_history_schema(log).fields().len()).collect();
         let most_rows = BATCH_ROWS.min(BATCH_VALUES / columns.len());
         let mut batch = Vec::new();
         let mut failure = None;
         let (mut batch_rows, mut bytes) = (0, 0);
         let read = rows.read(0..limits::BUCKETS, &columns, None, &mut |read| {
-            let scored = scorings(&read, releases)?;
+            let scored = scorings(&read, copies)?;
             (batch_rows, bytes) = (batch_rows + scored.num_rows(), bytes + batch_bytes(&scored));
             batch.push(scored);
             if batch_rows >= most_rows || bytes >= BATCH_BYTES {
