@@ -22,7 +22,7 @@ use axum::{
 };
 use futures::{StreamExt, TryStreamExt, stream};
 use lineate_node::api::{ForeignMetadata, Imported, SourceRequest};
-use lineate_service::{App, Error, Result, model_files, writes::uploads};
+use lineate_service::{App, Error, Result, model_files, writes::uploads::Hold};
 use lineate_types::{Hash, Name, RunRef};
 use serde_json::{Value, json};
 
@@ -335,11 +335,11 @@ fn version_in(source: &str) -> Option<(&str, i64)> {
 }
 
 /// Makes uploads of the files of a model that are stored here, so that it can be registered with them.
-pub(super) async fn upload(app: &Scope, uri: &str) -> Result<Vec<(String, u64)>> {
+pub(super) async fn upload(app: &Scope, hold: &Hold, uri: &str) -> Result<Vec<(String, u64)>> {
     let Some(directory) = uri.strip_prefix(SCHEME) else { return Ok(Vec::new()) };
     let directory = directory.trim_matches('/');
     if let Some(version) = VersionPath::of(directory) {
-        return upload_version(app, &version).await;
+        return upload_version(app, hold, &version).await;
     }
     let below = below(app, directory).await?.into_iter();
     let mut files: Vec<(String, Parts)> = below.map(|file| (file.path, file.parts)).collect();
@@ -350,7 +350,7 @@ pub(super) async fn upload(app: &Scope, uri: &str) -> Result<Vec<(String, u64)>>
     }
     let mut uploads = Vec::new();
     for (path, of_file) in files {
-        let mut sink = uploads::begin(app).await?;
+        let mut sink = hold.begin_upload(app).await?;
         for part in of_file.texts(app).await? {
             sink.write(parts::read(app.clone(), part).await?).await?;
         }
@@ -360,10 +360,11 @@ pub(super) async fn upload(app: &Scope, uri: &str) -> Result<Vec<(String, u64)>>
 }
 
 /// Makes uploads of the files of another version.
-async fn upload_version(app: &Scope, version: &VersionPath) -> Result<Vec<(String, u64)>> {
+async fn upload_version(app: &Scope, hold: &Hold, version: &VersionPath) -> Result<Vec<(String, u64)>> {
     let mut uploads = Vec::new();
     for file in version.files(app).await? {
-        let (mut sink, mut content) = (uploads::begin(app).await?, version.join(&file.path).read(app).await?);
+        let mut sink = hold.begin_upload(app).await?;
+        let mut content = version.join(&file.path).read(app).await?;
         while let Some(bytes) = content.try_next().await.map_err(|failed| {
             Error::Invalid(format!("`{}` cannot be copied: {}", file.path, failed.message()))
         })? {

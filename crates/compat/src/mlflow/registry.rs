@@ -8,7 +8,9 @@ use std::{
 use lineate_ledger::{Record, record};
 use lineate_node::api::{ForeignMetadata, Imported, ModelRequest, PromotionRequest, SourceRequest};
 use lineate_proto::v1::RemoveRequest;
-use lineate_service::{Error, Result, blocking, catalog, checks::gates, erasure::nodes, models};
+use lineate_service::{
+    Error, Result, blocking, catalog, checks::gates, erasure::nodes, models, writes::uploads::Hold,
+};
 use lineate_state::meta::ModelState;
 use lineate_types::{Hash, Name, NodeKind, NodeRef, RunRef, VersionedName};
 use serde_json::{Value, json};
@@ -618,7 +620,9 @@ pub(super) async fn create_version(request: &Request) -> MlflowReply {
     };
     let run: Option<RunRef> = run.map(|run| past::run(app, &run)).transpose()?;
     let location = artifacts::uri_of_source(app, source).await?;
-    let artifact = artifacts::upload(app, &location).await?;
+    // The first file waits while the others are copied, and a client of MLflow would not repeat the request if it were lost.
+    let hold = Hold::new(app);
+    let artifact = artifacts::upload(app, &hold, &location).await?;
     // A run can log the model after it has registered it.
     let is_open = artifact.is_empty() && source.starts_with(artifacts::RUNS);
     let location = (!is_open && location != source).then(|| location.into());

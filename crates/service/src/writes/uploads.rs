@@ -15,8 +15,9 @@ use crate::{App, Error, Result, streams::Events};
 /// How long an upload may pause.
 const UPLOAD_PAUSE: Duration = Duration::from_secs(60);
 
-/// Releases a hold when it is dropped.
-struct Hold {
+/// Releases a hold when it is dropped. Internal.
+#[doc(hidden)]
+pub struct Hold {
     node: Node,
     id: u64,
 }
@@ -61,7 +62,7 @@ pub async fn begin(app: &App) -> Result<UploadSink<'_>> {
 
 /// Begins a hold. It lasts until the stream is dropped, or the server stops.
 pub fn hold(app: &App) -> Events<UploadHold> {
-    let hold = Hold { node: app.node().clone(), id: app.node().writes().uploads().hold() };
+    let hold = Hold::new(app);
     let (begun, stop) = (UploadHold { hold_id: hold.id.to_string() }, app.stop().clone());
     let ended = async move {
         stop.cancelled().await;
@@ -69,6 +70,23 @@ pub fn hold(app: &App) -> Events<UploadHold> {
         Err(Error::Stopping.into())
     };
     stream::iter([Ok(begun)]).chain(stream::once(ended)).boxed()
+}
+
+impl Hold {
+    /// Begins a hold. Neither an erasure nor a new upload removes its uploads.
+    pub fn new(app: &App) -> Self {
+        Self { node: app.node().clone(), id: app.node().writes().uploads().hold() }
+    }
+
+    /// Starts an upload that is part of the hold.
+    ///
+    /// # Errors
+    /// The caller may not write, there are too many uploads, or the file cannot be created.
+    pub async fn begin_upload<'a>(&self, app: &'a App) -> Result<UploadSink<'a>> {
+        let mut sink = begin(app).await?;
+        sink.hold_by(self.id);
+        Ok(sink)
+    }
 }
 
 impl Drop for Hold {
