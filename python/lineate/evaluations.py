@@ -11,6 +11,7 @@ from typing import Any
 import pyarrow as pa
 
 from . import _html, _text, _wire
+from ._change import UPLOAD
 from ._client import Client
 from ._connection import Retry
 from ._progress import Progress
@@ -144,7 +145,10 @@ def evaluate(
         try:
             found = Evaluation(client, client.connection.follow("Models.Evaluate", request, on_progress))
         except LineateError as error:
-            retry.wait_if_unavailable(error)
+            if error._remedy == UPLOAD:
+                retry.count(error)
+            else:
+                retry.wait_if_unavailable(error)
             continue
         if (found.split, found.group) != (split, group or None):
             raise ServerTooOldError("the server has evaluated the outputs without their part and groups; upgrade it")

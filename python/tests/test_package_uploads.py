@@ -54,3 +54,24 @@ def test_an_erasure_removes_the_upload_of_a_refused_command(tmp_path):
         server.client.refused("dataset", "create", "set", "--spine", labels.name, "--service", "typo", kind="not_found")
         assert server.client.json("erase", "--entity", "user=0", "--order", "case 1", "--yes")["left"] == []
         assert list((tmp_path / "store" / "tmp").glob("upload-*")) == []
+
+
+@pytest.mark.long
+@pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+def test_an_evaluation_sends_lost_outputs_again(opened, tmp_path, monkeypatch):
+    opened.apply(VIEW, lineate.Service("s", [VIEW]), quiet=True)
+    opened.ingest(VIEW, files(tmp_path, 2))
+    labels = [{"k": k, "event_timestamp": "2024-01-02T00:00:00Z", "y": k} for k in (0, 1)]
+    holdout = opened.training_set(labels, "s")
+    model = opened.register_model("m")
+    upload = opened._client.upload
+    sent = []
+
+    def losing_the_first(*arguments):
+        sent.append(upload(*arguments))
+        sent[0].upload_id = "1"
+        return sent[-1]
+
+    monkeypatch.setattr(opened._client, "upload", losing_the_first)
+    assert opened.evaluate(model, holdout, [0.1, 0.9], label="y").metrics["auc"] == 1
+    assert len(sent) == 2
