@@ -56,8 +56,11 @@ pub(crate) fn warnings(
     }
     for (project, view) in with_keys {
         if let Some(source) = catalog.source(project, view) {
+            // A caller who may learn the name of another project's view need not have access to its paths and connections.
+            let is_own_project = keys.keys().any(|(erased_in, _)| erased_in == project);
+            let origin = if is_own_project { format!(" ({source})") } else { String::new() };
             let message = format!(
-                "the source of view {project}/{view} ({source}) is not searched, and can bring the person back; if it has them, remove \
+                "the source of view {project}/{view}{origin} is not searched, and can bring the person back; if it has them, remove \
                  them there, run `lineate source wait {project}/{view}`, and erase after that"
             );
             warnings.insert((Some(project.clone()), message));
