@@ -1,8 +1,11 @@
 """Views that follow tables that delta-rs writes. `heavy/with_delta_sources.py` has the rarer cases."""
 
+import contextlib
 import datetime as dt
+import json
 
 import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 from deltalake import DeltaTable, write_deltalake
 from followed import Followed, store_with
@@ -29,6 +32,14 @@ class Lake:
 
     def table(self, name):
         return DeltaTable(self.directory / name)
+
+    @contextlib.contextmanager
+    def editing(self, name, version):
+        """The actions of a log entry, for what delta-rs cannot write."""
+        entry = self.directory / name / f"_delta_log/{version:020}.json"
+        actions = [json.loads(line) for line in entry.read_text().splitlines()]
+        yield actions
+        entry.write_text("\n".join(map(json.dumps, actions)))
 
     def follow(self, name, features=N, source=None, **view):
         return Followed(self.store, name, {"connection": "lake", "delta": name, **(source or {})}, features, **view)
@@ -122,3 +133,17 @@ def test_vacuumed_files_stop_the_source_and_are_named(lake):
         assert view.error("stopped").startswith("versions 1 to 2 of the table cannot be read")
         assert "current rows of the table are read again" in view.accept_gap()
         assert view.values("n", [1, 2, 3]) == [10, 20, 30]
+
+
+def test_int96_times_of_any_year_stay(lake):
+    times = [AT.replace(year=9999), AT.replace(year=1600)]
+    spans = [{"days": 1, "end": time} for time in times]
+    table = rows({1: 10, 2: 20}, unused=[[AT], []], span=spans, until=times)
+    lake.write("far", table)
+    with lake.editing("far", 0) as actions:
+        [add] = [action["add"] for action in actions if "add" in action]
+        file = lake.directory / "far" / add["path"]
+        pq.write_table(table, file, use_deprecated_int96_timestamps=True, store_schema=False)
+        add["size"] = file.stat().st_size
+    with lake.follow("far", {"until": "timestamp", "span": "struct<days:int64,end:timestamp>"}) as view:
+        assert view.history("id", "until", "span") == [(1, times[0], spans[0]), (2, times[1], spans[1])]

@@ -1,8 +1,9 @@
 //! Reads a Delta table: a snapshot first, and then each version as one commit (`docs/delta-sources.md`).
 //!
-//! `delta_kernel` reconstructs snapshots, checks their protocol, and reads Parquet files and deletion vectors. The changes of a version are
+//! `delta_kernel` reconstructs snapshots, checks their protocol, and fits columns and reads deletion vectors. The changes of a version are
 //! found here, in its log entry, because the kernel's reader of changes needs a change feed and a schema that never changes.
 
+mod data_file;
 mod follower;
 mod gaps;
 mod log;

@@ -117,17 +117,13 @@ impl<'a> Projection<'a> {
                 && only.as_ref().is_none_or(|only| only.binary_search(&row).is_ok())
         };
         let location = root.join(&part.path).map_err(outage)?;
-        let file = match part.size {
+        let file = match part.size.filter(|size| *size > 0) {
             Some(size) => FileMeta { location, last_modified: 0, size },
             None => engine.storage_handler().head(&location).map_err(outage)?,
         };
         let mut first = 0;
-        for data in engine
-            .parquet_handler()
-            .read_parquet_files(&[file], self.physical.clone(), None)
-            .map_err(outage)?
-        {
-            let renamed = data.and_then(|data| self.renamer.evaluate(data.as_ref())).try_into_record_batch();
+        for data in engine.read_data_file(&file, self.physical.clone()).map_err(outage)? {
+            let renamed = data.and_then(|data| self.renamer.evaluate(&data)).try_into_record_batch();
             let mut batch = renamed.map_err(outage)?;
             let rows = first..first + batch.num_rows() as u64;
             first = rows.end;

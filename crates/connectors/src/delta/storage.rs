@@ -10,15 +10,17 @@ use delta_kernel::{
     Engine, EngineData, EvaluationHandler, FileDataReadResultIterator, FileMeta, FileSize, FileSlice,
     FilteredEngineData, JsonHandler, KernelError, KernelResult, KernelResultIterator,
     KernelResultIteratorStatic, ParquetFooter, ParquetHandler, PredicateRef, StorageHandler,
-    schema::SchemaRef,
+    engine::arrow_data::ArrowEngineData, schema::SchemaRef,
 };
 use delta_kernel_default_engine::{
     DefaultEngine, DefaultEngineBuilder,
     executor::{TaskExecutor, tokio::TokioBackgroundExecutor},
 };
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt};
 use object_store::{ObjectMeta, ObjectStore, local::LocalFileSystem, path::Path};
 use url::Url;
+
+use super::data_file;
 
 /// What the kernel is told the store is. With `file:`, it would resolve links before they are checked.
 const ROOT: &str = "delta://store/";
@@ -52,6 +54,25 @@ impl Confined {
         let builder = DefaultEngineBuilder::new(store.clone()).with_task_executor(executor.clone());
         let engine = builder.with_buffer_size(READ_AHEAD).build();
         Self(Arc::new(Storage { store, bounds, engine, executor }))
+    }
+
+    /// Reads some columns of a file with rows or changes of the table.
+    pub(super) fn read_data_file(
+        &self,
+        file: &FileMeta,
+        schema: SchemaRef,
+    ) -> KernelResult<KernelResultIteratorStatic<ArrowEngineData>> {
+        let path = self.0.bounds.check(&file.location)?;
+        let executor = self.0.executor.clone();
+        let mut unread =
+            Some(executor.block_on(data_file::open(self.0.store.clone(), path, file.size, schema))?);
+        Ok(Box::new(std::iter::from_fn(move || {
+            // The executor has to own the stream while it reads a batch.
+            let mut batches = unread.take()?;
+            let (batch, rest) = executor.block_on(async move { (batches.next().await, batches) });
+            unread = batch.is_some().then_some(rest);
+            batch
+        })))
     }
 }
 
