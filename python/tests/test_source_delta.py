@@ -147,3 +147,19 @@ def test_int96_times_of_any_year_stay(lake):
         add["size"] = file.stat().st_size
     with lake.follow("far", {"until": "timestamp", "span": "struct<days:int64,end:timestamp>"}) as view:
         assert view.history("id", "until", "span") == [(1, times[0], spans[0]), (2, times[1], spans[1])]
+
+
+@pytest.mark.long
+def test_create_or_replace_is_an_overwrite(lake):
+    lake.write("rebuilt", rows({1: 10, 2: 20}), configuration=FEED)
+    with lake.editing("rebuilt", 0) as actions:
+        [metadata] = [action["metaData"] for action in actions if "metaData" in action]
+    with lake.follow("rebuilt") as view:
+        view.wait()
+        with view.paused():
+            lake.write("rebuilt", rows({1: 11}), mode="overwrite")
+            with lake.editing("rebuilt", 1) as actions:
+                actions.append({"metaData": metadata | {"id": "00000000-0000-4000-8000-000000000002"}})
+        assert view.values("n", [1, 2]) == [11, None]
+        # The next look compares the new id.
+        assert view.wait().position == "version 1"

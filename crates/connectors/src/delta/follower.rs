@@ -161,6 +161,8 @@ impl<'a> Round<'a> {
         }
         let time = position.advance(version, changes.time_ms);
         position.checksum = Some(changes.checksum);
+        // The id can change within one log.
+        position.table = id_of(self.latest).to_owned();
         let prefix = format!("{}/{}/{version}", position.table, position.pass);
         let mut rows = Rows { request: self.request, prefix, time, count: 0 };
         let files = Version { table: self.table, changes, before, after, latest: self.latest };

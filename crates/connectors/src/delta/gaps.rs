@@ -100,7 +100,11 @@ pub(super) fn replacement(
 ) -> Result<Option<String>, Failure> {
     let Some(last) = position.version else { return Ok(None) };
     if position.table != id_of(latest) {
-        return Ok(Some("was recreated".to_owned()));
+        // `CREATE OR REPLACE TABLE` changes the id, but continues the log, and names the files that it removes.
+        let is_same_log = latest.version() > last
+            && position.checksum.is_some()
+            && table.checksum(last)? == position.checksum;
+        return Ok((!is_same_log).then(|| "was recreated".to_owned()));
     }
     if latest.version() < last {
         return Ok(Some(format!("went back from version {last} to {}", latest.version())));
