@@ -163,3 +163,60 @@ def test_create_or_replace_is_an_overwrite(lake):
         assert view.values("n", [1, 2]) == [11, None]
         # The next look compares the new id.
         assert view.wait().position == "version 1"
+
+
+@pytest.mark.long
+def test_earlier_labels_keep_an_updated_event(lake):
+    days = [AT + dt.timedelta(days=number) for number in range(4)]
+    lake.write("orders", rows({1: 10}, event=["a"], known=[AT]), configuration=FEED)
+    with lake.follow("orders", N | {"event": "string"}, identity=["event"], created_time="known") as view:
+        view.wait()
+        lake.table("orders").update({"n": "11", "known": f"'{days[2].isoformat()}'"})
+        view.wait()
+        labels = pa.table({"id": [1, 1], "at": [days[1], days[3]]})
+        found = lake.store.training_set(labels, "orders", time="at").to_arrow().sort_by("at")
+        assert found["orders__n"].to_pylist() == [10, 11]
+        # Second keys need the deletion of the old values.
+        assert view.history("known", "n", "__deleted") == [(AT, 10, False), (days[2], 10, True), (days[2], 11, False)]
+        lake.table("orders").restore(0)
+        assert view.values("n", [1]) == [10]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("name", "definition"),
+    [
+        ("twice", {}),
+        ("twice_states", {"from": {"at": "__timestamp"}}),
+        ("twice_known", {"created_time": "known"}),
+        ("twice_events", {"identity": ["event"], "created_time": "known"}),
+    ],
+)
+def test_the_duplicate_of_a_deleted_row_counts_again(lake, name, definition):
+    def append(values, known):
+        table = rows(values, event=["a"] * len(values), known=[known] * len(values))
+        lake.write(name, table.drop_columns(list(definition.get("from", []))), configuration=FEED)
+
+    later = AT + dt.timedelta(days=1)
+    append({1: 10, 2: 20}, AT)
+    with lake.follow(name, N | {"event": "string"}, **definition) as view:
+        view.wait()
+        append({1: 11, 2: 21, 3: 31}, later)
+        lake.table(name).delete("n IN (11, 20, 31)")
+        assert view.values("n", [1, 2, 3]) == [10, 21, None]
+        append({3: 31}, later)
+        assert view.values("n", [3]) == [31]
+
+
+@pytest.mark.long
+def test_a_duplicate_in_a_vacuumed_file_is_read_again(lake):
+    lake.write("moved", rows({1: 10}), configuration=FEED)
+    [first] = (lake.directory / "moved").glob("*.parquet")
+    lake.write("moved", rows({1: 11, 2: 20}))
+    with lake.follow("moved") as view:
+        view.wait()
+        with view.paused():
+            lake.table("moved").delete("n = 11")
+            lake.table("moved").optimize.compact()
+            first.unlink()
+        assert view.values("n", [1, 2]) == [10, 20]

@@ -213,10 +213,16 @@ fn columns(views: &[&ViewDefinition]) -> Columns {
         view.keys.iter().map(|key| &key.name).chain([&view.event_time])
     }
     let (mut used, mut identifying) = (BTreeSet::from([vec![DELETED.to_owned()]]), BTreeSet::new());
+    let mut ids: Vec<Vec<String>> = Vec::new();
+    let mut created_time: Vec<Vec<String>> = Vec::new();
     for view in views {
         let features = view.features.iter().map(|feature| &feature.name);
         used.extend(in_data(view, keys_and_time(view).chain(&view.created_time).chain(features)));
         identifying.extend(in_data(view, keys_and_time(view)));
+        ids.extend(in_data(view, view.id_features().into_iter().flatten()));
+        if created_time.is_empty() {
+            created_time = in_data(view, view.created_time.iter());
+        }
     }
     let identity = match views
         .iter()
@@ -227,7 +233,13 @@ fn columns(views: &[&ViewDefinition]) -> Columns {
         Some(EventIdentity::Columns(_)) => Identity::Event,
         Some(EventIdentity::Row) => Identity::Row,
     };
-    Columns { used: used.into_iter().collect(), keys_and_time: identifying.into_iter().collect(), identity }
+    Columns {
+        used: used.into_iter().collect(),
+        keys_and_time: identifying.into_iter().collect(),
+        ids,
+        created_time,
+        identity,
+    }
 }
 
 impl Ahead {

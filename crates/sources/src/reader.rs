@@ -72,6 +72,10 @@ pub struct Columns {
     pub used: Vec<Vec<String>>,
     /// The keys and the event time, except those that come from the envelope.
     pub keys_and_time: Vec<Vec<String>>,
+    /// The features that identify an event, except those that come from the envelope.
+    pub ids: Vec<Vec<String>>,
+    /// The created time of the newest version that takes one from the data, if there is such a version.
+    pub created_time: Vec<Vec<String>>,
     /// What tells its rows apart.
     pub identity: Identity,
 }

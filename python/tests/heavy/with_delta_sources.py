@@ -193,12 +193,13 @@ def test_a_version_with_more_updates_than_fit_in_memory(here):
     count = 1_800_000
     ids, at = pa.array(range(count)), pa.repeat(pa.scalar(AT, pa.timestamp("us", "UTC")), count)
     here.write("large", rows({-2: 0, -1: 0, 0: 0, 1: 0}), configuration=FEED)
-    with here.follow("large") as view:
-        view.wait()
+    here.write("large", pa.table({"id": ids, "at": at, "n": ids}).slice(2))
+    with here.follow("large"):
+        here.store.wait_for_source("large", timeout="20m")
         here.write("large", pa.table({"id": ids, "at": at, "n": ids}), mode="overwrite")
         here.store.wait_for_source("large", timeout="20m")
         history = here.store.history("large").to_arrow()
-    assert history.num_rows == 4 + count + 2
+    assert history.num_rows == (2 + count) + count + 2
     assert sorted(history.filter(history["__deleted"])["id"].to_pylist()) == [-2, -1]
 
 

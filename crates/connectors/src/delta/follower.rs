@@ -5,18 +5,19 @@ use std::convert::Infallible;
 use arrow::array::RecordBatch;
 use delta_kernel::SnapshotRef;
 use lineate_sources::reader::{
-    Commit, Content, Envelope, Failure, Messages, Offsets, Progress, Request, Sink,
+    Commit, Content, Envelope, Failure, Identity, Messages, Offsets, Progress, Request, Sink,
 };
 use lineate_types::TimestampUs;
 
 use super::{
     gaps::{Pending, replacement},
     log::Changes,
+    old_rows::OldRows,
     position::TablePosition,
     projection::{Files, Projection},
     snapshot::arrow_schema,
     table::{Table, id_of, outage},
-    version::Version,
+    version::{Side, Version},
 };
 use crate::tables;
 
@@ -25,9 +26,11 @@ struct Round<'a> {
     request: &'a Request,
     table: &'a Table,
     latest: &'a SnapshotRef,
-    /// The columns that are read, and those of them with the keys and the event time.
+    /// The columns that are read, and those of them with the keys, the event time and the id.
     names: Vec<String>,
     keys: Vec<String>,
+    /// The one with the created time, if the table has it.
+    created_time: Option<String>,
     notices: Vec<String>,
 }
 
@@ -80,11 +83,13 @@ impl<'a> Round<'a> {
         let in_table: Vec<&str> = schema.fields().map(|field| field.name.as_str()).collect();
         let read = tables::selected(&request.columns.used, &in_table);
         let names: Vec<String> = read.iter().copied().map(String::from).collect();
-        let keys =
-            tables::selected(&request.columns.keys_and_time, &read).into_iter().map(String::from).collect();
+        let identifying = [request.columns.keys_and_time.as_slice(), request.columns.ids.as_slice()].concat();
+        let keys = tables::selected(&identifying, &read).into_iter().map(String::from).collect();
+        let created_time =
+            tables::selected(&request.columns.created_time, &read).first().copied().map(String::from);
         sink.columns(arrow_schema(latest, &names)?)?;
         let notices = tables::left_out(&in_table, &read).into_iter().collect();
-        Ok(Self { request, table, latest, names, keys, notices })
+        Ok(Self { request, table, latest, names, keys, created_time, notices })
     }
 
     fn read_snapshot(&self, position: &mut TablePosition, sink: &mut Sink) -> Result<(), Failure> {
@@ -166,9 +171,23 @@ impl<'a> Round<'a> {
         let prefix = format!("{}/{}/{version}", position.table, position.pass);
         let mut rows = Rows { request: self.request, prefix, time, count: 0 };
         let files = Version { table: self.table, changes, before, after, latest: self.latest };
-        files.read(self.request.columns.identity, &self.names, &self.keys, &mut |batch| {
-            rows.send(&batch, sink)
-        })?;
+        let identity = self.request.columns.identity;
+        if identity != Identity::Row {
+            let old = OldRows {
+                version: &files,
+                number: version,
+                latest: self.latest,
+                identity,
+                names: &self.names,
+                keys: &self.keys,
+                created_time: self.created_time.as_deref(),
+            };
+            let is_complete = old.read(&mut |batch| rows.send(&batch, sink))?;
+            // A snapshot brings back the duplicates that could not be found.
+            position.reread |= !is_complete;
+        }
+        let side = if identity == Identity::Row { Side::Inserted } else { Side::New };
+        files.read_side(side, &self.names, &mut |batch| rows.send(&batch, sink))?;
         sink.commit(commit(position, format!("{}, changes of version {version}", self.request.source)))
     }
 
