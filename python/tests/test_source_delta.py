@@ -179,7 +179,35 @@ def test_earlier_labels_keep_an_updated_event(lake):
         # Second keys need the deletion of the old values.
         assert view.history("known", "n", "__deleted") == [(AT, 10, False), (days[2], 10, True), (days[2], 11, False)]
         lake.table("orders").restore(0)
-        assert view.values("n", [1]) == [10]
+        lake.table("orders").delete("id = 1")
+        assert view.values("n", [1]) == [None]
+
+
+@pytest.mark.long
+def test_changes_that_bring_back_an_earlier_created_time(lake):
+    later = AT + dt.timedelta(days=1)
+    lake.write("undone", rows({1: 10, 2: 20}, known=[AT, AT]), configuration=FEED)
+    with lake.follow("undone", created_time="known") as view:
+        view.wait()
+        lake.table("undone").update({"n": "11", "known": f"'{later.isoformat()}'"}, predicate="id = 1")
+        lake.table("undone").restore(0)
+        lake.write("undone", rows({2: 21}, known=[later]))
+        lake.table("undone").delete("n = 21")
+        lake.table("undone").delete("n = 20")
+        assert view.values("n", [1, 2]) == [10, None]
+
+
+@pytest.mark.long
+def test_a_deletion_does_not_read_the_files_of_other_keys(lake):
+    lake.write("skipped", rows({5: 50}), configuration=FEED)
+    [other] = (lake.directory / "skipped").glob("*.parquet")
+    lake.write("skipped", rows({1: 10, 2: 20, 9: 90}))
+    with lake.follow("skipped") as view:
+        view.wait()
+        with view.paused():
+            lake.table("skipped").delete("id IN (1, 9)")
+            other.write_bytes(b"not Parquet")
+        assert view.values("n", [1, 2, 5, 9]) == [None, 20, 50, None]
 
 
 @pytest.mark.long
@@ -201,7 +229,8 @@ def test_the_duplicate_of_a_deleted_row_counts_again(lake, name, definition):
     append({1: 10, 2: 20}, AT)
     with lake.follow(name, N | {"event": "string"}, **definition) as view:
         view.wait()
-        append({1: 11, 2: 21, 3: 31}, later)
+        append({1: 11}, AT)
+        append({2: 21, 3: 31}, later)
         lake.table(name).delete("n IN (11, 20, 31)")
         assert view.values("n", [1, 2, 3]) == [10, 21, None]
         append({3: 31}, later)

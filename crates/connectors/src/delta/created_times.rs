@@ -50,6 +50,11 @@ impl<'a> CreatedTimes<'a> {
         Ok(())
     }
 
+    /// Whether the time of an identity is later than in `other`, or has another type. Text is compared by its characters.
+    pub(super) fn may_be_later_than(&self, other: &CreatedTimes<'_>, identity: &RowIdentity) -> bool {
+        self.data_type != other.data_type || self.latest.get(identity) > other.latest.get(identity)
+    }
+
     /// Forgets the identities whose time is not certainly later than in `other`.
     pub(super) fn retain_later_than(&mut self, other: &CreatedTimes<'_>) {
         let is_comparable = self.data_type == other.data_type;

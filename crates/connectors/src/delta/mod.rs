@@ -12,6 +12,7 @@ mod old_rows;
 mod position;
 mod projection;
 mod snapshot;
+mod sought_values;
 mod storage;
 mod table;
 mod version;

@@ -3,6 +3,7 @@
 use std::{
     collections::{HashMap, HashSet},
     hash::{BuildHasher, RandomState},
+    sync::Arc,
 };
 
 use arrow::{
@@ -10,13 +11,14 @@ use arrow::{
     compute::take_record_batch,
     row::{RowConverter, SortField},
 };
-use delta_kernel::SnapshotRef;
+use delta_kernel::{Predicate, PredicateRef, SnapshotRef};
 use lineate_sources::reader::{Failure, Identity};
 
 use super::{
     created_times::{CreatedTimes, RowIdentity},
     log::Part,
     projection::{Files, Projection, Take},
+    sought_values::SoughtValues,
     table::outage,
     version::{Side, Version, as_deletions},
 };
@@ -91,10 +93,11 @@ impl OldRows<'_> {
             if pass.remains.values().any(|remains| *remains == Remains::Nothing) {
                 is_complete &= pass.find_duplicates(take)?;
             }
-            // From here on, an old time only matters if the old row would win over all that remain, as after a `RESTORE`.
-            pass.old_times.retain_later_than(&pass.remaining_times);
             pass.read_deletions(take)?;
-            pass.read_remaining(take)?;
+            pass.read_duplicates(take)?;
+            if self.identity == Identity::KeysAndTime {
+                pass.read_restored(take)?;
+            }
         }
         Ok(is_complete)
     }
@@ -149,7 +152,10 @@ impl ComparisonPass<'_> {
         let searched: HashSet<&str> = whole_files.map(|part| part.path.as_str()).collect();
         let projection = old.projection(self.compared)?;
         let mut is_complete = true;
-        for part in table.parts(&snapshot)? {
+        let predicate = self.predicate_of_vanished(take)?;
+        // Statistics that cannot be read must not stop the source.
+        let parts = table.parts_where(&snapshot, predicate).or_else(|_| table.parts(&snapshot))?;
+        for part in parts {
             if searched.contains(part.path.as_str()) {
                 continue;
             }
@@ -176,39 +182,72 @@ impl ComparisonPass<'_> {
         Ok(is_complete)
     }
 
+    /// A condition that holds for the identities that no new row has.
+    fn predicate_of_vanished(&self, take: &mut Take<'_>) -> Result<Option<PredicateRef>, Failure> {
+        let version = self.old.version;
+        let before = version.before.schema();
+        let after = version.after.schema();
+        let latest = version.latest.schema();
+        // The statistics of a column with another name or type would be those of other values.
+        let is_unchanged =
+            |name: &str| before.field(name) == after.field(name) && after.field(name) == latest.field(name);
+        let names = self.old.keys.iter().map(String::as_str);
+        let mut columns: Vec<SoughtValues<'_>> =
+            names.filter(|name| is_unchanged(name)).map(SoughtValues::new).collect();
+        version.read_side(Side::Old, self.old.keys, &mut |batch| {
+            let mut rows =
+                self.rows_where(&batch, |identity| self.remains.get(identity) == Some(&Remains::Nothing))?;
+            self.old.retain_identified(&batch, &mut rows);
+            for column in &mut columns {
+                column.note(&batch, &rows)?;
+            }
+            take(batch.slice(0, 0))
+        })?;
+        Ok(columns.iter().filter_map(SoughtValues::predicate).reduce(Predicate::and).map(Arc::new))
+    }
+
+    /// Whether the old rows of an identity would go on counting, unless they are deleted as of their own created time.
+    fn needs_own_deletion(&self, identity: &RowIdentity) -> bool {
+        match self.remains.get(identity) {
+            Some(Remains::Nothing) => true,
+            Some(Remains::NewRow) if self.old.identity == Identity::KeysAndTime => false,
+            // This also hides what remains. Writing that with the later time would make it outlast its own deletion.
+            _ => self.old_times.may_be_later_than(&self.remaining_times, identity),
+        }
+    }
+
     fn read_deletions(&self, take: &mut Take<'_>) -> Result<(), Failure> {
         self.old.version.read_side(Side::Old, self.old.names, &mut |batch| {
             let rows = self.rows_where(&batch, |identity| self.remains.contains_key(identity))?;
-            let (vanished, replaced): (Vec<_>, Vec<_>) = rows
-                .into_iter()
-                .partition(|(_, identity)| self.remains.get(identity) == Some(&Remains::Nothing));
+            let (deleted, replaced): (Vec<_>, Vec<_>) =
+                rows.into_iter().partition(|(_, identity)| self.needs_own_deletion(identity));
             // These keep their created time. With a later one, they would also hide a row that is restored or inserted again.
-            take(as_deletions(selected(&batch, &vanished)?)?)?;
+            take(as_deletions(selected(&batch, &deleted)?)?)?;
             if self.old.identity != Identity::Event {
                 return Ok(());
             }
             // A replaced event is deleted, too, or it would still count under its old second keys. The deletion has the created time of
             // the row that is written after it, so no label sees one without the other.
-            let (undone, updated): (Vec<_>, Vec<_>) =
-                replaced.into_iter().partition(|(_, identity)| self.old_times.has(identity));
-            take(as_deletions(self.old_times.set(selected(&batch, &undone)?, &undone)?)?)?;
-            take(as_deletions(self.remaining_times.set(selected(&batch, &updated)?, &updated)?)?)
+            take(as_deletions(self.remaining_times.set(selected(&batch, &replaced)?, &replaced)?)?)
         })
     }
 
-    /// Reads the duplicates, since the view may have the values of the removed row, and lets what remains win over that row.
-    fn read_remaining(&self, take: &mut Take<'_>) -> Result<(), Failure> {
+    /// Reads the duplicates, since the view may have the values of the removed row.
+    fn read_duplicates(&self, take: &mut Take<'_>) -> Result<(), Failure> {
         let projection = self.old.projection(self.old.names)?;
         for part in &self.with_duplicates {
             projection.read(part, &mut |batch| {
                 let rows = self
                     .rows_where(&batch, |identity| self.remains.get(identity) == Some(&Remains::Duplicate))?;
-                let duplicates = selected(&batch, &rows)?;
-                let restored = self.with_old_times(&duplicates)?;
-                take(duplicates)?;
-                take(restored)
+                take(selected(&batch, &rows)?)
             })?;
         }
+        Ok(())
+    }
+
+    /// Lets new rows win over old ones that have a later created time and are not deleted, as after a `RESTORE`.
+    fn read_restored(&mut self, take: &mut Take<'_>) -> Result<(), Failure> {
+        self.old_times.retain_later_than(&self.remaining_times);
         if self.old_times.is_empty() {
             return Ok(());
         }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt::Display, sync::Arc};
 
 use delta_kernel::{
-    Engine, FileMeta, KernelError, KernelResult, Snapshot, SnapshotRef, scan::state::ScanFile,
+    Engine, FileMeta, KernelError, KernelResult, PredicateRef, Snapshot, SnapshotRef, scan::state::ScanFile,
 };
 use lineate_sources::{
     System,
@@ -77,13 +77,23 @@ impl Table {
 
     /// The files of a snapshot, oldest first. So of two rows with the same keys and times, the one that was appended later wins.
     pub(super) fn parts(&self, snapshot: &SnapshotRef) -> Result<Vec<Part>, Failure> {
+        self.parts_where(snapshot, None)
+    }
+
+    /// The same, without the files of which the log shows that no row meets a condition.
+    pub(super) fn parts_where(
+        &self,
+        snapshot: &SnapshotRef,
+        predicate: Option<PredicateRef>,
+    ) -> Result<Vec<Part>, Failure> {
         fn add(parts: &mut Vec<(i64, Part)>, file: ScanFile) {
             let (size, partition_values) =
                 (u64::try_from(file.size).ok(), Some(file.partition_values.into_iter().collect()));
             let part = Part { path: file.path, size, partition_values, except: file.dv_info, only: None };
             parts.push((file.modification_time, part));
         }
-        let scan = snapshot.clone().scan_builder().without_row_transforms().build().map_err(outage)?;
+        let builder = snapshot.clone().scan_builder().with_predicate(predicate);
+        let scan = builder.without_row_transforms().build().map_err(outage)?;
         let mut parts: Vec<(i64, Part)> = Vec::new();
         for files in scan.scan_metadata(&self.engine).map_err(outage)? {
             parts = files.and_then(|files| files.visit_scan_files(parts, add)).map_err(outage)?;
