@@ -1,6 +1,6 @@
 //! Puts messages into the forms that `lineate-intake` reads, with the columns that a view takes from their envelopes.
 
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
 use arrow::{
     array::{
@@ -38,7 +38,10 @@ impl EnvelopeColumns {
                 }
                 PARTITION => Arc::new(all().map(|one| Some(one.offset?.0)).collect::<Int32Array>()),
                 OFFSET => Arc::new(all().map(|one| Some(one.offset?.1)).collect::<Int64Array>()),
-                KEY => keys(envelopes, view.stored_column(name.as_str()).map(|(_, data_type)| data_type))?,
+                KEY => {
+                    let data_type = view.stored_column(name.as_str()).map(|(_, data_type)| data_type);
+                    keys(envelopes, data_type, view.keys.iter().any(|key| key.name == *name))?
+                }
                 _ => continue,
             };
             columns.push((Arc::new(Field::new(from, column.data_type().clone(), true)), column));
@@ -112,28 +115,74 @@ fn not_an_object() -> Error {
 }
 
 /// The keys of messages for a column: their bytes, or else their text.
-fn keys(envelopes: &[Envelope], data_type: Option<DataType>) -> Result<ArrayRef> {
+fn keys(envelopes: &[Envelope], data_type: Option<DataType>, is_entity_key: bool) -> Result<ArrayRef> {
     let keys = envelopes.iter().map(|one| one.key.as_deref());
     if data_type == Some(DataType::Bytes) {
         return Ok(Arc::new(keys.collect::<BinaryArray>()));
     }
-    let wrong = |what| {
-        Error::Invalid(format!("the key of the message is not {what}; a column of `bytes` takes any key"))
-    };
-    let texts = keys.map(|key| key.map(std::str::from_utf8).transpose().map_err(|_| wrong("text")));
-    let texts: Vec<Option<&str>> = texts.collect::<Result<_>>()?;
+    let texts = keys.map(|key| key.map(|key| key_text(key, is_entity_key)).transpose());
+    let texts: Vec<Option<Cow<'_, str>>> = texts.collect::<Result<_>>()?;
+    let texts = texts.iter().map(|text| text.as_deref());
     if !matches!(data_type, Some(DataType::Int32 | DataType::Int64)) {
-        return Ok(Arc::new(StringArray::from(texts)));
+        return Ok(Arc::new(texts.collect::<StringArray>()));
     }
     let number = |text: Option<&str>| {
-        text.map(str::parse::<i64>).transpose().map_err(|_| wrong("a whole number in digits"))
+        text.map(str::parse::<i64>).transpose().map_err(|_| wrong_key("is not a whole number in digits"))
     };
-    Ok(Arc::new(texts.into_iter().map(number).collect::<Result<Int64Array>>()?))
+    Ok(Arc::new(texts.map(number).collect::<Result<Int64Array>>()?))
+}
+
+/// The text of the key of a message. Lookups must find the key of an entity, so that keeps nothing that a serializer has put around it.
+fn key_text(key: &[u8], is_entity_key: bool) -> Result<Cow<'_, str>> {
+    // The header of a schema registry and a small binary number are valid UTF-8, but have zeros.
+    if key.contains(&0) {
+        return Err(wrong_key("is not text, but binary, such as a key from a schema registry"));
+    }
+    let text = std::str::from_utf8(key).map_err(|_| wrong_key("is not text"))?;
+    if !is_entity_key {
+        return Ok(Cow::Borrowed(text));
+    }
+    // The second form is that of Kafka Connect's `StringConverter`.
+    if is_json_object(key) || (text.starts_with("Struct{") && text.ends_with('}')) {
+        return Err(wrong_key("is a record, not a single value"));
+    }
+    if text.starts_with('"')
+        && let Ok(unquoted) = serde_json::from_str::<String>(text)
+    {
+        return Ok(Cow::Owned(unquoted));
+    }
+    Ok(Cow::Borrowed(text))
+}
+
+fn is_json_object(bytes: &[u8]) -> bool {
+    bytes.trim_ascii_start().starts_with(b"{") && serde_json::from_slice::<serde_json::Value>(bytes).is_ok()
+}
+
+fn wrong_key(why: &str) -> Error {
+    Error::Invalid(format!(
+        "the key of the message {why}; take the column from a field of the value instead of `{KEY}`, or send keys as plain text; a \
+         column of `bytes` takes any key"
+    ))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_key_of_an_entity_keeps_nothing_of_its_serializer() {
+        for (key, of_entity, of_feature) in [
+            ("u1", Some("u1"), Some("u1")),
+            ("{6B29-FC40}", Some("{6B29-FC40}"), Some("{6B29-FC40}")),
+            ("\"u1\"", Some("u1"), Some("\"u1\"")),
+            ("{\"id\":3}", None, Some("{\"id\":3}")),
+            ("Struct{id=3}", None, Some("Struct{id=3}")),
+            ("\0\0\0\0\x01\x04u1", None, None),
+        ] {
+            assert_eq!(key_text(key.as_bytes(), true).ok().as_deref(), of_entity, "{key:?}");
+            assert_eq!(key_text(key.as_bytes(), false).ok().as_deref(), of_feature, "{key:?}");
+        }
+    }
 
     #[test]
     fn a_message_is_one_line_whatever_line_breaks_it_has() {
