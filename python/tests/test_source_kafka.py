@@ -279,3 +279,22 @@ def test_messages_without_any_feature_fail_the_check_until_one_has_a_value(world
         world.store.resume_source(topic)
         world.wait(topic)
         assert world.store.check(f"source:{topic}").results[0].state == state
+
+
+def test_placeholders_of_debezium_are_rejected_with_advice(world):
+    topic = world.broker.topic()
+    changes = [
+        {"id": 1, "channel": "web"},
+        {"id": 2, "channel": "web"},
+        {"id": 1, "channel": "__debezium_unavailable_value"},
+        {"id": 1, "channel": "", "paid_at": "1970-01-01T00:00:00.000000Z", "__deleted": "true"},
+        {"id": 2, "channel": "__debezium_unavailable_value", "__deleted": "true"},
+    ]
+    world.send(topic, [json.dumps({"paid_at": DAY.isoformat()} | change) for change in changes])
+    of_states = DEFINITIONS.replace("    identity: row\n", "").replace("SOURCE", "{connection: events, topic: TOPIC}")
+    world.store.apply(of_states.replace("TOPIC", topic), quiet=True)
+    world.wait(topic)
+
+    assert world.rows(f"SELECT id, channel FROM {topic}") == [(1, "web")]
+    (update,), (deletion,) = world.rows(f"SELECT error FROM {topic}_rejected ORDER BY place")
+    assert "REPLICA IDENTITY FULL" in update and "`from: {paid_at: __timestamp}`" in deletion

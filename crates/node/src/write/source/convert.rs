@@ -13,10 +13,10 @@ use bytes::Bytes;
 use lineate_intake::{Intake, Notice, Reading, values};
 use lineate_replica::{ErasedEntities, Replica, rules::Rules};
 use lineate_segment::schema::ViewSchema;
-use lineate_state::catalog::sources::{Known, Source};
+use lineate_state::catalog::sources::{Known, Origin, Source};
 use lineate_types::{TimestampUs, ViewDefinition};
 
-use super::{Rejected, envelopes::EnvelopeColumns};
+use super::{Rejected, envelopes::EnvelopeColumns, placeholders};
 use crate::{
     Error, Result,
     api::{Content, Envelope, Messages},
@@ -35,6 +35,7 @@ pub(crate) struct Converter {
     /// Those of the newest version.
     rules: Option<Arc<Rules>>,
     known: Known,
+    is_topic: bool,
     /// For snapshots: the newest version without anything but its keys and event time.
     keys: Option<Target>,
 }
@@ -68,7 +69,14 @@ impl Converter {
                 ViewDefinition { features: Vec::new(), created_time: None, identity: None, ..view.clone() };
             target(&Receiver { view, earlier: None, second_keys: Vec::new() })
         });
-        Ok(Self { targets: receivers.iter().map(target).collect(), rules, known: source.known, keys })
+        let is_topic = matches!(source.origin, Origin::Topic { .. });
+        Ok(Self {
+            targets: receivers.iter().map(target).collect(),
+            rules,
+            known: source.known,
+            is_topic,
+            keys,
+        })
     }
 
     /// The same for rows of a table that were read for earlier definitions. A column that they lack is unknown, and not null.
@@ -170,7 +178,25 @@ impl Converter {
             }
             all.push(rows);
         }
+        if self.is_topic {
+            self.check_placeholders(&all, erased)?;
+        }
         Ok((all, notices))
+    }
+
+    /// Checks the rows of some messages, for each version.
+    fn check_placeholders(&self, all: &[RecordBatch], erased: &ErasedEntities) -> Result<()> {
+        // Halving ends at one row. If its key is erased, it is left out later, and its payload must not be kept.
+        if let Some((newest, rows)) = self.targets.first().zip(all.first())
+            && rows.num_rows() == 1
+            && erased.staying(rows, newest.intake.schema())?.is_some()
+        {
+            return Ok(());
+        }
+        self.targets.iter().zip(all).try_for_each(|(Target { view, intake, earlier }, rows)| {
+            placeholders::check(view, intake.schema(), rows)
+                .map_err(|error| EarlierVersion::explain(earlier.as_ref(), error))
+        })
     }
 }
 

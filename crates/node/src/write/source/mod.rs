@@ -2,6 +2,7 @@
 
 mod convert;
 mod envelopes;
+mod placeholders;
 mod rejected;
 
 pub(crate) use convert::{Converted, Converter};

@@ -1,0 +1,77 @@
+//! Finds what Debezium sends in place of values that the log of its database lacks. These fit their types, but would give wrong answers.
+
+use arrow::{
+    array::{Array, AsArray, RecordBatch},
+    datatypes::{DataType, TimestampMicrosecondType},
+};
+use lineate_segment::schema::ViewSchema;
+use lineate_state::catalog::sources::TIMESTAMP;
+use lineate_types::ViewDefinition;
+
+use crate::{Error, Result};
+
+/// Stands for a long value that an update has not changed.
+const UNAVAILABLE: &str = "__debezium_unavailable_value";
+/// How far from zero the start of 1970 can be, if it is read in a time zone.
+const ZONE_OFFSET_US: u64 = 14 * 3_600 * 1_000_000;
+
+/// Checks the canonical rows of some messages.
+///
+/// # Errors
+/// One has a placeholder.
+pub(super) fn check(view: &ViewDefinition, schema: &ViewSchema, rows: &RecordBatch) -> Result<()> {
+    let deleted = rows.column(schema.deleted()).as_boolean();
+    let has_deletion_in_1970 = |position: usize| {
+        let times = rows.column(position).as_primitive::<TimestampMicrosecondType>();
+        let mut deletions = deleted.values().set_indices();
+        deletions.any(|row| times.is_valid(row) && times.value(row).unsigned_abs() <= ZONE_OFFSET_US)
+    };
+    // With the time of its message, a deletion is later than its row, and wins whatever its created time is.
+    let is_timed_by_message = view.source_of(&view.event_time) == Some(TIMESTAMP);
+    let mut time_columns = std::iter::once(schema.event_time()).chain(schema.created_time());
+    if !is_timed_by_message && time_columns.any(has_deletion_in_1970) {
+        let advice = if view.identity.is_some() {
+            "set `REPLICA IDENTITY FULL` on the table, and push this deletion with the keys and time of its event".to_owned()
+        } else {
+            format!(
+                "use the times of the messages, with `from: {{{}: {TIMESTAMP}}}` in the view",
+                view.event_time
+            )
+        };
+        return Err(Error::Invalid(format!(
+            "it is a deletion with the time 1970-01-01, which Debezium sends for an unknown time, so it would delete nothing; {advice}"
+        )));
+    }
+    for (feature, position) in view.features.iter().zip(schema.features()) {
+        let values = rows.column(position);
+        let is_served = |row: usize| !deleted.value(row) && has_unavailable(values.slice(row, 1).as_ref());
+        // The whole column comes first, because that is much faster than a slice for each row.
+        if has_unavailable(values.as_ref()) && (0..rows.num_rows()).any(is_served) {
+            return Err(Error::Invalid(format!(
+                "`{}` is `{UNAVAILABLE}`, which Debezium sends for a long value that has not changed; set `REPLICA IDENTITY FULL` on the \
+                 table, and update the row again",
+                feature.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn has_unavailable(values: &dyn Array) -> bool {
+    match values.data_type() {
+        // A feature of the type `json` has it in quotes.
+        DataType::Utf8 => {
+            values.as_string::<i32>().iter().flatten().any(|text| text.trim_matches('"') == UNAVAILABLE)
+        }
+        DataType::Binary => {
+            values.as_binary::<i32>().iter().flatten().any(|bytes| bytes == UNAVAILABLE.as_bytes())
+        }
+        DataType::List(item) if !item.data_type().is_primitive() => {
+            values.as_list::<i32>().iter().flatten().any(|items| has_unavailable(items.as_ref()))
+        }
+        DataType::Map(..) => {
+            values.as_map().iter().flatten().any(|entries| has_unavailable(entries.column(0).as_ref()))
+        }
+        _ => false,
+    }
+}
