@@ -270,8 +270,9 @@ def test_avro_of_two_schemas_arrives_over_tls_for_a_user_without_groups(world):
 def test_messages_without_any_feature_fail_the_check_until_one_has_a_value(world):
     topic = world.broker.topic()
     misnamed = json.dumps({"id": 1, "paid_at": DAY.isoformat(), "sum": 1.5})
+    whole = json.dumps({"id": 2, "paid_at": DAY.isoformat(), "amount": 1.5, "channel": "web"})
     world.follow(topic)
-    for message, state in [(misnamed, "failed"), (payment(2), "passed"), (misnamed, "passed")]:
+    for message, state in [(misnamed, "failed"), (whole, "passed"), (misnamed, "passed")]:
         world.send(topic, [message])
         world.wait(topic)
         # A new task knows nothing but what is stored.
@@ -298,3 +299,18 @@ def test_placeholders_of_debezium_are_rejected_with_advice(world):
     assert world.rows(f"SELECT id, channel FROM {topic}") == [(1, "web")]
     (update,), (deletion,) = world.rows(f"SELECT error FROM {topic}_rejected ORDER BY place")
     assert "REPLICA IDENTITY FULL" in update and "`from: {paid_at: __timestamp}`" in deletion
+
+
+def test_one_feature_is_a_doubt_if_its_field_seems_to_have_another_name(world):
+    topic = world.broker.topic()
+    world.follow(topic)
+
+    def doubt_after(count, **fields):
+        world.send(topic, [json.dumps({"id": 1, "paid_at": DAY.isoformat(), "amount": 1.5} | fields)] * count)
+        return world.wait(topic).doubt or ""
+
+    assert "no field for `channel`, while" in doubt_after(1, properties={"channel": "web"})
+    assert not doubt_after(1, channel=None)
+    # A rare feature is no doubt, until a new field appears.
+    assert not doubt_after(1000, properties={})
+    assert "no field for `channel`, while" in doubt_after(1, medium="web")

@@ -7,7 +7,7 @@ use lineate_segment::run::batch_bytes;
 use lineate_state::command::SourceStep;
 use tokio::time::{Instant, sleep};
 
-use super::SourceWriter;
+use super::{SourceWriter, absent_fields};
 use crate::{
     Result,
     api::Messages,
@@ -36,7 +36,9 @@ impl SourceWriter<'_> {
     /// # Errors
     /// The rows are too large for one batch.
     pub async fn convert_batch(&self, topic: &str, messages: Vec<Messages>) -> Result<ConvertedBatch> {
-        let Converted { rows, mut rejected, .. } = self.convert(messages).await?;
+        let converted = self.convert(messages).await?;
+        self.count_absent_fields(&converted);
+        let Converted { rows, mut rejected, .. } = converted;
         for (_, one) in &mut rejected {
             if let Some((partition, offset)) = one.envelope.offset {
                 one.envelope.place = format!("{topic}/{partition}/{offset}");
@@ -62,6 +64,14 @@ impl SourceWriter<'_> {
         }
         let additions = self.additions(rejected);
         self.write_rows(rows, &additions, step).await
+    }
+
+    fn count_absent_fields(&self, batch: &Converted) {
+        let key = (self.stored.project.clone(), self.stored.source.view.clone());
+        let is_first = self.stored.empty_rows.is_none();
+        if let Some(observation) = self.node.observations().lock().get_mut(&key) {
+            absent_fields::count(&mut observation.absent_fields, &self.targets.newest, batch, is_first);
+        }
     }
 
     fn is_sealing_behind(&self) -> bool {

@@ -1,5 +1,6 @@
 //! Commits what sources have read, and says how far they are (`docs/design/sources.md`). `lineate-sources` runs their tasks. Internal.
 
+mod absent_fields;
 mod advice;
 mod batches;
 mod decoding;
@@ -176,6 +177,8 @@ fn status_of(
     let microseconds = |since: std::time::Instant| {
         DurationUs(i64::try_from(since.elapsed().as_micros()).unwrap_or(i64::MAX))
     };
+    let newest = stored_in(meta, project, &source.view).ok();
+    let of_features = newest.and_then(|(newest, _)| absent_fields::doubt(&seen.absent_fields, newest));
     SourceStatus {
         project: project.clone(),
         view: source.view.clone(),
@@ -191,7 +194,7 @@ fn status_of(
         rejected: 0,
         error,
         retrying_for: failure.map(|(_, since)| microseconds(since)),
-        doubt: seen.doubt.or_else(|| empty_rows::doubt(stored.empty_rows)),
+        doubt: seen.doubt.or(of_features).or_else(|| empty_rows::doubt(stored.empty_rows)),
         notices: [seen.of_reader, seen.of_rows].concat(),
     }
 }

@@ -1,8 +1,12 @@
 //! What the tasks of sources know beside the state. An idle source writes nothing, so only the leader knows that it is current.
 
-use std::{collections::BTreeMap, sync::atomic::AtomicU64, time::Instant};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::atomic::AtomicU64,
+    time::Instant,
+};
 
-use lineate_types::{Name, TimestampUs};
+use lineate_types::{Name, TimestampUs, ViewId};
 use parking_lot::{Mutex, MutexGuard};
 
 /// What the task of a source has seen.
@@ -22,6 +26,26 @@ pub struct Observation {
     pub of_reader: Vec<String>,
     /// The notices about its last rows.
     pub of_rows: Vec<String>,
+    pub(crate) absent_fields: AbsentFields,
+}
+
+/// Which features the messages of a topic lack, and which fields they have instead.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct AbsentFields {
+    /// The version of the view that this is about.
+    pub(crate) view: Option<ViewId>,
+    /// The fields that were left out.
+    pub(crate) unknown_fields: BTreeSet<String>,
+    pub(crate) features: BTreeMap<Name, FeatureAbsence>,
+}
+
+/// Since when messages lack the field of a feature.
+#[derive(Debug, Clone)]
+pub(crate) struct FeatureAbsence {
+    /// How many of the latest rows lack it. `None` if even one would be a doubt.
+    pub(crate) rows: Option<u32>,
+    /// The number of unknown fields before the last batch that had it.
+    pub(crate) unknown_before: usize,
 }
 
 impl Observation {

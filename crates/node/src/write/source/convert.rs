@@ -10,11 +10,11 @@ use arrow::{
     ipc::writer::StreamWriter,
 };
 use bytes::Bytes;
-use lineate_intake::{Intake, Notice, Reading, values};
+use lineate_intake::{Intake, Notice, NoticeKind, Reading, values};
 use lineate_replica::{ErasedEntities, Replica, rules::Rules};
 use lineate_segment::schema::ViewSchema;
 use lineate_state::catalog::sources::{Known, Origin, Source};
-use lineate_types::{TimestampUs, ViewDefinition};
+use lineate_types::{TimestampUs, ViewDefinition, limits};
 
 use super::{Rejected, envelopes::EnvelopeColumns, placeholders};
 use crate::{
@@ -49,6 +49,10 @@ pub(crate) struct Converted {
     /// For snapshots: the keys of those that have one, as first columns.
     pub(crate) rejected_keys: Vec<RecordBatch>,
     pub(crate) notices: BTreeSet<Notice>,
+    /// The features of the newest version whose fields some rows lack.
+    pub(crate) absent_features: BTreeSet<String>,
+    /// The fields that this version leaves out.
+    pub(crate) unknown_fields: BTreeSet<String>,
 }
 
 impl Converter {
@@ -112,12 +116,16 @@ impl Converter {
         let (mut pieces, mut rejected, mut notices) =
             (vec![Vec::new(); self.targets.len()], Vec::new(), BTreeSet::new());
         let (mut before, mut rejected_keys) = (0, Vec::new());
+        let mut absent_features = BTreeSet::new();
+        let mut unknown_fields = BTreeSet::new();
         for messages in all {
             let mut pending = Vec::from([Range { start: 0, end: messages.envelopes.len() }]);
             while let Some(range) = pending.pop().filter(|range| !range.is_empty()) {
                 match self.rows_of(messages, range.clone(), erased, now) {
                     Ok((rows, noticed)) => {
                         pieces.iter_mut().zip(rows).for_each(|(pieces, rows)| pieces.push(rows));
+                        add_columns(&mut absent_features, &noticed, NoticeKind::Empty);
+                        add_columns(&mut unknown_fields, &noticed, NoticeKind::Ignored);
                         notices.extend(noticed.into_iter().take(NOTICES.saturating_sub(notices.len())));
                     }
                     Err(error) if range.len() == 1 => {
@@ -136,7 +144,14 @@ impl Converter {
             [only] => Ok(only.clone()),
             pieces => Ok(concat_batches(target.intake.schema().arrow(), pieces)?),
         });
-        Ok(Converted { rows: joined.collect::<Result<_>>()?, rejected, rejected_keys, notices })
+        Ok(Converted {
+            rows: joined.collect::<Result<_>>()?,
+            rejected,
+            rejected_keys,
+            notices,
+            absent_features,
+            unknown_fields,
+        })
     }
 
     fn key_of(&self, messages: &Messages, one: Range<usize>) -> Option<RecordBatch> {
@@ -218,6 +233,15 @@ impl Rejected {
             }
         };
         Ok(Self { payload, decoded, ..self })
+    }
+}
+
+/// Adds the columns that the notices of one kind are about, up to a limit.
+fn add_columns(columns: &mut BTreeSet<String>, notices: &[Notice], kind: NoticeKind) {
+    for notice in notices {
+        if notice.kind == kind && columns.len() < limits::NOTICES {
+            columns.insert(notice.column.clone());
+        }
     }
 }
 
