@@ -189,6 +189,33 @@ fn a_source_cannot_leave_its_connection_or_have_fields_without_effect() {
 }
 
 #[test]
+fn a_plan_warns_if_updates_of_a_table_would_give_wrong_values() {
+    let host = with_source();
+    let by_cursor = |cursor: &str| json!({"connection": "c", "table": "s.t", "cursor": cursor});
+    let delta = json!({"connection": "c", "delta": "d"});
+    for (source, event_time, identity, warns) in [
+        (by_cursor("updated_at"), "at", Some(json!("row")), true),
+        (by_cursor("at"), "at", Some(json!("row")), false),
+        (by_cursor("updated_at"), "at", Some(json!(["x"])), false),
+        (by_cursor("updated_at"), "updated_at", Some(json!(["x"])), true),
+        (by_cursor("updated_at"), "updated_at", None, false),
+        (delta.clone(), "updated_at", None, true),
+        (delta, "at", None, false),
+    ] {
+        let mut view =
+            json!({"name": "followed", "entity": "thing", "event_time": event_time, "source": source});
+        view["features"] = json!([{"name": "x", "type": "int64"}]);
+        if let Some(identity) = identity {
+            view["identity"] = identity;
+        }
+        let plan =
+            host.store.meta.catalog().plan(&read(json!({"project": "p", "views": [view]}))).expect("plans");
+        let change = plan.changes.iter().find(|change| change.what == "source").expect("has a source");
+        assert_eq!(change.details.iter().any(|line| line.starts_with("warning: ")), warns, "{view}");
+    }
+}
+
+#[test]
 fn golden_bytes_of_sources() {
     let mut host = with_source();
     let file = KnownFile { version: Some(hash(2)), loaded: None, is_rejected: true };

@@ -1,6 +1,6 @@
 //! Plans the source of a view, and the view for its rejected messages.
 
-use lineate_types::ViewDefinition;
+use lineate_types::{EventIdentity, ViewDefinition};
 
 use super::{ChangeKind, Planner};
 use crate::{
@@ -21,11 +21,13 @@ impl Planner<'_> {
             check_view(view, &source, written.known.is_some())
                 .map_err(|why| Error::Invalid(format!("source: {why}")))?;
             let (shown, consequences) = (format!("{} from {source}", view.name), consequences(view, &source));
+            let warning = warning_about_updates(view, &source);
             let (kind, details) = self.set_watch(name, Some(Watch::Source(source)));
             let consequences = if kind == ChangeKind::Unchanged { Vec::new() } else { consequences };
             let details =
                 if kind == ChangeKind::New { details.into_iter().skip(1).collect() } else { details };
             self.push_change(kind, "source", shown, details, consequences);
+            self.warn(warning.into_iter().collect(), None);
         } else if let (ChangeKind::Changed, details) = self.set_watch(name, None) {
             let ends = "it is not read any more; its position stays, in case it is defined again".to_owned();
             self.push_change(ChangeKind::Changed, "source", view.name.to_string(), details, vec![ends]);
@@ -101,6 +103,38 @@ fn check_view(view: &ViewDefinition, source: &Source, states_known: bool) -> Res
     Ok(())
 }
 
+/// Says how updates of a table would give wrong values, if its definition suggests that it has some.
+fn warning_about_updates(view: &ViewDefinition, source: &Source) -> Option<String> {
+    let event_time = view.source_of(&view.event_time).unwrap_or(view.event_time.as_str());
+    match (&source.origin, &view.identity) {
+        (Origin::Table { cursor: Some(cursor), .. }, Some(identity)) => {
+            let is_timed_by_cursor = event_time == TIMESTAMP || event_time.eq_ignore_ascii_case(cursor);
+            let repeats_events = match identity {
+                EventIdentity::Row => !is_timed_by_cursor || names_last_change(cursor),
+                EventIdentity::Columns(_) => is_timed_by_cursor && names_last_change(cursor),
+            };
+            repeats_events.then(|| {
+                format!(
+                    "each update that sets `{cursor}` counts as another event; if rows of the table change, the view needs their id in \
+                     `identity`, and an event time that updates do not change"
+                )
+            })
+        }
+        (Origin::Delta { .. }, None) if names_last_change(event_time) => Some(format!(
+            "an update that changes `{event_time}` deletes the row with the previous time; if the table has the current state of each key, \
+             keep its past with `from: {{{}: {TIMESTAMP}}}` in the view",
+            view.event_time
+        )),
+        _ => None,
+    }
+}
+
+/// Whether a column has a name like `updated_at`.
+fn names_last_change(column: &str) -> bool {
+    let column = column.to_ascii_lowercase();
+    column.contains("update") || column.contains("modified")
+}
+
 /// What a person may not expect of a source.
 fn consequences(view: &ViewDefinition, source: &Source) -> Vec<String> {
     let sets_created_times = view.created_time.is_some() && view.known_after().is_none();
@@ -121,5 +155,8 @@ fn consequences(view: &ViewDefinition, source: &Source) -> Vec<String> {
         }
         _ => None,
     };
-    arrival.into_iter().chain(corrections).chain(of_origin).map(str::to_owned).collect()
+    let has_cursor = matches!(source.origin, Origin::Table { cursor: Some(_), .. });
+    let moved_events = (has_cursor && view.id_features().is_some())
+        .then_some("an event counts twice if an update changes its keys or its event time");
+    arrival.into_iter().chain(corrections).chain(of_origin).chain(moved_events).map(str::to_owned).collect()
 }
