@@ -248,3 +248,30 @@ def test_a_replica_that_lags_and_is_promoted_loses_nothing(tmp_path):
                 standby.execute("SELECT pg_promote()")
                 standby.execute("INSERT INTO copied (id) VALUES (3)")
                 assert view.history("id") == [(1,), (2,), (3,)]
+
+
+def test_a_logical_replica_that_stalls_loses_nothing(tmp_path):
+    with Postgresql() as server:
+        origin = server.database()
+        with psycopg.connect(origin, autocommit=True) as session:
+            session.execute("ALTER SYSTEM SET wal_level = logical")
+            session.execute("ALTER SYSTEM SET wal_receiver_timeout = '4s'")
+            session.execute("ALTER SYSTEM SET wal_retrieve_retry_interval = '200ms'")
+        server.stop()
+        server.start()
+        with psycopg.connect(origin, autocommit=True) as publisher, reading(tmp_path, server.database()) as copy:
+            publisher.execute(f"CREATE TABLE copied ({KEYS}, n int4); CREATE PUBLICATION rows FOR TABLE copied")
+            publisher.execute("SELECT pg_create_logical_replication_slot('feed', 'pgoutput')")
+            copy.run(f"CREATE TABLE copied ({KEYS}, n int4, CONSTRAINT stall CHECK (id <> 1))")
+            copy.run("CREATE VIEW shown AS SELECT * FROM copied")
+            options = "create_slot = false, copy_data = false"
+            copy.run(f"CREATE SUBSCRIPTION feed CONNECTION '{origin}' PUBLICATION rows WITH ({options})")
+            # The row with the earlier cursor is committed later, and replication stalls between the two.
+            with psycopg.connect(origin) as earlier:
+                earlier.execute("INSERT INTO copied (id) VALUES (1)")
+                publisher.execute("INSERT INTO copied (id) VALUES (2)")
+            with copy.by_cursor("shown", N, identity="row") as view:
+                assert "the subscription `feed`" in view.error("retrying")
+                copy.run("ALTER TABLE copied DROP CONSTRAINT stall")
+                view.until(lambda status: any("logical replica" in notice for notice in status.notices))
+                assert view.history("id") == [(1,), (2,)]

@@ -37,18 +37,46 @@ const REPLAYED: &str = "
     ))";
 const ON_REPLICA: &str = "the database is a replica, which cannot see open transactions of its primary; rows that are committed \
                           later than `settle` after their cursor value are missed";
+/// Of the subscriptions that write a table, or the partitions and tables behind it, the one that has not heard from its publisher for longest.
+/// Its time is null while it copies a table or has no worker. A worker that fails at a conflict is started again and again, and can hear from
+/// its publisher each time, so a new one does not count.
+const SUBSCRIPTION: &str = "
+    WITH RECURSIVE relations (id) AS (
+        SELECT c.oid FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
+        WHERE nspname || '.' || relname = $1 AND EXISTS (SELECT FROM pg_catalog.pg_subscription_rel)
+        UNION
+        SELECT behind.id FROM relations, LATERAL (
+            SELECT inhrelid FROM pg_catalog.pg_inherits WHERE inhparent = relations.id
+            UNION ALL
+            SELECT refobjid FROM pg_catalog.pg_rewrite r JOIN pg_catalog.pg_depend ON objid = r.oid
+            WHERE ev_class = relations.id AND classid = 'pg_catalog.pg_rewrite'::regclass AND refclassid = 'pg_catalog.pg_class'::regclass
+        ) behind (id)
+    )
+    SELECT subname::text, max(latest_end_time) FILTER (
+        WHERE srsubstate IN ('s', 'r') AND relid IS NULL AND latest_end_lsn IS NOT NULL AND backend_start < now() - interval '2 seconds'
+    )
+    FROM relations JOIN pg_catalog.pg_subscription_rel ON srrelid = relations.id JOIN pg_catalog.pg_stat_subscription ON subid = srsubid
+        LEFT JOIN pg_catalog.pg_stat_activity USING (pid)
+    GROUP BY subname, srrelid ORDER BY 2 NULLS FIRST LIMIT 1";
+const ON_LOGICAL_REPLICA: &str = "the table is a logical replica, which cannot see the open transactions or the backlog of its publisher; \
+                                  rows that these delay by more than `settle` can be missed";
 
 pub(super) struct Bound {
     /// By the clock of the database.
     pub(super) cursor: TimestampUs,
     /// The same moment by the clock of the store, or a little earlier.
     pub(super) in_store: TimestampUs,
-    pub(super) notice: Option<String>,
+    pub(super) notices: Vec<String>,
 }
 
 impl Bound {
     /// Runs outside of a transaction, because one would keep its first view of other sessions.
-    pub(super) fn find(session: &Session, settle: DurationUs, sink: &mut Sink) -> Result<Self, Failure> {
+    pub(super) fn find(
+        session: &Session,
+        table: &str,
+        settle: DurationUs,
+        sink: &mut Sink,
+    ) -> Result<Self, Failure> {
         let asked = sink.now();
         let activity = session.query_one(ACTIVITY, &[APPLICATION], sink)?;
         let now = get::<Time>(&activity, 0)?.0;
@@ -59,7 +87,8 @@ impl Bound {
                 quoted(get::<&str>(&activity, 3)?)
             )));
         }
-        let (held_at, notice) = if get::<bool>(&activity, 1)? {
+        let is_standby = get::<bool>(&activity, 1)?;
+        let (held_at, notice) = if is_standby {
             (replayed(session, sink)?, Some(ON_REPLICA.to_owned()))
         } else if get::<bool>(&activity, 4)? {
             let why = "a session hides its transactions, so rows that it commits late would be missed; set `track_activities = on`";
@@ -75,11 +104,14 @@ impl Bound {
                 }),
             )
         };
-        let cursor = held_at.map_or(now, |time| time.min(now)).saturating_sub(settle);
+        // A standby has the subscriptions of its primary, but not their workers.
+        let published_at = if is_standby { None } else { heard_from_publisher(session, table, sink)? };
+        let of_subscription = published_at.map(|_| ON_LOGICAL_REPLICA.to_owned());
+        let cursor = held_at.into_iter().chain(published_at).fold(now, Ord::min).saturating_sub(settle);
         Ok(Self {
             cursor,
             in_store: asked.saturating_sub(DurationUs(now.0.saturating_sub(cursor.0))),
-            notice,
+            notices: notice.into_iter().chain(of_subscription).collect(),
         })
     }
 }
@@ -95,5 +127,22 @@ fn replayed(session: &Session, sink: &mut Sink) -> Result<Option<TimestampUs>, F
         None => Err(Failure::Outage(
             "the database is a replica that has not heard from its primary since it started".into(),
         )),
+    }
+}
+
+/// When the publisher of a table sent the last sign of life that its subscription has reached. `None` if the table is not a logical replica.
+fn heard_from_publisher(
+    session: &Session,
+    table: &str,
+    sink: &mut Sink,
+) -> Result<Option<TimestampUs>, Failure> {
+    let Some(row) = session.query(SUBSCRIPTION, &[table], sink)?.pop() else { return Ok(None) };
+    match get::<Option<Time>>(&row, 1)? {
+        Some(time) => Ok(Some(time.0)),
+        None => Err(Failure::Outage(format!(
+            "the subscription `{}` that writes {table} is starting, disabled or failing, so rows that it brings later would be missed; see \
+             the log of the database, or drop the subscription if it is no longer used",
+            get::<&str>(&row, 0)?
+        ))),
     }
 }

@@ -58,7 +58,7 @@ impl Cursor<'_> {
         let mut doubt: Option<String> = None;
         loop {
             let session = Session::open(&self.request.connection, sink)?;
-            let bound = Bound::find(&session, settle, sink)?;
+            let bound = Bound::find(&session, self.table, settle, sink)?;
             let opened = self.open(&session, sink)?;
             let mut position = stored.take().unwrap_or_else(|| CursorPosition::start(opened.id.clone(), 0));
             if position.next().is_none() {
@@ -78,7 +78,7 @@ impl Cursor<'_> {
                 doubt = self.recount(&opened, &mut position, sink)?;
                 counted = Some(Instant::now());
             }
-            let notices = bound.notice.iter().chain(&opened.notices).cloned().collect();
+            let notices = bound.notices.iter().chain(&opened.notices).cloned().collect();
             let progress = Progress { doubt: doubt.clone(), notices, ..Progress::default() };
             // The source counts as reached from its first rows on, so a doubt must be known before them.
             if doubt.is_some() {
