@@ -206,7 +206,7 @@ def test_a_server_ends_well_while_its_readers_start(tmp_path):
 def test_json_arrives_once_without_aborted_messages_and_is_traced(world):
     topic = world.broker.topic(partitions=2)
     world.send(topic, [payment(1), "{broken", None])
-    world.send(topic, [payment(2)], partition=1)
+    world.send(topic, [b"\0\0\0\0\x07" + payment(2).encode()], partition=1)
     world.follow(topic)
     world.wait(topic)
     producer = world.transactional(topic)

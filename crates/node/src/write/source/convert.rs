@@ -16,7 +16,11 @@ use lineate_segment::schema::ViewSchema;
 use lineate_state::catalog::sources::{Known, Origin, Source};
 use lineate_types::{TimestampUs, ViewDefinition, limits};
 
-use super::{Rejected, envelopes::EnvelopeColumns, placeholders};
+use super::{
+    Rejected,
+    envelopes::{EnvelopeColumns, framed_json},
+    placeholders,
+};
 use crate::{
     Error, Result,
     api::{Content, Envelope, Messages},
@@ -222,7 +226,10 @@ impl Rejected {
     /// Its row cannot be encoded.
     pub(crate) fn with_content(self, content: &Content, at: usize) -> Result<Self> {
         let (payload, decoded) = match content {
-            Content::Json(all) => (all.get(at).cloned(), None),
+            // Without the header of a registry it is text, which people can read and an erasure can search.
+            Content::Json(all) => {
+                (all.get(at).map(|message| framed_json(message).unwrap_or_else(|| message.clone())), None)
+            }
             Content::Unreadable(all) => (all.get(at).and_then(|(_, bytes)| bytes.clone()), None),
             Content::Arrow(rows) => {
                 let columns = rows.schema_ref().fields().iter().zip(rows.columns());

@@ -69,6 +69,7 @@ impl EnvelopeColumns {
         let line_bytes = |message: &Bytes| message.len() + names.len() * FIELD_BYTES + 1;
         let mut text = Vec::with_capacity(messages.iter().map(line_bytes).sum());
         for (row, message) in messages.iter().enumerate() {
+            let message: &[u8] = after_registry_header(message).unwrap_or(message);
             let object = message.strip_prefix("\u{feff}".as_bytes()).unwrap_or(message).trim_ascii();
             let fields = object.strip_prefix(b"{").ok_or_else(not_an_object)?;
             text.push(b'{');
@@ -86,6 +87,16 @@ impl EnvelopeColumns {
         }
         Ok(text.into())
     }
+}
+
+/// What follows the zero and the four bytes of a schema's id, which the serializers of a schema registry write first.
+fn after_registry_header(message: &[u8]) -> Option<&[u8]> {
+    message.strip_prefix(b"\0")?.get(4..)
+}
+
+/// The JSON object behind the header of a schema registry. `None` for any other message, such as Avro, which needs its header.
+pub(super) fn framed_json(message: &[u8]) -> Option<Bytes> {
+    after_registry_header(message).filter(|rest| is_json_object(rest)).map(Bytes::copy_from_slice)
 }
 
 /// Appends JSON with spaces in place of its line breaks. One inside a string is an error, which a space would hide.
@@ -197,6 +208,9 @@ mod tests {
             Some("{\"__offset\":7,  \"a\": \"\\\"\\\\\" }\n")
         );
         assert_eq!(line("\u{feff} { }").as_deref(), Some("{\"__offset\":7 }\n"));
+        assert_eq!(line("\0\0\0\0\n{}").as_deref(), Some("{\"__offset\":7}\n"));
+        assert_eq!(framed_json(b"\0\0\0\0\n{}"), Some(Bytes::from_static(b"{}")));
+        assert_eq!(framed_json(b"\0\0\0\0\n{\x02}"), None);
         for wrong in ["", "[{}]", "null", "{\"a\": \"x\ny\"}", "{\"a\": \"\\\"\n\"}"] {
             assert_eq!(line(wrong), None, "{wrong}");
         }

@@ -17,6 +17,7 @@ use lineate_replica::ERASED_MESSAGE;
 use lineate_segment::schema::ViewSchema;
 use lineate_types::{TimestampUs, ViewDefinition, limits};
 
+use super::envelopes::framed_json;
 use crate::{
     Error, Result,
     api::{Content, Envelope, Messages},
@@ -72,7 +73,7 @@ impl Rejected {
         self.envelope.time.map_or(self.rejected_at, |time| time.min(self.rejected_at))
     }
 
-    /// Reads rows of the view. Only payloads that are text are taken.
+    /// Reads rows of the view. Only payloads that are text are taken, and JSON behind the header of a schema registry.
     ///
     /// # Errors
     /// They have other columns.
@@ -98,7 +99,9 @@ impl Rejected {
                             key: key.map(Bytes::copy_from_slice),
                         },
                         error: error.unwrap_or_default().to_owned(),
-                        payload: payload.map(|text| Bytes::copy_from_slice(text.as_bytes())),
+                        payload: payload
+                            .map(|text| Bytes::copy_from_slice(text.as_bytes()))
+                            .or_else(|| decoded.and_then(framed_json)),
                         decoded: payload.and(decoded).map(Bytes::copy_from_slice),
                         rejected_at: TimestampUs(rejected_at.unwrap_or(*sent_at)),
                     }
