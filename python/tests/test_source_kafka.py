@@ -270,9 +270,8 @@ def test_avro_of_two_schemas_arrives_over_tls_for_a_user_without_groups(world):
 def test_messages_without_any_feature_fail_the_check_until_one_has_a_value(world):
     topic = world.broker.topic()
     misnamed = json.dumps({"id": 1, "paid_at": DAY.isoformat(), "sum": 1.5})
-    whole = json.dumps({"id": 2, "paid_at": DAY.isoformat(), "amount": 1.5, "channel": "web"})
     world.follow(topic)
-    for message, state in [(misnamed, "failed"), (whole, "passed"), (misnamed, "passed")]:
+    for message, state in [(misnamed, "failed"), (payment(2), "passed"), (misnamed, "passed")]:
         world.send(topic, [message])
         world.wait(topic)
         # A new task knows nothing but what is stored.
@@ -301,6 +300,7 @@ def test_placeholders_of_debezium_are_rejected_with_advice(world):
     assert "REPLICA IDENTITY FULL" in update and "`from: {paid_at: __timestamp}`" in deletion
 
 
+@pytest.mark.long
 def test_one_feature_is_a_doubt_if_its_field_seems_to_have_another_name(world):
     topic = world.broker.topic()
     world.follow(topic)
@@ -309,8 +309,21 @@ def test_one_feature_is_a_doubt_if_its_field_seems_to_have_another_name(world):
         world.send(topic, [json.dumps({"id": 1, "paid_at": DAY.isoformat(), "amount": 1.5} | fields)] * count)
         return world.wait(topic).doubt or ""
 
-    assert "no field for `channel`, while" in doubt_after(1, properties={"channel": "web"})
-    assert not doubt_after(1, channel=None)
-    # A rare feature is no doubt, until a new field appears.
-    assert not doubt_after(1000, properties={})
+    # A rare feature is no doubt, whatever other fields come.
+    assert not doubt_after(1, trace="a")
+    assert not doubt_after(1, channel="web")
+    assert not doubt_after(1000, span="b")
+    # A regular one is, once a new field has come in its place.
+    assert not doubt_after(1000, channel="web")
+    assert not doubt_after(1000, span="b")
     assert "no field for `channel`, while" in doubt_after(1, medium="web")
+    assert not doubt_after(1, channel=None)
+
+
+def test_a_feature_from_a_nested_field_is_a_doubt_at_once(world):
+    topic = world.broker.topic()
+    world.send(topic, [json.dumps({"id": 1, "paid_at": DAY.isoformat(), "amount": 1.5, "more": {"channel": "web"}})])
+    nested = DEFINITIONS.replace("type: string", "type: string, from: more.channel")
+    nested = nested.replace("SOURCE", "{connection: events, topic: TOPIC}")
+    world.store.apply(nested.replace("TOPIC", topic), quiet=True)
+    assert "no field for `channel`, while" in (world.wait(topic).doubt or "")

@@ -68,9 +68,8 @@ impl SourceWriter<'_> {
 
     fn count_absent_fields(&self, batch: &Converted) {
         let key = (self.stored.project.clone(), self.stored.source.view.clone());
-        let is_first = self.stored.empty_rows.is_none();
         if let Some(observation) = self.node.observations().lock().get_mut(&key) {
-            absent_fields::count(&mut observation.absent_fields, &self.targets.newest, batch, is_first);
+            absent_fields::count(&mut observation.absent_fields, &self.targets.newest, batch);
         }
     }
 

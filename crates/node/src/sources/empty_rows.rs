@@ -9,16 +9,11 @@ use lineate_types::{Name, ViewDefinition};
 pub(super) const DOUBTFUL: u32 = 1_000;
 
 /// How many of the latest rows have no value in any feature, up to [`DOUBTFUL`], once some canonical rows follow. If no row has had one
-/// yet, a single row counts as that many. Deletions, the ids of events and the columns of envelopes do not count.
+/// yet, a single row counts as that many. Deletions and the columns of envelopes do not count.
 pub(super) fn after(before: Option<u32>, view: &ViewDefinition, rows: &RecordBatch) -> Option<u32> {
     let schema = ViewSchema::of(view);
     let is_in_content = |name: &Name| view.source_of(name).is_none_or(|from| !ENVELOPE.contains(&from));
-    let ids = view.id_features().unwrap_or_default();
-    let own = view
-        .features
-        .iter()
-        .zip(schema.features())
-        .filter(|(feature, _)| is_in_content(&feature.name) && !ids.contains(&&feature.name));
+    let own = view.features.iter().zip(schema.features()).filter(|(feature, _)| is_in_content(&feature.name));
     let features: Vec<&ArrayRef> = own.map(|(_, position)| rows.column(position)).collect();
     let deleted = rows.column(schema.deleted()).as_boolean();
     let written = (0..rows.num_rows()).rev().filter(|row| !deleted.value(*row));

@@ -39,13 +39,17 @@ pub(crate) struct AbsentFields {
     pub(crate) features: BTreeMap<Name, FeatureAbsence>,
 }
 
-/// Since when messages lack the field of a feature.
-#[derive(Debug, Clone)]
+/// How regularly messages have the field of a feature.
+#[derive(Debug, Clone, Default)]
 pub(crate) struct FeatureAbsence {
-    /// How many of the latest rows lack it. `None` if even one would be a doubt.
-    pub(crate) rows: Option<u32>,
-    /// The number of unknown fields before the last batch that had it.
-    pub(crate) unknown_before: usize,
+    /// How many of the latest rows lack it. `None` if it has never come.
+    pub(crate) absent_rows: Option<u32>,
+    /// The rows since the last batch in which one lacked it.
+    pub(crate) present_rows: usize,
+    /// The number of unknown fields when a long sequence of rows last had it. `None` if none has, so it may be optional.
+    pub(crate) unknown_while_regular: Option<usize>,
+    /// Whether its `from` looks like a path into an unknown field.
+    pub(crate) is_nested: bool,
 }
 
 impl Observation {
