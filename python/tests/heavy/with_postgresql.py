@@ -275,3 +275,8 @@ def test_a_logical_replica_that_stalls_loses_nothing(tmp_path):
                 copy.run("ALTER TABLE copied DROP CONSTRAINT stall")
                 view.until(lambda status: any("logical replica" in notice for notice in status.notices))
                 assert view.history("id") == [(1,), (2,)]
+                # After a migration, applications write the table themselves.
+                copy.run("ALTER SUBSCRIPTION feed DISABLE")
+                copy.run("INSERT INTO copied (id) VALUES (3)")
+                view.until(lambda status: any("`feed` is disabled" in notice for notice in status.notices))
+                assert view.history("id") == [(1,), (2,), (3,)]

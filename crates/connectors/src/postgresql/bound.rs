@@ -39,7 +39,8 @@ const ON_REPLICA: &str = "the database is a replica, which cannot see open trans
                           later than `settle` after their cursor value are missed";
 /// Of the subscriptions that write a table, or the partitions and tables behind it, the one that has not heard from its publisher for longest.
 /// Its time is null while it copies a table or has no worker. A worker that fails at a conflict is started again and again, and can hear from
-/// its publisher each time, so a new one does not count.
+/// its publisher each time, so a new one does not count. Disabled subscriptions come last. They are found by name, because before
+/// PostgreSQL 14 only superusers may read `pg_subscription.oid`.
 const SUBSCRIPTION: &str = "
     WITH RECURSIVE relations (id) AS (
         SELECT c.oid FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
@@ -54,10 +55,13 @@ const SUBSCRIPTION: &str = "
     )
     SELECT subname::text, max(latest_end_time) FILTER (
         WHERE srsubstate IN ('s', 'r') AND relid IS NULL AND latest_end_lsn IS NOT NULL AND backend_start < now() - interval '2 seconds'
+    ), subname IN (
+        SELECT s.subname FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid
+        WHERE d.datname = current_database() AND NOT s.subenabled
     )
     FROM relations JOIN pg_catalog.pg_subscription_rel ON srrelid = relations.id JOIN pg_catalog.pg_stat_subscription ON subid = srsubid
         LEFT JOIN pg_catalog.pg_stat_activity USING (pid)
-    GROUP BY subname, srrelid ORDER BY 2 NULLS FIRST LIMIT 1";
+    GROUP BY subname, srrelid ORDER BY 3, 2 NULLS FIRST LIMIT 1";
 const ON_LOGICAL_REPLICA: &str = "the table is a logical replica, which cannot see the open transactions or the backlog of its publisher; \
                                   rows that these delay by more than `settle` can be missed";
 
@@ -105,8 +109,8 @@ impl Bound {
             )
         };
         // A standby has the subscriptions of its primary, but not their workers.
-        let published_at = if is_standby { None } else { heard_from_publisher(session, table, sink)? };
-        let of_subscription = published_at.map(|_| ON_LOGICAL_REPLICA.to_owned());
+        let (published_at, of_subscription) =
+            if is_standby { (None, None) } else { heard_from_publisher(session, table, sink)? };
         let cursor = held_at.into_iter().chain(published_at).fold(now, Ord::min).saturating_sub(settle);
         Ok(Self {
             cursor,
@@ -130,19 +134,28 @@ fn replayed(session: &Session, sink: &mut Sink) -> Result<Option<TimestampUs>, F
     }
 }
 
-/// When the publisher of a table sent the last sign of life that its subscription has reached. `None` if the table is not a logical replica.
+/// When the publisher of a table sent the last sign of life that its subscription has reached, and a notice. There is no time unless an
+/// enabled subscription writes the table.
 fn heard_from_publisher(
     session: &Session,
     table: &str,
     sink: &mut Sink,
-) -> Result<Option<TimestampUs>, Failure> {
-    let Some(row) = session.query(SUBSCRIPTION, &[table], sink)?.pop() else { return Ok(None) };
+) -> Result<(Option<TimestampUs>, Option<String>), Failure> {
+    let Some(row) = session.query(SUBSCRIPTION, &[table], sink)?.pop() else { return Ok((None, None)) };
+    let name = get::<&str>(&row, 0)?;
+    // A migration often leaves a disabled subscription behind, while applications write the table.
+    if get::<bool>(&row, 2)? {
+        let notice = format!(
+            "the subscription `{name}` is disabled, so the source does not wait for it; if it is enabled again, rows of its backlog can be \
+             missed"
+        );
+        return Ok((None, Some(notice)));
+    }
     match get::<Option<Time>>(&row, 1)? {
-        Some(time) => Ok(Some(time.0)),
+        Some(time) => Ok((Some(time.0), Some(ON_LOGICAL_REPLICA.to_owned()))),
         None => Err(Failure::Outage(format!(
-            "the subscription `{}` that writes {table} is starting, disabled or failing, so rows that it brings later would be missed; see \
-             the log of the database, or drop the subscription if it is no longer used",
-            get::<&str>(&row, 0)?
+            "the subscription `{name}` that writes {table} is starting or failing, so rows that it brings later would be missed; see the \
+             log of the database, or disable the subscription if it is no longer used"
         ))),
     }
 }
