@@ -1,6 +1,6 @@
 //! Puts messages into the forms that `lineate-intake` reads, with the columns that a view takes from their envelopes.
 
-use std::{borrow::Cow, sync::Arc};
+use std::sync::Arc;
 
 use arrow::{
     array::{
@@ -132,37 +132,35 @@ fn keys(envelopes: &[Envelope], data_type: Option<DataType>, is_entity_key: bool
         return Ok(Arc::new(keys.collect::<BinaryArray>()));
     }
     let texts = keys.map(|key| key.map(|key| key_text(key, is_entity_key)).transpose());
-    let texts: Vec<Option<Cow<'_, str>>> = texts.collect::<Result<_>>()?;
-    let texts = texts.iter().map(|text| text.as_deref());
+    let texts: Vec<Option<&str>> = texts.collect::<Result<_>>()?;
     if !matches!(data_type, Some(DataType::Int32 | DataType::Int64)) {
-        return Ok(Arc::new(texts.collect::<StringArray>()));
+        return Ok(Arc::new(StringArray::from(texts)));
     }
     let number = |text: Option<&str>| {
         text.map(str::parse::<i64>).transpose().map_err(|_| wrong_key("is not a whole number in digits"))
     };
-    Ok(Arc::new(texts.map(number).collect::<Result<Int64Array>>()?))
+    Ok(Arc::new(texts.into_iter().map(number).collect::<Result<Int64Array>>()?))
 }
 
-/// The text of the key of a message. Lookups must find the key of an entity, so that keeps nothing that a serializer has put around it.
-fn key_text(key: &[u8], is_entity_key: bool) -> Result<Cow<'_, str>> {
-    // The header of a schema registry and a small binary number are valid UTF-8, but have zeros.
-    if key.contains(&0) {
-        return Err(wrong_key("is not text, but binary, such as a key from a schema registry"));
-    }
+/// The text of the key of a message. Lookups must find the key of an entity, so that must have nothing of a serializer around it.
+fn key_text(key: &[u8], is_entity_key: bool) -> Result<&str> {
     let text = std::str::from_utf8(key).map_err(|_| wrong_key("is not text"))?;
     if !is_entity_key {
-        return Ok(Cow::Borrowed(text));
+        return Ok(text);
+    }
+    // The header of a schema registry and a small binary number are valid UTF-8, but begin with a zero.
+    if text.starts_with('\0') {
+        return Err(wrong_key("is not text, but binary, such as a key from a schema registry"));
     }
     // The second form is that of Kafka Connect's `StringConverter`.
     if is_json_object(key) || (text.starts_with("Struct{") && text.ends_with('}')) {
         return Err(wrong_key("is a record, not a single value"));
     }
-    if text.starts_with('"')
-        && let Ok(unquoted) = serde_json::from_str::<String>(text)
-    {
-        return Ok(Cow::Owned(unquoted));
+    // Stored rows and erasures can have this key with its quotes. Without them, it would be another entity.
+    if text.starts_with('"') && serde_json::from_str::<String>(text).is_ok() {
+        return Err(wrong_key("is in the quotes of JSON"));
     }
-    Ok(Cow::Borrowed(text))
+    Ok(text)
 }
 
 fn is_json_object(bytes: &[u8]) -> bool {
@@ -181,17 +179,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_key_of_an_entity_keeps_nothing_of_its_serializer() {
-        for (key, of_entity, of_feature) in [
-            ("u1", Some("u1"), Some("u1")),
-            ("{6B29-FC40}", Some("{6B29-FC40}"), Some("{6B29-FC40}")),
-            ("\"u1\"", Some("u1"), Some("\"u1\"")),
-            ("{\"id\":3}", None, Some("{\"id\":3}")),
-            ("Struct{id=3}", None, Some("Struct{id=3}")),
-            ("\0\0\0\0\x01\x04u1", None, None),
+    fn the_key_of_an_entity_must_be_plain_text() {
+        for (key, is_plain) in [
+            ("u1", true),
+            ("{6B29-FC40}", true),
+            ("shop\0u1", true),
+            ("\"ada\"@example.com", true),
+            ("\"u1\"", false),
+            ("{\"id\":3}", false),
+            ("Struct{id=3}", false),
+            ("\0\0\0\0\x01\x04u1", false),
         ] {
-            assert_eq!(key_text(key.as_bytes(), true).ok().as_deref(), of_entity, "{key:?}");
-            assert_eq!(key_text(key.as_bytes(), false).ok().as_deref(), of_feature, "{key:?}");
+            assert_eq!(key_text(key.as_bytes(), true).ok(), is_plain.then_some(key), "{key:?}");
+            assert_eq!(key_text(key.as_bytes(), false).ok(), Some(key), "{key:?}");
         }
     }
 
