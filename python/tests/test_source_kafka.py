@@ -289,6 +289,9 @@ def test_placeholders_of_debezium_are_rejected_with_advice(world):
         {"id": 1, "channel": "__debezium_unavailable_value"},
         {"id": 1, "channel": "", "paid_at": "1970-01-01T00:00:00.000000Z", "__deleted": "true"},
         {"id": 2, "channel": "__debezium_unavailable_value", "__deleted": "true"},
+        # Another producer means this time.
+        {"id": 3, "channel": "web", "paid_at": "1970-01-01T00:00:00Z"},
+        {"id": 3, "paid_at": "1970-01-01T00:00:00Z", "__deleted": True},
     ]
     world.send(topic, [json.dumps({"paid_at": DAY.isoformat()} | change) for change in changes])
     of_states = DEFINITIONS.replace("    identity: row\n", "").replace("SOURCE", "{connection: events, topic: TOPIC}")

@@ -198,13 +198,19 @@ impl Converter {
             all.push(rows);
         }
         if self.is_topic {
-            self.check_placeholders(&all, erased)?;
+            self.check_placeholders(&all, &messages.content, range.start, erased)?;
         }
         Ok((all, notices))
     }
 
-    /// Checks the rows of some messages, for each version.
-    fn check_placeholders(&self, all: &[RecordBatch], erased: &ErasedEntities) -> Result<()> {
+    /// Checks the rows of each version. They are those of the messages of `content` from the position `first` on.
+    fn check_placeholders(
+        &self,
+        all: &[RecordBatch],
+        content: &Content,
+        first: usize,
+        erased: &ErasedEntities,
+    ) -> Result<()> {
         // Halving ends at one row. If its key is erased, it is left out later, and its payload must not be kept.
         if let Some((newest, rows)) = self.targets.first().zip(all.first())
             && rows.num_rows() == 1
@@ -213,7 +219,7 @@ impl Converter {
             return Ok(());
         }
         self.targets.iter().zip(all).try_for_each(|(Target { view, intake, earlier }, rows)| {
-            placeholders::check(view, intake.schema(), rows)
+            placeholders::check(view, intake.schema(), rows, content, first)
                 .map_err(|error| EarlierVersion::explain(earlier.as_ref(), error))
         })
     }

@@ -90,7 +90,7 @@ impl EnvelopeColumns {
 }
 
 /// What follows the zero and the four bytes of a schema's id, which the serializers of a schema registry write first.
-fn after_registry_header(message: &[u8]) -> Option<&[u8]> {
+pub(super) fn after_registry_header(message: &[u8]) -> Option<&[u8]> {
     message.strip_prefix(b"\0")?.get(4..)
 }
 

@@ -4,30 +4,41 @@ use arrow::{
     array::{Array, AsArray, RecordBatch},
     datatypes::{DataType, TimestampMicrosecondType},
 };
-use lineate_segment::schema::ViewSchema;
+use lineate_segment::schema::{DELETED_COLUMN, ViewSchema};
 use lineate_state::catalog::sources::TIMESTAMP;
 use lineate_types::ViewDefinition;
 
-use crate::{Error, Result};
+use super::envelopes::after_registry_header;
+use crate::{Error, Result, api::Content};
 
 /// Stands for a long value that an update has not changed.
 const UNAVAILABLE: &str = "__debezium_unavailable_value";
 /// How far from zero the start of 1970 can be, if it is read in a time zone.
 const ZONE_OFFSET_US: u64 = 14 * 3_600 * 1_000_000;
 
-/// Checks the canonical rows of some messages.
+/// Checks the canonical rows of the messages of `content` from the position `first` on.
 ///
 /// # Errors
 /// One has a placeholder.
-pub(super) fn check(view: &ViewDefinition, schema: &ViewSchema, rows: &RecordBatch) -> Result<()> {
+pub(super) fn check(
+    view: &ViewDefinition,
+    schema: &ViewSchema,
+    rows: &RecordBatch,
+    content: &Content,
+    first: usize,
+) -> Result<()> {
     let deleted = rows.column(schema.deleted()).as_boolean();
     let has_deletion_in_1970 = |position: usize| {
         let times = rows.column(position).as_primitive::<TimestampMicrosecondType>();
         let mut deletions = deleted.values().set_indices();
-        deletions.any(|row| times.is_valid(row) && times.value(row).unsigned_abs() <= ZONE_OFFSET_US)
+        deletions.any(|row| {
+            times.is_valid(row)
+                && times.value(row).unsigned_abs() <= ZONE_OFFSET_US
+                && has_text_mark(content, first + row)
+        })
     };
-    // With the time of its message, a deletion is later than its row, and wins whatever its created time is.
-    let is_timed_by_message = view.source_of(&view.event_time) == Some(TIMESTAMP);
+    // With the time of its message, or Debezium's `__source_ts_ms`, a deletion is later than its row, and wins whatever its created time is.
+    let is_timed_by_message = view.source_of(&view.event_time).is_some_and(|from| from.starts_with("__"));
     let mut time_columns = std::iter::once(schema.event_time()).chain(schema.created_time());
     if !is_timed_by_message && time_columns.any(has_deletion_in_1970) {
         let advice = if view.identity.is_some() {
@@ -55,6 +66,21 @@ pub(super) fn check(view: &ViewDefinition, schema: &ViewSchema, rows: &RecordBat
         }
     }
     Ok(())
+}
+
+/// Whether `__deleted` is text in the message at a position, as Debezium writes it. Other producers can mean the time 1970-01-01.
+fn has_text_mark(content: &Content, at: usize) -> bool {
+    match content {
+        Content::Json(messages) => messages.get(at).is_some_and(|message| {
+            let json: &[u8] = after_registry_header(message).unwrap_or(message);
+            serde_json::from_slice::<serde_json::Value>(json)
+                .is_ok_and(|object| object.get(DELETED_COLUMN).is_some_and(serde_json::Value::is_string))
+        }),
+        Content::Arrow(rows) => {
+            rows.column_by_name(DELETED_COLUMN).is_some_and(|marks| marks.data_type() != &DataType::Boolean)
+        }
+        Content::Unreadable(_) => false,
+    }
 }
 
 fn has_unavailable(values: &dyn Array) -> bool {
