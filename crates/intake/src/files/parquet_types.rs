@@ -24,7 +24,8 @@ use crate::{
     leaf_types::{with_leaf_types, without_views},
 };
 
-/// Spark describes its files under keys that begin like this. Its times have microseconds.
+/// Spark describes its files under keys that begin like this. Its INT96 times are instants with microseconds: it writes
+/// times without a zone as INT64.
 const SPARK: &str = "org.apache.spark.";
 /// The rows that are scanned at a time.
 const SCANNED_ROWS: usize = 4_096;
@@ -129,7 +130,7 @@ impl Leaves<'_> {
     /// Microseconds, unless only nanoseconds keep all times.
     fn of_int96(&mut self, column: &str, leaf: usize) -> Result<ArrowType> {
         if self.has_key(SPARK) {
-            return Ok(MICROSECONDS);
+            return Ok(ArrowType::Timestamp(TimeUnit::Microsecond, Some("UTC".into())));
         }
         let (mut is_fine, mut is_far) = (false, false);
         self.scan::<Int96Type>(leaf, |time: &Int96| {

@@ -19,7 +19,7 @@ use parquet::{
     schema::parser::parse_message_type,
 };
 
-use super::weather;
+use super::{as_saved::options, weather};
 
 /// Julian days.
 const YEAR_1: u32 = 1_721_426;
@@ -92,24 +92,35 @@ fn as_rows(file: &ForeignFile, features: &[(&str, &str)]) -> Result<Vec<RecordBa
 #[test]
 fn int96_times_of_any_year_stay() {
     let times = [int96(END_OF_9999, 1_000), int96(YEAR_1, 0)];
-    for writer_key in [None, Some("org.apache.spark.version")] {
+    for (writer_key, last, first) in [
+        (None, "9999-12-31T00:00:00.000001", "0001-01-01T00:00:00"),
+        (Some("org.apache.spark.version"), "9999-12-31T00:00:00.000001Z", "0001-01-01T00:00:00.000000Z"),
+    ] {
         let flat = file::<Int96Type>(TIME, &times, writer_key);
-        assert_eq!(as_labels(&flat), "9999-12-31T00:00:00.000001 0001-01-01T00:00:00");
+        assert_eq!(as_labels(&flat), format!("{last} {first}"));
         let rows = as_rows(&flat, &[("temp", "timestamp")]).expect("taken");
         assert_eq!(temps(&rows), "9999-12-31T00:00:00.000001Z 0001-01-01T00:00:00.000000Z");
         let known = Known { keys: vec!["temp".into()], event_time: Some("at".into()), label: None };
         assert_eq!(infer(&[flat], &known, &|_| {}).expect("a view").entities, 2);
 
         let nested = file::<Int96Type>(TIMES_IN_STRUCTS, &times, writer_key);
-        assert_eq!(
-            as_labels(&nested),
-            r#"[{"end":"9999-12-31T00:00:00.000001"}] [{"end":"0001-01-01T00:00:00"}]"#
-        );
+        assert_eq!(as_labels(&nested), format!(r#"[{{"end":"{last}"}}] [{{"end":"{first}"}}]"#));
         let rows = as_rows(&nested, &[("temp", "list<struct<end:timestamp>>")]).expect("taken");
         assert_eq!(
             temps(&rows),
             r#"[{"end":"9999-12-31T00:00:00.000001Z"}] [{"end":"0001-01-01T00:00:00.000000Z"}]"#
         );
+    }
+}
+
+#[test]
+fn int96_times_of_spark_need_no_zone_and_are_not_shifted_by_one() {
+    let of_spark = file::<Int96Type>(TIME, &[int96(YEAR_2024, 0)], Some("org.apache.spark.version"));
+    for zone in [None, Some("Europe/Berlin")] {
+        let stated = options(|of| of.time_zone = zone.map(str::to_owned));
+        let intake = Intake::new(&weather(&[("temp", "timestamp")])).with_file_options(stated);
+        let rows: Result<Vec<_>, _> = intake.open(&of_spark).and_then(Iterator::collect);
+        assert_eq!(temps(&rows.expect("taken")), "2024-01-01T00:00:00.000000Z");
     }
 }
 
