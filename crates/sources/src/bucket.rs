@@ -97,6 +97,21 @@ pub fn open(url: &str, options: &BTreeMap<String, String>) -> Result<(Arc<dyn Ob
     built.map(|store| (store, path)).map_err(|cause| unusable(&cause, options))
 }
 
+/// A message of the client with only the code of a response. The rest can repeat the request, with its access key and session token.
+pub fn without_response(message: &str) -> String {
+    let Some(start) = ["<?xml", "<Error"].iter().filter_map(|tag| message.find(tag)).min() else {
+        return message.to_owned();
+    };
+    let (before, response) = message.split_at(start);
+    let code = response.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<'));
+    format!("{before}{}", code.map_or("", |(code, _)| code))
+}
+
+/// Whether a message of the client says that a right is missing. The client has no variant for a listing that is refused.
+pub fn is_denied(message: &str) -> bool {
+    ["status code: 401", "status code: 403"].iter().any(|status| message.contains(status))
+}
+
 /// The scheme, the bucket and the key. `None` if a part is missing, or the URL has a user or a query.
 fn split(url: &str) -> Option<(&str, &str, &str)> {
     let (scheme, place) = url.split_once("://")?;

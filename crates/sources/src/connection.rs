@@ -156,7 +156,10 @@ impl Connection {
         let passwords: Vec<&str> = secrets.iter().copied().chain(registry).filter_map(password_in).collect();
         secrets.extend(passwords);
         secrets.retain(|secret| !secret.is_empty());
-        secrets.into_iter().fold(message.to_owned(), |message, secret| message.replace(secret, HIDDEN))
+        // The answer of an object store can repeat credentials of the environment, which are not among the options.
+        let is_bucket = matches!(&self.system, System::Objects { .. }) && self.directory().is_none();
+        let message = if is_bucket { bucket::without_response(message) } else { message.to_owned() };
+        secrets.into_iter().fold(message, |message, secret| message.replace(secret, HIDDEN))
     }
 
     fn check(&self) -> Result<(), String> {

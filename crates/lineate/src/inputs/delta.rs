@@ -33,7 +33,7 @@ pub(super) fn copy(table: &Path, directory: &Path, show: &dyn Fn(Progress)) -> R
         Error::Input(format!(
             "cannot read the Delta table {}: {}",
             table.display(),
-            remote::without_response(&why)
+            lineate_sources::bucket::without_response(&why)
         ))
     };
     let (store, key) = match remote::url_of(table) {

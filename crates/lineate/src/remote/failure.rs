@@ -2,6 +2,8 @@
 
 use std::io::{self, ErrorKind};
 
+use lineate_sources::bucket::{self, without_response};
+
 /// The address at which clouds give a machine its credentials. It is asked if the environment has none.
 const METADATA_SERVICE: &str = "169.254.169.254";
 
@@ -16,8 +18,7 @@ pub(super) fn failure(error: object_store::Error) -> io::Error {
     if let Some(cause) = root.downcast_ref::<io::Error>() {
         message = format!("{message}: {cause}");
     }
-    // The client has no variant for a listing that is refused.
-    let is_denied = ["status code: 401", "status code: 403"].iter().any(|status| message.contains(status));
+    let is_denied = bucket::is_denied(&message);
     let kind = match error {
         object_store::Error::NotFound { .. } => ErrorKind::NotFound,
         _ if is_denied => ErrorKind::PermissionDenied,
@@ -27,16 +28,6 @@ pub(super) fn failure(error: object_store::Error) -> io::Error {
         message.push_str("; check the credentials in the environment, and their rights");
     }
     io::Error::new(kind, message)
-}
-
-/// A message of the client with only the code of a response. The rest can repeat the request, with its access key and session token.
-pub(crate) fn without_response(message: &str) -> String {
-    let Some(start) = ["<?xml", "<Error"].iter().filter_map(|tag| message.find(tag)).min() else {
-        return message.to_owned();
-    };
-    let (before, response) = message.split_at(start);
-    let code = response.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<'));
-    format!("{before}{}", code.map_or("", |(code, _)| code))
 }
 
 #[cfg(test)]

@@ -19,8 +19,6 @@ use lineate_os::{Place, RemoteDirectory, RemoteEntry};
 use lineate_sources::bucket;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, path::Path as Key};
 
-#[cfg(feature = "connectors")]
-pub(crate) use self::failure::without_response;
 pub(crate) use self::runtime::{Cleanup, finish, is_stopped, stop, wait};
 use self::{failure::failure, lock::Lock, runtime::complete, transfer::AT_ONCE};
 use crate::error::Error;
