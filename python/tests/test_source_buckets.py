@@ -75,3 +75,16 @@ def test_an_error_has_only_the_code_of_an_answer(store, kind):
     with Followed(store, f"denied_{kind}", {"connection": "lake", kind: "other"}, {"x": "int64"}) as view:
         error = view.error("retrying")
     assert "AccessDenied" in error and TOKEN not in error
+
+
+def test_an_archived_object_an_odd_key_and_a_narrow_right_block_no_other_file(store):
+    with Followed(store, "own", {"connection": "lake", "files": "team/own/*.csv"}, {"x": "int64"}) as view:
+        assert not view.until(lambda status: status.error or status.rejected).error
+        assert view.values("x", [1]) == [5]
+        [rejected] = view.rejected()
+    assert rejected["place"] == "team/own/archived.csv" and "restore it" in rejected["error"]
+
+
+def test_a_directory_that_can_match_is_not_skipped_for_an_odd_key(store):
+    with Followed(store, "deep", {"connection": "lake", "files": "team/own/**/*.csv"}, {"x": "int64"}) as view:
+        assert "rename the objects" in view.error("retrying")

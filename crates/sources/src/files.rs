@@ -15,7 +15,7 @@ use lineate_types::{EventIdentity, Hash, TimestampUs};
 use tokio::time::sleep;
 
 use crate::{
-    listing::{FilePattern, ListedFile, Place},
+    listing::{DownloadOutcome, FilePattern, ListedFile, Place},
     reader::{Failure, is_sleep_over},
     task::{TICK, Task},
 };
@@ -29,6 +29,9 @@ const LEAST_AFTER_FAILURE: usize = 16;
 /// Why an overwritten file of events is rejected.
 const WOULD_COUNT_TWICE: &str = "the file was loaded before with other bytes, and the view has `identity: row`, so its events would count \
                                  twice; put new events into a new file, or withdraw its load and give it another name";
+/// Why an object in Glacier or a similar tier is rejected.
+const IS_ARCHIVED: &str =
+    "the object is archived; restore it and run `lineate source retry`, or discard it here";
 /// The error of a rejected file that a retry does not find.
 const IS_GONE: &str =
     "it was not tried again, because the source no longer lists this file; put it back, or discard it here";
@@ -53,6 +56,8 @@ struct Downloaded {
     content: Hash,
     /// When the store first read this version, by its own clock.
     arrived: TimestampUs,
+    /// Whether its bytes are missing, because it is archived.
+    is_archived: bool,
 }
 
 /// What a step says about files.
@@ -210,7 +215,8 @@ async fn download(
     {
         writer.check_current()?;
         let mut sink = node.writes().upload().await?;
-        if !place.download(&changed.file, &mut sink).await? {
+        let outcome = place.download(&changed.file, &mut sink).await?;
+        if outcome == DownloadOutcome::Outdated {
             left.push(changed);
             continue;
         }
@@ -225,7 +231,8 @@ async fn download(
         bytes += changed.file.bytes;
         // Its load sets both times.
         let file = SourceFile { name, upload, known: None, is_again };
-        all.push(Downloaded { changed, file, content, arrived: TimestampUs::MAX });
+        let is_archived = outcome == DownloadOutcome::Archived;
+        all.push(Downloaded { changed, file, content, arrived: TimestampUs::MAX, is_archived });
     }
     Ok(all)
 }
@@ -258,6 +265,7 @@ async fn load(
             Known::Arrival => writer.views().any(|view| view.identity.is_none()).then_some(now),
         };
         match (one.changed.before.and_then(|known| known.loaded), rejected_at) {
+            _ if one.is_archived => decided.reject(&one, IS_ARCHIVED),
             (Some(content), _) if content == one.content => decided.accept(&one),
             (Some(_), _) if counts_rows => decided.reject(&one, WOULD_COUNT_TWICE),
             (_, Some(since)) => match writer.refusal_of_retry(&one.file, since).await? {

@@ -6,7 +6,7 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::Arc,
-    time::UNIX_EPOCH,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use futures::{StreamExt, TryStreamExt};
@@ -14,9 +14,9 @@ use glob::{MatchOptions, Pattern};
 use lineate_node::UploadSink;
 use lineate_types::TimestampUs;
 use object_store::{GetOptions, ObjectMeta, ObjectStore, path::Path as ObjectPath};
-use tokio::io::AsyncReadExt;
+use tokio::{io::AsyncReadExt, time::timeout};
 
-use crate::{Connection, reader::Failure};
+use crate::{Connection, bucket, reader::Failure};
 
 /// The most files below the part of a pattern that has no wildcard.
 const MOST_FILES: usize = 200_000;
@@ -26,6 +26,10 @@ const LOG_FILES: usize = 1_000;
 const LOGS: [&str; 3] = ["_delta_log", ".hoodie", "metadata"];
 /// The bytes of one request, which has a time limit.
 const PIECE_BYTES: u64 = 8 * 1024 * 1024;
+/// How long listing one level of a bucket may take. The client returns it as a whole, so this also bounds its memory.
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(60);
+/// What S3 and Azure answer for an archived object. The client has no variant for it.
+const ARCHIVED_CODES: [&str; 2] = ["<Code>InvalidObjectState</Code>", "<Code>BlobArchived</Code>"];
 
 /// A pattern of files. As in `lineate ingest`, a directory stands for the files below it.
 pub(crate) struct FilePattern {
@@ -52,6 +56,16 @@ pub(crate) struct ListedFile {
     e_tag: Option<String>,
 }
 
+/// What became of the attempt to copy a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DownloadOutcome {
+    Complete,
+    /// It has changed or vanished since it was listed.
+    Outdated,
+    /// It cannot be read until a person restores it.
+    Archived,
+}
+
 impl FilePattern {
     pub(crate) fn new(text: &str) -> Result<Self, String> {
         let pattern = Pattern::new(text)
@@ -63,18 +77,24 @@ impl FilePattern {
         })
     }
 
+    /// False if no file below a directory can match.
+    fn may_match_below(&self, directory: &str) -> bool {
+        let below = directory.strip_prefix(self.directory.as_str()).unwrap_or_default();
+        let names = directory.split('/').filter(|name| !name.is_empty());
+        let parts = self.pattern.as_str().split('/').take_while(|part| *part != "**");
+        let differs =
+            parts.zip(names).any(|(part, name)| Pattern::new(part).is_ok_and(|part| !part.matches(name)));
+        !(differs || below.split('/').any(is_hidden_directory))
+    }
+
     fn matches(&self, ListedFile { path, bytes, .. }: &ListedFile) -> bool {
         let below = path.get(self.directory.len()..).unwrap_or_default();
         let (directories, name) = below.rsplit_once('/').unwrap_or(("", below));
-        // A partition such as `_day=1` is not hidden.
-        let is_hidden = |directory: &str| {
-            directory.starts_with('.') || (directory.starts_with('_') && !directory.contains('='))
-        };
         // Some tools stand for a directory by an empty object.
         let is_marker = name.ends_with("_$folder$") || (*bytes == 0 && !name.contains('.'));
         let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
         let mut candidates = directories_of(path).chain([path.as_str()]);
-        !(name.starts_with(['.', '_']) || is_marker || directories.split('/').any(is_hidden))
+        !(name.starts_with(['.', '_']) || is_marker || directories.split('/').any(is_hidden_directory))
             && candidates
                 .any(|candidate| !candidate.is_empty() && self.pattern.matches_with(candidate, options))
     }
@@ -92,7 +112,7 @@ impl Place {
 
     /// The files that match a pattern, oldest first.
     pub(crate) async fn list(&self, pattern: &FilePattern) -> Result<Vec<ListedFile>, Failure> {
-        let mut files = self.files_below(&pattern.directory, MOST_FILES + 1).await?;
+        let mut files = self.files_below(&pattern.directory, pattern, MOST_FILES + 1).await?;
         if files.len() > MOST_FILES {
             return Err(Failure::Stop(format!(
                 "there are more than {MOST_FILES} files below the first wildcard of its pattern; move loaded ones away or narrow the \
@@ -102,7 +122,11 @@ impl Place {
         let mut logs = Vec::new();
         for above in directories_of(&pattern.directory).filter(|_| !pattern.directory.is_empty()) {
             for log in LOGS {
-                logs.extend(self.files_below(&joined(above, log), LOG_FILES).await?);
+                match self.files_below(&joined(above, log), pattern, LOG_FILES).await {
+                    // The right to list can be limited to the watched prefix.
+                    Err(Failure::Outage(why)) if bucket::is_denied(&why) => {}
+                    found => logs.extend(found?),
+                }
             }
         }
         let tables: BTreeMap<String, &str> =
@@ -120,12 +144,12 @@ impl Place {
         Ok(files)
     }
 
-    /// Copies a file. Returns false if it has changed or vanished since it was listed.
+    /// Copies a file.
     pub(crate) async fn download(
         &self,
         file: &ListedFile,
         sink: &mut UploadSink<'_>,
-    ) -> Result<bool, Failure> {
+    ) -> Result<DownloadOutcome, Failure> {
         let failed = |cause: &dyn std::fmt::Display| {
             Failure::Outage(format!("`{}` cannot be read: {cause}", file.path))
         };
@@ -134,19 +158,24 @@ impl Place {
         match self {
             Self::Directory(root) => {
                 let mut opened = match tokio::fs::File::open(root.join(&file.path)).await {
-                    Err(cause) if cause.kind() == io::ErrorKind::NotFound => return Ok(false),
+                    Err(cause) if cause.kind() == io::ErrorKind::NotFound => {
+                        return Ok(DownloadOutcome::Outdated);
+                    }
                     opened => opened.map_err(|cause| failed(&cause))?,
                 };
                 for piece in pieces {
                     let mut bytes = vec![0; usize::try_from(piece.end - piece.start).unwrap_or_default()];
                     match opened.read_exact(&mut bytes).await {
-                        Err(cause) if cause.kind() == io::ErrorKind::UnexpectedEof => return Ok(false),
+                        Err(cause) if cause.kind() == io::ErrorKind::UnexpectedEof => {
+                            return Ok(DownloadOutcome::Outdated);
+                        }
                         read => read.map_err(|cause| failed(&cause))?,
                     };
                     sink.write(bytes.into()).await?;
                 }
                 let after = opened.metadata().await.map_err(|cause| failed(&cause))?;
-                Ok(ListedFile::local(file.path.clone(), &after).version() == file.version())
+                let is_same = ListedFile::local(file.path.clone(), &after).version() == file.version();
+                Ok(if is_same { DownloadOutcome::Complete } else { DownloadOutcome::Outdated })
             }
             Self::Bucket(store, root) => {
                 let location = location(root, &file.path)?;
@@ -159,21 +188,29 @@ impl Place {
                     let answer = match store.get_opts(&location, options).await {
                         Err(
                             object_store::Error::NotFound { .. } | object_store::Error::Precondition { .. },
-                        ) => return Ok(false),
+                        ) => return Ok(DownloadOutcome::Outdated),
+                        Err(cause) if ARCHIVED_CODES.iter().any(|code| cause.to_string().contains(code)) => {
+                            return Ok(DownloadOutcome::Archived);
+                        }
                         answer => answer.map_err(|cause| failed(&cause))?,
                     };
                     if answer.meta.size != file.bytes {
-                        return Ok(false);
+                        return Ok(DownloadOutcome::Outdated);
                     }
                     sink.write(answer.bytes().await.map_err(|cause| failed(&cause))?).await?;
                 }
-                Ok(true)
+                Ok(DownloadOutcome::Complete)
             }
         }
     }
 
     /// At most so many files below a directory, also hidden ones.
-    async fn files_below(&self, directory: &str, most: usize) -> Result<Vec<ListedFile>, Failure> {
+    async fn files_below(
+        &self,
+        directory: &str,
+        pattern: &FilePattern,
+        most: usize,
+    ) -> Result<Vec<ListedFile>, Failure> {
         let failed = |cause: &dyn std::fmt::Display| format!("its files cannot be listed: {cause}");
         match self {
             Self::Directory(root) => {
@@ -181,9 +218,9 @@ impl Place {
                 blocking(move || walk(&root, directory, most).map_err(|cause| failed(&cause))).await
             }
             Self::Bucket(store, root) => {
-                let listing = store.list(Some(&location(root, directory)?)).take(most);
-                let objects: Vec<ObjectMeta> =
-                    listing.try_collect().await.map_err(|cause| Failure::Outage(failed(&cause)))?;
+                let start = location(root, directory)?;
+                let listed = objects_below(store.as_ref(), root, start, pattern, most).await;
+                let objects = listed.map_err(|cause| Failure::Outage(failed(&cause)))?;
                 let file = |ObjectMeta { location, last_modified, size, e_tag, .. }: ObjectMeta| {
                     let path =
                         location.as_ref().strip_prefix(root.as_ref())?.trim_start_matches('/').to_owned();
@@ -220,6 +257,58 @@ impl ListedFile {
             None => format!("{} bytes, modified {}", self.bytes, self.modified),
         }
     }
+}
+
+/// At most so many objects below `start`. The client fails a whole listing for one key that it cannot represent, such as one with `//`.
+/// A directory with such a key is left out if the pattern can match nothing in it.
+async fn objects_below(
+    store: &dyn ObjectStore,
+    root: &ObjectPath,
+    start: ObjectPath,
+    pattern: &FilePattern,
+    most: usize,
+) -> Result<Vec<ObjectMeta>, String> {
+    let mut objects: Vec<ObjectMeta> = Vec::new();
+    let mut pending = vec![start];
+    let mut directories = 0;
+    while objects.len() < most
+        && let Some(prefix) = pending.pop()
+    {
+        // Usually the first listing is the only one.
+        let listing = store.list(Some(&prefix)).take(most - objects.len());
+        let listed: object_store::Result<Vec<ObjectMeta>> = listing.try_collect().await;
+        if !matches!(listed, Err(object_store::Error::InvalidPath { .. })) {
+            objects.extend(listed.map_err(|cause| cause.to_string())?);
+            continue;
+        }
+        let directory = prefix.as_ref().strip_prefix(root.as_ref()).unwrap_or_default();
+        if !pattern.may_match_below(directory.trim_start_matches('/')) {
+            continue;
+        }
+        // Narrow the key down: take the objects of this level, and list each directory by itself.
+        let level = match timeout(LEVEL_TIMEOUT, store.list_with_delimiter(Some(&prefix))).await {
+            Ok(Ok(level)) => level,
+            Ok(Err(object_store::Error::InvalidPath { source })) => {
+                return Err(format!("{source}; rename the objects with this path, or narrow the pattern"));
+            }
+            Ok(Err(cause)) => return Err(cause.to_string()),
+            Err(_) => return Err(format!("listing `{prefix}` takes too long; narrow the pattern")),
+        };
+        directories += level.common_prefixes.len();
+        if directories > MOST_FILES {
+            return Err(format!("there are more than {MOST_FILES} directories; narrow the pattern"));
+        }
+        objects.extend(level.objects);
+        // The client reads the prefix `/` as the top of the bucket.
+        pending.extend(level.common_prefixes.into_iter().filter(|below| *below != prefix));
+    }
+    objects.truncate(most);
+    Ok(objects)
+}
+
+/// A partition such as `_day=1` is not hidden.
+fn is_hidden_directory(name: &str) -> bool {
+    name.starts_with('.') || (name.starts_with('_') && !name.contains('='))
 }
 
 /// Like [`Place::files_below`], without following symbolic links. Blocks.
@@ -314,6 +403,22 @@ async fn blocking<T: Send + 'static>(
 #[cfg(all(test, unix))]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_directory_is_only_ruled_out_if_nothing_in_it_can_match() {
+        for (pattern, directory, expected) in [
+            ("t/*.csv", "t", true),
+            ("t/*.csv", "t/logs", false),
+            ("t/*.csv", "t/out.csv/a", true),
+            ("t/**/*.csv", "t/logs/a", true),
+            ("t/**/*.csv", "t/_logs", false),
+            ("t", "", true),
+            ("t", "other", false),
+        ] {
+            let found = FilePattern::new(pattern).expect("a pattern").may_match_below(directory);
+            assert_eq!(found, expected, "{pattern} in {directory}");
+        }
+    }
 
     #[tokio::test]
     async fn a_pattern_matches_data_files_and_never_leaves_its_directory() {
