@@ -11,7 +11,7 @@ use lineate_types::{DateOrder, DecimalMark, FileOptions};
 
 use crate::{
     Error, NoticeKind, Notices, Result,
-    conversion_error::excerpt,
+    conversion_error::{excerpt, hint},
     spelled::{
         serial,
         time_format::TimeFormat,
@@ -56,6 +56,8 @@ pub(crate) struct Dialect {
     pub(crate) allows_absent: bool,
     /// Whether the rows are pushed. Then other rows do not allow a field to be absent.
     pub(crate) is_push: bool,
+    /// Whether a source reads the rows. Their producer can add and leave out fields at any time.
+    pub(crate) is_of_source: bool,
     /// The other rows of the file and of its load. A stream has none.
     pub(crate) survey: Option<Arc<Survey>>,
 }
@@ -92,6 +94,23 @@ impl Dialect {
     /// The other rows, if a field that they have may be absent.
     pub(crate) fn rows_for_absent(&self) -> Option<&Arc<Survey>> {
         self.survey.as_ref().filter(|_| !self.is_push)
+    }
+
+    /// Whether a field that the type of a struct lacks is left out. Notes that it is. `absent` are the fields that the value lacks: a name
+    /// that resembles one of them is probably misspelled.
+    pub(crate) fn leaves_out_field(
+        &self,
+        notices: &Notices,
+        column: &str,
+        field: &str,
+        absent: &[&str],
+    ) -> bool {
+        let is_left_out = self.is_of_source && hint(field, absent.iter().copied()).is_empty();
+        if is_left_out {
+            let message = format!("field {} is not in its type, and left out", excerpt(field));
+            notices.add(NoticeKind::Ignored, column, message);
+        }
+        is_left_out
     }
 
     /// Whether the user has said that a text is null.

@@ -165,6 +165,7 @@ pub(crate) struct Survey {
     dialect: Dialect,
     matcher: Matcher,
     own: Mutex<Option<Pass>>,
+    unused_names: OnceLock<Vec<String>>,
 }
 
 impl Survey {
@@ -174,7 +175,14 @@ impl Survey {
         dialect: &Dialect,
         matcher: Matcher,
     ) -> Self {
-        Self { file: file.cloned(), load, dialect: dialect.for_looking(), matcher, own: Mutex::default() }
+        Self {
+            file: file.cloned(),
+            load,
+            dialect: dialect.for_looking(),
+            matcher,
+            own: Mutex::default(),
+            unused_names: OnceLock::new(),
+        }
     }
 
     /// The order of the dates in a column, if its other values decide it.
@@ -217,6 +225,21 @@ impl Survey {
         let (assumed, comma) = marks.entry(column.to_owned()).or_default();
         *if is_assumed { &mut *assumed } else { &mut *comma } = true;
         !(*assumed && *comma)
+    }
+
+    /// The names at the start of the file that stand for no column.
+    pub(crate) fn unused_names(&self) -> &[String] {
+        self.unused_names.get_or_init(|| {
+            let names = self.file.as_ref().and_then(|file| Cells::first_names(file, &self.dialect).ok());
+            let names: Vec<String> = names.unwrap_or_default();
+            let matched = (self.matcher)(&names);
+            names
+                .into_iter()
+                .zip(matched)
+                .filter(|(_, found)| found.is_none())
+                .map(|(name, _)| name)
+                .collect()
+        })
     }
 
     /// Whether any row of the load has a column. The search ends when all of `wanted` are found.

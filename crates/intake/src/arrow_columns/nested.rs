@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use arrow::{
     array::{
         Array, ArrayRef, ArrowPrimitiveType, AsArray, FixedSizeListArray, ListArray, MapArray,
-        PrimitiveArray, StructArray, UInt32Array,
+        PrimitiveArray, StructArray, UInt32Array, new_null_array,
     },
     buffer::{NullBuffer, OffsetBuffer},
     compute::{cast, is_null, nullif, take},
@@ -130,16 +130,33 @@ pub(super) fn structs(
     let may_rename = options.dialect.tolerance != Tolerance::Exact;
     let renamed =
         similar(wanted.iter().copied().filter(|name| may_rename && !present.contains(name)), others());
-    if let Some(extra) = others().find(|name| renamed.values().all(|found| found != name)) {
+    let absent: Vec<&str> = wanted
+        .iter()
+        .copied()
+        .filter(|name| !present.contains(name) && !renamed.contains_key(name))
+        .collect();
+    let dialect = options.dialect;
+    let mut unknown = others().filter(|name| renamed.values().all(|found| found != name));
+    if let Some(extra) =
+        unknown.find(|name| !dialect.leaves_out_field(options.notices, options.column, name, &absent))
+    {
         let why = format!("field {} is not in {}{}", excerpt(extra), expected(), hint(extra, wanted.clone()));
         return Err(ConversionError::Type { path: String::new(), why });
     }
     if !renamed.is_empty() {
         options.change(Change::FieldNames, 0)?;
     }
+    // A message or a file of a source can be older than a field. A struct that has none of the fields is another one.
+    let may_lack = dialect.is_of_source
+        && (dialect.allows_absent || dialect.rows_for_absent().is_some())
+        && absent.len() < fields.len();
     let is_null = is_null(found)?;
     let columns = fields.iter().map(|field| {
         let name = field.name.as_str();
+        if may_lack && absent.contains(&name) {
+            options.change(Change::Absent, 0)?;
+            return Ok(new_null_array(&arrow_type(&field.data_type), found.len()));
+        }
         let child = found.column_by_name(renamed.get(name).copied().unwrap_or(name)).ok_or_else(|| {
             ConversionError::wrong_type(expected(), format!("a struct without field `{name}`"))
         })?;

@@ -4,14 +4,15 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::array::Array;
 use lineate_segment::schema::{DELETED_COLUMN, arrow_field};
-use lineate_types::{DataType, FileOptions};
+use lineate_types::{DataType, FileOptions, Name};
 
 use super::{ForeignFile, Packing, Sheet};
 use crate::{
     Error, Intake, NoticeKind, Reading, Result,
     dialect::{Change, Dialect},
-    names::refuse_change_feed,
+    names::{folded, refuse_change_feed},
     partitions::Partition,
+    rows::Column,
     survey::{Load, Matched, Survey},
     text::Cells,
     values,
@@ -120,15 +121,34 @@ impl Intake {
             return false;
         };
         let dialect = self.dialect();
-        let is_elsewhere = |survey: &Arc<Survey>| {
+        let is_optional = |survey: &Arc<Survey>| {
             let wanted = self.columns().iter().filter(|column| column.nullable && !column.is_derived);
-            survey.has_column(&column.name, &wanted.map(|column| column.name.as_str()).collect::<Vec<_>>())
+            let wanted: Vec<&str> = wanted.map(|column| column.name.as_str()).collect();
+            survey.has_column(&column.name, &wanted)
+                || (dialect.is_of_source && self.whole_file_may_lack(column, survey, &wanted))
         };
         let survey = dialect.rows_for_absent().filter(|_| !self.reading().is_strict);
-        if !dialect.allows_absent && !survey.is_some_and(is_elsewhere) {
+        if !dialect.allows_absent && !survey.is_some_and(is_optional) {
             return false;
         }
         dialect.change(self.notices(), &column.name, Change::Absent).is_ok()
+    }
+
+    /// Whether a file of a source can lack a feature in all its rows: it can be older than the feature, or its writer leaves out nulls.
+    fn whole_file_may_lack(&self, column: &Column, survey: &Survey, features: &[&str]) -> bool {
+        // Without their ids, events would replace each other. A deletion of one needs all its values.
+        let has_deletions = survey.unused_names().iter().any(|name| name == DELETED_COLUMN);
+        if self.is_event_id(column) || (has_deletions && self.deletions_need_features()) {
+            return false;
+        }
+        // If a name is similar, or no feature is there, the file probably has the values under other names.
+        let unused: Vec<String> = survey.unused_names().iter().map(|name| folded(name)).collect();
+        let mut names = column.source.iter().chain(&column.first_name).chain([&column.name]);
+        if names.any(|name| Name::nearest(&folded(name), unused.iter().map(String::as_str)).is_some()) {
+            return false;
+        }
+        let mut others = self.columns().iter().filter(|other| other.nullable && !other.is_derived);
+        others.any(|other| !self.is_event_id(other) && survey.has_column(&other.name, features))
     }
 
     /// The same intake for finding columns. It is not strict, which would refuse the index of a data frame: reading the rows checks that.

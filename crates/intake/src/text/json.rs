@@ -145,6 +145,7 @@ impl Builder {
             Column::Struct { fields, columns, nulls } => {
                 let mut found: Vec<Option<Raw<'_>>> = vec![None; fields.len()];
                 let mut odd: Option<String> = None;
+                let mut unknown: Vec<String> = Vec::new();
                 let (may_rename, mut is_renamed) = (options.dialect.tolerance != Tolerance::Exact, false);
                 let names = || fields.iter().map(|field| field.name.as_str());
                 object(text, "a struct as an object", |key, raw| {
@@ -158,13 +159,18 @@ impl Builder {
                     match position.and_then(|at| found.get_mut(at)) {
                         Some(slot) if slot.is_none() => *slot = Some(raw),
                         Some(_) => odd = Some(format!("field {} occurs twice", excerpt(key))),
-                        None => {
-                            odd = Some(format!("field {} is unknown{}", excerpt(key), hint(key, names())));
-                        }
+                        None => unknown.push(key.to_owned()),
                     }
                 })?;
                 if let Some(why) = odd {
                     return Err(why.into());
+                }
+                for key in unknown.iter().rev() {
+                    let absent = names().zip(&found).filter(|(_, raw)| raw.is_none());
+                    let absent: Vec<&str> = absent.map(|(name, _)| name).collect();
+                    if !options.dialect.leaves_out_field(&options.notices, &options.column, key, &absent) {
+                        return Err(format!("field {} is unknown{}", excerpt(key), hint(key, names())).into());
+                    }
                 }
                 if is_renamed {
                     options.change(Change::FieldNames, text)?;

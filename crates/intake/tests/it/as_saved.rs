@@ -221,6 +221,32 @@ fn a_feature_can_be_absent_if_another_row_of_the_load_has_it() {
 }
 
 #[test]
+fn a_file_of_a_source_can_lack_a_feature_unless_it_seems_to_have_another_name() {
+    let source = intake(&[("amount", "int64"), ("coupon", "string")]).known_at(None);
+    let read = |text: &str| shown(source.open(&file("f", text)));
+    assert_eq!(read(r#"{"origin":"a","at":"2024-01-01","amount":1,"till":2}"#), "a 2024-01-01 1 -");
+    assert_eq!(read("origin,at,amount\na,2024-01-01,1"), "a 2024-01-01 1 -");
+    assert_has(&read("origin,at,amount,cupon\na,2024-01-01,1,x"), "did you mean `cupon`");
+    assert_has(&read("origin,at,revenue\na,2024-01-01,1"), "is missing");
+}
+
+#[test]
+fn a_struct_of_a_source_can_gain_and_lack_fields_but_not_misspell_them() {
+    let source = intake(&[("price", "struct<amount:int64,rebate:int64>")]).known_at(None);
+    for (field, expected) in [("currency", "{amount: 5, rebate: }"), ("rebat", "did you mean `rebate`")] {
+        let json = format!(r#"{{"origin":"a","at":"2024-01-01","price":{{"amount":5,"{field}":5}}}}"#);
+        assert_has(&shown(source.open(&file("f", json))), expected);
+
+        let five: ArrayRef = Arc::new(Int64Array::from(vec![5]));
+        let price: ArrayRef =
+            Arc::new(StructArray::from(table(vec![("amount", five.clone()), (field, five)])));
+        let origin: ArrayRef = Arc::new(StringArray::from(vec!["a"]));
+        let columns = vec![("origin", origin), ("at", times(vec![Some(NOON_US)])), ("price", price)];
+        assert_has(&shown(source.open(&parquet("f", columns))), expected);
+    }
+}
+
+#[test]
 fn options_settle_the_rest_and_are_recorded() {
     let stated = options(|options| {
         (options.separator, options.skip_rows) = (Some('~'), Some(1));
