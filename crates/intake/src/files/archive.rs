@@ -127,6 +127,17 @@ pub(super) fn entries(archive: &ZipArchive<FileReader>) -> Result<Vec<Entry>> {
     (0..archive.len()).map(entry).collect::<std::result::Result<_, ZipError>>().map_err(damaged)
 }
 
+/// At most so many bytes of the first file whose path has this end. Empty if there is none.
+pub(super) fn read_part(file: &ForeignFile, end: &str, most: usize) -> Result<Vec<u8>> {
+    let mut archive = open(file)?;
+    let mut bytes = Vec::new();
+    if let Some(entry) = entries(&archive)?.iter().find(|entry| entry.path.ends_with(end)) {
+        let part = archive.by_index(entry.index).map_err(damaged)?;
+        part.take(most as u64).read_to_end(&mut bytes).map_err(|cause| unreadable(&cause))?;
+    }
+    Ok(bytes)
+}
+
 fn damaged(cause: ZipError) -> Error {
     Error::Format(format!("the zip archive or workbook is truncated or damaged: {cause}"))
 }

@@ -3,7 +3,10 @@
 //! Each row is the line with its number. Text has quotes. Numbers, booleans and times have none, and are in their plain spelling whatever
 //! their format shows. Line breaks in a cell become [`SHEET_BREAKS`]. Only the table of shared texts is kept in memory.
 
-use std::io::{self, Read, Write};
+use std::{
+    collections::BTreeSet,
+    io::{self, Read, Write},
+};
 
 use calamine::{DataRef, Reader, SheetType, SheetVisible, Xlsx, XlsxCellReader, XlsxError};
 use chrono::NaiveTime;
@@ -95,18 +98,20 @@ impl Sheet {
     pub(crate) fn open(&self, file: &ForeignFile) -> Result<Stream> {
         let (mut book, name, file) = (open(file, self.packing)?, self.name.clone(), file.clone());
         let width = guarded(|| width(&mut book.worksheet_cells_reader(&name)?, FIRST_ROWS))?;
+        let packing = self.packing;
         piped(move |out| {
             let days_before = if book.has_1904_epoch() { serial::DAYS_BEFORE_1904 } else { 0.0 };
             let cells =
                 book.worksheet_cells_reader(&name).map_err(|cause| io::Error::other(damaged(cause)))?;
-            let text = SheetText { out, file, width, line: Vec::new(), row: 0, column: 0, bytes: 0 };
-            text.write(cells, days_before)
+            let text =
+                SheetText { out, file: file.clone(), width, line: Vec::new(), row: 0, column: 0, bytes: 0 };
+            text.write(cells, days_before, || uncalculated_columns(&file, packing, &name))
         })
     }
 }
 
-/// Reads the list of sheets, the formats and the shared texts. A workbook in an archive is unpacked into memory.
-fn open(file: &ForeignFile, packing: Packing) -> Result<Book> {
+/// The workbook itself. One in an archive is unpacked into memory.
+fn unpacked(file: &ForeignFile, packing: Packing) -> Result<ForeignFile> {
     let mut workbook = file.without_progress();
     if packing.compression.is_some() {
         let (mut bytes, limit) = (Vec::new(), limits::INTAKE_LEAST_BYTES);
@@ -120,6 +125,12 @@ fn open(file: &ForeignFile, packing: Packing) -> Result<Book> {
         }
         workbook = ForeignFile::from_bytes(file.name(), bytes.into());
     }
+    Ok(workbook)
+}
+
+/// Reads the list of sheets, the formats and the shared texts.
+fn open(file: &ForeignFile, packing: Packing) -> Result<Book> {
+    let workbook = unpacked(file, packing)?;
     let entries = archive::entries(&archive::open(&workbook)?)?;
     for entry in &entries {
         let part =
@@ -135,6 +146,28 @@ fn open(file: &ForeignFile, packing: Packing) -> Result<Book> {
     let bytes = entries.iter().map(|entry| entry.bytes).fold(0, u64::saturating_add);
     check_unpacked(bytes, file.bytes()).map_err(|cause| unreadable(&cause))?;
     guarded(|| Xlsx::new(workbook.reader(0)))
+}
+
+/// The columns of a sheet whose formulas have 0 in place of a result. XlsxWriter stores that unless it is given the results, and asks for
+/// a calculation when the workbook is opened.
+fn uncalculated_columns(file: &ForeignFile, packing: Packing, sheet: &str) -> Result<BTreeSet<u32>> {
+    let settings = archive::read_part(&unpacked(file, packing)?, "workbook.xml", limits::INTAKE_TEXT_BYTES)?;
+    if memchr::memmem::find(&settings, br#"fullCalcOnLoad="1""#).is_none() {
+        return Ok(BTreeSet::new());
+    }
+    // One other result shows that the zeros of its column are results, too.
+    let mut columns: BTreeSet<u32> = (0..MOST_COLUMNS).collect();
+    let mut book = open(file, packing)?;
+    guarded(|| {
+        let mut cells = book.worksheet_cells_reader(sheet)?;
+        while let Some(cell) = cells.next_cell_with_formula_metadata()? {
+            if cell.formula.is_some() && !is_zero(&cell.value) {
+                columns.remove(&cell.pos.1);
+            }
+        }
+        Ok(())
+    })?;
+    Ok(columns)
 }
 
 /// The number of columns up to the last value in so many rows, from the first one that has a value.
@@ -168,15 +201,29 @@ struct SheetText<'a> {
 }
 
 impl SheetText<'_> {
-    fn write(mut self, mut cells: Cells<'_>, days_before: f64) -> io::Result<()> {
+    fn write(
+        mut self,
+        mut cells: Cells<'_>,
+        days_before: f64,
+        find_uncalculated: impl Fn() -> Result<BTreeSet<u32>>,
+    ) -> io::Result<()> {
+        let mut uncalculated: Option<BTreeSet<u32>> = None;
         let rows = u64::from(cells.dimensions().end.0) + 1;
         while let Some(cell) =
             cells.next_cell_with_formula_metadata().map_err(|cause| io::Error::other(damaged(cause)))?
         {
             let (row, column) = cell.pos;
-            if cell.value == DataRef::Empty && cell.formula.is_some() {
+            // Only a sheet in which a formula gives 0 is read a second time.
+            let gives_zero = cell.formula.is_some() && is_zero(&cell.value);
+            if gives_zero && uncalculated.is_none() {
+                uncalculated =
+                    Some(find_uncalculated().map_err(|cause| io::Error::other(cause.to_string()))?);
+            }
+            let is_placeholder =
+                gives_zero && uncalculated.as_ref().is_some_and(|columns| columns.contains(&column));
+            if is_placeholder || (cell.value == DataRef::Empty && cell.formula.is_some()) {
                 return Err(io::Error::other(format!(
-                    "a formula in row {} was never calculated; open the workbook in a spreadsheet program, and save it again",
+                    "a formula in row {} was never calculated; open the workbook in a spreadsheet program, recalculate all formulas, and save it again",
                     u64::from(row) + 1
                 )));
             }
@@ -221,6 +268,15 @@ impl SheetText<'_> {
 
     fn repeat(&mut self, byte: u8, count: u32) {
         self.line.resize(self.line.len() + count as usize, byte);
+    }
+}
+
+fn is_zero(value: &DataRef<'_>) -> bool {
+    match value {
+        DataRef::Int(number) => *number == 0,
+        DataRef::Float(number) => *number == 0.0,
+        DataRef::DateTime(time) => time.as_f64() == 0.0,
+        _ => false,
     }
 }
 
