@@ -12,6 +12,7 @@ use lineate_types::{DateOrder, DecimalMark, FileOptions};
 use crate::{
     Error, NoticeKind, Notices, Result,
     conversion_error::{excerpt, hint},
+    names::folded,
     spelled::{
         serial,
         time_format::TimeFormat,
@@ -209,6 +210,15 @@ fn parse(options: &FileOptions) -> Parsed<(Vec<TimeFormat>, Option<Zone>, Option
         })
     };
     let encoding = |name: &str| {
+        // The library knows these code pages of Windows only under other names.
+        match folded(name).as_str() {
+            "cp932" | "windows932" => return Ok(encoding_rs::SHIFT_JIS),
+            "cp936" | "windows936" | "ms936" => return Ok(encoding_rs::GBK),
+            "cp949" | "ms949" => return Ok(encoding_rs::EUC_KR),
+            "cp950" | "windows950" | "ms950" => return Ok(encoding_rs::BIG5),
+            "cp874" => return Ok(encoding_rs::WINDOWS_874),
+            _ => {}
+        }
         // Python also writes `latin-1` and `euc_kr`.
         let labels = [name.to_owned(), name.replace('_', "-"), name.replace(['_', '-'], "")];
         labels.iter().find_map(|label| Encoding::for_label_no_replacement(label.as_bytes())).ok_or_else(

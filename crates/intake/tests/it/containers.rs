@@ -78,6 +78,13 @@ fn other_encodings_are_refused_until_they_are_named() {
             assert_eq!(shown(stated.open(&file("f", bytes))), format!("{city} 2024-01-01"));
         }
     }
+    for (name, label, city) in
+        [("cp932", "shift_jis", "髙崎"), ("CP936", "gbk", "北京"), ("cp949", "euc-kr", "서울")]
+    {
+        let stated = intake(&[]).with_file_options(options(|of| of.encoding = Some(name.into())));
+        let rows = file("f", encoded(&TABLE.replace("Köln", city), label));
+        assert_eq!(shown(stated.open(&rows)), format!("{city} 2024-01-01"));
+    }
     assert!(lineate_intake::check_file_options(&options(|of| of.encoding = Some("latin-1".into()))).is_ok());
     assert!(lineate_intake::check_file_options(&options(|of| of.encoding = Some("ansi".into()))).is_err());
 }
