@@ -223,6 +223,34 @@ def test_a_file_counts_once_after_a_named_load_or_an_empty_start_and_among_many_
     assert amounts(store, "events__history") == [(1, 10), (2, 20), *((key, 1) for key in range(3, 43) if key % 8)]
 
 
+@pytest.mark.long
+def test_a_rewritten_directory_is_rejected_and_one_that_is_cleaned_up_is_not(world):
+    store = world.store
+
+    def replace_files(name, *events):
+        for old in world.inbox.glob("jobs/*.csv"):
+            old.unlink()
+        # The next task has never listed the old files.
+        store.pause_source("jobs")
+        store.resume_source("jobs")
+        put(world.inbox, f"jobs/part-{name}.csv", csv(*events))
+        return store.wait_for_source("jobs", DEADLINE_S).rejected
+
+    store.apply(watching("jobs", identity="row"), quiet=True)
+    assert replace_files("first", (1, 10)) == 0
+    assert replace_files("next", (2, 20)) == 0
+    assert replace_files("renamed", (2, 20)) == 0
+    assert replace_files("rewritten", (2, 21), (3, 30)) == 1
+    assert store.retry_source("jobs").still_rejected == 1
+    assert amounts(store, "jobs__events") == [(1, 10), (2, 20)]
+
+    ((error,),) = rows(store, "SELECT error FROM jobs_rejected")
+    store.withdraw(re.search(r"load:l\d+", error)[0], yes=True)
+    store.ingest("jobs", world.inbox / "jobs")
+    assert store.retry_source("jobs").still_rejected == 0
+    assert amounts(store, "jobs__events") == [(1, 10), (2, 21), (3, 30)]
+
+
 def erase(world, view, what):
     """Erases a kind of text in all loads of a view."""
     for (load,) in rows(world.store, f"SELECT load FROM system.loads WHERE view = '{view}'"):

@@ -17,6 +17,7 @@ use tokio::time::sleep;
 use crate::{
     listing::{DownloadOutcome, FilePattern, ListedFile, Place},
     reader::{Failure, is_sleep_over},
+    rewrites,
     task::{TICK, Task},
 };
 
@@ -100,7 +101,9 @@ pub(crate) async fn follow(
         if listed_at.is_none() {
             note_gone(task, writer, &files).await?;
         }
+        let listed: BTreeSet<String> = files.iter().map(|file| file.path.clone()).collect();
         let changed = changed(task, files).await?;
+        let remaining = has_lost_files(task, listed.len(), &changed).then_some(listed);
         // A local file can be seen while it is written.
         let is_settled =
             |one: &Changed| matches!(place, Place::Bucket(..)) || unread.get(&one.path) == Some(&one.version);
@@ -109,7 +112,7 @@ pub(crate) async fn follow(
         while !settled.is_empty() {
             task.observe(|seen| seen.behind = Some((settled.len() + left.len()) as u64));
             let downloaded = download(task, writer, &place, &mut settled, &mut left).await?;
-            load(task, writer, downloaded).await?;
+            load(task, writer, downloaded, remaining.as_ref()).await?;
         }
 
         let changing = left.iter().find(|one| unread.contains_key(&one.path));
@@ -199,6 +202,12 @@ async fn changed(task: &Task, files: Vec<ListedFile>) -> Result<Vec<Changed>, Fa
     Ok(files.into_iter().zip(tags.as_chunks().0).filter_map(changed).collect())
 }
 
+/// Whether the source has read a file that is not among so many listed ones.
+fn has_lost_files(task: &Task, listed: usize, changed: &[Changed]) -> bool {
+    let known = task.node.meta().read().files_of_source(&task.project, &task.view).map_or(0, BTreeMap::len);
+    known + changed.iter().filter(|one| one.before.is_none()).count() > listed
+}
+
 /// Downloads the files of the next load. Those that have changed again are `left`.
 async fn download(
     task: &Task,
@@ -237,11 +246,12 @@ async fn download(
     Ok(all)
 }
 
-/// Loads the files that fit, and rejects the others.
+/// Loads the files that fit, and rejects the others. `remaining` has the listed paths if earlier files have vanished.
 async fn load(
     task: &Task,
     writer: &mut SourceWriter<'_>,
     downloaded: Vec<Downloaded>,
+    remaining: Option<&BTreeSet<String>>,
 ) -> Result<(), Failure> {
     let counts_rows = writer.views().any(|view| view.identity == Some(EventIdentity::Row));
     let (mut decided, mut files, mut later) = (Decisions::default(), Vec::new(), Vec::new());
@@ -264,6 +274,15 @@ async fn load(
             // Without an identity, a row that has no created time would lose to all that have one.
             Known::Arrival => writer.views().any(|view| view.identity.is_none()).then_some(now),
         };
+        let is_new = !one.is_archived && one.changed.before.is_none_or(|known| known.loaded.is_none());
+        if is_new && let Some(listed) = remaining {
+            let path = &one.changed.file.path;
+            let refusal = rewrites::refusal(task, writer, listed, path, &one.file, one.content).await?;
+            if let Some(error) = refusal {
+                decided.reject(&one, &error);
+                continue;
+            }
+        }
         match (one.changed.before.and_then(|known| known.loaded), rejected_at) {
             _ if one.is_archived => decided.reject(&one, IS_ARCHIVED),
             (Some(content), _) if content == one.content => decided.accept(&one),

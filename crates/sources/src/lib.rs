@@ -19,6 +19,7 @@ mod listing;
 mod operations;
 #[doc(hidden)]
 pub mod reader;
+mod rewrites;
 mod task;
 
 pub use connection::{Connection, Connections, System};

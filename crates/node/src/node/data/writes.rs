@@ -1,10 +1,11 @@
 //! Writes rows. A retried request of a session takes effect only once and gets the same answer.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use lineate_intake::{Notice, NoticeKind};
 use lineate_replica::Cancellation;
 use lineate_state::{
+    LoadId,
     catalog::watches::holds_rows_of,
     command::{Command, Reply},
     level::Level,
@@ -58,6 +59,20 @@ impl<'a> WritesHandle<'a> {
     /// The uploaded files that are not used yet.
     pub fn uploads(self) -> &'a Uploads {
         &self.node.inner.uploads
+    }
+
+    /// The loads of a view that have a row with the key and the event time of one of the first rows of a file, with the names of their
+    /// files. Internal.
+    ///
+    /// # Errors
+    /// The file does not fit, the cluster has no leader, or a segment is damaged.
+    #[doc(hidden)]
+    pub async fn overlapping_loads(
+        self,
+        view: &ViewDefinition,
+        file: &write::SourceFile,
+    ) -> Result<BTreeMap<LoadId, Vec<String>>> {
+        file.overlapping_loads(self.node.replica(), view).await
     }
 
     /// The notices of recent loads and training sets.

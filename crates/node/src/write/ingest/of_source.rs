@@ -1,5 +1,7 @@
 //! The loads of a source. One command commits them with its rejected messages and its step.
 
+mod overlap;
+
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;

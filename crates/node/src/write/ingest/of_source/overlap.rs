@@ -1,0 +1,134 @@
+//! Finds the earlier loads whose events a file of a source may repeat.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use arrow::{
+    array::{ArrayRef, AsArray, RecordBatch},
+    datatypes::TimestampMicrosecondType,
+};
+use lineate_intake::Reading;
+use lineate_ledger::Record;
+use lineate_replica::{
+    Replica,
+    read::{ViewRows, WantedRows},
+};
+use lineate_segment::{
+    schema::{EntityKeys, ViewSchema},
+    segment::TimeRange,
+};
+use lineate_state::LoadId;
+use lineate_types::{EntityKey, Hash, KeyType, TimestampUs, ViewDefinition, limits};
+
+use super::{SourceFile, sources_of};
+use crate::{Result, api::Freshness};
+
+/// A file is compared up to the batch that has this row.
+const COMPARED_ROWS: usize = 16_384;
+
+type KeyAndTime = (EntityKey, TimestampUs);
+
+impl SourceFile {
+    /// The loads of a view that have a row with the key and the event time of one of its first rows, with the names of their files.
+    ///
+    /// # Errors
+    /// It does not fit, the cluster has no leader, or a segment is damaged.
+    pub(crate) async fn overlapping_loads(
+        &self,
+        replica: &Replica,
+        view: &ViewDefinition,
+    ) -> Result<BTreeMap<LoadId, Vec<String>>> {
+        let up_to = replica.commands.read_within(Freshness::default()).await?;
+        let sources = sources_of(replica, view, std::slice::from_ref(self)).await?;
+        let intake = sources.intake(view, Reading::default()).known_at(self.known);
+        let replica = replica.clone();
+        let view = view.clone();
+        let comparing = tokio::task::spawn_blocking(move || -> Result<BTreeMap<LoadId, Vec<String>>> {
+            let mut loads = standing_loads(&replica, &view);
+            if loads.is_empty() {
+                return Ok(BTreeMap::new());
+            }
+            let mut events: Vec<KeyAndTime> = Vec::new();
+            for file in sources.files.iter() {
+                for rows in intake.open(&file.open()?)? {
+                    events.extend(keys_and_times(&view, &rows?)?);
+                    if events.len() >= COMPARED_ROWS {
+                        break;
+                    }
+                }
+            }
+            // A stored row belongs to the load that has its commit time.
+            let commits = commit_times(&replica, &view, &BTreeSet::from_iter(events), up_to)?;
+            let corrections = replica.commands.clock_corrections();
+            loads.retain(|(_, committed, _)| commits.contains(&corrections.time_of(*committed)));
+            loads.into_iter().map(|(load, _, record)| Ok((load, file_names(&replica, &record)?))).collect()
+        });
+        comparing.await?
+    }
+}
+
+/// The loads of a view that have rows and are not withdrawn, with their commit times and records.
+fn standing_loads(replica: &Replica, view: &ViewDefinition) -> Vec<(LoadId, TimestampUs, Hash)> {
+    let meta = replica.meta();
+    meta.loads()
+        .filter(|(_, load)| {
+            load.history == view.history && load.rows > 0 && meta.withdrawn_at(load).is_none()
+        })
+        .map(|(id, load)| (id, load.commit_time, load.record))
+        .collect()
+}
+
+/// Those of each row of a batch that begins with the keys and the event time.
+fn keys_and_times(view: &ViewDefinition, rows: &RecordBatch) -> Result<Vec<KeyAndTime>> {
+    let columns: Vec<(&ArrayRef, KeyType)> =
+        rows.columns().iter().zip(view.keys.iter().map(|key| key.key_type)).collect();
+    let keys = EntityKeys::of_rows(&columns, rows.num_rows())?.all()?;
+    let times = rows.column(view.keys.len()).as_primitive::<TimestampMicrosecondType>();
+    Ok(keys.into_iter().flatten().zip(times.values().iter().copied().map(TimestampUs)).collect())
+}
+
+/// The times of day at which rows with these keys and event times were committed. Blocks.
+fn commit_times(
+    replica: &Replica,
+    view: &ViewDefinition,
+    events: &BTreeSet<KeyAndTime>,
+    up_to: TimestampUs,
+) -> Result<BTreeSet<TimestampUs>> {
+    let mut found = BTreeSet::new();
+    let times = || events.iter().map(|(_, time)| *time);
+    let Some((min, max)) = times().min().zip(times().max()) else { return Ok(found) };
+    let mut keys: Vec<EntityKey> = events.iter().map(|(key, _)| key.clone()).collect();
+    keys.dedup();
+    let wanted =
+        WantedRows { keys: Some(keys), event_times: TimeRange { min, max }, ..WantedRows::EVERYTHING };
+    let stored = ViewRows::open(replica, Arc::new(view.clone()), up_to, wanted, &Arc::default())?;
+    // The commit time follows the tombstone mark.
+    let columns: Vec<usize> = (0..=view.keys.len()).chain([ViewSchema::of(view).deleted() + 1]).collect();
+    stored.read(0..limits::BUCKETS, &columns, None, &mut |batch| {
+        let commits = batch.column(view.keys.len() + 1).as_primitive::<TimestampMicrosecondType>();
+        for (event, committed) in keys_and_times(view, &batch)?.iter().zip(commits.values().iter()) {
+            if events.contains(event) {
+                found.insert(TimestampUs(*committed));
+            }
+        }
+        Ok(())
+    })?;
+    Ok(found)
+}
+
+/// What the record of a load calls its files, unless that was erased.
+fn file_names(replica: &Replica, record: &Hash) -> Result<Vec<String>> {
+    let record = replica.meta().ledger().record(record)?;
+    let Some(Record::Load(load)) = record else { return Ok(Vec::new()) };
+    let mut names = Vec::new();
+    for source in &load.sources {
+        // The lock is released before the text is read.
+        let record = replica.meta().ledger().record(source)?;
+        if let Some(Record::Source(source)) = record {
+            names.extend(replica.text(source.path));
+        }
+    }
+    Ok(names)
+}
