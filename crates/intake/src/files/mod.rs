@@ -34,7 +34,7 @@ pub use table_identity::RowOrder;
 pub(super) use batches::ConvertedBatches;
 pub(super) use detect::spans_lines;
 pub(super) use unpacking::{Packing, Stream, unreadable};
-pub(super) use workbook::{SHEET_BREAKS, Sheet};
+pub(super) use workbook::{NEVER_CALCULATED, SHEET_BREAKS, SHEET_UNCALCULATED, Sheet};
 
 use std::collections::BTreeSet;
 

@@ -21,6 +21,11 @@ use crate::{Error, Result, conversion_error::excerpt, spelled::serial, text::val
 
 /// LF and CR, each with the byte that stands for it in a cell. UTF-8 never has these.
 pub(crate) const SHEET_BREAKS: [(u8, u8); 2] = [(b'\n', 0xfe), (b'\r', 0xfd)];
+/// Without quotes, stands for the 0 that a formula has in place of a result. It is refused only where it is used. No other number is
+/// spelled like this.
+pub(crate) const SHEET_UNCALCULATED: &str = "0.0";
+/// What is wrong with a formula that has no result.
+pub(crate) const NEVER_CALCULATED: &str = "was never calculated; open the workbook in a spreadsheet program, recalculate all formulas, and save it again";
 
 /// The parts that the library reads as a whole, by the ends of their names, with the most bytes of each.
 const WHOLE_PARTS: [(&str, usize); 4] = [
@@ -221,9 +226,9 @@ impl SheetText<'_> {
             }
             let is_placeholder =
                 gives_zero && uncalculated.as_ref().is_some_and(|columns| columns.contains(&column));
-            if is_placeholder || (cell.value == DataRef::Empty && cell.formula.is_some()) {
+            if cell.value == DataRef::Empty && cell.formula.is_some() {
                 return Err(io::Error::other(format!(
-                    "a formula in row {} was never calculated; open the workbook in a spreadsheet program, recalculate all formulas, and save it again",
+                    "a formula in row {} {NEVER_CALCULATED}",
                     u64::from(row) + 1
                 )));
             }
@@ -232,7 +237,11 @@ impl SheetText<'_> {
             }
             self.move_to(row, column)?;
             self.file.set_share_read(row.into(), rows);
-            write_value(&mut self.line, &cell.value, days_before)?;
+            if is_placeholder {
+                self.line.extend_from_slice(SHEET_UNCALCULATED.as_bytes());
+            } else {
+                write_value(&mut self.line, &cell.value, days_before)?;
+            }
             value::check_line(self.line.len())
                 .map_err(|why| io::Error::other(format!("row {}: {why}", row + 1)))?;
         }

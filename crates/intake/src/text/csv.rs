@@ -193,6 +193,12 @@ impl CsvRecords {
             |at: Option<usize>| at.and_then(|at| record.fields().nth(at)).map_or("", |(text, _)| text);
         let (line, column) = (record.line, self.header.get(date).map_or("", String::as_str));
         let refused = |why| Error::Value { place: format!("line {line}"), column: column.to_owned(), why };
+        if self.layout.is_sheet {
+            for (text, is_quoted) in [Some(date), time].into_iter().filter_map(|at| record.fields().nth(at?))
+            {
+                self.layout.check_calculated(text, is_quoted).map_err(|why| self.advised(refused(why)))?;
+            }
+        }
         let both = joined(field(Some(date)), field(time), &self.dialect)
             .map_err(|why| self.advised(refused(why)))?;
         let Some(both) = both else { return Ok(()) };

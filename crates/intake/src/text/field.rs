@@ -28,6 +28,7 @@ impl Builder {
         layout: &Layout,
     ) -> Result<(), ValueError> {
         if layout.is_sheet {
+            layout.check_calculated(text, is_quoted)?;
             let is_number = !is_quoted && self.is_integer().is_some() && !self.options.dialect.is_null(text);
             return if is_number { self.push_number_of_sheet(text) } else { self.push_field(text, false) };
         }

@@ -9,6 +9,7 @@ use lineate_types::FileOptions;
 use super::Lines;
 use crate::{
     Result,
+    files::{NEVER_CALCULATED, SHEET_UNCALCULATED},
     spelled::{self, numbers, times, words},
 };
 
@@ -96,6 +97,17 @@ impl Layout {
             !is_sheet && quotes_texts(header, sample.get(at + 1..).unwrap_or_default(), separator);
         let (above, has_title) = (header.number - 1, at > 0);
         Ok(Self { separator, above, has_title, is_padded, has_row_names, quotes_texts, is_sheet })
+    }
+
+    /// Checks a field whose value is used.
+    ///
+    /// # Errors
+    /// It is a formula of a sheet, and has no result.
+    pub(super) fn check_calculated(&self, text: &str, is_quoted: bool) -> std::result::Result<(), String> {
+        if self.is_sheet && !is_quoted && text == SHEET_UNCALCULATED {
+            return Err(format!("its formula {NEVER_CALCULATED}"));
+        }
+        Ok(())
     }
 
     /// The word for null that a field is, also among texts: one without quotes where texts have them, or the `\N` of a database between tabs.

@@ -122,10 +122,10 @@ fn errors_name_the_row_of_the_sheet() {
 }
 
 #[test]
-fn a_zero_in_place_of_the_result_of_a_formula_is_refused() {
+fn a_zero_in_place_of_the_result_of_a_formula_is_refused_if_it_is_used() {
     let of_xlsxwriter = r#"/><calcPr calcId="124519" fullCalcOnLoad="1""#;
     for (properties, second, expected) in [
-        (of_xlsxwriter, 0, "a formula in row 2 was never calculated"),
+        (of_xlsxwriter, 0, "line 2, column `x`: its formula was never calculated"),
         (of_xlsxwriter, 2, "a 2024-01-01 0; b 2024-01-01 2"),
         ("", 0, "a 2024-01-01 0; b 2024-01-01 0"),
     ] {
@@ -133,6 +133,7 @@ fn a_zero_in_place_of_the_result_of_a_formula_is_refused() {
             format!("origin|at|x\na|45292@1|=><f>D2</f><v>0</v>\nb|45292@1|=><f>D3</f><v>{second}</v>");
         let book = file("f", workbook_with(properties, &[("a", &rows)]));
         assert_has(&shown(intake(&[("x", "int64")]).open(&book)), expected);
+        assert_eq!(shown(intake(&[]).open(&book)), "a 2024-01-01; b 2024-01-01");
     }
 }
 
