@@ -11,7 +11,7 @@ use lineate_types::{DateOrder, DecimalMark, FileOptions};
 
 use crate::{
     Error, NoticeKind, Notices, Result,
-    conversion_error::{excerpt, hint},
+    conversion_error::excerpt,
     names::folded,
     spelled::{
         serial,
@@ -57,8 +57,8 @@ pub(crate) struct Dialect {
     pub(crate) allows_absent: bool,
     /// Whether the rows are pushed. Then other rows do not allow a field to be absent.
     pub(crate) is_push: bool,
-    /// Whether a source reads the rows. Their producer can add and leave out fields at any time.
-    pub(crate) is_of_source: bool,
+    /// Whether the producer of the rows can add and leave out fields at any time, as that of a source can.
+    pub(crate) allows_schema_changes: bool,
     /// The other rows of the file and of its load. A stream has none.
     pub(crate) survey: Option<Arc<Survey>>,
 }
@@ -97,16 +97,16 @@ impl Dialect {
         self.survey.as_ref().filter(|_| !self.is_push)
     }
 
-    /// Whether a field that the type of a struct lacks is left out. Notes that it is. `absent` are the fields that the value lacks: a name
-    /// that resembles one of them is probably misspelled.
+    /// Whether a field that the type of a struct lacks is left out. Notes that it is. Unless the value has all fields of the type,
+    /// it can be one of them under another name.
     pub(crate) fn leaves_out_field(
         &self,
         notices: &Notices,
         column: &str,
         field: &str,
-        absent: &[&str],
+        has_all_fields: bool,
     ) -> bool {
-        let is_left_out = self.is_of_source && hint(field, absent.iter().copied()).is_empty();
+        let is_left_out = self.allows_schema_changes && has_all_fields;
         if is_left_out {
             let message = format!("field {} is not in its type, and left out", excerpt(field));
             notices.add(NoticeKind::Ignored, column, message);

@@ -166,7 +166,7 @@ impl Intake {
     }
 
     /// Returns the same intake for rows of a source, which can lack their created time. They then get `known`, unless the view says how it
-    /// follows from the event time. Their structs can have further fields, and their files can lack some features.
+    /// follows from the event time.
     #[doc(hidden)]
     #[must_use]
     pub fn known_at(self, known: Option<TimestampUs>) -> Self {
@@ -176,8 +176,7 @@ impl Intake {
             let times = known.map(|time| TimestampMicrosecondArray::from(vec![time.0]).with_timezone("UTC"));
             (column.is_derived, column.in_path) = (true, times.map(|times| Arc::new(times) as ArrayRef));
         }
-        let dialect = Dialect { is_of_source: true, ..self.dialect().as_ref().clone() };
-        Self { columns: columns.into(), ..self }.with_dialect(dialect)
+        Self { columns: columns.into(), ..self }
     }
 
     /// Returns the same intake for other data, with its own notices.
@@ -304,6 +303,11 @@ impl Intake {
     /// Whether a deletion needs the features, too. They say which event it deletes, and under which keys of other entities it counts.
     pub(crate) fn deletions_need_features(&self) -> bool {
         matches!(self.identity, Some(EventIdentity::Columns(_)))
+    }
+
+    /// Whether each row is a new event, and replaces no other.
+    pub(crate) fn only_adds_events(&self) -> bool {
+        matches!(self.identity, Some(EventIdentity::Row))
     }
 
     /// Whether a column is one of those that identify an event.

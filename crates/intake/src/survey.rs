@@ -13,7 +13,7 @@ use std::{
 use lineate_types::{DateOrder, DecimalMark};
 
 use crate::{
-    ForeignFile, Result,
+    FileFormat, ForeignFile, Result,
     dialect::Dialect,
     partitions::Partition,
     spelled::{money::Amount, numbers, times, words},
@@ -165,7 +165,7 @@ pub(crate) struct Survey {
     dialect: Dialect,
     matcher: Matcher,
     own: Mutex<Option<Pass>>,
-    unused_names: OnceLock<Vec<String>>,
+    has_unused_name: OnceLock<bool>,
 }
 
 impl Survey {
@@ -181,7 +181,7 @@ impl Survey {
             dialect: dialect.for_looking(),
             matcher,
             own: Mutex::default(),
-            unused_names: OnceLock::new(),
+            has_unused_name: OnceLock::new(),
         }
     }
 
@@ -227,18 +227,18 @@ impl Survey {
         !(*assumed && *comma)
     }
 
-    /// The names at the start of the file that stand for no column.
-    pub(crate) fn unused_names(&self) -> &[String] {
-        self.unused_names.get_or_init(|| {
-            let names = self.file.as_ref().and_then(|file| Cells::first_names(file, &self.dialect).ok());
-            let names: Vec<String> = names.unwrap_or_default();
-            let matched = (self.matcher)(&names);
-            names
-                .into_iter()
-                .zip(matched)
-                .filter(|(_, found)| found.is_none())
-                .map(|(name, _)| name)
-                .collect()
+    /// Whether the file is JSON.
+    pub(crate) fn is_json(&self) -> bool {
+        self.file.as_ref().is_some_and(|file| matches!(file.format(), Ok(FileFormat::Ndjson)))
+    }
+
+    /// Whether any row of the file has a name that stands for no column. The tombstone mark is one, and its partitions are not.
+    pub(crate) fn has_unused_name(&self) -> bool {
+        let Some(file) = &self.file else { return false };
+        *self.has_unused_name.get_or_init(|| {
+            let mut pass = Pass::open(file, self);
+            while pass.find_more_names() {}
+            (self.matcher)(pass.names()).iter().any(Option::is_none)
         })
     }
 

@@ -137,8 +137,8 @@ pub(super) fn structs(
         .collect();
     let dialect = options.dialect;
     let mut unknown = others().filter(|name| renamed.values().all(|found| found != name));
-    if let Some(extra) =
-        unknown.find(|name| !dialect.leaves_out_field(options.notices, options.column, name, &absent))
+    if let Some(extra) = unknown
+        .find(|name| !dialect.leaves_out_field(options.notices, options.column, name, absent.is_empty()))
     {
         let why = format!("field {} is not in {}{}", excerpt(extra), expected(), hint(extra, wanted.clone()));
         return Err(ConversionError::Type { path: String::new(), why });
@@ -147,7 +147,7 @@ pub(super) fn structs(
         options.change(Change::FieldNames, 0)?;
     }
     // A message or a file of a source can be older than a field. A struct that has none of the fields is another one.
-    let may_lack = dialect.is_of_source
+    let may_lack = dialect.allows_schema_changes
         && (dialect.allows_absent || dialect.rows_for_absent().is_some())
         && absent.len() < fields.len();
     let is_null = is_null(found)?;

@@ -4,13 +4,13 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::array::Array;
 use lineate_segment::schema::{DELETED_COLUMN, arrow_field};
-use lineate_types::{DataType, FileOptions, Name};
+use lineate_types::{DataType, FileOptions};
 
 use super::{ForeignFile, Packing, Sheet};
 use crate::{
     Error, Intake, NoticeKind, Reading, Result,
     dialect::{Change, Dialect},
-    names::{folded, refuse_change_feed},
+    names::refuse_change_feed,
     partitions::Partition,
     rows::Column,
     survey::{Load, Matched, Survey},
@@ -31,6 +31,15 @@ impl Intake {
     #[must_use]
     pub fn allowing_absent_fields(self, is_allowed: bool) -> Self {
         let dialect = Dialect { allows_absent: is_allowed, ..self.dialect().as_ref().clone() };
+        self.with_dialect(dialect)
+    }
+
+    /// Returns the same intake for a source, whose producer can change its schema at any time. A struct can have further fields or lack
+    /// some, and some files can lack features. Data that both lacks a name and has an unknown one is still refused.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn allowing_schema_changes(self) -> Self {
+        let dialect = Dialect { allows_schema_changes: true, ..self.dialect().as_ref().clone() };
         self.with_dialect(dialect)
     }
 
@@ -125,7 +134,7 @@ impl Intake {
             let wanted = self.columns().iter().filter(|column| column.nullable && !column.is_derived);
             let wanted: Vec<&str> = wanted.map(|column| column.name.as_str()).collect();
             survey.has_column(&column.name, &wanted)
-                || (dialect.is_of_source && self.whole_file_may_lack(column, survey, &wanted))
+                || (dialect.allows_schema_changes && self.whole_file_may_lack(column, survey, &wanted))
         };
         let survey = dialect.rows_for_absent().filter(|_| !self.reading().is_strict);
         if !dialect.allows_absent && !survey.is_some_and(is_optional) {
@@ -134,19 +143,17 @@ impl Intake {
         dialect.change(self.notices(), &column.name, Change::Absent).is_ok()
     }
 
-    /// Whether a file of a source can lack a feature in all its rows: it can be older than the feature, or its writer leaves out nulls.
+    /// Whether a file of a source can lack a feature in all its rows.
     fn whole_file_may_lack(&self, column: &Column, survey: &Survey, features: &[&str]) -> bool {
-        // Without their ids, events would replace each other. A deletion of one needs all its values.
-        let has_deletions = survey.unused_names().iter().any(|name| name == DELETED_COLUMN);
-        if self.is_event_id(column) || (has_deletions && self.deletions_need_features()) {
+        // Writers of JSON leave out nulls. In other formats the values are unknown, so nulls must not replace those of earlier rows.
+        if !survey.is_json() && !self.only_adds_events() {
             return false;
         }
-        // If a name is similar, or no feature is there, the file probably has the values under other names.
-        let unused: Vec<String> = survey.unused_names().iter().map(|name| folded(name)).collect();
-        let mut names = column.source.iter().chain(&column.first_name).chain([&column.name]);
-        if names.any(|name| Name::nearest(&folded(name), unused.iter().map(String::as_str)).is_some()) {
+        // Without their ids, events would replace each other. Any unused column can be the feature under another name.
+        if self.is_event_id(column) || survey.has_unused_name() {
             return false;
         }
+        // A file without any feature is probably a list of keys.
         let mut others = self.columns().iter().filter(|other| other.nullable && !other.is_derived);
         others.any(|other| !self.is_event_id(other) && survey.has_column(&other.name, features))
     }

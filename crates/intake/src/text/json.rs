@@ -166,9 +166,13 @@ impl Builder {
                     return Err(why.into());
                 }
                 for key in unknown.iter().rev() {
-                    let absent = names().zip(&found).filter(|(_, raw)| raw.is_none());
-                    let absent: Vec<&str> = absent.map(|(name, _)| name).collect();
-                    if !options.dialect.leaves_out_field(&options.notices, &options.column, key, &absent) {
+                    let has_all_fields = found.iter().all(Option::is_some);
+                    if !options.dialect.leaves_out_field(
+                        &options.notices,
+                        &options.column,
+                        key,
+                        has_all_fields,
+                    ) {
                         return Err(format!("field {} is unknown{}", excerpt(key), hint(key, names())).into());
                     }
                 }

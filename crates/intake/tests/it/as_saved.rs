@@ -221,19 +221,36 @@ fn a_feature_can_be_absent_if_another_row_of_the_load_has_it() {
 }
 
 #[test]
-fn a_file_of_a_source_can_lack_a_feature_unless_it_seems_to_have_another_name() {
-    let source = intake(&[("amount", "int64"), ("coupon", "string")]).known_at(None);
-    let read = |text: &str| shown(source.open(&file("f", text)));
-    assert_eq!(read(r#"{"origin":"a","at":"2024-01-01","amount":1,"till":2}"#), "a 2024-01-01 1 -");
-    assert_eq!(read("origin,at,amount\na,2024-01-01,1"), "a 2024-01-01 1 -");
-    assert_has(&read("origin,at,amount,cupon\na,2024-01-01,1,x"), "did you mean `cupon`");
-    assert_has(&read("origin,at,revenue\na,2024-01-01,1"), "is missing");
+fn a_file_of_a_source_can_lack_a_feature_unless_it_may_be_renamed_or_partial() {
+    let mut view = weather(&[("amount", "int64"), ("coupon", "string")]);
+    view.created_time = None;
+    view.naive_times_are_utc = true;
+    let states = Intake::new(&view).allowing_schema_changes();
+    view.identity = Some(lineate_types::EventIdentity::Row);
+    let events = Intake::new(&view).allowing_schema_changes();
+    let read = |source: &Intake, text: &str| shown(source.open(&file("f", text)));
+
+    let without_nulls = r#"{"origin":"a","at":"2024-01-01","amount":1}"#;
+    let renamed = r#"{"origin":"b","at":"2024-01-01","amount":1,"voucher":"x"}"#;
+    assert_eq!(read(&states, without_nulls), "a 2024-01-01 1 -");
+    assert_has(&read(&states, &format!("{without_nulls}\n{renamed}")), "is missing");
+
+    let partial = "origin,at,amount\na,2024-01-01,1";
+    assert_has(&read(&states, partial), "is missing");
+    assert_eq!(read(&events, partial), "a 2024-01-01 1 -");
+    assert_has(&read(&events, "origin,at,amount,voucher\na,2024-01-01,1,x"), "is missing");
+    assert_has(&read(&events, "origin,at\na,2024-01-01"), "is missing");
 }
 
 #[test]
-fn a_struct_of_a_source_can_gain_and_lack_fields_but_not_misspell_them() {
-    let source = intake(&[("price", "struct<amount:int64,rebate:int64>")]).known_at(None);
-    for (field, expected) in [("currency", "{amount: 5, rebate: }"), ("rebat", "did you mean `rebate`")] {
+fn a_struct_of_a_source_can_gain_or_lack_fields_but_not_rename_them() {
+    for (data_type, field, expected) in [
+        ("struct<amount:int64>", "tax", "{amount: 5}"),
+        ("struct<amount:int64,rebate:int64,tax:int64>", "tax", "{amount: 5, rebate: , tax: 5}"),
+        ("struct<amount:int64,rebate:int64>", "rebat", "did you mean `rebate`"),
+        ("struct<amount:int64,rebate:int64>", "discount", "field `discount` is"),
+    ] {
+        let source = intake(&[("price", data_type)]).allowing_schema_changes();
         let json = format!(r#"{{"origin":"a","at":"2024-01-01","price":{{"amount":5,"{field}":5}}}}"#);
         assert_has(&shown(source.open(&file("f", json))), expected);
 

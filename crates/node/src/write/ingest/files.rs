@@ -83,7 +83,7 @@ impl Files<'_> {
             Ok((slicer.slice(&rows)?, held, counted))
         };
         let opened = files.iter().map(|file| match file.may_lack_created_times {
-            true => intake.clone().known_at(file.known).open(&file.open()?),
+            true => intake.clone().known_at(file.known).allowing_schema_changes().open(&file.open()?),
             false => intake.open(&file.open()?),
         });
         read_ahead(opened, prepare, |read| {

@@ -46,7 +46,7 @@ impl SourceFile {
         to: mpsc::Sender<RecordBatch>,
     ) -> Result<()> {
         let sources = sources_of(replica, view, std::slice::from_ref(self)).await?;
-        let intake = sources.intake(view, Reading::default()).known_at(self.known);
+        let intake = sources.intake(view, Reading::default()).known_at(self.known).allowing_schema_changes();
         let reading = tokio::task::spawn_blocking(move || {
             let opened = sources.files.iter().map(|file| intake.open(&file.open()?));
             read_ahead(opened, Ok, |read| match read {

@@ -69,7 +69,8 @@ impl Converter {
         let options = newest.and_then(|view| view.files.clone()).unwrap_or_default();
         let target = |receiver: &Receiver| {
             let target = Target::of(replica, receiver.clone(), &Reading::default(), &options);
-            Target { intake: target.intake.clone().known_at(None).allowing_absent_fields(true), ..target }
+            let intake = target.intake.clone().known_at(None).allowing_schema_changes();
+            Target { intake: intake.allowing_absent_fields(true), ..target }
         };
         let rules = newest.map(|view| replica.rules_of(view)).transpose()?.flatten();
         let keys = newest.filter(|_| source.reads_snapshots()).map(|view| {

@@ -42,7 +42,7 @@ impl SourceFile {
     ) -> Result<BTreeMap<LoadId, Vec<String>>> {
         let up_to = replica.commands.read_within(Freshness::default()).await?;
         let sources = sources_of(replica, view, std::slice::from_ref(self)).await?;
-        let intake = sources.intake(view, Reading::default()).known_at(self.known);
+        let intake = sources.intake(view, Reading::default()).known_at(self.known).allowing_schema_changes();
         let replica = replica.clone();
         let view = view.clone();
         let comparing = tokio::task::spawn_blocking(move || -> Result<BTreeMap<LoadId, Vec<String>>> {
