@@ -84,6 +84,17 @@ pub(crate) fn join_batch(
     dialect: &Dialect,
     notices: &Notices,
 ) -> Result<RecordBatch> {
+    join_batch_of_file(batch, first_row, dialect, notices, false)
+}
+
+/// Like [`join_batch`]. Spark writes ordinary timestamps as instants, so in its files one at midnight UTC is a date, too.
+pub(crate) fn join_batch_of_file(
+    batch: &RecordBatch,
+    first_row: u64,
+    dialect: &Dialect,
+    notices: &Notices,
+    is_of_spark: bool,
+) -> Result<RecordBatch> {
     if dialect.stated.date_and_time.is_none() {
         return Ok(batch.clone());
     }
@@ -93,7 +104,8 @@ pub(crate) fn join_batch(
     };
     let field = batch.schema_ref().field(date);
     match field.data_type() {
-        ArrowType::Null | ArrowType::Timestamp(_, Some(_)) => return Ok(batch.clone()),
+        ArrowType::Null => return Ok(batch.clone()),
+        ArrowType::Timestamp(_, Some(_)) if !is_of_spark => return Ok(batch.clone()),
         ArrowType::Timestamp(..) if time.is_none() => return Ok(batch.clone()),
         _ => {}
     }
@@ -116,7 +128,12 @@ fn join_columns(
     dialect: &Dialect,
 ) -> std::result::Result<(ArrayRef, bool), ConversionError> {
     let texts = |column: &ArrayRef| Ok::<_, ConversionError>(cast(&unpack(column)?, &ArrowType::LargeUtf8)?);
-    let (dates, times) = (texts(dates)?, times.map(texts).transpose()?);
+    // An instant that gets no time of day keeps its zone.
+    let (dates, zone) = match dates.data_type() {
+        ArrowType::Timestamp(unit, Some(_)) => (cast(dates, &ArrowType::Timestamp(*unit, None))?, Some('Z')),
+        _ => (dates.clone(), None),
+    };
+    let (dates, times) = (texts(&dates)?, times.map(texts).transpose()?);
     let (mut all, mut is_joined) = (LargeStringBuilder::new(), false);
     for (row, date) in dates.as_string::<i64>().iter().enumerate() {
         let time = times
@@ -126,7 +143,8 @@ fn join_columns(
         let both = joined(date.unwrap_or_default(), time.unwrap_or_default(), dialect)
             .map_err(|why| ConversionError::value(row, why))?;
         is_joined |= both.is_some();
-        all.append_option(both.as_deref().or(date));
+        let text = both.or_else(|| date.zip(zone).map(|(date, zone)| format!("{date}{zone}")));
+        all.append_option(text.as_deref().or(date));
     }
     Ok((Arc::new(all.finish()), is_joined))
 }

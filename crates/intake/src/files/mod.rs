@@ -41,7 +41,8 @@ use std::collections::BTreeSet;
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 
 use crate::{
-    Intake, Notices, Result, date_and_time::join_batch, dialect::Dialect, empty::empty_batch, text::Cells,
+    Intake, Notices, Result, date_and_time::join_batch_of_file, dialect::Dialect, empty::empty_batch,
+    text::Cells,
 };
 use parquet_types::Losses;
 
@@ -82,9 +83,12 @@ pub(super) fn open_typed_with(
         Some(typed) if dialect.stated.date_and_time.is_some() => typed,
         other => return Ok(other),
     };
-    let schema = join_batch(&empty_batch(&typed.schema)?, 0, dialect, notices)?.schema();
+    let is_of_spark = typed.schema.metadata().keys().any(|key| key.starts_with(parquet_types::SPARK));
+    let schema = join_batch_of_file(&empty_batch(&typed.schema)?, 0, dialect, notices, is_of_spark)?.schema();
     let (dialect, notices) = (dialect.clone(), notices.clone());
-    let join = move |batch: &RecordBatch, first_row| join_batch(batch, first_row, &dialect, &notices);
+    let join = move |batch: &RecordBatch, first_row| {
+        join_batch_of_file(batch, first_row, &dialect, &notices, is_of_spark)
+    };
     Ok(Some(TypedBatches { schema, batches: Box::new(ConvertedBatches::new(typed.batches, join)), ..typed }))
 }
 

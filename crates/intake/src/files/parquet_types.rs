@@ -26,7 +26,7 @@ use crate::{
 
 /// Spark describes its files under keys that begin like this. Its INT96 times are instants with microseconds: it writes
 /// times without a zone as INT64.
-const SPARK: &str = "org.apache.spark.";
+pub(super) const SPARK: &str = "org.apache.spark.";
 /// The rows that are scanned at a time.
 const SCANNED_ROWS: usize = 4_096;
 

@@ -19,7 +19,10 @@ use parquet::{
     schema::parser::parse_message_type,
 };
 
-use super::{as_saved::options, weather};
+use super::{
+    as_saved::{intake, options, shown},
+    weather,
+};
 
 /// Julian days.
 const YEAR_1: u32 = 1_721_426;
@@ -122,6 +125,20 @@ fn int96_times_of_spark_need_no_zone_and_are_not_shifted_by_one() {
         let rows: Result<Vec<_>, _> = intake.open(&of_spark).and_then(Iterator::collect);
         assert_eq!(temps(&rows.expect("taken")), "2024-01-01T00:00:00.000000Z");
     }
+}
+
+#[test]
+fn int96_dates_of_spark_get_their_time_of_day() {
+    let of_spark = file::<ByteArrayType>(
+        "optional binary clock (STRING);",
+        &["09:30:00".into()],
+        Some("org.apache.spark.version"),
+    );
+    let stated = options(|of| {
+        of.date_and_time = Some("at,clock".into());
+        of.time_zone = Some("Europe/Berlin".into());
+    });
+    assert_eq!(shown(intake(&[]).with_file_options(stated).open(&of_spark)), "JFK 2024-01-01T08:30:00Z");
 }
 
 #[test]
