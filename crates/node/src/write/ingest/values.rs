@@ -23,7 +23,7 @@ use lineate_state::{
     level::Level,
 };
 use lineate_storage::blob::Lease;
-use lineate_types::{Hash, Requester, TimestampUs, VersionedName, ViewDefinition, limits};
+use lineate_types::{EventIdentity, Hash, Requester, TimestampUs, VersionedName, ViewDefinition, limits};
 use tokio::task::spawn_blocking;
 
 use super::{Files, LoadedRows, Loading, Sources, Written, files::notice_of_untimed, without_created_time};
@@ -80,9 +80,15 @@ impl ValueFill {
         };
         let receiver = receivers(&replica, request.project.as_ref(), &newest)?.into_iter().next();
         let view = receiver.ok_or_else(|| Error::Internal("no view version gets the values".into()))?.view;
-        if view.identity.is_some() {
+        if let Some(identity) = &view.identity {
+            let advice = if *identity == EventIdentity::Row {
+                "with `identity: row`, events that are loaded again count twice, so replace each earlier load by a file with all columns \
+                 (`lineate ingest --replace LOAD`), or load all events into a new view"
+            } else {
+                "load them with all their columns"
+            };
             return Err(Error::Invalid(format!(
-                "the rows of {view} are events, and values can only be filled in a view without `identity`; load them with all their columns"
+                "the rows of {view} are events, and values can only be filled in a view without `identity`; {advice}"
             )));
         }
         let sources = Sources::of(&replica, &request, &view, taken).await?;
