@@ -1,6 +1,10 @@
 //! Rows to push that are not lines of JSON. They are read here, by the reader of loads, and sent as Arrow.
 
-use std::{collections::BTreeMap, io, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    sync::Arc,
+};
 
 use arrow::{array::RecordBatch, datatypes::Schema};
 use futures::{Stream, stream};
@@ -8,7 +12,7 @@ use lineate_client::{
     Client, Rows, RowsPayload, ipc,
     v1::{self, PushOpen, definition::Definition},
 };
-use lineate_intake::{Intake, Notice, NoticeKind, Reading};
+use lineate_intake::{Intake, Notice, NoticeKind, Reading, folded};
 use lineate_types::{
     DataType, EventIdentity, Feature, HistoryId, KeyColumn, KeyType, Name, ViewDefinition, ViewId, limits,
 };
@@ -18,11 +22,14 @@ use crate::{error::Error, inputs::Inputs, output::progress};
 
 /// The most bytes of a batch with several rows. Its stored form can be larger, and several versions of a view can get it.
 const BATCH_BYTES: usize = limits::PUSH_BYTES / 4;
+/// The most earlier versions of a view whose columns are looked for in the files.
+const EARLIER_VERSIONS: usize = 100;
 
 /// Files, and how they become rows of a view.
 #[derive(Clone)]
 pub(super) struct PushedFiles {
     inputs: Arc<Inputs>,
+    view: Arc<ViewDefinition>,
     intake: Intake,
     /// The columns under the names that the server looks for, which are those of the data.
     schema: Arc<Schema>,
@@ -40,10 +47,12 @@ impl PushedFiles {
         };
         let unknown =
             || Error::Input(format!("this release cannot read the definition of {}; upgrade it", open.view));
-        let view = described.ok_or_else(unknown)?;
+        Self::of_view(described.ok_or_else(unknown)?, open, Arc::new(inputs))
+    }
+
+    fn of_view(view: ViewDefinition, open: &PushOpen, inputs: Arc<Inputs>) -> Result<Self, Error> {
         let stated =
             lineate_proto::file_options(open.file_options.clone()).map_err(lineate_client::Error::from)?;
-        let inputs = Arc::new(inputs);
         let files = inputs.clone();
         let intake = Intake::new(&view)
             .with_reading(Reading { columns: open.columns.clone(), is_strict: open.strict })
@@ -61,7 +70,41 @@ impl PushedFiles {
         let fields = fields
             .map(|field| field.as_ref().clone().with_name(names.get(field.name()).unwrap_or(field.name())));
         let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
-        Ok(Self { inputs, intake, schema })
+        Ok(Self { inputs, view: Arc::new(view), intake, schema })
+    }
+
+    /// Adds the columns of the files that only earlier versions of the view have, since those versions can get the rows, too.
+    ///
+    /// Only the server knows which versions do. So columns that are absent or do not fit are left out, and it refuses rows that need them.
+    ///
+    /// # Errors
+    /// The server cannot be reached.
+    pub(super) async fn with_earlier_columns(
+        mut self,
+        client: &Client,
+        open: &PushOpen,
+    ) -> Result<Self, Error> {
+        // Rows for a named version go to no other one.
+        if open.view.contains('@') {
+            return Ok(self);
+        }
+        for version in (1..self.view.version).rev().take(EARLIER_VERSIONS) {
+            let described = match client.describe(&format!("view:{}@v{version}", open.view)).await {
+                // The version can have been removed.
+                Err(lineate_client::Error::Refused(_)) => continue,
+                described => described?,
+            };
+            let Some(Definition::View(earlier)) = described.definition else { continue };
+            let Some(earlier) = definition(earlier) else { continue };
+            for columns in column_groups(&earlier, open.allow_absent) {
+                let Some(view) = widened(&self.view, &earlier, columns, open) else { continue };
+                let files = Self::of_view(view, open, self.inputs.clone())?;
+                if files.check().await.is_ok() {
+                    self = files;
+                }
+            }
+        }
+        Ok(self)
     }
 
     /// Whether the first file has columns of the view in its path.
@@ -125,6 +168,52 @@ impl PushedFiles {
         }
         Ok(())
     }
+}
+
+/// The columns that a version takes from files, as features. Its created time is a group of its own, because pushed events can lack it.
+fn column_groups(view: &ViewDefinition, allow_absent: bool) -> Vec<Vec<Feature>> {
+    let mut required = view.features.clone();
+    required.extend(view.keys.iter().map(|key| Feature::new(key.name.clone(), key.key_type.data_type())));
+    required.push(Feature::new(view.event_time.clone(), DataType::Timestamp));
+    let mut groups = vec![required];
+    // An absent created time must not become null, as an absent feature may.
+    if let Some(created_time) = &view.created_time
+        && !allow_absent
+    {
+        groups.push(vec![Feature::new(created_time.clone(), DataType::Timestamp)]);
+    }
+    groups
+}
+
+/// Returns a view with some columns of an earlier version as further features. `None` if it reads all of them already.
+fn widened(
+    view: &ViewDefinition,
+    earlier: &ViewDefinition,
+    columns: Vec<Feature>,
+    open: &PushOpen,
+) -> Option<ViewDefinition> {
+    // A column of the data is read once, so a further feature must not match any name by which the view finds its own.
+    let mut taken: BTreeSet<String> = open.columns.values().map(|name| folded(name)).collect();
+    for own in column_groups(view, false).into_iter().flatten() {
+        taken.insert(folded(own.name.as_str()));
+        taken.extend(view.source_of(&own.name).map(folded));
+    }
+    let mut wider = view.clone();
+    for column in columns {
+        let is_derived =
+            earlier.known_after().is_some() && earlier.created_time.as_ref() == Some(&column.name);
+        let source = if is_derived { None } else { earlier.source_of(&column.name) };
+        if taken.contains(&folded(column.name.as_str()))
+            || source.is_some_and(|name| taken.contains(&folded(name)))
+        {
+            continue;
+        }
+        if let Some(source) = source {
+            wider.sources.get_or_insert_default().insert(column.name.clone(), source.to_owned());
+        }
+        wider.features.push(column);
+    }
+    (wider.features.len() > view.features.len()).then_some(wider)
 }
 
 /// Sends a batch, or its halves if it is too large.
