@@ -56,3 +56,34 @@ def test_a_pushed_file_keeps_the_columns_of_an_earlier_version(server, store, tm
     server.client.json("retire", "service:of_pay@v1", "--yes")
     push("1,2024-01-03T00:00:00Z,5,text")
     assert served(store, "of_pay@v2") == [5]
+
+
+@pytest.mark.long
+def test_a_gate_judges_a_version_on_its_own_definitions(store):
+    def labelled(name: str, days: int):
+        labels = [{"id": n, "event_timestamp": TIME + pd.Timedelta(days=days), "y": n} for n in (0, 1)]
+        return store.training_set(labels, "of_sales", name=name)
+
+    def is_refused(why: str) -> None:
+        with pytest.raises(lineate.GateError, match=why):
+            store.promote(model, "production")
+
+    define(store, "sales", "a")
+    store.push("sales", {"id": 1, "ts": TIME, "a": 1})
+    holdout = labelled("holdout", 9)
+    gate = lineate.Gate(holdout, label="y", expect="accuracy >= 0.9")
+    store.apply(lineate.Monitor("m@production", gate=gate), quiet=True)
+    define(store, "sales", "a", ttl="5d")
+    training = labelled("training", 1)
+    model = store.register_model("m", datasets=[training])
+
+    # The training set has the same outcomes, but at other times.
+    for test in (holdout, training):
+        store.evaluate(model, test, [0, 1], label="y")
+        is_refused("holdout@v1 has another definition of sales__a")
+    renewed = labelled("holdout", 9)
+    store.evaluate(model, renewed, [0, 0], label="y")
+    store.evaluate(model, holdout, [0, 1], label="y")
+    is_refused("accuracy >= 0.9 does not hold")
+    store.evaluate(model, renewed, [0, 1], label="y")
+    store.promote(model, "production")

@@ -17,7 +17,7 @@ use lineate_state::{
     meta::{DatasetState, EvaluationState, ModelState},
 };
 use lineate_statistics::metrics::tolerance;
-use lineate_types::{Hash, Name, TimestampUs, VersionedName};
+use lineate_types::{Hash, Name, SPLIT_COLUMN, TimestampUs, VersionedName};
 use serde::{Deserialize, Serialize};
 
 pub use self::evaluate::{EvaluationOptions, EvaluationRequest, evaluate, evaluate_with};
@@ -26,7 +26,7 @@ use self::{
     scored::{ALL_ROWS, Scored},
     test_rows::{TestRows, check_part, position_of},
 };
-use crate::{CheckResult, Finding, Result, State, models};
+use crate::{CheckResult, Finding, Result, State, models, monitor};
 
 /// The most findings of a report. Those that have passed are left out first.
 const FINDINGS: usize = 200;
@@ -35,10 +35,11 @@ const REFUSAL_BYTES: usize = 1_800;
 /// The most warnings in a summary.
 const WARNINGS: usize = 5;
 const APPROVAL: &str = "(approval)";
+const DEFINITIONS: &str = "(definitions)";
 const USES: &str = "(uses)";
 const WITHDRAWN: &str = "(withdrawn rows)";
 
-/// What a gate does with a version that learned from withdrawn rows.
+/// What a gate does with a version that learned from withdrawn rows, or was evaluated on other definitions than its own.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OnWithdrawnRows {
@@ -70,6 +71,15 @@ struct Judgement {
     passed: String,
     /// What to say in any case.
     warnings: Vec<String>,
+}
+
+/// The evaluation of a version that a gate judges.
+struct ScoredVersion {
+    scores: Scored,
+    /// The record of the set that it was evaluated on.
+    set: Hash,
+    /// Which features that set defines in another way than the version's training sets, with advice.
+    redefined: Option<String>,
 }
 
 /// A report as it is recorded with a promotion.
@@ -117,7 +127,7 @@ pub fn try_gate_with(
     });
     judge_lineage(node, model, on_withdrawn, &mut judgement);
     let rival = current.filter(|current| *current != model.record);
-    if let Err(error) = judge_outputs(node, model, rival, gate, &mut judgement) {
+    if let Err(error) = judge_outputs(node, model, rival, gate, on_withdrawn, &mut judgement) {
         judgement.obstacles.insert(0, error.to_string());
     }
     let (mut summary, reasons) = (judgement.summary(), judgement.reasons());
@@ -193,6 +203,7 @@ fn judge_outputs(
     model: &ModelState,
     rival: Option<Hash>,
     gate: &Gate,
+    on_redefined: OnWithdrawnRows,
     judgement: &mut Judgement,
 ) -> Result<()> {
     let Judgement { findings, obstacles, passed, warnings } = judgement;
@@ -211,10 +222,28 @@ fn judge_outputs(
     // A trainer can send the labels for the candidate, or noise for its rival.
     let candidate = model.record;
     let by = if gate.approvers.is_some() { " by an approver who is no author of the candidate" } else { "" };
-    let scored = |model: &ModelState| {
-        let is_it = |one: &&EvaluationState| one.draft.model == model.record && is_of_gate(one, &test, gate);
-        let outputs = newest_outputs(node, evaluations.iter().filter(is_it), &candidate, gate)?;
-        let outputs = outputs.ok_or_else(|| {
+    let scored = |model: &ModelState| -> Result<ScoredVersion> {
+        let redefined = monitor::redefined_in(node, &test, model).map(|(service, features)| {
+            format!(
+                "{} was trained on {service}, and {wanted} has another definition of {features}; create a training set with the labels, \
+                 split and time mode of {wanted} and the service {service}, and evaluate it on that{by}",
+                models::title(model)
+            )
+        });
+        let mut accepted: Vec<&EvaluationState> = evaluations
+            .iter()
+            .filter(|one| one.draft.model == model.record)
+            .filter(|one| is_of_gate(one, &test, gate) || is_of_equivalent_set(node, one, model, &test, gate))
+            .collect();
+        // The last one counts. An evaluation on the version's own definitions goes after all those on others.
+        if redefined.is_some() {
+            accepted.sort_by_key(|one| one.draft.test != test.record);
+        }
+        let newest = newest_outputs(node, accepted.into_iter(), &candidate, gate)?;
+        let (set, outputs) = newest.ok_or_else(|| {
+            if let Some(advice) = &redefined {
+                return crate::invalid(advice.clone());
+            }
             let (title, label) = (models::title(model), &gate.label);
             let label = Name::new(label).map_or_else(|_| format!("'{}'", label.replace('\'', r"'\''")), |name| name.to_string());
             let split = gate.split.as_ref().map(|part| format!(" --split {part}")).unwrap_or_default();
@@ -222,7 +251,8 @@ fn judge_outputs(
                 "{title} was not evaluated on {tested}{by}; run `lineate model evaluate {title} --test {wanted}{split} --label {label} --outputs FILE`"
             ))
         })?;
-        Scored::read(node, &outputs, gate)
+        let redefined = if set == test.record { redefined } else { None };
+        Ok(ScoredVersion { scores: Scored::read(node, &outputs, gate)?, set, redefined })
     };
     let is_needed = gate.expect.iter().any(|expectation| expectation.current.is_some());
     let scored_rival = |record: Hash| {
@@ -234,6 +264,8 @@ fn judge_outputs(
         obstacles.push(error.to_string());
         None
     });
+    warnings.extend(current.as_ref().and_then(|version| version.redefined.clone()));
+    let current = current.map(|version| version.scores);
     let uses = uses(node, &evaluations, &test, gate);
     let is_left = gate.uses.is_none_or(|most| uses <= most);
     let of_uses = |detail: &str| {
@@ -246,7 +278,20 @@ fn judge_outputs(
     if !is_left {
         findings.push(of_uses("too many versions were evaluated on these labels; choose a new test set"));
     }
-    let own = scored(model)?;
+    let ScoredVersion { scores: own, set, redefined } = scored(model)?;
+    if let Some(detail) = redefined {
+        match on_redefined {
+            OnWithdrawnRows::Refuse => findings.push(Finding::new(DEFINITIONS, State::Failed, detail)),
+            OnWithdrawnRows::Warn => warnings.push(detail),
+        }
+    }
+    if set != test.record {
+        let title = models::dataset(&node.meta().read(), &set).map(|other| test_rows::title(other, None));
+        let title = title.unwrap_or_else(|| "a removed set".to_owned());
+        warnings.push(format!("it was evaluated on {title}, with the labels of {wanted}"));
+        let withdrawn = withdrawals_behind(node.meta(), set);
+        warnings.extend(withdrawn.iter().map(|input| format!("{title} was {}", made_from(input))));
+    }
     // The first version has none to be compared with.
     let applies = |expectation: &&Expectation| expectation.current.is_none() || current.is_some();
     let mut with_few_groups = 0;
@@ -280,7 +325,8 @@ fn judge_outputs(
     if is_needed && current.is_none() {
         *passed += "; no other version has the alias, so expectations with `current` do not apply";
     }
-    if models::training_sets(&node.meta().read(), model).contains(&test.record) {
+    let trained_on = models::training_sets(&node.meta().read(), model);
+    if trained_on.contains(&test.record) || trained_on.contains(&set) {
         *passed += "; the version was trained on this set, so its metrics flatter it";
         // A version names the whole set, also if it learned only from another part.
         if let Some(part) = &gate.split {
@@ -290,13 +336,13 @@ fn judge_outputs(
     Ok(())
 }
 
-/// The outputs of the newest of some evaluations that counts when a gate judges a candidate, and whose outputs were not removed.
+/// The test set and the outputs of the last of some evaluations that counts for a candidate, and whose outputs were not removed.
 fn newest_outputs<'e>(
     node: &Node,
     evaluations: impl DoubleEndedIterator<Item = &'e EvaluationState>,
     candidate: &Hash,
     gate: &Gate,
-) -> Result<Option<DatasetState>> {
+) -> Result<Option<(Hash, DatasetState)>> {
     let meta = node.meta().read();
     for one in evaluations.rev() {
         let counts = match &gate.approvers {
@@ -306,7 +352,7 @@ fn newest_outputs<'e>(
             None => true,
         };
         if let Some(outputs) = models::dataset(&meta, &one.draft.outputs).filter(|_| counts) {
-            return Ok(Some(outputs.clone()));
+            return Ok(Some((one.draft.test, outputs.clone())));
         }
     }
     Ok(None)
@@ -342,6 +388,39 @@ fn finding(expectation: &Expectation, slice: &str, own: &Scored, current: Option
 fn is_of_gate(evaluation: &EvaluationState, test: &DatasetState, gate: &Gate) -> bool {
     let draft = &evaluation.draft;
     (draft.test, &draft.split, &draft.label) == (test.record, &gate.split, &gate.label)
+}
+
+/// Whether an evaluation is of a set that has the labels and the split of a gate's test set, and was made with the service of a model.
+fn is_of_equivalent_set(
+    node: &Node,
+    evaluation: &EvaluationState,
+    model: &ModelState,
+    test: &DatasetState,
+    gate: &Gate,
+) -> bool {
+    let draft = &evaluation.draft;
+    if draft.split != gate.split || draft.label != gate.label {
+        return false;
+    }
+    // The outputs were joined like their test set, which may have been removed since.
+    let meta = node.meta().read();
+    let is_joined_alike = models::dataset(&meta, &draft.outputs).is_some_and(|outputs| {
+        outputs.draft.mode == test.draft.mode
+            && outputs.draft.spine.time_column == test.draft.spine.time_column
+            && monitor::has_service_of(&meta, outputs, model)
+    });
+    drop(meta);
+    // Keys and times must be equal, too. Further columns are allowed, since another service can need them.
+    let of_labels = test.draft.columns.iter().take(test.draft.spine.columns as usize);
+    let mut names: Vec<&str> = of_labels.map(|column| column.name.as_str()).collect();
+    if gate.split.is_some() {
+        names.push(SPLIT_COLUMN);
+    }
+    is_joined_alike
+        && names.into_iter().all(|name| {
+            let expected = labels_hash(node, &test.record, name);
+            expected.is_some() && labels_hash(node, &draft.test, name) == expected
+        })
 }
 
 /// The number of model versions that were evaluated on the rows of a gate, or on any with the same labels. Other parts do not count.
@@ -423,7 +502,7 @@ impl Judgement {
         let reason = |finding: &Finding| {
             let detail = finding.detail.as_deref().unwrap_or_default();
             match finding.column.as_str() {
-                ALL_ROWS | APPROVAL | USES | WITHDRAWN => detail.to_owned(),
+                ALL_ROWS | APPROVAL | DEFINITIONS | USES | WITHDRAWN => detail.to_owned(),
                 slice => format!("in {slice}, {detail}"),
             }
         };

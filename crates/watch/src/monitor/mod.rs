@@ -209,6 +209,29 @@ fn services_of(meta: &Meta, sets: &[&DatasetState]) -> Vec<ServiceDefinition> {
     meta.catalog().every_service().filter(is_trained).cloned().collect()
 }
 
+/// Whether a set was made with a service that a model was trained on.
+pub(crate) fn has_service_of(meta: &Meta, set: &DatasetState, model: &ModelState) -> bool {
+    let trained = services_of(meta, &training_sets(meta, model));
+    services_of(meta, &[set]).iter().any(|service| trained.contains(service))
+}
+
+/// If a set defines features as no training set of a model does, returns the model's service and a list of those features. Blocks.
+pub(crate) fn redefined_in(
+    node: &Node,
+    set: &DatasetState,
+    model: &ModelState,
+) -> Option<(ServiceDefinition, String)> {
+    let meta = node.meta().read();
+    let trained = services_of(&meta, &training_sets(&meta, model));
+    let of_set = services_of(&meta, &[set]).pop()?;
+    drop(meta);
+    let catalog = node.catalog();
+    let engine = node.definitions().expression_engine();
+    let mut definitions = Definitions::new(Reviewer { catalog: &catalog, engine: &engine }, &trained, &[]);
+    let (service, features) = definitions.changed_in(&of_set)?;
+    Some((service.clone(), features))
+}
+
 /// The columns of training sets that a model can read: those of the services, and those that requests send.
 fn features_of(meta: &Meta, sets: &[&DatasetState]) -> BTreeSet<String> {
     let services = services_of(meta, sets);
