@@ -87,3 +87,14 @@ def test_a_gate_judges_a_version_on_its_own_definitions(store):
     is_refused("accuracy >= 0.9 does not hold")
     store.evaluate(model, renewed, [0, 1], label="y")
     store.promote(model, "production")
+
+
+def test_a_load_reports_rows_that_collapse_until_the_identity_tells_them_apart(store):
+    # Only the first row is lost. The others are repeated exactly, have no id, or have another key.
+    lines = [(1, 1, 60), (1, 2, 30), (1, 1, 10), (1, 2, 30), (1, None, 1), (1, None, 2), (2, 1, 5)]
+    rows = [{"id": key, "ts": TIME, "p": product, "a": amount} for key, product, amount in lines]
+    define(store, "lines", "pa", identity=["p"])
+    with pytest.warns(lineate.DataWarning, match="1 row has the same key and times .* the same id but other values"):
+        store.ingest("lines", rows)
+    define(store, "lines", "pa", identity=["p", "a"])
+    assert store.sql("SELECT sum(a) AS total FROM lines__events").to_arrow().to_pylist() == [{"total": 108}]

@@ -6,6 +6,7 @@
 //!
 //! Deliberately absent: reading files, and committing their loads (see `lineate-node`).
 
+mod collapsed_events;
 pub mod copied;
 mod created_times;
 mod held_rows;

@@ -9,9 +9,12 @@
 //! The segments depend only on the rows and their order, not on the number of threads. So loading the same files always
 //! produces the same segments.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
-use arrow::array::{RecordBatch, UInt32Array};
+use arrow::{
+    array::{RecordBatch, UInt32Array},
+    datatypes::{Field, Schema},
+};
 use lineate_segment::{
     run::{RunSorter, take_rows},
     schema::ViewSchema,
@@ -106,6 +109,13 @@ impl<'a> RangeWriter<'a> {
     pub fn with_copies(self, copies: Vec<Self>) -> Self {
         let writer = Self { copies, ..self };
         Self { slicer: writer.slicer(), ..writer }
+    }
+
+    /// Names the columns that identify events, before any row is added. A row then counts as replaced only by a later one with the same id
+    /// and other values. Internal.
+    #[doc(hidden)]
+    pub fn set_event_ids(&self, ids: Vec<Field>) {
+        self.pool.set_event_ids(Arc::new(Schema::new(ids)));
     }
 
     /// Adds rows. Their ordinals continue those of the previous rows.

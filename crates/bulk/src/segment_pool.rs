@@ -15,6 +15,7 @@ use std::{
     thread::{self, Scope, ScopedJoinHandle},
 };
 
+use arrow::datatypes::SchemaRef;
 use lineate_segment::{
     run::{RunKeys, RunSorter},
     schema::ViewSchema,
@@ -24,6 +25,8 @@ use lineate_storage::blob::BlobStore;
 use lineate_types::{HistoryId, TimestampUs, limits};
 
 use lineate_replica::{Error, Result};
+
+use crate::collapsed_events::count_collapsed;
 
 /// The memory of all queued and active sorters.
 pub(crate) const POOL_BYTES: usize = limits::SORT_BYTES / 8 * 3;
@@ -61,6 +64,8 @@ struct State {
     written: BTreeMap<usize, SegmentInfo>,
     /// Rows with the same key and times as a later row of their segment.
     replaced: u64,
+    /// The columns that tell events with the same key and times apart, if `replaced` considers them.
+    event_ids: Option<SchemaRef>,
     failure: Option<Error>,
     /// Whether the threads should end.
     closed: bool,
@@ -194,6 +199,11 @@ impl SegmentPool {
         self.lock().replaced
     }
 
+    /// Lets [`Self::replaced`] count only rows that also have the id of the later row, and other values.
+    pub(crate) fn set_event_ids(&self, ids: SchemaRef) {
+        self.lock().event_ids = Some(ids);
+    }
+
     /// The loop of a thread. Each job starts another thread, unless there are enough.
     fn write_all<'scope>(&'scope self, scope: &'scope Scope<'scope, '_>, target: &'scope Target<'_>) {
         let mut syncing: VecDeque<ScopedJoinHandle<'scope, ()>> = VecDeque::new();
@@ -202,13 +212,14 @@ impl SegmentPool {
             if let Some(Job { number, sorter }) = state.waiting.pop_front() {
                 let is_another_needed = state.threads < self.sorting_threads;
                 state.threads += usize::from(is_another_needed);
+                let event_ids = state.event_ids.clone();
                 drop(state);
                 let writing = Writing { pool: self, outcome: Err(Error::Internal(PANICKED.into())) };
                 if is_another_needed {
                     scope.spawn(move || self.write_all(scope, target));
                 }
                 let sorting = Sorting { pool: self, bytes: sorter.sorting_bytes() };
-                let written = target.write(sorter);
+                let written = target.write(sorter, event_ids.as_ref());
                 drop(sorting);
                 match written {
                     Ok(written) => syncing.push_back(scope.spawn(move || writing.sync(number, written))),
@@ -245,10 +256,14 @@ impl State {
 
 impl Target<'_> {
     /// Sorts rows and writes them to a segment. Also counts those with the same key and times as a later row.
-    fn write(&self, sorter: RunSorter) -> Result<(UnsyncedSegment, u64)> {
+    fn write(&self, sorter: RunSorter, event_ids: Option<&SchemaRef>) -> Result<(UnsyncedSegment, u64)> {
         // The commit time is not known yet. It will be in the manifest.
         let run = sorter.finish(TimestampUs::MAX)?;
-        let replaced = count_replaced(run.run_keys());
+        let tied = count_replaced(run.run_keys());
+        let replaced = match event_ids {
+            Some(ids) if tied > 0 => count_collapsed(&run, &self.schema, ids)?,
+            _ => tied,
+        };
         let (schema, commit) = (self.schema.clone(), CommitSource::Manifest);
         Ok((write_run_unsynced(self.blobs, self.history, schema, &run, commit, None)?, replaced))
     }

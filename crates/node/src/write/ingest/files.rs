@@ -9,7 +9,7 @@ use arrow::{
 use lineate_bulk::{RangeWriter, Screen, Screened, TakeRows};
 use lineate_intake::{Intake, Notice, NoticeKind, Read, read_ahead};
 use lineate_replica::{Cancellation, ErasedEntities, notice_of_erased, rules::Breaches};
-use lineate_segment::{logical_hash::TableHasher, schema::ViewSchema};
+use lineate_segment::{logical_hash::TableHasher, schema::ViewSchema, versions::id_fields};
 use lineate_state::command::SourceDraft;
 use lineate_types::{EventIdentity, Hash, ViewDefinition};
 
@@ -66,6 +66,11 @@ impl Files<'_> {
     ) -> Result<LoadedRows> {
         let Self { view, intake, erased, files, progress, cancellation } = *self;
         let (schema, rules, may_hold) = (intake.schema(), screen.rules.clone(), screen.held.is_some());
+        let event_ids = id_fields(view).unwrap_or_default();
+        let has_event_ids = !event_ids.is_empty();
+        if has_event_ids {
+            writer.set_event_ids(event_ids);
+        }
         let mut hasher = TableHasher::new(schema.arrow())?;
         let total = Some(files.iter().map(|file| file.upload.info.bytes).sum());
         let (mut source_rows, mut held_rows) =
@@ -124,6 +129,8 @@ impl Files<'_> {
         // Events with the same key and times are different ones, unless nothing else identifies them.
         if view.identity.as_ref().is_none_or(|identity| *identity == EventIdentity::Columns(Vec::new())) {
             notices.extend(replaced_rows(replaced));
+        } else if has_event_ids {
+            notices.extend(collapsed_events(replaced));
         }
         let stopped = rules.is_some().then(|| stopped.finish());
         Ok(LoadedRows { source_rows, held_rows, stopped, read_as, logical: hasher.finish(), notices })
@@ -169,4 +176,11 @@ fn replaced_rows(rows: u64) -> Option<Notice> {
         message: format!("{which} the same key and times as a later row of this load, which wins"),
         rows: 0,
     })
+}
+
+/// Returns a notice about rows that may be events of their own, but that the identity does not tell from later ones.
+fn collapsed_events(rows: u64) -> Option<Notice> {
+    let mut notice = replaced_rows(rows)?;
+    notice.message += "; they have the same id but other values, so if they are separate events, add a column that tells them apart to `identity`";
+    Some(notice)
 }
