@@ -98,3 +98,11 @@ def test_a_load_reports_rows_that_collapse_until_the_identity_tells_them_apart(s
         store.ingest("lines", rows)
     define(store, "lines", "pa", identity=["p", "a"])
     assert store.sql("SELECT sum(a) AS total FROM lines__events").to_arrow().to_pylist() == [{"total": 108}]
+
+
+def test_undoing_two_removals_at_once_brings_the_rows_back(store):
+    define(store, "undone", "abc")
+    store.push("undone", {"id": 1, "ts": TIME, "a": 1, "b": 2, "c": 3})
+    for features in ("bc", "c", "abc"):
+        define(store, "undone", features)
+    assert served(store, "of_undone") == [1, 2, 3]

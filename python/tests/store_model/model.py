@@ -328,9 +328,8 @@ class Model:
         ]
         named = {view.history for view in self.versions[name] if view.shape.amount_name == shape.amount_name}
         views = [view for view in fitting if view is self.view(name) or view.history in named]
-        if views and views[0] is self.view(name):
-            # A feature that is put back gets its values again.
-            views = [view for view in views if view.shape.has_extra == shape.has_extra] or views
+        # A feature that is put back gets its values again.
+        views = [view for view in views if view.shape.has_extra == shape.has_extra] or views
         return views[0].history if views else History()
 
     # Rows.

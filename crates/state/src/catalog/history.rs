@@ -3,7 +3,10 @@
 //! A version that only reads differently shares the history of the version before it. One that undoes an earlier change shares the
 //! history that the view had before that change. All others begin a history (`docs/design/definitions.md#versions-and-histories`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use lineate_types::{Feature, HistoryId, Name, VersionedName, ViewDefinition};
 
@@ -92,7 +95,8 @@ pub(super) fn reads_the_same_rows(old: &ViewDefinition, new: &ViewDefinition) ->
     old.features.iter().all(keeps) && as_old == *old && old.known_after() == new.known_after()
 }
 
-/// Finds the newest version with another history than `present` whose rows a view can use, and returns the view with that history.
+/// Finds a version with another history than `present` whose rows a view can use, and returns the view with that history. It is the newest
+/// of those with the most features, so that undoing several changes does not stop at a version between them.
 pub(super) fn earlier<'a>(
     catalog: &'a Catalog,
     present: &ViewDefinition,
@@ -103,11 +107,12 @@ pub(super) fn earlier<'a>(
     let mut seen = BTreeSet::from([present.history]);
     let mut versions = catalog.view_versions(&view.project, &view.name);
     versions.reverse();
-    versions.into_iter().filter(|base| seen.insert(base.history)).find_map(|base| {
+    let usable = versions.into_iter().filter(|base| seen.insert(base.history)).filter_map(|base| {
         let reused = with_rows_of(catalog, base, authored, view)?;
         is_wanted(base, &reused)
             .then_some((base, ViewDefinition { id: view.id, version: view.version, ..reused }))
-    })
+    });
+    usable.min_by_key(|(base, _)| Reverse(base.features.len()))
 }
 
 /// Returns a view with the id, version, history and stored columns of `base`, if it can use those rows. Its features can also have the
