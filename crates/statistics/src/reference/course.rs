@@ -18,6 +18,8 @@ const DISTANCE_PER_RANK: f64 = 3.0;
 const MOST_TURNS: usize = 3;
 /// A part of a date stays below this multiple of its greatest value in the training set.
 const CALENDAR_FACTOR: f64 = 50.0;
+/// The last decimal place of a rate that is written as a fraction, such as 0.04125.
+const QUOTED_UNIT: f64 = 1e-5;
 
 #[derive(Debug)]
 pub(super) enum Course {
@@ -27,6 +29,8 @@ pub(super) enum Course {
     Trend(Trend),
     /// The rows of a window share their value, and more values are to come, as for the month.
     Calendar,
+    /// The rows of a window share a number that is no part of a date, such as an interest rate. It has the first and the last window.
+    SharedLevel { first: i64, last: i64 },
 }
 
 #[derive(Debug)]
@@ -44,7 +48,12 @@ impl Course {
     pub(super) fn of(bins: &Bins, whole: &Counts, windows: &[(i64, &Counts)]) -> Self {
         let is_learnable = windows.len() >= LEAST_WINDOWS && has_cycled(bins, windows);
         if depends_only_on_time(whole, windows) && !is_learnable {
-            return Self::Calendar;
+            return match windows {
+                [(first, _), .., (last, _)] if !may_be_part_of_date(bins) => {
+                    Self::SharedLevel { first: *first, last: *last }
+                }
+                _ => Self::Calendar,
+            };
         }
         // Two values, such as those of a flag, are ordered either way.
         let is_flag =
@@ -66,6 +75,11 @@ impl Course {
             Self::Calendar => {
                 let most = CALENDAR_FACTOR * least.abs().max(greatest.abs());
                 Some(-most..=most)
+            }
+            Self::SharedLevel { first, last } => {
+                let spans = (window - first) as f64 / (last - first) as f64;
+                let growth = 2.0 * (greatest - least) * spans.max(1.0);
+                Some(least - growth..=greatest + growth)
             }
             Self::Trend(Trend { slope, first, last, .. }) => {
                 // One outlier must not widen the range.
@@ -118,6 +132,21 @@ fn depends_only_on_time(whole: &Counts, windows: &[(i64, &Counts)]) -> bool {
         && windows.iter().all(|(_, counts)| has_few(counts))
         && impurity(whole)
             .is_some_and(|overall| within.iter().sum::<f64>() < 0.6 * overall * within.len() as f64)
+}
+
+/// Whether the values can be parts of dates: names, whole numbers, or positions in a cycle, such as the sine of the month.
+fn may_be_part_of_date(bins: &Bins) -> bool {
+    let Shape::Ranges { edges, .. } = &bins.shape else { return true };
+    let numbers: Vec<f64> = edges.iter().map(|edge| bins.kind.number(*edge)).collect();
+    let are_multiples_of = |unit: f64| {
+        let mut counts = numbers.iter().map(|number| number / unit);
+        counts.all(|count| (count - count.round()).abs() <= count.abs() * f64::from(f32::EPSILON))
+    };
+    if numbers.iter().any(|number| number.abs() > 1.0) {
+        return are_multiples_of(1.0);
+    }
+    // A rate is quoted with few decimals. The sine of a part of a cycle has endless ones, unless it is a multiple of a half.
+    are_multiples_of(0.5) || !are_multiples_of(QUOTED_UNIT)
 }
 
 /// The chance that two different rows are in different bins.

@@ -29,7 +29,7 @@ impl RegularValues {
     pub(super) fn of(bins: &Bins, whole: &Counts, windows: &[(i64, &Counts)], course: &Course) -> Self {
         let between_edges: u64 = whole.bins.iter().step_by(2).sum();
         let categories = match (&bins.shape, course) {
-            (Shape::Whole, _) | (_, Course::Calendar) => return Self(Vec::new()),
+            (Shape::Whole, _) | (_, Course::Calendar | Course::SharedLevel { .. }) => return Self(Vec::new()),
             (Shape::Values { values, .. }, _) => values.len(),
             (Shape::Ranges { edges, .. }, Course::Steady)
                 if edges.len() <= MOST_CODES && between_edges <= whole.values() / 100 =>

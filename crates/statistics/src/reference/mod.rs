@@ -238,7 +238,7 @@ impl Reference {
             Course::Trend(trend) => {
                 (trend.distances(whole, tally, self.usual_distance).to_vec(), implausible.or(drift.outside))
             }
-            Course::Calendar => (Vec::new(), implausible),
+            Course::Calendar | Course::SharedLevel { .. } => (Vec::new(), implausible),
         };
         let mut measures: Vec<Measure> =
             distances.into_iter().map(|(value, usual)| measure("distance", value, learned(usual))).collect();

@@ -165,3 +165,21 @@ fn bars_count_each_row_once_and_name_the_value_of_a_collapse() {
         assert!(bars.iter().any(|bar| bar.served == 40 && bar.label.starts_with(label)), "{bars:?}");
     }
 }
+
+#[test]
+fn an_interest_rate_is_no_part_of_a_date_but_the_sine_of_the_month_is() {
+    for unit in [1.0_f64, 0.01] {
+        let rate = |percent: f64| floats([percent * unit; 100]);
+        let reference = learned(60, |day| rate(4.25 + 0.25 * f64::from(day / 20)));
+        assert_eq!(reference.why_not_compared(None), None);
+        for percent in [4.0, 4.75, 5.25] {
+            assert!(above(&reference, 61, &rate(percent)).is_empty(), "{percent}");
+        }
+        for percent in [0.0, 0.0475, 9.5] {
+            assert_eq!(above(&reference, 61, &rate(percent)), ["outside"], "{percent}");
+        }
+    }
+    let sine = |day: u32| floats([(f64::from(day / 30 + 2) * std::f64::consts::TAU / 12.0).sin(); 100]);
+    let reference = learned(60, sine);
+    assert!((60..420).all(|day| above(&reference, day, &sine(day)).is_empty()));
+}
