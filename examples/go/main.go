@@ -50,8 +50,9 @@ func main() {
 }
 
 func predict(ctx context.Context, serving pb.ServingClient, customers []int64) error {
+	// Name the version that scores below. After a promotion, an alias would log its outputs under another version.
 	found, err := serving.Lookup(ctx, &pb.LookupColumnsRequest{
-		Service:     "model:churn@production",
+		Service:     "model:churn@v1",
 		Entities:    map[string]*pb.ValueList{"customer_id": {Integers: customers}},
 		WithReceipt: true,
 	})

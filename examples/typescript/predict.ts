@@ -21,8 +21,9 @@ function score(spent: unknown): number {
   return spent < 10 ? 0.9 : 0.1;
 }
 
+// Name the version that scores below. After a promotion, an alias would log its outputs under another version.
 const found = await lineate.POST("/v1/lookup/{service}", {
-  params: { path: { service: "model:churn@production" } },
+  params: { path: { service: "model:churn@v1" } },
   body: { entities: customers.map((id) => ({ customer_id: id })), receipt: true },
 });
 if (!found.data?.receipt) throw new Error(found.error?.message);

@@ -79,6 +79,10 @@ def follow(trained, tmp_path):
             assert manual.agrees(step.shown, printed), f"{step.text}{printed}"
         assert example.logged() == LOGGED
 
+        # The example still scores with the first version, so it must log under that one.
+        version = example.server.client.json("model", "register", "churn", "--dataset", "churn_training@v1")["version"]
+        example.server.client.json("model", "promote", f"churn@v{version}", "production")
+
         operator = example.server.client.json("access", "grant", "ann", "--role", "operate")["token"]
         grant = ["access", "grant", "web", "--role", "write", "--format", "json"]
         writer = example.server.client.run(*grant, env=environment(LINEATE_TOKEN=operator)).document()["token"]

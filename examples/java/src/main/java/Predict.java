@@ -45,8 +45,9 @@ public final class Predict {
     }
 
     private static void predict(ServingGrpc.ServingBlockingStub serving, List<Long> customers) {
+        // Name the version that scores below. After a promotion, an alias would log its outputs under another version.
         LookupColumnsReply found = serving.lookup(LookupColumnsRequest.newBuilder()
-                .setService("model:churn@production")
+                .setService("model:churn@v1")
                 .putEntities("customer_id", ValueList.newBuilder().addAllIntegers(customers).build())
                 .setWithReceipt(true)
                 .build());
