@@ -165,6 +165,7 @@ class Bank:
         with warnings.catch_warnings():
             warnings.filterwarnings("ignore", "column `known_at`: null")
             warnings.filterwarnings("ignore", "column `merchant_id`: is null in a deletion")
+            warnings.filterwarnings("ignore", ".* the same id but other values")
             assert (self.store.push(view, rows) if is_pushed else self.store.ingest(view, path)) == len(rows)
         commits = self.store.history(view).to_arrow()["__commit_time"].cast(pa.int64())
         loads.append(Load((path,), max(commits.to_pylist())))
