@@ -58,7 +58,6 @@ def test_a_pushed_file_keeps_the_columns_of_an_earlier_version(server, store, tm
     assert served(store, "of_pay@v2") == [5]
 
 
-@pytest.mark.long
 def test_a_gate_judges_a_version_on_its_own_definitions(store):
     def labelled(name: str, days: int):
         labels = [{"id": n, "event_timestamp": TIME + pd.Timedelta(days=days), "y": n} for n in (0, 1)]

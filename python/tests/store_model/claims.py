@@ -161,6 +161,8 @@ def promotion(session: Session, source: Source, name: str, alias: str, *, has_ga
             outcome = "warned" if any("withdrawn" in str(one.message) for one in caught) else "promoted"
         except lineate.GateError as error:
             outcome = "refused" if "withdrawn" in str(error) else str(error)
+            if "has another definition of grade__" in outcome:
+                outcome = "redefined"
         else:
             # The service of a live model cannot be retired.
             session.store.remove(f"{name.partition('@')[0]}@{alias}", yes=True)
@@ -173,6 +175,11 @@ def promotion(session: Session, source: Source, name: str, alias: str, *, has_ga
         allowed = ["promoted", "warned", strictest]
     else:
         allowed = ["promoted"]
+    # The gate's test set has the newest `grade`, whose definition can differ from an earlier one.
+    read = source.service.read_views() if isinstance(source, TrainingSet) else []
+    has_earlier_grade = any(view.name == "grade" and view is not model.view("grade") for view in read)
+    if has_gate and has_earlier_grade and allowed != ["refused"]:
+        allowed.append("redefined")
     if outcome not in allowed:
         raise Difference("promotion", name, outcome, " or ".join(allowed))
     if allowed == [outcome]:

@@ -79,7 +79,8 @@ pub(super) struct File {
     /// How long the log and dropped files are kept for the next backup; `0s` keeps none. Choose more than the time between two backups.
     /// Default: `1d`.
     pub(super) keep_for_backups: Option<Wait>,
-    /// With `false`, promotion gates accept versions that learned from withdrawn rows, MLflow's clients can go around a gated alias,
+    /// With `false`, promotion gates accept versions that learned from withdrawn rows or were evaluated on other feature definitions,
+    /// MLflow's clients can go around a gated alias,
     /// callers can write to `check_results`, and evidence has hashes that confirm a guess of erased rows. Use the same value on all nodes. Default: `true`.
     pub(super) protect_records: Option<bool>,
     /// Limits and timeouts of connections.
