@@ -3,10 +3,7 @@
 //! A version that only reads differently shares the history of the version before it. One that undoes an earlier change shares the
 //! history that the view had before that change. All others begin a history (`docs/design/definitions.md#versions-and-histories`).
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_types::{Feature, HistoryId, Name, VersionedName, ViewDefinition};
 
@@ -95,8 +92,8 @@ pub(super) fn reads_the_same_rows(old: &ViewDefinition, new: &ViewDefinition) ->
     old.features.iter().all(keeps) && as_old == *old && old.known_after() == new.known_after()
 }
 
-/// Finds a version with another history than `present` whose rows a view can use, and returns the view with that history. It is the newest
-/// of those with the most features, so that undoing several changes does not stop at a version between them.
+/// Finds a version with another history than `present` whose rows a view can use, and returns the view with that history. It is the newest,
+/// unless an older one has its features and further ones, so that undoing several changes does not stop at a version between them.
 pub(super) fn earlier<'a>(
     catalog: &'a Catalog,
     present: &ViewDefinition,
@@ -112,7 +109,11 @@ pub(super) fn earlier<'a>(
         is_wanted(base, &reused)
             .then_some((base, ViewDefinition { id: view.id, version: view.version, ..reused }))
     });
-    usable.min_by_key(|(base, _)| Reverse(base.features.len()))
+    usable.reduce(|newer, older| {
+        let (newer_base, reused) = &newer;
+        let (older_base, _) = &older;
+        if restores_feature(older_base, newer_base, reused) { older } else { newer }
+    })
 }
 
 /// Returns a view with the id, version, history and stored columns of `base`, if it can use those rows. Its features can also have the

@@ -70,7 +70,7 @@ impl Planner<'_> {
             view = reused;
             let again = format!("{view} has the rows of {earlier} again");
             let fill = match view.identity {
-                Some(_) => format!("export and ingest the events that only {present} has"),
+                Some(_) => "export and ingest the events that only later versions have".to_owned(),
                 None => format!("`lineate fill {}` adds those that only later versions have", view.name),
             };
             breaks.insert(0, format!("{again}; {fill}"));
