@@ -193,7 +193,7 @@ impl Push<'_> {
 
     async fn files(&self, files: PushedFiles) -> Result<PushSummary, Error> {
         let (rows, notices) = files.check().await?;
-        let files = files.with_earlier_columns(self.client, &self.open).await?;
+        let files = files.with_earlier_columns(self.client, &self.open, &notices).await?;
         let (mut bar, mut progress) = (Bar::new(), pushing(Some(rows), Unit::Rows));
         // The rows are converted and checked, so the server only has to find their columns, and to derive created times in their zone.
         let zone = self.open.file_options.as_ref().map(|stated| v1::FileOptions {

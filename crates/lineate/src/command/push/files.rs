@@ -12,7 +12,7 @@ use lineate_client::{
     Client, Rows, RowsPayload, ipc,
     v1::{self, PushOpen, definition::Definition},
 };
-use lineate_intake::{Intake, Notice, NoticeKind, Reading, folded};
+use lineate_intake::{Intake, Notice, NoticeKind, Reading, folded, partitions_in};
 use lineate_types::{
     DataType, EventIdentity, Feature, HistoryId, KeyColumn, KeyType, Name, ViewDefinition, ViewId, limits,
 };
@@ -76,6 +76,7 @@ impl PushedFiles {
     /// Adds the columns of the files that only earlier versions of the view have, since those versions can get the rows, too.
     ///
     /// Only the server knows which versions do. So columns that are absent or do not fit are left out, and it refuses rows that need them.
+    /// `notices` are those of [`Self::check`].
     ///
     /// # Errors
     /// The server cannot be reached.
@@ -83,11 +84,24 @@ impl PushedFiles {
         mut self,
         client: &Client,
         open: &PushOpen,
+        notices: &[v1::Notice],
     ) -> Result<Self, Error> {
         // Rows for a named version go to no other one.
         if open.view.contains('@') {
             return Ok(self);
         }
+        let spare = self.spare_columns(notices);
+        // A very wide file has more columns than notices, so all are tried, unless absent ones would become null.
+        let tries_all = !open.allow_absent
+            && notices
+                .chunk_by(|one, next| one.file == next.file)
+                .any(|of_file| of_file.len() > limits::NOTICES);
+        if spare.is_empty() && !tries_all {
+            return Ok(self);
+        }
+        let is_spare = |name: &str| tries_all || spare.contains(&folded(name));
+        // Each attempt reads the files, so none is repeated for versions with the same columns.
+        let mut tried: Vec<ViewDefinition> = Vec::new();
         for version in (1..self.view.version).rev().take(EARLIER_VERSIONS) {
             let described = match client.describe(&format!("view:{}@v{version}", open.view)).await {
                 // The version can have been removed.
@@ -96,8 +110,15 @@ impl PushedFiles {
             };
             let Some(Definition::View(earlier)) = described.definition else { continue };
             let Some(earlier) = definition(earlier) else { continue };
-            for columns in column_groups(&earlier, open.allow_absent) {
+            for mut columns in column_groups(&earlier, open.allow_absent) {
+                columns.retain(|column| {
+                    is_spare(column.name.as_str()) || earlier.source_of(&column.name).is_some_and(is_spare)
+                });
                 let Some(view) = widened(&self.view, &earlier, columns, open) else { continue };
+                if tried.contains(&view) {
+                    continue;
+                }
+                tried.push(view.clone());
                 let files = Self::of_view(view, open, self.inputs.clone())?;
                 if files.check().await.is_ok() {
                     self = files;
@@ -105,6 +126,15 @@ impl PushedFiles {
             }
         }
         Ok(self)
+    }
+
+    /// The folded names of the columns that the view may not read: those that its check has left out, and those in paths.
+    fn spare_columns(&self, notices: &[v1::Notice]) -> BTreeSet<String> {
+        let ignored = notices
+            .iter()
+            .filter(|notice| notice.kind() == v1::notice::Kind::Ignored && !notice.column.is_empty());
+        let in_paths = self.inputs.files().iter().flat_map(|file| partitions_in(&file.name()));
+        ignored.map(|notice| folded(&notice.column)).chain(in_paths.map(|(name, _)| folded(&name))).collect()
     }
 
     /// Whether the first file has columns of the view in its path.
