@@ -105,3 +105,27 @@ def test_undoing_two_removals_at_once_brings_the_rows_back(store):
     for features in ("bc", "c", "abc"):
         define(store, "undone", features)
     assert served(store, "of_undone") == [1, 2, 3]
+
+
+def test_a_view_does_not_return_to_wider_rows_that_lack_a_later_feature(store):
+    define(store, "regrown", "abc")
+    define(store, "regrown", "x")
+    store.push("regrown", {"id": 1, "ts": TIME, "x": 7})
+    for features in ("y", "abcx"):
+        define(store, "regrown", features)
+    assert served(store, "of_regrown") == [None, None, None, 7]
+
+
+def test_a_set_without_feature_values_does_not_hide_the_slices_of_a_gate(store):
+    define(store, "regions", "a")
+    labels = [{"id": n // 100, "event_timestamp": TIME, "y": n % 2} for n in range(200)]
+    empty = store.training_set(labels, "of_regions", name="without_values")
+    store.push("regions", [{"id": n, "ts": TIME, "a": n} for n in (0, 1)])
+    holdout = store.training_set(labels, "of_regions", name="by_region")
+    gate = lineate.Gate(holdout, label="y", expect="accuracy >= 0.7", slices=["regions__a"])
+    store.apply(lineate.Monitor("sliced@production", gate=gate), quiet=True)
+    model = store.register_model("sliced", datasets=[empty])
+    for test in (holdout, empty):
+        store.evaluate(model, test, [0] * 100 + [0, 1] * 50, label="y")
+        with pytest.raises(lineate.GateError, match="in regions__a = 0, accuracy"):
+            store.promote(model, "production")

@@ -226,7 +226,7 @@ fn judge_outputs(
         let redefined = monitor::redefined_in(node, &test, model).map(|(service, features)| {
             format!(
                 "{} was trained on {service}, and {wanted} has another definition of {features}; create a training set with the labels, \
-                 split and time mode of {wanted} and the service {service}, and evaluate it on that{by}",
+                 split and time mode of {wanted} and the service {service}, and evaluate it on that{by}, or give the gate a new test set",
                 models::title(model)
             )
         });
@@ -251,8 +251,15 @@ fn judge_outputs(
                 "{title} was not evaluated on {tested}{by}; run `lineate model evaluate {title} --test {wanted}{split} --label {label} --outputs FILE`"
             ))
         })?;
-        let redefined = if set == test.record { redefined } else { None };
-        Ok(ScoredVersion { scores: Scored::read(node, &outputs, gate)?, set, redefined })
+        if set == test.record {
+            return Ok(ScoredVersion { scores: Scored::read(node, &outputs, None, gate)?, set, redefined });
+        }
+        let of_gate = TestRows::new(node, &test, gate.split.as_deref())?;
+        Ok(ScoredVersion {
+            scores: Scored::read(node, &outputs, Some(&of_gate), gate)?,
+            set,
+            redefined: None,
+        })
     };
     let is_needed = gate.expect.iter().any(|expectation| expectation.current.is_some());
     let scored_rival = |record: Hash| {
@@ -413,6 +420,8 @@ fn is_of_equivalent_set(
     // Keys and times must be equal, too. Further columns are allowed, since another service can need them.
     let of_labels = test.draft.columns.iter().take(test.draft.spine.columns as usize);
     let mut names: Vec<&str> = of_labels.map(|column| column.name.as_str()).collect();
+    // The group can be a feature, and smaller groups are easier to rank.
+    names.extend(gate.group.as_deref());
     if gate.split.is_some() {
         names.push(SPLIT_COLUMN);
     }

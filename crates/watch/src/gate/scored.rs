@@ -47,12 +47,26 @@ struct Slicing {
 
 impl Scored {
     /// Reads a training set whose last column of labels has the outputs. Single columns and pairs make the slices. Blocks.
-    pub(super) fn read(node: &Node, outputs: &DatasetState, gate: &Gate) -> Result<Self> {
+    ///
+    /// If the outputs are for another set with the same labels, `of_gate` has the gate's own rows. These make the slices, which would
+    /// otherwise vanish in a set whose features are missing.
+    pub(super) fn read(
+        node: &Node,
+        outputs: &DatasetState,
+        of_gate: Option<&TestRows>,
+        gate: &Gate,
+    ) -> Result<Self> {
         let rows = TestRows::new(node, outputs, None)?;
+        if of_gate.is_some_and(|tested| tested.count() != rows.count()) {
+            return Err(invalid(
+                "a version was evaluated on other rows than the test set has now; evaluate it again",
+            ));
+        }
         let (mut scored, is_labelled) = Self::of_stored(&rows, &gate.label, gate.group.as_deref())?;
         let mut columns = Vec::new();
         for name in &gate.slices {
-            let mut of_column = Slicing::of(name, &rows.column(position_of(outputs, name)?)?)?;
+            let sliced = of_gate.filter(|tested| position_of(&tested.set, name).is_ok()).unwrap_or(&rows);
+            let mut of_column = Slicing::of(name, &sliced.column(position_of(&sliced.set, name)?)?)?;
             let mut marks = is_labelled.iter();
             of_column.of_rows.retain(|_| marks.next() == Some(&true));
             columns.push(of_column);
