@@ -22,7 +22,7 @@ from .answers import NEWEST
 from .comparisons import Difference, _query, expect, rows_of, target_arguments
 from .definitions import WRITTEN, keys_of
 from .experiments import Source
-from .model import Reading, SetInParts, TrainingSet, Write
+from .model import Reading, SetInParts, TrainingSet, View, Write
 from .session import TIMESTAMP, Session
 
 
@@ -175,15 +175,26 @@ def promotion(session: Session, source: Source, name: str, alias: str, *, has_ga
         allowed = ["promoted", "warned", strictest]
     else:
         allowed = ["promoted"]
-    # The gate's test set has the newest `grade`, whose definition can differ from an earlier one.
-    read = source.service.read_views() if isinstance(source, TrainingSet) else []
-    has_earlier_grade = any(view.name == "grade" and view is not model.view("grade") for view in read)
-    if has_gate and has_earlier_grade and allowed != ["refused"]:
-        allowed.append("redefined")
+    if has_gate and _has_learned_another_grade(session, source, name):
+        allowed = ["refused" if one == "refused" else "redefined" for one in allowed]
     if outcome not in allowed:
         raise Difference("promotion", name, outcome, " or ".join(allowed))
-    if allowed == [outcome]:
+    if allowed == [outcome] and outcome != "redefined":
         yield "passed the gate" if has_gate and outcome == "promoted" else outcome
+
+
+def _has_learned_another_grade(session: Session, source: Source, name: str) -> bool:
+    """Whether the training set of a model defines `grade` differently than a gate's test set, which has the newest."""
+
+    def definition(grade: View) -> list:
+        return [view.sql or (view.shape.amount_type, view.shape.ttl_days) for view in grade.sources()]
+
+    # A gate compares only the sets that the model names.
+    named = session.store.model(name.removeprefix("model:")).datasets
+    if not isinstance(source, TrainingSet) or source.name not in named:
+        return False
+    newest = definition(session.model.view("grade"))
+    return any(view.name == "grade" and definition(view) != newest for view in source.service.read_views())
 
 
 def certificate(session: Session, stored: TrainingSet) -> Iterator[str]:
