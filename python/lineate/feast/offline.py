@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import logging
 import uuid
 from collections.abc import Callable, Mapping
 from datetime import datetime
@@ -33,13 +34,14 @@ from .._local import local_path
 from .._names import names
 from .._rows import to_arrow
 from ..definitions import Service
-from ..errors import InvalidError, MissingKeyError, UnsupportedError
+from ..errors import InvalidError, MissingColumnError, MissingKeyError, UnsupportedError, WrongTypeError
 from ..rows import to_pandas, without_extensions
 from ..store import Store
 from .sources import dataset, fitted_column, offline_copy, with_all_rows
-from .views import NO_ENTITY, SOURCE, Table, check_sources, define, store_of, types_of
+from .views import NO_ENTITY, SOURCE, Table, check_sources, define, store_of, table_of, types_of
 
 _TIME = "event_timestamp"
+_log = logging.getLogger("lineate")
 
 
 class OfflineStoreConfig(FeastConfigBaseModel):  # type: ignore
@@ -218,8 +220,7 @@ class HistoricalFeatures(Rows):
                 name = view.projection.name_to_use()
                 raise UnsupportedError(f"`{name}` names a version; only Feast's own stores have them")
         check_sources(self._views)
-        tables = zip(self._views, define(self._store, self._views), strict=True)
-        return [with_all_rows(self._store, self._config, view, table) for view, table in tables]
+        return [with_all_rows(self._store, self._config, view, table_of(view)) for view in self._views]
 
     @cached_property
     def _entities(self) -> pd.DataFrame:
@@ -312,7 +313,12 @@ def _source(config: Any, source: Any, columns: list[str]) -> pa.Table:
             if in_source.keys() >= set(columns):
                 whole = store.view(view.name)
                 if isinstance(source, FileSource):
-                    whole = offline_copy(store, config, source, whole)
+                    try:
+                        whole = offline_copy(store, config, source, whole)
+                    except (MissingColumnError, WrongTypeError) as error:
+                        # With another online store, `feast apply` does not tell this one of a changed feature view.
+                        _log.warning("%s is read without the rows pushed to %s: %s", source.name, view.name, error)
+                        continue
                 rows = store.history(whole).to_arrow(columns=[in_source[column] for column in columns])
                 return without_extensions(rows).rename_columns(columns)
     if not isinstance(source, FileSource):

@@ -12,6 +12,8 @@ from __future__ import annotations
 
 import functools
 import glob
+import hashlib
+import logging
 import threading
 import warnings
 import weakref
@@ -29,9 +31,19 @@ from .._names import name
 from .._paths import refuse_parts_of_tables
 from .._values import text
 from ..definitions import View
-from ..errors import MissingColumnError, NotFoundError, WrongTypeError
+from ..errors import InvalidError, MissingColumnError, NotFoundError, WrongTypeError
 from ..store import Store
-from .views import NO_ENTITY, Table, check_sources, define_offline_copy, has_files, types_of
+from .views import (
+    NO_ENTITY,
+    SOURCE,
+    Table,
+    check_sources,
+    define_offline_copy,
+    fingerprint,
+    has_files,
+    stored_view,
+    types_of,
+)
 
 _UTC = pa.timestamp("us", "UTC")
 _REMEMBERED_FILES = 4096
@@ -41,6 +53,7 @@ _ENDINGS = (".parquet", ".parq", ".pq")
 _PARQUET = ds.ParquetFileFormat(read_options=ds.ParquetReadOptions(coerce_int96_timestamp_unit="us"))
 """As nanoseconds, the times of Spark would wrap outside of the years 1677 to 2262."""
 
+_log = logging.getLogger("lineate")
 _loading = threading.Lock()
 _loaded: weakref.WeakKeyDictionary[Store, dict[tuple[str, str], tuple[View, _Part, datetime | None]]]
 _loaded = weakref.WeakKeyDictionary()
@@ -67,15 +80,66 @@ def materialize(store: Store, config: Any, feature_view: Any, view: View, end: d
 
 
 def with_all_rows(store: Store, config: Any, feature_view: Any, table: Table) -> Table:
-    """The table from which historical features are read: this one, unless the source has rows that are not materialized."""
+    """The table from which historical features are read: this one, or a copy if reading it would change lookups."""
+    stored = stored_view(store, feature_view)
+    if fingerprint(stored) != fingerprint(table.view):
+        return replace(table, view=_copy_for_definition(store, config, feature_view, table.view, stored))
     if not has_files(feature_view):
         return table
     source, end = feature_view.batch_source, feature_view.most_recent_end_time
+    if not _serves_from_offline_store(config):
+        # The end is that of another online store, and says nothing about what this store may serve.
+        end = None
     parts = _parts(config, source, may_be_empty=_is_streamed(feature_view))
     if any(end is None or _has_rows_after(part, table.view, end) for part in parts):
         return replace(table, view=offline_copy(store, config, source, table.view))
     materialize(store, config, feature_view, table.view, end)
     return table
+
+
+def _serves_from_offline_store(config: Any) -> bool:
+    """Whether the online store of a repository is the same store as its offline store."""
+    is_plug_in = getattr(config.online_store, "type", "").startswith("lineate.feast.")
+    return bool(is_plug_in and config.online_store.store == config.offline_store.store)
+
+
+def _copy_for_definition(store: Store, config: Any, feature_view: Any, wanted: View, stored: View) -> View:
+    """Brings the offline copy for a definition that differs from the stored one up to date, and returns it."""
+    parts = []
+    if has_files(feature_view):
+        parts = _parts(config, feature_view.batch_source, may_be_empty=_is_streamed(feature_view))
+    copy = define_offline_copy(store, replace(wanted, name=f"{wanted.name}_{fingerprint(wanted)}"))
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", DataWarning)
+        # Pushed rows are only in the stored view.
+        if stored.tags.get(SOURCE) == wanted.tags.get(SOURCE) and _has_rows(store, stored):
+            _fill_below_files(store, copy, stored, parts)
+    for part in parts:
+        _load(store, part, copy, None)
+    return copy
+
+
+def _fill_below_files(store: Store, copy: View, stored: View, parts: list[_Part]) -> None:
+    """Copies the rows of a view, so that they hide no feature that only the files have."""
+    before_us = _last_commit_us(store, stored)
+    try:
+        store.fill(copy.name, from_view=stored.name)
+    except InvalidError as error:
+        _log.warning("historical features lack the rows that were pushed to %s: %s", stored.name, error)
+        return
+    if copy.features.items() <= stored.features.items() and copy.created_time == stored.created_time:
+        return
+    # The copied rows have nulls for other features, and the later of two rows wins. So each file is loaded once more
+    # for each state of the view. A named load is also made up for after a crash.
+    after_us = _last_commit_us(store, stored)
+    for part in parts:
+        once = hashlib.sha256(f"{part.path} {before_us} {after_us}".encode()).hexdigest()
+        store.ingest(copy.name, _rows(part.open(), copy, None), name=part.path, once=once)
+
+
+def _last_commit_us(store: Store, view: View) -> int:
+    batches = store.history(view).batches(columns=["__commit_time"])
+    return max((pc.max(batch.column(0)).value for batch in batches if batch.num_rows), default=0)
 
 
 def offline_copy(store: Store, config: Any, source: Any, view: View) -> View:

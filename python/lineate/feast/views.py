@@ -6,6 +6,8 @@ get the widest type, so that every file and every value fits.
 
 from __future__ import annotations
 
+import hashlib
+import json
 import logging
 import threading
 import weakref
@@ -16,7 +18,7 @@ from typing import Any
 
 from .. import _wire
 from .._names import name, names
-from ..definitions import Entity, Feature, Service, View
+from ..definitions import Entity, Feature, Service, View, duration_text
 from ..errors import LineateError, NotFoundError, UnsupportedError
 from ..store import Store, connect, open_store
 from .repository import feast_type
@@ -129,6 +131,25 @@ def define(store: Store, feature_views: Iterable[Any], *, is_written_online: boo
             _apply(store, new, services)
             known |= {view.name: (view, view.name not in deleted) for view in new}
     return tables
+
+
+def stored_view(store: Store, feature_view: Any) -> View:
+    """The view of a feature view as the store has it. It is defined if it is new, but never changed."""
+    try:
+        stored = store.view(name(feature_view.name))
+    except NotFoundError:
+        return define(store, [feature_view])[0].view
+    if not isinstance(stored, View):
+        raise UnsupportedError(f"the store has aggregates that are called `{stored.name}`; rename the feature view")
+    return stored
+
+
+def fingerprint(view: View) -> str:
+    """A hash of the parts of a definition that Feast sets, and that decide the values of its features."""
+    features = {column: getattr(feature, "source", None) for column, feature in view.features.items()}
+    times = [view.event_time, view.created_time, duration_text(view.ttl)]
+    parts = [types_of(view), features, times, dict(view.sources), view.tags.get(SOURCE)]
+    return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:12]
 
 
 def define_offline_copy(store: Store, view: View) -> View:

@@ -350,6 +350,12 @@ def test_a_source_that_is_materialized_to_its_end_is_stored_once(repository):
     assert found["watts"].tolist() == [40] and [one for one in store.views() if "lamps" in one] == ["shop/lamps@v1"]
 
 
+def test_an_applied_feature_view_needs_no_copy_for_its_definition(repository):
+    store = views.store_of(repository.config, "../store")
+    for view in repository.list_feature_views():
+        assert views.fingerprint(store.view(view.name)) == views.fingerprint(views.table_of(view).view)
+
+
 def test_historical_features_follow_a_changed_feature_view(repository, caplog):
     view = parquet(repository, "signs", width=(2, Int64))
     asked = entities(street=["7"])

@@ -87,3 +87,46 @@ def test_documents_maps_structs_and_early_times_are_written_as_they_are(tmp_path
         found = lineage.get(client, {"shop_id": [1, 2]}).to_dict()
     assert found["feast__born"] == born and list(map(json.loads, found["feast__doc"])) == documents
     assert found["feast__tags"] == [[("a", "b")]] * 2 and found["feast__place"] == [{"floor": 3}] * 2
+
+
+def served(store: FeatureStore, view: str, feature: str = "x"):
+    return store.get_online_features([f"{view}:{feature}"], {"shop_id": [1]}).to_dict()[feature][0]
+
+
+def historical(store: FeatureStore, view: str, feature: str = "x", key: int = 1):
+    asked = pd.DataFrame({"shop_id": [key], "event_timestamp": NOW})
+    return store.get_historical_features(asked, [f"{view}:{feature}"]).to_arrow()[feature][0].as_py()
+
+
+def test_training_in_a_notebook_does_not_change_what_is_served(tmp_path, address):
+    path = tmp_path / "rows.parquet"
+    pd.DataFrame({"shop_id": 1, "ts": [NOW - 5 * HOUR, NOW - HOUR], "x": [1.0, 2.0], "y": [3, 4]}).to_parquet(path)
+    view = sales("shared", path, is_pushed=True)
+    production = repository(tmp_path, address)
+    production.apply([shop, view])
+    production.materialize(NOW - 9 * HOUR, NOW - 3 * HOUR)
+    production.push("shared_pushed", pd.DataFrame({"shop_id": [2], "ts": NOW, "x": 7.0}))
+
+    notebook = repository(tmp_path / "notebook", address, {"type": "sqlite", "path": str(tmp_path / "online.db")})
+    notebook.apply([shop, view])
+    notebook.materialize(NOW - 9 * HOUR, NOW)
+    assert historical(notebook, "shared") == 2.0 and served(production, "shared") == 1.0
+
+    view.ttl = datetime.timedelta(minutes=1)
+    notebook.apply([view])
+    assert historical(notebook, "shared") is None and served(production, "shared") == 1.0
+
+    notebook.apply([sales("shared", path, is_pushed=True, x=Float64, y=Int64)])
+    assert historical(notebook, "shared", key=2) == 7.0
+    production.materialize(NOW - 9 * HOUR, NOW)
+    assert historical(notebook, "shared", "y") == 4, "production's row without `y` does not hide that of the file"
+    assert "shops/shared@v1" in views.store_of(production.config, address).views()
+
+
+def test_another_online_store_follows_a_changed_type(tmp_path, address):
+    store = repository(tmp_path, address, {"type": "sqlite", "path": str(tmp_path / "online.db")})
+    for value, dtype in ((1, Int64), (1.5, Float64)):
+        pd.DataFrame({"shop_id": [1], "ts": NOW - HOUR, "x": value}).to_parquet(tmp_path / "rows.parquet")
+        store.apply([shop, sales("elsewhere", tmp_path / "rows.parquet", x=dtype)])
+        store.materialize(NOW - 2 * HOUR, NOW)
+        assert historical(store, "elsewhere") == served(store, "elsewhere") == value
