@@ -85,8 +85,9 @@ class OfflineStore(feast.OfflineStore):  # type: ignore
     ) -> Rows:
         columns = [*join_key_columns, *feature_name_columns, timestamp_field]
         columns += [created_timestamp_column] if created_timestamp_column else []
+        wanted = columns if feature_name_columns else None
         return Rows(
-            config, lambda: _between(_source(config, data_source, columns), timestamp_field, start_date, end_date)
+            config, lambda: _between(_source(config, data_source, wanted), timestamp_field, start_date, end_date)
         )
 
     @staticmethod
@@ -104,7 +105,8 @@ class OfflineStore(feast.OfflineStore):  # type: ignore
         times = [timestamp_field, *([created_timestamp_column] if created_timestamp_column else [])]
 
         def latest() -> pa.Table:
-            rows = _between(_source(config, data_source, [*columns, *times[1:]]), timestamp_field, start_date, end_date)
+            wanted = [*columns, *times[1:]] if feature_name_columns else None
+            rows = _between(_source(config, data_source, wanted), timestamp_field, start_date, end_date)
             in_order = rows.append_column("__row", pa.array(range(rows.num_rows), pa.int64()))
             in_order = in_order.sort_by([(time, "ascending") for time in times])
             # The last one of several rows with the same times was written last.
@@ -297,8 +299,13 @@ class HistoricalFeatures(Rows):
         return to_arrow(self._entities[[column]]).column(0)
 
 
-def _source(config: Any, source: Any, columns: list[str]) -> pa.Table:
-    """Columns of a source: from the view that has its rows, or from its files, such as those of a saved data set."""
+def _source(config: Any, source: Any, columns: list[str] | None) -> pa.Table:
+    """Columns of a source: from the view that has its rows, or from its files, such as those of a saved data set.
+
+    None means all columns, which only the files have. Feast asks for them by naming no features, to run a function.
+    """
+    if columns is None:
+        return _of_files(config, source, None)
     store = store_of(config, config.offline_store.store)
     request = _wire.ListCatalogRequest(project=store._client.project)
     for one in store._client.connection.read("Catalog.List", request).definitions:
@@ -321,6 +328,10 @@ def _source(config: Any, source: Any, columns: list[str]) -> pa.Table:
                         continue
                 rows = store.history(whole).to_arrow(columns=[in_source[column] for column in columns])
                 return without_extensions(rows).rename_columns(columns)
+    return _of_files(config, source, columns)
+
+
+def _of_files(config: Any, source: Any, columns: list[str] | None) -> pa.Table:
     if not isinstance(source, FileSource):
         raise UnsupportedError(f"the rows of `{source.name}` are not in the store, and only a FileSource can be read")
     return dataset(config, source).to_table(columns)

@@ -149,6 +149,10 @@ class _Reader:
             advice = "Feast aggregates it; define a view of its events with `identity`, and a view of `aggregates`"
             self._leave_out("view", view.name, advice)
             return
+        if is_computed(view):
+            advice = "Feast computes it; define a view of its source and one with `sql`, or load the computed rows"
+            self._leave_out("view", view.name, advice)
+            return
         schema = self._schema(source)
         entity = self._entity(view, schema)
         renamed = {feature: column for column, feature in source.field_mapping.items()}
@@ -246,6 +250,12 @@ class _Reader:
 def _feature(name: str, data_type: str, renamed: Mapping[str, str]) -> str | Feature:
     source = renamed.get(name, name)
     return data_type if source == _name(name) else Feature(data_type, source)
+
+
+def is_computed(feature_view: Any) -> bool:
+    """Whether Feast computes the features from the columns of the source, so that the source has none."""
+    parts = ("feature_transformation", "aggregations", "udf", "source_views")
+    return any(getattr(feature_view, part, None) for part in parts)
 
 
 def feast_type(data_type: Any) -> str | None:

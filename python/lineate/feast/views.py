@@ -21,7 +21,7 @@ from .._names import name, names
 from ..definitions import Entity, Feature, Service, View, duration_text
 from ..errors import LineateError, NotFoundError, UnsupportedError
 from ..store import Store, connect, open_store
-from .repository import feast_type
+from .repository import feast_type, is_computed
 
 SOURCE = "feast_source"
 """The tag of a view with the name of its source in Feast."""
@@ -253,12 +253,6 @@ def _fill(store: Store, view: View) -> None:
         store.fill(view)
     except LineateError as error:
         _log.warning("rows of earlier versions of %s are not in the newest one: %s", view.name, error)
-
-
-def is_computed(feature_view: Any) -> bool:
-    """Whether Feast computes the features from the columns of the source, so that the source has none."""
-    parts = ("feature_transformation", "aggregations", "udf", "source_views")
-    return any(getattr(feature_view, part, None) for part in parts)
 
 
 def has_files(feature_view: Any) -> bool:

@@ -14,7 +14,7 @@ import lineate.feast
 # A repository with what the templates lack.
 DEFINITIONS = """
 from datetime import timedelta
-from feast import Entity, FeatureService, FeatureView, Field, FileSource, ValueType
+from feast import BatchFeatureView, Entity, FeatureService, FeatureView, Field, FileSource, ValueType
 from feast.types import Array, Float64, Int64, String
 
 driver = Entity(name="driver", join_keys=["driver_id"], value_type=ValueType.INT64)
@@ -29,6 +29,10 @@ both = FeatureView(
 )
 found = FeatureView(name="found", entities=[driver], source=trips)
 alone = FeatureView(name="alone", entities=[], source=trips, schema=[Field(name="fare", dtype=Float64)])
+halved = BatchFeatureView(
+    name="halved", entities=[driver], source=trips, schema=[Field(name="fare", dtype=Float64)],
+    mode="pandas", udf=lambda rows: rows.assign(fare=rows["fare"] / 2), udf_string="halve",
+)
 last = both[["fare"]].with_name("last").with_join_key_map({"driver_id": "other_driver"})
 service = FeatureService(name="model", features=[last, found, alone])
 """
@@ -71,6 +75,7 @@ def test_names_keys_and_mappings_of_a_repository_are_kept(place: Lineate, monkey
     pd.DataFrame(row).to_parquet(repository / "trips.parquet")
     text = lineate.feast.read(repository).yaml()
     assert "`alone`" not in text and "lineate ingest alone" in text
+    assert "view `halved`: Feast computes it" in text and "lineate ingest halved" not in text
     place.json("apply", place.write("taxi.yaml", text))
     place.json("ingest", "trips", "repository/trips.parquet")
     place.json("ingest", "found", "repository/trips.parquet")

@@ -8,7 +8,7 @@ from pathlib import Path
 import lineate
 import pandas as pd
 import pytest
-from feast import Entity, FeatureStore, FeatureView, Field, FileSource, PushSource, ValueType
+from feast import BatchFeatureView, Entity, FeatureStore, FeatureView, Field, FileSource, PushSource, ValueType
 from feast.repo_config import RepoConfig
 from feast.types import Float64, Int64, Json, Map, Struct, UnixTimestamp
 from lineate.feast import views
@@ -130,3 +130,20 @@ def test_another_online_store_follows_a_changed_type(tmp_path, address):
         store.apply([shop, sales("elsewhere", tmp_path / "rows.parquet", x=dtype)])
         store.materialize(NOW - 2 * HOUR, NOW)
         assert historical(store, "elsewhere") == served(store, "elsewhere") == value
+
+
+@pytest.mark.parametrize("pulls_latest", [False, True])
+def test_the_function_of_a_view_gets_all_columns_of_its_source(tmp_path, address, pulls_latest):
+    def to_euros(rows):
+        return rows.assign(x=rows["cents"] / 100)
+
+    pd.DataFrame({"shop_id": [1], "ts": NOW - HOUR, "cents": 500}).to_parquet(tmp_path / "rows.parquet")
+    plain = sales(f"prices_{pulls_latest}", tmp_path / "rows.parquet")
+    function = {"mode": "pandas", "udf": to_euros, "udf_string": "to_euros", "online": True}
+    source = plain.batch_source
+    view = BatchFeatureView(name=plain.name, entities=[shop], schema=plain.schema, source=source, **function)
+    store = repository(tmp_path, address)
+    store.config.materialization_config.pull_latest_features = pulls_latest
+    store.apply([shop, view])
+    store.materialize(NOW - 2 * HOUR, NOW)
+    assert served(store, view.name) == historical(store, view.name) == 5.0
