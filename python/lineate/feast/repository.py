@@ -218,8 +218,10 @@ class _Reader:
         if one.vector_index and one.vector_length:
             return f"vector<float32,{one.vector_length}>"
         found = feast_type(one.dtype)
-        if (found or "").startswith("map") and schema is not None and one.name in schema.names:
-            return of_arrow(schema.field(one.name).type)  # Files often have a struct instead.
+        renamed = {feature: column for column, feature in view.batch_source.field_mapping.items()}
+        column = renamed.get(one.name, one.name)
+        if (found or "").startswith("map") and schema is not None and column in schema.names:
+            return of_arrow(schema.field(column).type)  # Files often have a struct instead.
         if found is None:
             self._leave_out("type of the feature", f"{view.name}.{one.name}", f"{one.dtype} is `json` here")
         return found or "json"

@@ -293,6 +293,18 @@ def fitted_column(values: pa.ChunkedArray, data_type: str) -> pa.ChunkedArray:
     if data_type == "string" and pa.types.is_integer(values.type):
         return values.cast(pa.string())
     if data_type == "map<string,string>" and pa.types.is_struct(values.type):
+        _check_texts(values.type)
         rows = [row and [(key, text(one)) for key, one in row.items() if one is not None] for row in values.to_pylist()]
         return pa.chunked_array([rows], pa.map_(pa.string(), pa.string()))
     return values
+
+
+def _check_texts(entries: pa.StructType) -> None:
+    """Refuses dictionaries with other values than strings, which a map would return as strings."""
+    for entry in entries:
+        found = entry.type.value_type if pa.types.is_dictionary(entry.type) else entry.type
+        if str(found) not in ("string", "large_string", "string_view", "null"):
+            raise WrongTypeError(
+                f"a `Map` holds only strings, but its key `{entry.name}` has values of type {found}; "
+                "declare the feature as a `Struct` with the type of each key, or as `Json` and write JSON text"
+            )

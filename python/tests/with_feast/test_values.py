@@ -7,6 +7,8 @@ from pathlib import Path
 
 import lineate
 import pandas as pd
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 from feast import BatchFeatureView, Entity, FeatureStore, FeatureView, Field, FileSource, PushSource, ValueType
 from feast.repo_config import RepoConfig
@@ -147,3 +149,18 @@ def test_the_function_of_a_view_gets_all_columns_of_its_source(tmp_path, address
     store.apply([shop, view])
     store.materialize(NOW - 2 * HOUR, NOW)
     assert served(store, view.name) == historical(store, view.name) == 5.0
+
+
+def test_numbers_in_a_map_never_become_strings(tmp_path, address):
+    path = tmp_path / "rows.parquet"
+    rows = {"shop_id": [1], "ts": [NOW - HOUR], "x": [{"books": 1.5}]}
+    pq.write_table(pa.table(rows | {"x": pa.array([[("books", 1.5)]], pa.map_(pa.string(), pa.float64()))}), path)
+    store = repository(tmp_path, address)
+    store.apply([shop, sales("baskets", path, x=Map)])
+    with pytest.raises(lineate.WrongTypeError):
+        store.materialize(NOW - 2 * HOUR, NOW)
+    with pytest.raises(lineate.WrongTypeError):
+        store.write_to_online_store("baskets", pd.DataFrame(rows))
+    pq.write_table(pa.table(rows), path)
+    with pytest.raises(lineate.WrongTypeError, match="`books` has values of type double; declare .* `Struct`"):
+        store.materialize(NOW - 2 * HOUR, NOW)
