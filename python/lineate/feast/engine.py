@@ -40,13 +40,12 @@ class ComputeEngine(LocalComputeEngine):  # type: ignore
         try:
             store = self.online_store._store(self.repo_config)
             (table,) = define(store, [view], is_written_online=True)
-            materialize(store, self.repo_config, view, table.view, task.end_time)
-        except Exception as error:  # Feast raises it.
-            status, failure = MaterializationJobStatus.ERROR, error
-        else:
             try:
-                # Only here, Feast says which ones there are.
+                # Only here, Feast says which ones there are. Outdated ones could refuse the rows, so this comes first.
                 define_services(store, registry, self.repo_config.project)
             except LineateError as error:
                 _log.warning("the server does not know all feature services: %s", error)
+            materialize(store, self.repo_config, view, table.view, task.end_time)
+        except Exception as error:  # Feast raises it.
+            status, failure = MaterializationJobStatus.ERROR, error
         return LocalMaterializationJob(job_id=f"load-{view.name}", status=status, error=failure)

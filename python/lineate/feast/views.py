@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import json
 import logging
+import re
 import threading
 import weakref
 from collections.abc import Iterable, Mapping
@@ -19,7 +20,7 @@ from typing import Any
 from .. import _wire
 from .._names import name, names
 from ..definitions import Entity, Feature, Service, View, duration_text
-from ..errors import LineateError, NotFoundError, UnsupportedError
+from ..errors import ConflictError, LineateError, NotFoundError, PermissionDeniedError, UnsupportedError
 from ..store import Store, connect, open_store
 from .repository import feast_type, is_computed
 
@@ -29,6 +30,10 @@ ALIAS = "feast"
 """The alias of a view in its service."""
 NO_ENTITY = "__dummy_id"
 """The key of feature views without an entity. It has one value, which is in no file."""
+_FEATURE_SERVICE = "feast_service"
+"""The tag of a service with the name of its feature service in Feast."""
+_HISTORICAL_SERVICE = re.compile(r"feast_[0-9a-f]{12}|feast_[0-9a-f]{16}")
+"""The names that the offline store and the server give to the services of historical features."""
 _WIDEST = {"int32": "int64", "float32": "float64"}
 
 _log = logging.getLogger("lineate")
@@ -172,6 +177,54 @@ def _apply(store: Store, views: list[View], services: list[Service]) -> None:
     for view in views:
         if any(one.startswith(f"view {view.name}@") for one in lacking):
             _fill(store, view)
+        _release_earlier_versions(store, view)
+
+
+def _release_earlier_versions(store: Store, view: View) -> None:
+    """Retires Feast's services that read other rows than those of the newest version. New rows would have to fit them.
+
+    Services that were defined in Lineate stay, and the server keeps those of models with an alias.
+    """
+    for version in range(1, store._describe("view", view.name).view.version):
+        try:
+            readers = store.retire(f"view:{view.name}@v{version}", plan=True)
+        except (ConflictError, NotFoundError, PermissionDeniedError) as error:
+            # Usually it has the rows of the newest version, or no readers. Otherwise a refused write says what to do.
+            _log.debug("no service of %s@v%d is retired: %s", view.name, version, error)
+            continue
+        for reader in readers:
+            try:
+                _retire_if_of_feast(store, reader, view)
+            except LineateError as error:
+                _log.warning("new rows of %s must still fit %s: %s", view.name, reader, error)
+
+
+def _retire_if_of_feast(store: Store, node: str, view: View) -> None:
+    """Retires a version of a service that was defined for Feast. A feature service first gets a newer one."""
+    service, _, version = node.removeprefix("service:").partition("@v")
+    newest = store._describe("service", service).service
+    if _FEATURE_SERVICE in newest.annotations.tags:
+        if newest.version == int(version):
+            _renew_service(store, newest)
+    elif newest.name != view.name and not _HISTORICAL_SERVICE.fullmatch(newest.name):
+        return
+    store.retire(node, reason="the feature view was changed", yes=True)
+
+
+def _renew_service(store: Store, service: Any) -> None:
+    """Moves a feature service to the newest views, so that it answers until a materialization defines it again."""
+    parts = []
+    for alias in dict.fromkeys(feature.alias for feature in service.features):
+        features = [feature for feature in service.features if feature.alias == alias]
+        view = store.view(features[0].view.partition("@")[0])
+        assert isinstance(view.entity, Entity)
+        old_keys = [key.name for key in store._describe("view", features[0].view).view.keys]
+        mapped = zip(old_keys, features[0].key_columns, strict=True)
+        keys = {key: column for key, column in mapped if key in view.entity.keys}
+        if kept := [feature.feature for feature in features if feature.feature in view.features]:
+            parts.append(dict(view.use(*kept, alias=alias, keys=keys)))
+    if parts:
+        store.apply(Service(service.name, parts, tags=dict(service.annotations.tags)), yes=True, quiet=True)
 
 
 def _with_rules(store: Store, view: View) -> View:
@@ -207,12 +260,19 @@ def define_services(store: Store, registry: Any, project: str) -> None:
     read = list(dict.fromkeys(part.name for one in asked for part in one.feature_view_projections))
     tables = dict(zip(read, define(store, [found[one] for one in read]), strict=True))
     services = [
-        Service(name(one.name), [_use(tables[part.name], part) for part in one.feature_view_projections])
+        Service(
+            name(one.name),
+            [_use(tables[part.name], part) for part in one.feature_view_projections],
+            tags={_FEATURE_SERVICE: one.name},
+        )
         for one in asked
     ]
     wanted = ([table.view for table in tables.values()], services)
     if services and _services.get(store) != wanted:
         store.apply(*services, yes=True, quiet=True)
+        # Services that an earlier release defined have no tag until now.
+        for table in tables.values():
+            _release_earlier_versions(store, table.view)
         _services[store] = wanted
 
 

@@ -10,7 +10,7 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
-from feast import BatchFeatureView, Entity, FeatureStore, FeatureView, Field, FileSource, PushSource, ValueType
+from feast import BatchFeatureView, Entity, FeatureService, FeatureStore, FeatureView, Field, FileSource, PushSource, ValueType
 from feast.repo_config import RepoConfig
 from feast.types import Float64, Int64, Json, Map, Struct, UnixTimestamp
 from lineate.feast import views
@@ -164,3 +164,33 @@ def test_numbers_in_a_map_never_become_strings(tmp_path, address):
     pq.write_table(pa.table(rows), path)
     with pytest.raises(lineate.WrongTypeError, match="`books` has values of type double; declare .* `Struct`"):
         store.materialize(NOW - 2 * HOUR, NOW)
+    store.apply([sales("baskets", path, x=Struct({"books": Float64}))])
+    store.materialize(NOW - 2 * HOUR, NOW)
+    assert served(store, "baskets") == {"books": 1.5}
+
+
+def test_rows_are_written_after_a_feature_is_removed_and_another_gets_a_new_type(tmp_path, address):
+    path = tmp_path / "rows.parquet"
+    pd.DataFrame({"shop_id": [1], "ts": NOW - 3 * HOUR, "x": 1, "y": 2}).to_parquet(path)
+    store = repository(tmp_path, address)
+    view = sales("changed", path, is_pushed=True, x=Int64, y=Int64)
+    store.apply([shop, view, FeatureService(name="ranking", features=[view])])
+    assert historical(store, "changed") == 1
+    store.materialize(NOW - 9 * HOUR, NOW - 3 * HOUR)
+    assert historical(store, "changed") == 1
+    lineage = views.store_of(store.config, address)
+    lineage.apply(lineate.Service("native", ["changed.y"]), quiet=True)
+
+    view = sales("changed", path, is_pushed=True)
+    store.apply([view, FeatureService(name="ranking", features=[view])])
+    row = pd.DataFrame({"shop_id": [1], "ts": NOW - 2 * HOUR, "x": 1.5})
+    with pytest.raises(lineate.InvalidError, match="retire"):
+        store.push("changed_pushed", row)
+    assert lineage.retire("view:changed@v1", yes=True) == ["service:shops/native@v1"]
+    store.push("changed_pushed", row)
+    assert lineage.get("ranking", {"shop_id": 1}).to_dict() == {"changed__x": [1.5]}
+
+    row.assign(ts=NOW - HOUR, x=2.5).to_parquet(path)
+    assert historical(store, "changed") == 2.5
+    store.materialize(NOW - 9 * HOUR, NOW)
+    assert served(store, "changed") == 2.5
