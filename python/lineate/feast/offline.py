@@ -38,7 +38,7 @@ from ..errors import InvalidError, MissingColumnError, MissingKeyError, Unsuppor
 from ..rows import to_pandas, without_extensions
 from ..store import Store
 from .sources import dataset, fitted_column, offline_copy, with_all_rows
-from .views import NO_ENTITY, SOURCE, Table, check_sources, define, store_of, table_of, types_of
+from .views import NO_ENTITY, SOURCE, Table, check_sources, define, repeated_times, store_of, table_of, types_of
 
 _TIME = "event_timestamp"
 _log = logging.getLogger("lineate")
@@ -306,6 +306,8 @@ def _source(config: Any, source: Any, columns: list[str] | None) -> pa.Table:
     """
     if columns is None:
         return _of_files(config, source, None)
+    # A time can also be among the features.
+    columns = list(dict.fromkeys(columns))
     store = store_of(config, config.offline_store.store)
     request = _wire.ListCatalogRequest(project=store._client.project)
     for one in store._client.connection.read("Catalog.List", request).definitions:
@@ -356,9 +358,10 @@ def _between(rows: pa.Table, time: str, start: datetime | None, end: datetime | 
 def _renamed(rows: pa.Table, table: Table) -> pa.Table:
     """The rows with the columns of the view. They have the names of the source, or those of the features."""
     found, types = {}, types_of(table.view)
+    times = {feature: time for time, feature in repeated_times(table.view).items()}
     for name, column in table.columns.items():
         feature = table.view.features.get(column)
-        in_source = getattr(feature, "source", None) or table.view.sources.get(column, name)
+        in_source = getattr(feature, "source", None) or table.view.sources.get(times.get(column, column), name)
         present = next((one for one in (name, in_source) if one in rows.column_names), None)
         if present is not None:
             found[column] = fitted_column(rows[present], types.get(column, "timestamp"))
@@ -366,4 +369,4 @@ def _renamed(rows: pa.Table, table: Table) -> pa.Table:
             found[column] = pa.array([""] * rows.num_rows, pa.string())
         elif column == table.view.created_time:
             found[column] = pa.nulls(rows.num_rows)
-    return pa.table(found)
+    return pa.table({time: found[feature] for feature, time in times.items() if feature in found} | found)

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 import pyarrow as pa
+import pyarrow.dataset as ds
 import pyarrow.parquet as pq
 
 from .._local import local_path
@@ -141,8 +142,10 @@ class _Reader:
 
     def _read_view(self, view: Any) -> None:
         source = view.batch_source
-        if source is None or not source.timestamp_field:
-            self._leave_out("view", view.name, "it has no source with a time")
+        schema = self._schema(source)
+        event_time = source and (source.timestamp_field or _only_time(schema))
+        if not event_time:
+            self._leave_out("view", view.name, "it has no source with a time; set `timestamp_field`")
             return
         if getattr(view, "aggregations", None):
             # Its source has events, so loading it would put single values where Feast has aggregates.
@@ -153,16 +156,18 @@ class _Reader:
             advice = "Feast computes it; define a view of its source and one with `sql`, or load the computed rows"
             self._leave_out("view", view.name, advice)
             return
-        schema = self._schema(source)
         entity = self._entity(view, schema)
         renamed = {feature: column for column, feature in source.field_mapping.items()}
         features = {one.name: self._type(view, one, schema) for one in view.features if one.name not in entity.keys}
-        times = {time for time in (source.timestamp_field, source.created_timestamp_column) if time}
+        times = {time for time in (event_time, source.created_timestamp_column) if time}
         if not features:
             # Feast finds them in the source when the repository is applied.
             taken = {*times, *entity.keys}
             found = {source.field_mapping.get(one.name, one.name): one for one in schema or () if one.name not in taken}
             features = {name: of_arrow(one.type) for name, one in found.items() if name not in taken}
+        for time in sorted(times & features.keys()):
+            del features[time]
+            self._leave_out("feature", f"{view.name}.{time}", "it is a time of the view; load a copy of the column")
         if not features:
             self._leave_out("view", view.name, "only its source knows its features; list them in its `schema`")
             return
@@ -173,7 +178,7 @@ class _Reader:
             name,
             Entity(_name(entity.name), keys) if keys else None,
             {_name(one): _feature(one, data_type, renamed) for one, data_type in features.items()},
-            event_time=_name(source.timestamp_field),
+            event_time=_name(event_time),
             created_time=_name(source.created_timestamp_column) if source.created_timestamp_column else None,
             ttl=getattr(view, "ttl", None) or None,
             naive_times="utc",
@@ -190,8 +195,12 @@ class _Reader:
             self._leave_out("data in", place, f"export it, then `lineate ingest {name} FILE`")
 
     def _schema(self, source: Any) -> pa.Schema | None:
-        """The columns of a source, if it is a Parquet file here."""
+        """The columns of a source, if it is a Parquet file here, or a directory of them."""
         try:
+            # The files of a Delta table also have the rows that were deleted.
+            if Path(source.path).is_dir() and not Path(source.path, "_delta_log").exists():
+                files = ds.dataset(source.path, format="parquet", partitioning="hive")
+                return files.schema if files.files else None
             return pq.read_schema(source.path)
         except (AttributeError, TypeError, OSError, pa.ArrowException):
             return None
@@ -234,6 +243,11 @@ class _Reader:
                 self._leave_out("part of the service", f"{service.name}.{used.name}", "that view is not here")
                 continue
             chosen = [_name(one.name) for one in used.features]
+            if chosen:
+                chosen = [one for one in chosen if one not in (view.event_time, view.created_time)]
+                if not chosen:
+                    self._leave_out("part of the service", f"{service.name}.{used.name}", "it has only times")
+                    continue
             everything = set(chosen) >= set(view.features) or not chosen
             alias = _name(used.name_alias) if used.name_alias else None
             keys = {_name(key): _name(column) for key, column in used.join_key_map.items()}
@@ -247,6 +261,12 @@ class _Reader:
             self._found.definitions.append(Service(name, features, owner=owner, description=description, tags=tags))
         else:
             self._leave_out("service", service.name, "nothing of it is here")
+
+
+def _only_time(schema: pa.Schema | None) -> str | None:
+    """The event time that Feast infers for a source: its only column of timestamps."""
+    times = [column.name for column in schema or () if pa.types.is_timestamp(column.type)]
+    return times[0] if len(times) == 1 else None
 
 
 def _feature(name: str, data_type: str, renamed: Mapping[str, str]) -> str | Feature:

@@ -41,6 +41,7 @@ from .views import (
     define_offline_copy,
     fingerprint,
     has_files,
+    repeated_times,
     stored_view,
     types_of,
 )
@@ -276,6 +277,9 @@ def _fits(schema: pa.Schema, view: View) -> bool:
 
 def fitted(rows: pa.Table, view: View) -> pa.Table:
     """Rows of a source as the view takes them, with a key for feature views without an entity."""
+    for time, feature in repeated_times(view).items():
+        if view.sources.get(time, time) in rows.column_names and feature not in rows.column_names:
+            rows = rows.append_column(feature, rows[view.sources.get(time, time)])
     for column, data_type in types_of(view).items():
         in_source = getattr(view.features.get(column), "source", None) or view.sources.get(column, column)
         if in_source in rows.column_names:

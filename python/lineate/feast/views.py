@@ -81,13 +81,21 @@ def table_of(feature_view: Any) -> Table:
     created = (source and source.created_timestamp_column) or None
     features = [field for field in feature_view.features if field.name not in types]
     times = [time for time in (event, created) if time]
-    columns = names([*keys, *times, *(field.name for field in features)])
+    columns = names([*keys, *times, *(field.name for field in features if field.name not in times)])
     in_source = {feature: column for column, feature in (source.field_mapping if source else {}).items()}
     renamed = {one: in_source.get(one, one) for one in columns} | {NO_ENTITY: name(NO_ENTITY)}
+    # A column cannot be both a time and a feature, so a time that the schema lists is stored twice.
+    copies = {field.name: time_feature(columns[field.name]) for field in features if field.name in times}
+    stored = {
+        columns[field.name]: _feature(_type(field), columns[field.name], renamed[field.name])
+        for field in features
+        if field.name not in copies
+    }
+    stored |= {copies[field.name]: _type(field) for field in features if field.name in copies}
     view = View(
         name(feature_view.name),
         Entity(name("_".join([*keys, *dict.fromkeys(types.values())])), {columns[key]: types[key] for key in keys}),
-        {columns[field.name]: _feature(_type(field), columns[field.name], renamed[field.name]) for field in features},
+        stored,
         event_time=columns[event],
         created_time=columns[created] if created else None,
         ttl=getattr(feature_view, "ttl", None) or None,
@@ -98,7 +106,18 @@ def table_of(feature_view: Any) -> Table:
         # Features that Feast computes are not in the source.
         tags={**feature_view.tags, **({SOURCE: source.name} if source and not is_computed(feature_view) else {})},
     )
-    return Table(view, columns, keys)
+    return Table(view, columns | copies, keys)
+
+
+def time_feature(time: str) -> str:
+    """The feature that repeats the event time or the created time."""
+    return name(f"feast_{time}")
+
+
+def repeated_times(view: View) -> dict[str, str]:
+    """The times of a view that are also features, with these features."""
+    times = [time for time in (view.event_time, view.created_time) if time]
+    return {time: time_feature(time) for time in times if time_feature(time) in view.features}
 
 
 def types_of(view: View) -> dict[str, str]:

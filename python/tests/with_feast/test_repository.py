@@ -15,7 +15,7 @@ import lineate.feast
 DEFINITIONS = """
 from datetime import timedelta
 from feast import BatchFeatureView, Entity, FeatureService, FeatureView, Field, FileSource, ValueType
-from feast.types import Array, Float64, Int64, String
+from feast.types import Array, Float64, Int64, String, UnixTimestamp
 
 driver = Entity(name="driver", join_keys=["driver_id"], value_type=ValueType.INT64)
 customer = Entity(name="customer", join_keys=["customer_id"])
@@ -33,8 +33,12 @@ halved = BatchFeatureView(
     name="halved", entities=[driver], source=trips, schema=[Field(name="fare", dtype=Float64)],
     mode="pandas", udf=lambda rows: rows.assign(fare=rows["fare"] / 2), udf_string="halve",
 )
+parts = FeatureView(
+    name="parts", entities=[driver], source=FileSource(name="parts", path="parts"),
+    schema=[Field(name="tip", dtype=Float64), Field(name="At", dtype=UnixTimestamp)],
+)
 last = both[["fare"]].with_name("last").with_join_key_map({"driver_id": "other_driver"})
-service = FeatureService(name="model", features=[last, found, alone])
+service = FeatureService(name="model", features=[last, found, alone, parts])
 """
 
 
@@ -73,6 +77,7 @@ def test_names_keys_and_mappings_of_a_repository_are_kept(place: Lineate, monkey
     times = pd.to_datetime(["2024-01-01T00:00:00"])
     row = {"At": times, "driver_id": [7], "cust": ["a"], "Total Fare": [12.5], "stops": [["x"]]}
     pd.DataFrame(row).to_parquet(repository / "trips.parquet")
+    pd.DataFrame(row | {"tip": [1.5]}).to_parquet(repository / "parts", partition_cols=["driver_id"])
     text = lineate.feast.read(repository).yaml()
     assert "`alone`" not in text and "lineate ingest alone" in text
     assert "view `halved`: Feast computes it" in text and "lineate ingest halved" not in text
@@ -80,7 +85,10 @@ def test_names_keys_and_mappings_of_a_repository_are_kept(place: Lineate, monkey
     place.json("ingest", "trips", "repository/trips.parquet")
     place.json("ingest", "found", "repository/trips.parquet")
     place.json("ingest", "alone", "repository/trips.parquet")
+    assert "lineate ingest parts repository/parts" in text and "feature `parts.At`" in text
+    place.json("ingest", "parts", "repository/parts")
     key = "other_driver=7,driver_id=7,customer_id=a"
     answer = place.json("get", "taxi/model", "--entity", key, "--at", "2024-01-02T12:00:00Z")
     features = {name: one["value"] for name, one in answer["entities"][0]["features"].items()}
     assert features["last__fare"] == features["found__fare"] == features["alone__fare"] == 12.5
+    assert features["parts__tip"] == 1.5

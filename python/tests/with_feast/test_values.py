@@ -194,3 +194,15 @@ def test_rows_are_written_after_a_feature_is_removed_and_another_gets_a_new_type
     assert historical(store, "changed") == 2.5
     store.materialize(NOW - 9 * HOUR, NOW)
     assert served(store, "changed") == 2.5
+
+
+def test_a_schema_may_list_the_time_of_its_source(tmp_path, address):
+    row = pd.DataFrame({"shop_id": [1], "ts": NOW - 2 * HOUR, "x": 1.5})
+    row.to_parquet(tmp_path / "rows.parquet")
+    store = repository(tmp_path, address)
+    store.apply([shop, sales("timed", tmp_path / "rows.parquet", x=Float64, ts=UnixTimestamp)])
+    store.materialize(NOW - 9 * HOUR, NOW)
+    assert served(store, "timed", "ts") == historical(store, "timed", "ts") == NOW - 2 * HOUR
+    for write, time in ((store.write_to_offline_store, NOW - HOUR), (store.write_to_online_store, NOW)):
+        write("timed", row.assign(ts=time))
+        assert served(store, "timed", "ts") == time
