@@ -18,7 +18,7 @@ from feast.repo_config import FeastConfigBaseModel
 from ..errors import LineateError
 from .online import OnlineStore
 from .sources import materialize
-from .views import define, define_services, has_files
+from .views import define, define_services, has_files, serve
 
 _log = logging.getLogger("lineate")
 
@@ -40,6 +40,7 @@ class ComputeEngine(LocalComputeEngine):  # type: ignore
         try:
             store = self.online_store._store(self.repo_config)
             (table,) = define(store, [view], is_written_online=True)
+            serve(store, table.view)
             try:
                 # Only here, Feast says which ones there are. Outdated ones could refuse the rows, so this comes first.
                 define_services(store, registry, self.repo_config.project)

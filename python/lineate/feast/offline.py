@@ -38,7 +38,18 @@ from ..errors import InvalidError, MissingColumnError, MissingKeyError, Unsuppor
 from ..rows import to_pandas, without_extensions
 from ..store import Store
 from .sources import dataset, fitted_column, offline_copy, with_all_rows
-from .views import NO_ENTITY, SOURCE, Table, check_sources, define, repeated_times, store_of, table_of, types_of
+from .views import (
+    NO_ENTITY,
+    SOURCE,
+    Table,
+    check_sources,
+    define,
+    define_if_only_offline,
+    repeated_times,
+    store_of,
+    table_of,
+    types_of,
+)
 
 _TIME = "event_timestamp"
 _log = logging.getLogger("lineate")
@@ -120,6 +131,7 @@ class OfflineStore(feast.OfflineStore):  # type: ignore
         config: Any, feature_view: Any, table: pa.Table, progress: Callable[[int], Any] | None
     ) -> None:
         store = store_of(config, config.offline_store.store)
+        define_if_only_offline(store, config, feature_view)
         (found,) = define(store, [feature_view])
         store.push(found.view, _renamed(table, found))
         if progress:

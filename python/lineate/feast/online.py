@@ -22,7 +22,18 @@ from .._values import RowWithJsonText
 from ..errors import NotFoundError, UnsupportedError
 from ..features import MOST_ENTITIES, Features
 from ..store import Store
-from .views import ALIAS, NO_ENTITY, Table, check_sources, define, end_lookups, store_of, table_of, without_service
+from .views import (
+    ALIAS,
+    NO_ENTITY,
+    Table,
+    check_sources,
+    define,
+    end_lookups,
+    serve,
+    store_of,
+    table_of,
+    without_service,
+)
 
 Row = tuple["datetime | None", "dict[str, Any] | None"]
 
@@ -61,7 +72,8 @@ class OnlineStore(feast.OnlineStore):  # type: ignore
             check_sources(tables_to_keep)
         store = self._store(config)
         end_lookups(store, tables_to_delete)
-        define(store, [one for one in tables_to_keep if getattr(one, "write_to_online_store", True)])
+        for table in define(store, [one for one in tables_to_keep if getattr(one, "write_to_online_store", True)]):
+            serve(store, table.view)
 
     def teardown(self, config: Any, tables: Sequence[Any], entities: Sequence[Any]) -> None:
         """Keeps the rows, as `update` does."""

@@ -38,6 +38,7 @@ from .views import (
     SOURCE,
     Table,
     check_sources,
+    define_if_only_offline,
     define_offline_copy,
     fingerprint,
     has_files,
@@ -82,15 +83,13 @@ def materialize(store: Store, config: Any, feature_view: Any, view: View, end: d
 
 def with_all_rows(store: Store, config: Any, feature_view: Any, table: Table) -> Table:
     """The table from which historical features are read: this one, or a copy if reading it would change lookups."""
+    define_if_only_offline(store, config, feature_view)
     stored = stored_view(store, feature_view)
     if fingerprint(stored) != fingerprint(table.view):
         return replace(table, view=_copy_for_definition(store, config, feature_view, table.view, stored))
     if not has_files(feature_view):
         return table
     source, end = feature_view.batch_source, feature_view.most_recent_end_time
-    if not _serves_from_offline_store(config):
-        # The end is that of another online store, and says nothing about what this store may serve.
-        end = None
     parts = _parts(config, source, may_be_empty=_is_streamed(feature_view))
     if any(end is None or _has_rows_after(part, table.view, end) for part in parts):
         return replace(table, view=offline_copy(store, config, source, table.view))
@@ -98,18 +97,15 @@ def with_all_rows(store: Store, config: Any, feature_view: Any, table: Table) ->
     return table
 
 
-def _serves_from_offline_store(config: Any) -> bool:
-    """Whether the online store of a repository is the same store as its offline store."""
-    is_plug_in = getattr(config.online_store, "type", "").startswith("lineate.feast.")
-    return bool(is_plug_in and config.online_store.store == config.offline_store.store)
-
-
 def _copy_for_definition(store: Store, config: Any, feature_view: Any, wanted: View, stored: View) -> View:
     """Brings the offline copy for a definition that differs from the stored one up to date, and returns it."""
     parts = []
     if has_files(feature_view):
         parts = _parts(config, feature_view.batch_source, may_be_empty=_is_streamed(feature_view))
-    copy = define_offline_copy(store, replace(wanted, name=f"{wanted.name}_{fingerprint(wanted)}"))
+    # Rules only check new rows, so other rules need another copy.
+    digest = fingerprint(wanted, *map(repr, stored.rules))
+    copy = define_offline_copy(store, replace(wanted, name=f"{wanted.name}_{digest}", rules=stored.rules))
+    _log.warning("the store defines %s differently, so %s is read; it can have withdrawn rows", stored.name, copy.name)
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", DataWarning)
         # Pushed rows are only in the stored view.

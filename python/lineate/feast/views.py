@@ -32,6 +32,8 @@ NO_ENTITY = "__dummy_id"
 """The key of feature views without an entity. It has one value, which is in no file."""
 _FEATURE_SERVICE = "feast_service"
 """The tag of a service with the name of its feature service in Feast."""
+_SERVED = "feast_online"
+"""The tag of a view's own service, if a repository has this store as its online store."""
 _HISTORICAL_SERVICE = re.compile(r"feast_[0-9a-f]{12}|feast_[0-9a-f]{16}")
 """The names that the offline store and the server give to the services of historical features."""
 _WIDEST = {"int32": "int64", "float32": "float64"}
@@ -151,10 +153,45 @@ def define(store: Store, feature_views: Iterable[Any], *, is_written_online: boo
         new = [view for view in views if known.get(view.name) not in ((view, True), (view, is_written_online))]
         if new:
             deleted = set() if is_written_online else without_service(store)
-            services = [Service(view.name, [view.use(alias=ALIAS)]) for view in new if view.name not in deleted]
+            services = [
+                Service(view.name, [view.use(alias=ALIAS)], tags=_service_tags(store, view.name) or {})
+                for view in new
+                if view.name not in deleted
+            ]
             _apply(store, new, services)
             known |= {view.name: (view, view.name not in deleted) for view in new}
     return tables
+
+
+def serve(store: Store, view: View) -> None:
+    """Notes that a repository serves a view from this store, and lets new rows ignore its earlier versions.
+
+    This is not for pushes. An application with an earlier registry would retire the services of the current one.
+    """
+    tags = _service_tags(store, view.name)
+    if tags is not None and _SERVED not in tags:
+        service = Service(view.name, [dict(view.use(alias=ALIAS))], tags=tags | {_SERVED: "true"})
+        store.apply(service, yes=True, quiet=True)
+    _release_earlier_versions(store, view)
+
+
+def define_if_only_offline(store: Store, config: Any, feature_view: Any) -> None:
+    """Updates a view that no repository serves. `feast apply` tells only the online store of changes."""
+    is_plug_in = getattr(config.online_store, "type", "").startswith("lineate.feast.")
+    if is_plug_in and config.online_store.store == config.offline_store.store:
+        return
+    tags = _service_tags(store, name(feature_view.name))
+    if tags is not None and _SERVED not in tags:
+        (table,) = define(store, [feature_view])
+        _release_earlier_versions(store, table.view)
+
+
+def _service_tags(store: Store, service: str) -> dict[str, str] | None:
+    """The tags of a service; none if it does not exist."""
+    try:
+        return dict(store._describe("service", service).service.annotations.tags)
+    except NotFoundError:
+        return None
 
 
 def stored_view(store: Store, feature_view: Any) -> View:
@@ -168,11 +205,11 @@ def stored_view(store: Store, feature_view: Any) -> View:
     return stored
 
 
-def fingerprint(view: View) -> str:
+def fingerprint(view: View, *more: str) -> str:
     """A hash of the parts of a definition that Feast sets, and that decide the values of its features."""
     features = {column: getattr(feature, "source", None) for column, feature in view.features.items()}
     times = [view.event_time, view.created_time, duration_text(view.ttl)]
-    parts = [types_of(view), features, times, dict(view.sources), view.tags.get(SOURCE)]
+    parts = [types_of(view), features, times, dict(view.sources), view.tags.get(SOURCE), *more]
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:12]
 
 
@@ -184,6 +221,7 @@ def define_offline_copy(store: Store, view: View) -> View:
         known = _defined.setdefault(store, {})
         if known.get(copy.name) != (copy, False):
             _apply(store, [copy], [])
+            _release_earlier_versions(store, copy)
             known[copy.name] = (copy, False)
     return copy
 
@@ -196,7 +234,6 @@ def _apply(store: Store, views: list[View], services: list[Service]) -> None:
     for view in views:
         if any(one.startswith(f"view {view.name}@") for one in lacking):
             _fill(store, view)
-        _release_earlier_versions(store, view)
 
 
 def _release_earlier_versions(store: Store, view: View) -> None:

@@ -3,6 +3,7 @@
 import datetime
 import json
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import lineate
@@ -121,7 +122,6 @@ def test_training_in_a_notebook_does_not_change_what_is_served(tmp_path, address
 
     notebook = repository(tmp_path / "notebook", address, {"type": "sqlite", "path": str(tmp_path / "online.db")})
     notebook.apply([shop, view])
-    notebook.materialize(NOW - 9 * HOUR, NOW)
     assert historical(notebook, "shared") == 2.0 and served(production, "shared") == 1.0
 
     view.ttl = datetime.timedelta(minutes=1)
@@ -133,6 +133,29 @@ def test_training_in_a_notebook_does_not_change_what_is_served(tmp_path, address
     production.materialize(NOW - 9 * HOUR, NOW)
     assert historical(notebook, "shared", "y") == 4, "production's row without `y` does not hide that of the file"
     assert "shops/shared@v1" in views.store_of(production.config, address).views()
+
+
+def test_another_online_store_trains_without_withdrawn_and_held_rows(tmp_path, address):
+    path = tmp_path / "rows.parquet"
+    pd.DataFrame({"shop_id": [1, 2], "ts": NOW - HOUR, "x": [1.0, -2.0]}).to_parquet(path)
+    view = sales("checked", path)
+    store = repository(tmp_path, address, {"type": "sqlite", "path": str(tmp_path / "online.db")})
+    store.apply([shop, view])
+    store.materialize(NOW - 2 * HOUR, NOW)
+    lineage = views.store_of(store.config, address)
+    (table,) = views.define(lineage, [view])
+    lineage.apply(replace(table.view, rules=[lineate.Rule("positive", "x >= 0", "hold")]), yes=True, quiet=True)
+    load = lineage.ingest("checked", pd.DataFrame({"shop_id": [1], "ts": NOW, "x": 9.0}))
+    assert historical(store, "checked") == 9.0
+    lineage.withdraw(load, reason="wrong", yes=True)
+    assert historical(store, "checked") == 1.0
+    view.ttl = datetime.timedelta(days=1)
+    store.apply([view])
+    assert historical(store, "checked", key=2) is None and lineage.view("checked").ttl
+
+    # Once another repository serves the view, this one reads a copy.
+    repository(tmp_path / "production", address).apply([shop, sales("checked", path)])
+    assert historical(store, "checked", key=2) is None and not lineage.view("checked").ttl
 
 
 def test_another_online_store_follows_a_changed_type(tmp_path, address):
@@ -204,6 +227,12 @@ def test_rows_are_written_after_a_feature_is_removed_and_another_gets_a_new_type
     assert historical(store, "changed") == 2.5
     store.materialize(NOW - 9 * HOUR, NOW)
     assert served(store, "changed") == 2.5
+
+    # A push from an application with another registry begins like this.
+    other = store.get_feature_view("changed")
+    other.features = [Field(name="x", dtype=Int64)]
+    views.define(lineage, [other], is_written_online=True)
+    assert lineage.get("ranking@v2", {"shop_id": 1}).to_dict() == {"changed__x": [2.5]}
 
 
 def test_a_schema_may_list_the_time_of_its_source(tmp_path, address):
