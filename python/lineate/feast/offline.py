@@ -52,6 +52,7 @@ from .views import (
 )
 
 _TIME = "event_timestamp"
+_POSITION = "feast_position"
 _log = logging.getLogger("lineate")
 
 
@@ -273,7 +274,8 @@ class HistoricalFeatures(Rows):
             for view, table in zip(self._views, self._tables, strict=True)
             for key in table.keys
         }
-        asked = names(types, [_TIME])
+        labels[_POSITION] = pa.array(range(len(entities)), pa.int64())
+        asked = names(types, [_TIME, _POSITION])
         for column, sent in asked.items():
             labels[sent] = fitted_column(self._key(column), types[column])
         features: list[Mapping[str, Any]] = []
@@ -292,7 +294,10 @@ class HistoricalFeatures(Rows):
         self._store.apply(service, yes=True, quiet=True)
         mode = "known" if self._options.get("filter_by_created_timestamp") else "event"
         made = self._store.training_set(pa.table(labels), service.name, mode=mode)
-        joined = without_extensions(made.to_arrow(columns=list(output.values())))
+        joined = without_extensions(made.to_arrow(columns=[_POSITION, *output.values()]))
+        if joined.num_rows < len(entities):
+            # A training set leaves out the labels of erased keys. Feast returns every row, so these get nulls.
+            joined = joined.take(pc.index_in(labels[_POSITION], joined[_POSITION].combine_chunks()))
         result = pa.Table.from_pandas(entities, preserve_index=False)
         for name, column in output.items():
             result = result.append_column(name, joined[column])

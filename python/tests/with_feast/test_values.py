@@ -245,3 +245,16 @@ def test_a_schema_may_list_the_time_of_its_source(tmp_path, address):
     for write, time in ((store.write_to_offline_store, NOW - HOUR), (store.write_to_online_store, NOW)):
         write("timed", row.assign(ts=time))
         assert served(store, "timed", "ts") == time
+
+
+def test_an_erased_entity_has_null_historical_features(tmp_path):
+    path = tmp_path / "rows.parquet"
+    pd.DataFrame({"shop_id": [1, 2, 3], "ts": NOW - HOUR, "x": [1.0, 2.0, 3.0]}).to_parquet(path)
+    (tmp_path / "server").mkdir()
+    with serving(tmp_path / "server") as server:
+        store = repository(tmp_path, server.address)
+        store.apply([shop, sales("erased", path)])
+        store.materialize(NOW - 2 * HOUR, NOW)
+        server.client.json("erase", "--entity", "shops/shop=2", "--yes")
+        asked = pd.DataFrame({"shop_id": [3, 2, 1], "event_timestamp": NOW})
+        assert store.get_historical_features(asked, ["erased:x"]).to_arrow()["x"].to_pylist() == [3.0, None, 1.0]
