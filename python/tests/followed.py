@@ -1,6 +1,7 @@
 """Views that follow a table, for the tests of PostgreSQL and Delta sources."""
 
 import contextlib
+import subprocess
 import time
 
 import lineate
@@ -70,6 +71,10 @@ class Followed:
         self.store.pause_source(self.name)
         yield
         self.store.resume_source(self.name)
+
+    def erase(self, key):
+        words = ["erase", "--entity", f"thing={key}", "--order", "ticket", "--yes"]
+        subprocess.run([binary(), "--addr", self.store.address, *words], check=True, timeout=DEADLINE_S)
 
     def accept_gap(self):
         return self.store.resume_source(self.name, accept_gap=True)

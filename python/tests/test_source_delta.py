@@ -249,3 +249,22 @@ def test_a_duplicate_in_a_vacuumed_file_is_read_again(lake):
             lake.table("moved").optimize.compact()
             first.unlink()
         assert view.values("n", [1, 2]) == [10, 20]
+
+
+@pytest.mark.long
+def test_neither_an_overwrite_nor_a_deletion_stores_an_erased_key(lake):
+    people = rows({9001: 1, 9002: 2}).drop_columns(["at"])
+    lake.write("people", people, configuration=FEED)
+    with lake.follow("people", **{"from": {"at": "__timestamp"}}) as view:
+        view.wait()
+        view.erase(9001)
+        lake.write("people", people, mode="overwrite")
+        assert view.values("n", [9001, 9002]) == [None, 2]
+        lake.table("people").delete("id = 9001")
+        assert set(view.history("id")) == {(9002,)}
+        assert [("key was erased" in row["error"], row["payload"]) for row in view.rejected()] == [(True, None)]
+
+        lake.store.push("people", [{"id": 9001, "at": dt.datetime.now(dt.timezone.utc), "n": 10}])
+        assert view.values("n", [9001]) == [10]
+        lake.write("people", rows({9001: 11}).drop_columns(["at"]))
+        assert (9001, 11) in view.history("id", "n")

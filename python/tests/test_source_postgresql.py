@@ -140,3 +140,37 @@ def test_a_recreated_table_stops_its_source(database):
         assert "was recreated" in view.error("stopped")
         assert "read from its start" in view.accept_gap()
         assert view.history("id", "n") == [(1, 10), (2, 20)]
+
+
+@pytest.mark.long
+def test_a_snapshot_brings_an_erased_key_back_only_after_a_push(database):
+    database.run("CREATE TABLE people (id int8, n int8); INSERT INTO people VALUES (9001, 1), (9002, 2), (9003, 3)")
+    with database.as_snapshots("people", {"n": "int32"}) as view:
+        view.wait()
+        view.erase(9001)
+        view.erase(9002)
+        # This row no longer fits, so it would be rejected with its payload.
+        database.run("UPDATE people SET n = 1e12 WHERE id = 9001")
+        assert view.values("n", [9001, 9002, 9003]) == [None, None, 3]
+        assert [("key was erased" in row["error"], row["payload"]) for row in view.rejected()] == [(True, None)] * 2
+
+        database.run("DELETE FROM people WHERE id = 9001; UPDATE people SET n = 22 WHERE id = 9002")
+        source, view.source = view.source, None
+        view.define({"n": "int32"})
+        database.store.push("people", [{"id": 9002, "at": dt.datetime.now(UTC), "n": 20}])
+        view.source = source
+        view.define({"n": "int32"})
+        assert (9002, 20) in view.history("id", "n")
+        assert view.values("n", [9001, 9002, 9003]) == [None, 22, 3]
+        assert view.rejected() == []
+
+
+@pytest.mark.long
+def test_a_soft_deletion_of_an_erased_key_stores_no_values(database):
+    database.run(f"CREATE TABLE former ({KEYS}, n int4, __deleted bool DEFAULT false)")
+    database.run("INSERT INTO former (id, n) VALUES (9004, 4)")
+    with database.by_cursor("former", {"n": "int32"}) as view:
+        view.wait()
+        view.erase(9004)
+        database.run("UPDATE former SET __deleted = true, at = now()")
+        assert view.history("n", "__deleted") == [(None, True)]

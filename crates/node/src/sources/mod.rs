@@ -5,6 +5,7 @@ mod advice;
 mod batches;
 mod decoding;
 mod empty_rows;
+mod erased_rows;
 mod leader;
 mod rejected;
 mod retry;

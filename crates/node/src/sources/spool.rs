@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// A time after that of any row.
-const END_OF_TIME: TimestampUs = TimestampUs(i64::MAX / 2);
+pub(super) const END_OF_TIME: TimestampUs = TimestampUs(i64::MAX / 2);
 
 /// The rows of a source since its last commit.
 pub struct SpooledRows<'a> {
@@ -63,11 +63,11 @@ impl<'a> SourceWriter<'a> {
     /// The disk is full.
     pub async fn spool(&self, load: &mut SpooledRows<'a>, messages: Messages) -> Result<()> {
         load.has_unreadable |= matches!(messages.content, Content::Unreadable(_));
-        let Converted { rows, rejected, rejected_keys, .. } = self.convert(vec![messages]).await?;
+        let Converted { rows, rejected, rejected_keys, .. } = self.convert_table_rows(messages).await?;
         if let Some(keys) = &mut load.keys {
             let view = &self.targets.newest;
             // The key of a rejected row has not vanished.
-            for rows in rows.first().into_iter().chain(&rejected_keys) {
+            for rows in rows.first().into_iter().chain(rejected_keys.iter().map(|(_, key)| key)) {
                 let expected = keys.len() + rows.num_rows();
                 keys.extend(fingerprints(rows, view)?);
                 if keys.len() < expected {
@@ -146,7 +146,7 @@ impl<'a> SourceWriter<'a> {
                 let vanished;
                 (vanished, seen) = finding.await??;
                 for messages in vanished {
-                    let Converted { rows, rejected, .. } = self.convert(vec![messages]).await?;
+                    let Converted { rows, rejected, .. } = self.convert_table_rows(messages).await?;
                     if let Some((_, first)) = rejected.first() {
                         return Err(Error::Invalid(format!(
                             "a key that has vanished cannot be deleted: {}",

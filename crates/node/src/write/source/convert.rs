@@ -40,7 +40,7 @@ pub(crate) struct Converter {
     rules: Option<Arc<Rules>>,
     known: Known,
     is_topic: bool,
-    /// For snapshots: the newest version without anything but its keys and event time.
+    /// For snapshots and Delta tables: the newest version without anything but its keys and event time.
     keys: Option<Target>,
 }
 
@@ -50,8 +50,8 @@ pub(crate) struct Converted {
     pub(crate) rows: Vec<RecordBatch>,
     /// The other messages, with their positions.
     pub(crate) rejected: Vec<(usize, Rejected)>,
-    /// For snapshots: the keys of those that have one, as first columns.
-    pub(crate) rejected_keys: Vec<RecordBatch>,
+    /// For snapshots and Delta tables: the positions of those that have a key, with it and the event time as first columns.
+    pub(crate) rejected_keys: Vec<(usize, RecordBatch)>,
     pub(crate) notices: BTreeSet<Notice>,
     /// The features of the newest version whose fields some rows lack.
     pub(crate) absent_features: BTreeSet<String>,
@@ -73,7 +73,8 @@ impl Converter {
             Target { intake: intake.allowing_absent_fields(true), ..target }
         };
         let rules = newest.map(|view| replica.rules_of(view)).transpose()?.flatten();
-        let keys = newest.filter(|_| source.reads_snapshots()).map(|view| {
+        let needs_keys = source.reads_snapshots() || matches!(source.origin, Origin::Delta { .. });
+        let keys = newest.filter(|_| needs_keys).map(|view| {
             let view =
                 ViewDefinition { features: Vec::new(), created_time: None, identity: None, ..view.clone() };
             target(&Receiver { view, earlier: None, second_keys: Vec::new() })
@@ -134,8 +135,9 @@ impl Converter {
                         notices.extend(noticed.into_iter().take(NOTICES.saturating_sub(notices.len())));
                     }
                     Err(error) if range.len() == 1 => {
-                        rejected.push((before + range.start, rejection(messages, range.start, &error, now)?));
-                        rejected_keys.extend(self.key_of(messages, range));
+                        let position = before + range.start;
+                        rejected.push((position, rejection(messages, range.start, &error, now)?));
+                        rejected_keys.extend(self.key_of(messages, range).map(|key| (position, key)));
                     }
                     Err(_) => {
                         let middle = range.start + range.len() / 2;
