@@ -264,7 +264,20 @@ def test_neither_an_overwrite_nor_a_deletion_stores_an_erased_key(lake):
         assert set(view.history("id")) == {(9002,)}
         assert [("key was erased" in row["error"], row["payload"]) for row in view.rejected()] == [(True, None)]
 
-        lake.store.push("people", [{"id": 9001, "at": dt.datetime.now(dt.timezone.utc), "n": 10}])
-        assert view.values("n", [9001]) == [10]
         lake.write("people", rows({9001: 11}).drop_columns(["at"]))
-        assert (9001, 11) in view.history("id", "n")
+        assert view.values("n", [9001]) == [11]
+        lake.table("people").update({"n": "12"}, predicate="id = 9001")
+        assert view.values("n", [9001]) == [12]
+
+
+@pytest.mark.long
+def test_an_overwrite_lets_in_only_the_erased_key_that_had_left(lake):
+    lake.write("members", rows({9011: 1, 9012: 2}).drop_columns(["at"]), configuration=FEED)
+    with lake.follow("members", **{"from": {"at": "__timestamp"}}) as view:
+        view.wait()
+        lake.table("members").delete("id = 9011")
+        view.wait()
+        view.erase(9011)
+        view.erase(9012)
+        lake.write("members", rows({9011: 10, 9012: 2}).drop_columns(["at"]), mode="overwrite")
+        assert view.values("n", [9011, 9012]) == [10, None]

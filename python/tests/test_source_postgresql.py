@@ -143,7 +143,7 @@ def test_a_recreated_table_stops_its_source(database):
 
 
 @pytest.mark.long
-def test_a_snapshot_brings_an_erased_key_back_only_after_a_push(database):
+def test_a_snapshot_brings_an_erased_key_back_only_after_one_without_it(database):
     database.run("CREATE TABLE people (id int8, n int8); INSERT INTO people VALUES (9001, 1), (9002, 2), (9003, 3)")
     with database.as_snapshots("people", {"n": "int32"}) as view:
         view.wait()
@@ -154,13 +154,13 @@ def test_a_snapshot_brings_an_erased_key_back_only_after_a_push(database):
         assert view.values("n", [9001, 9002, 9003]) == [None, None, 3]
         assert [("key was erased" in row["error"], row["payload"]) for row in view.rejected()] == [(True, None)] * 2
 
-        database.run("DELETE FROM people WHERE id = 9001; UPDATE people SET n = 22 WHERE id = 9002")
-        source, view.source = view.source, None
-        view.define({"n": "int32"})
-        database.store.push("people", [{"id": 9002, "at": dt.datetime.now(UTC), "n": 20}])
-        view.source = source
-        view.define({"n": "int32"})
-        assert (9002, 20) in view.history("id", "n")
+        # One person leaves and comes back, while the other stays in the table.
+        database.run("DELETE FROM people WHERE id = 9002; UPDATE people SET n = 1 WHERE id = 9001")
+        view.wait()
+        with view.paused():
+            database.run("INSERT INTO people VALUES (9002, 22)")
+        assert view.values("n", [9001, 9002, 9003]) == [None, 22, 3]
+        database.run("DELETE FROM people WHERE id = 9001")
         assert view.values("n", [9001, 9002, 9003]) == [None, 22, 3]
         assert view.rejected() == []
 

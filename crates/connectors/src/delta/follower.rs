@@ -12,6 +12,7 @@ use lineate_types::TimestampUs;
 use super::{
     gaps::{Pending, replacement},
     log::Changes,
+    old_keys::OldKeys,
     old_rows::OldRows,
     position::TablePosition,
     projection::{Files, Projection},
@@ -102,7 +103,7 @@ impl<'a> Round<'a> {
         let projection = Projection::new(self.table, self.latest, self.latest, &self.names, Files::Data)
             .map_err(outage)?;
         for part in self.table.parts(self.latest)? {
-            projection.read(&part, &mut |batch| rows.send(&batch, sink))?;
+            projection.read(&part, &mut |batch| rows.send(&batch, &[], sink))?;
         }
         sink.commit(commit(position, format!("{}, version {version}", self.request.source)))
     }
@@ -172,6 +173,7 @@ impl<'a> Round<'a> {
         let mut rows = Rows { request: self.request, prefix, time, count: 0 };
         let files = Version { table: self.table, changes, before, after, latest: self.latest };
         let identity = self.request.columns.identity;
+        let mut old_keys = OldKeys::new(&self.keys, identity != Identity::Row || !changes.rewrites);
         if identity != Identity::Row {
             let old = OldRows {
                 version: &files,
@@ -182,12 +184,14 @@ impl<'a> Round<'a> {
                 keys: &self.keys,
                 created_time: self.created_time.as_deref(),
             };
-            let is_complete = old.read(&mut |batch| rows.send(&batch, sink))?;
+            let is_complete = old.read(&mut old_keys, &mut |batch| rows.send(&batch, &[], sink))?;
             // A snapshot brings back the duplicates that could not be found.
             position.reread |= !is_complete;
         }
         let side = if identity == Identity::Row { Side::Inserted } else { Side::New };
-        files.read_side(side, &self.names, &mut |batch| rows.send(&batch, sink))?;
+        files.read_side(side, &self.names, &mut |batch| {
+            rows.send(&batch, &old_keys.inserted(&batch)?, sink)
+        })?;
         sink.commit(commit(position, format!("{}, changes of version {version}", self.request.source)))
     }
 
@@ -201,18 +205,19 @@ impl<'a> Round<'a> {
 }
 
 impl Rows<'_> {
-    /// Hands over a batch, in slices within the limits of the request.
-    fn send(&mut self, batch: &RecordBatch, sink: &mut Sink) -> Result<(), Failure> {
+    /// Hands over a batch, in slices within the limits of the request. `inserted` marks its inserted rows, and may be empty.
+    fn send(&mut self, batch: &RecordBatch, inserted: &[bool], sink: &mut Sink) -> Result<(), Failure> {
         let length = batch.num_rows();
         let Some(row_bytes) = batch.get_array_memory_size().checked_div(length) else { return sink.alive() };
         let most = (self.request.most_bytes / row_bytes.max(1)).min(self.request.most_messages).max(1);
         for offset in (0..length).step_by(most) {
             let slice = batch.slice(offset, most.min(length - offset));
-            let envelope = |_| {
+            let envelope = |row: usize| {
                 self.count += 1;
                 Envelope {
                     place: format!("{}/{}", self.prefix, self.count),
                     time: Some(self.time),
+                    is_inserted: inserted.get(offset + row) == Some(&true),
                     ..Envelope::default()
                 }
             };

@@ -8,6 +8,7 @@ mod data_file;
 mod follower;
 mod gaps;
 mod log;
+mod old_keys;
 mod old_rows;
 mod position;
 mod projection;

@@ -17,6 +17,7 @@ use lineate_sources::reader::{Failure, Identity};
 use super::{
     created_times::{CreatedTimes, RowIdentity},
     log::Part,
+    old_keys::OldKeys,
     projection::{Files, Projection, Take},
     sought_values::SoughtValues,
     table::outage,
@@ -65,13 +66,14 @@ struct ComparisonPass<'a> {
 impl OldRows<'_> {
     /// Reads the deletions, and the rows that count again. Returns false if a part of the table at this version is lost, so that rows may
     /// have been deleted that have a duplicate.
-    pub(super) fn read(&self, take: &mut Take<'_>) -> Result<bool, Failure> {
+    pub(super) fn read(&self, old_keys: &mut OldKeys<'_>, take: &mut Take<'_>) -> Result<bool, Failure> {
         let is_compared =
             |name: &&String| self.keys.contains(name) || self.created_time == Some(name.as_str());
         let compared: Vec<String> = self.names.iter().filter(is_compared).cloned().collect();
         let mut count = 0_usize;
         self.version.read_side(Side::Old, self.keys, &mut |batch| {
             count += batch.num_rows();
+            old_keys.add(&batch)?;
             take(batch.slice(0, 0))
         })?;
         let most = if self.created_time.is_some() { MOST_IDENTITIES / 2 } else { MOST_IDENTITIES };

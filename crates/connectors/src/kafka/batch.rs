@@ -45,8 +45,13 @@ impl Batch {
         let value = message.payload().map(|value| self.copy(value));
         self.bytes +=
             key.as_ref().map_or(0, Bytes::len) + value.as_ref().map_or(0, Bytes::len).max(decoded_bytes);
-        let envelope =
-            Envelope { place: String::new(), time: time_of(message), offset: Some((partition, offset)), key };
+        let envelope = Envelope {
+            place: String::new(),
+            time: time_of(message),
+            offset: Some((partition, offset)),
+            key,
+            is_inserted: false,
+        };
         self.messages.push(Message { envelope, value });
         self.offsets.entry(partition).or_insert((offset, offset)).1 = offset;
     }

@@ -37,4 +37,6 @@ pub struct Envelope {
     pub offset: Option<(i32, i64)>,
     /// Its key, if it is from a topic and has one.
     pub key: Option<Bytes>,
+    /// Whether it is a row that a version of a Delta table adds, and that replaces none.
+    pub is_inserted: bool,
 }

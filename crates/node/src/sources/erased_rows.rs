@@ -18,20 +18,24 @@ use lineate_segment::schema::{EntityKeys, ViewSchema};
 use lineate_state::catalog::sources::{Origin, TIMESTAMP};
 use lineate_types::{EntityKey, KeyType, TimestampUs, ViewDefinition, limits};
 
-use super::{SourceWriter, rejected, spool::END_OF_TIME};
+use super::{SourceWriter, lingering_keys::LingeringKeys, rejected, spool::END_OF_TIME};
 use crate::{
     Error, Result,
     api::{Envelope, Messages},
     write::{Converted, Rejected},
 };
 
-const ERASED_KEY: &str = "its key was erased, so its values are not kept; delete the row from the table, or, if the person has come \
-                          back, push their row to the view once with the present time (for snapshots, apply the view without `source` \
-                          before that, and with it afterwards)";
+const ERASED_KEY: &str = "its key was erased, and the table was not seen without it since; delete the row from the table; if the \
+                          person has come back, insert it again after `lineate source wait`";
 
 impl SourceWriter<'_> {
-    /// Converts rows of a table, without the values that can be from before the erasure of their key.
-    pub(super) async fn convert_table_rows(&self, messages: Messages) -> Result<Converted> {
+    /// Converts rows of a table, without the values that can be from before the erasure of their key. Adds the keys of the rows that
+    /// it rejects for this to `found`.
+    pub(super) async fn convert_table_rows(
+        &self,
+        messages: Messages,
+        found: &mut LingeringKeys,
+    ) -> Result<Converted> {
         let erasures = self.node.replica().erased_keys().await?;
         if erasures.erasures().begun() == 0 {
             return self.convert(vec![messages]).await;
@@ -43,7 +47,7 @@ impl SourceWriter<'_> {
         let repeats_rows = source.reads_snapshots() || matches!(source.origin, Origin::Delta { .. });
         if repeats_rows && newest.source_of(&newest.event_time) == Some(TIMESTAMP) {
             let erased = erasures.of_entity(&newest.project, &newest.entity);
-            self.reject_erased_keys(&mut converted, envelopes, &erased).await?;
+            self.reject_erased_keys(&mut converted, envelopes, &erased, found).await?;
         }
         for (view, rows) in self.views().zip(&mut converted.rows) {
             *rows = without_deleted_values(rows, view, &erasures.of_entity(&view.project, &view.entity))?;
@@ -51,13 +55,21 @@ impl SourceWriter<'_> {
         Ok(converted)
     }
 
-    /// Rejects the rows of erased keys that the view does not have again, and drops their deletions. Nothing says whether such a row is
-    /// old or new, so its place is kept for a person to decide.
+    /// The erased keys that no committed snapshot has lacked.
+    pub(super) fn lingering_keys(&self) -> LingeringKeys {
+        let meta = self.node.meta().read();
+        let stored = meta.source(&self.stored.project, &self.stored.source.view);
+        let position = stored.and_then(|stored| stored.position.as_ref());
+        LingeringKeys::at_position(position.map(|position| position.state.as_str()))
+    }
+
+    /// Of the erased keys that the view does not have again, drops the deletions, and rejects the rows that are not known to be new.
     async fn reject_erased_keys(
         &self,
         converted: &mut Converted,
         envelopes: Vec<Envelope>,
         erased: &ErasedEntities,
+        found: &mut LingeringKeys,
     ) -> Result<()> {
         let view = &self.targets.newest;
         let Some(rows) = converted.rows.first().cloned() else { return Ok(()) };
@@ -77,6 +89,19 @@ impl SourceWriter<'_> {
         let returned = self.returned_keys(&barred, erased).await?;
         barred.retain(|key| !returned.contains(key));
 
+        // A row is new if a version inserts it, or if a snapshot after the erasure lacked its key.
+        let tags = self.node.replica().key_tags(&view.project, &view.entity).await?;
+        let lingering = self.lingering_keys();
+        let mut note_if_old = |key: &EntityKey, is_inserted: bool| {
+            let Some(erasure) = erased.get(key.as_bytes()) else { return false };
+            let tag = tags.of(key.as_bytes());
+            let is_old = !is_inserted && lingering.contains(tag, erasure.until);
+            if is_old {
+                found.insert(tag, erasure.until);
+            }
+            is_old
+        };
+
         // Rows that are rejected anyway lose their payloads, and their errors, which can quote values.
         let now = self.node.time().now();
         let rejection = |envelope: Envelope| Rejected {
@@ -86,11 +111,13 @@ impl SourceWriter<'_> {
             decoded: None,
             rejected_at: now,
         };
-        let barred_positions: BTreeSet<usize> = rejected_keys
-            .iter()
-            .filter(|(_, key)| barred.contains(key))
-            .map(|(position, _)| *position)
-            .collect();
+        let mut barred_positions: BTreeSet<usize> = BTreeSet::new();
+        for (position, key) in &rejected_keys {
+            let is_inserted = envelopes.get(*position).is_some_and(|envelope| envelope.is_inserted);
+            if barred.contains(key) && note_if_old(key, is_inserted) {
+                barred_positions.insert(*position);
+            }
+        }
         let mut rejected_positions: BTreeSet<usize> = BTreeSet::new();
         for (position, message) in &mut converted.rejected {
             rejected_positions.insert(*position);
@@ -105,7 +132,9 @@ impl SourceWriter<'_> {
         let deleted = rows.column(ViewSchema::of(view).deleted()).as_boolean();
         let mut stays: Vec<bool> = Vec::with_capacity(rows.num_rows());
         for (row, ((position, envelope), key)) in fitting.zip(row_keys).enumerate() {
-            let is_barred = key.is_some_and(|key| barred.contains(&key));
+            let is_barred = key.is_some_and(|key| {
+                barred.contains(&key) && (deleted.value(row) || note_if_old(&key, envelope.is_inserted))
+            });
             stays.push(!is_barred);
             if is_barred && !deleted.value(row) {
                 converted.rejected.push((position, rejection(envelope)));

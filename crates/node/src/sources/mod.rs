@@ -7,6 +7,7 @@ mod decoding;
 mod empty_rows;
 mod erased_rows;
 mod leader;
+mod lingering_keys;
 mod rejected;
 mod retry;
 mod spool;

@@ -13,7 +13,7 @@ use lineate_segment::schema::{DELETED_COLUMN, EntityKeys, ViewSchema};
 use lineate_state::command::SourceStep;
 use lineate_types::{BucketRange, Hash, KeyType, Name, TimestampUs, ViewDefinition};
 
-use super::{SourceFile, SourceWriter, rejected};
+use super::{SourceFile, SourceWriter, lingering_keys::LingeringKeys, rejected};
 use crate::{
     Error, Node, Result, UploadSink,
     api::{Content, Envelope, Messages},
@@ -32,6 +32,8 @@ pub struct SpooledRows<'a> {
     keys: Option<HashSet<u128>>,
     /// Such a row can have any key.
     has_unreadable: bool,
+    /// The erased keys whose rows it has rejected.
+    lingering: LingeringKeys,
 }
 
 /// Canonical rows of a view in an upload, under the names that it expects in data.
@@ -54,6 +56,7 @@ impl<'a> SourceWriter<'a> {
             rejected: Spool::new(self.node, &self.targets.rejected)?,
             keys: self.stored.source.reads_snapshots().then(HashSet::new),
             has_unreadable: false,
+            lingering: LingeringKeys::none(),
         })
     }
 
@@ -63,7 +66,8 @@ impl<'a> SourceWriter<'a> {
     /// The disk is full.
     pub async fn spool(&self, load: &mut SpooledRows<'a>, messages: Messages) -> Result<()> {
         load.has_unreadable |= matches!(messages.content, Content::Unreadable(_));
-        let Converted { rows, rejected, rejected_keys, .. } = self.convert_table_rows(messages).await?;
+        let Converted { rows, rejected, rejected_keys, .. } =
+            self.convert_table_rows(messages, &mut load.lingering).await?;
         if let Some(keys) = &mut load.keys {
             let view = &self.targets.newest;
             // The key of a rejected row has not vanished.
@@ -94,12 +98,19 @@ impl<'a> SourceWriter<'a> {
         mut load: SpooledRows<'a>,
         origin: &str,
         snapshot: Option<TimestampUs>,
-        step: SourceStep,
+        mut step: SourceStep,
     ) -> Result<()> {
         if let Some(at) = snapshot {
             let up_to = rejected::read_point(self.node).await?;
             self.delete_vanished(&mut load, at, up_to).await?;
             self.delete_rejected(&mut load.rejected, up_to).await?;
+            if load.has_unreadable {
+                // This snapshot shows the absence of no key.
+                load.lingering = self.lingering_keys();
+            }
+            if let Some(position) = &mut step.position {
+                position.state = load.lingering.added_to(&position.state);
+            }
         }
         let mut files = Vec::with_capacity(load.rows.len());
         for spool in load.rows {
@@ -146,7 +157,8 @@ impl<'a> SourceWriter<'a> {
                 let vanished;
                 (vanished, seen) = finding.await??;
                 for messages in vanished {
-                    let Converted { rows, rejected, .. } = self.convert_table_rows(messages).await?;
+                    let Converted { rows, rejected, .. } =
+                        self.convert_table_rows(messages, &mut load.lingering).await?;
                     if let Some((_, first)) = rejected.first() {
                         return Err(Error::Invalid(format!(
                             "a key that has vanished cannot be deleted: {}",

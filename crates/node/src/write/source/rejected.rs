@@ -97,6 +97,7 @@ impl Rejected {
                             time: time.map(TimestampUs),
                             offset: place.and_then(offset_in),
                             key: key.map(Bytes::copy_from_slice),
+                            is_inserted: false,
                         },
                         error: error.unwrap_or_default().to_owned(),
                         payload: payload
