@@ -222,3 +222,17 @@ def test_a_cascade_removes_what_it_showed_and_nothing_else(shared, program):
         assert planned == ["view:sandbox/v@v1", "service:sandbox/v@v1", "project:sandbox"]
         assert sandbox.remove("project:sandbox", cascade=True, yes=True) == planned
     assert views - set(shared.views()) == {"main/scratch@v1"} and shared.verify()
+
+
+@pytest.mark.long
+def test_a_folded_tree_covers_more_records_than_a_page(opened, tmp_path):
+    define(opened, "busy")
+    for load in range(40):
+        folder = tmp_path / f"load-{load}"
+        folder.mkdir()
+        for key in range(load * 256, (load + 1) * 256):
+            (folder / f"{key}.csv").write_text(f"id,ts,x\n{key},{START.isoformat()},1.5\n")
+        opened.ingest("busy", folder)
+    assert "not complete: 10000 nodes" in str(opened.trace("view:busy", all_loads=True))
+    tree = str(opened.trace("view:busy"))
+    assert "10,240 sources  10,240 rows" in tree and "not complete" not in tree, tree

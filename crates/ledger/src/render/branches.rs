@@ -58,7 +58,7 @@ impl<'w> Branches<'w> {
             children: BTreeMap::new(),
             views: BTreeMap::new(),
             passed: BTreeSet::new(),
-            members_left: limits::TRACE_EDGES,
+            members_left: limits::TRACE_EDGES.max(walk.edges.len()),
             note,
             is_folding,
         };

@@ -38,6 +38,10 @@ use crate::{
 const GRAPH_SLICE: usize = 1_024;
 /// How many facts about the reading of a file a tree shows.
 const DRAWN_FACTS: usize = 4;
+/// The most pages of a walk that are drawn as one folded tree. They are all in memory.
+const FOLDED_PAGES: usize = 20;
+/// No further page is added to a folded tree that has this many edges.
+const FOLDED_EDGES: usize = 5 * limits::TRACE_EDGES;
 
 /// Why an answer lacks some of what the rows have reached.
 pub(crate) const HIDDEN: &str = "the rows may reach a project that you cannot read";
@@ -89,6 +93,23 @@ fn named(app: &App, text: &str) -> Result<NodeRef> {
 /// # Errors
 /// The node does not exist, or the caller lacks the role in its project.
 pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
+    // A line of a folded tree can stand for thousands of records, so many pages can fit in one answer.
+    if request.fold && request.limit == 0 && request.drawing() == Drawing::Tree {
+        let reply = trace_pages(app, request, FOLDED_PAGES)?;
+        if fits_one_answer(&reply.drawing) {
+            return Ok(reply);
+        }
+    }
+    trace_pages(app, request, 1)
+}
+
+/// Whether a tree is no longer than a page, and leaves room in its message.
+fn fits_one_answer(tree: &str) -> bool {
+    tree.len() <= limits::MESSAGE_BYTES / 2 && tree.lines().count() <= limits::TRACE_NODES
+}
+
+/// Answers with up to `most_pages` pages of a trace as one.
+fn trace_pages(app: &App, request: &TraceRequest, most_pages: usize) -> Result<TraceReply> {
     let cursor = (!request.cursor.is_empty()).then(|| Cursor::decode(&request.cursor)).transpose();
     let cursor = cursor.map_err(|_| Error::Invalid("the cursor is not from an earlier trace".into()))?;
     let node = match &cursor {
@@ -125,10 +146,11 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
         let walker = walker.also_from(graph, &impact::loads_beside(&meta, start))?;
         walker.starting_at(graph, |start| app.may_see(start))?
     };
-    match request.drawing() {
+    let walk = match request.drawing() {
         // A cursor of level 7 has counted no inferred edges for this drawing.
         Drawing::Openlineage if !walker.has_all_dependencies() => {
-            in_slices(app, |graph, most| Ok(walker.advance(graph, most)))?
+            in_slices(app, |graph, most| Ok(walker.advance(graph, most)))?;
+            walker.page()
         }
         _ => {
             let mut dependencies = Dependencies::at(walker.size());
@@ -136,10 +158,12 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
             if cursor.is_none() && request.depth.is_none() {
                 dependencies.begin_walk();
             }
-            fill_page(app, &mut dependencies, &mut walker);
+            joined_pages(most_pages, || {
+                fill_page(app, &mut dependencies, &mut walker);
+                walker.page()
+            })
         }
-    }
-    let walk = walker.page();
+    };
     let unsealed = unsealed_rows(app, &runs, &walker, &walk)?;
     let root = app.node().meta().read().ledger().tree().root_at(walk.size)?;
     let marks = withdrawn::WithdrawalMarks::at(app, walk.size);
@@ -187,6 +211,22 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
         cursor: walk.cursor.as_ref().map(Cursor::encode).unwrap_or_default().into(),
         checkpoint: Some(messages::checkpoint(walk.size, root)),
     })
+}
+
+/// Joins consecutive pages of a walk. The result has the cursor of the last one.
+fn joined_pages(most_pages: usize, mut next_page: impl FnMut() -> WalkPage) -> WalkPage {
+    let mut walk = next_page();
+    for _ in 1..most_pages {
+        if walk.is_complete() || walk.edges.len() >= FOLDED_EDGES {
+            break;
+        }
+        let page = next_page();
+        walk.nodes.extend(page.nodes);
+        walk.edges.extend(page.edges);
+        walk.depth_limited = page.depth_limited;
+        walk.cursor = page.cursor;
+    }
+    walk
 }
 
 /// The pushed rows without a record that belong to a page of a trace, by view.
