@@ -93,14 +93,14 @@ fn named(app: &App, text: &str) -> Result<NodeRef> {
 /// # Errors
 /// The node does not exist, or the caller lacks the role in its project.
 pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
-    // A line of a folded tree can stand for thousands of records, so many pages can fit in one answer.
-    if request.fold && request.limit == 0 && request.drawing() == Drawing::Tree {
-        let reply = trace_pages(app, request, FOLDED_PAGES)?;
-        if fits_one_answer(&reply.drawing) {
-            return Ok(reply);
-        }
+    let first_page = trace_pages(app, request, 1)?;
+    let has_room = first_page.folded && fits_one_answer(&first_page.drawing);
+    if first_page.complete || request.limit != 0 || !has_room {
+        return Ok(first_page);
     }
-    trace_pages(app, request, 1)
+    // A line of a folded tree can stand for thousands of records, so many pages can fit in one answer.
+    let joined = trace_pages(app, request, FOLDED_PAGES)?;
+    Ok(if fits_one_answer(&joined.drawing) { joined } else { first_page })
 }
 
 /// Whether a tree is no longer than a page, and leaves room in its message.
