@@ -53,7 +53,12 @@ fn any_time_between_two_backups_is_restored_until_something_is_erased() {
     // The next start prunes the texts of a refused command.
     assert_eq!(run(&place, &format!("remove view:v --yes --addr {}", server.address)).code, Some(1));
     server.process.kill().expect("did not panic");
-    place.json("backup b");
+    let back_up = || {
+        let made = run(&place, "backup b --data-dir store");
+        made.json();
+        made.stderr
+    };
+    assert!(!back_up().contains("a gap"));
     assert_eq!(run(&place, "backup list b").json()["gaps"], json!([]));
     for (x, time) in [&loads[0], &loads[loads.len() / 2]] {
         run(&place, &format!("restore b --data-dir r{x} --at {time} --no-later-erasures")).json();
@@ -63,10 +68,13 @@ fn any_time_between_two_backups_is_restored_until_something_is_erased() {
 
     let before_erasure: Value = place.json("ingest v x.csv --again")["commit_time"].take();
     place.json("erase load:l1 --what path --yes");
-    place.json("backup b");
+    let warning = back_up();
     let listed = run(&place, "backup list b").json();
     let (after, before) = (&listed["backups"][1]["until"], &listed["backups"][2]["from"]);
     assert_eq!(listed["gaps"], json!([{"after": after, "before": before}]));
+    let times = [after, before].map(|time| time.as_str().expect("a time")).join(" and ");
+    assert!(warning.contains(&times) && warning.contains("another target"), "{warning}");
+    assert!(!back_up().contains("a gap"), "only the backup that leaves a gap warns");
     assert!(
         after.as_str() < before_erasure.as_str() && before_erasure.as_str() < before.as_str(),
         "{listed}"

@@ -47,7 +47,12 @@ Examples:
 The store keeps working meanwhile. Only what the directory lacks is copied, so back up often. Keys are never copied: keep them elsewhere.
 
 After a backup, the store keeps what the next one needs to be restored to any time in between, for at most a day \
-(`keep_for_backups` of `lineate serve`). An erasure or a nearly full disk ends that, and `list` shows the gap.";
+(`keep_for_backups` of `lineate serve`). An erasure, a nearly full disk, a very long log or a backup to another target ends that. Then the \
+next backup warns of the gap, and `list` shows it.";
+
+/// Why a store may lack what a backup needs for the times since the one before.
+const GAP_CAUSES: &str = "a gap is left by a backup to another target in between, an erasure, a nearly full disk, a pause longer than \
+`keep_for_backups`, a log of 32 times `log_bytes`, or files that were dropped from an object store";
 
 /// How many missing files are listed.
 const LISTED: usize = 20;
@@ -172,9 +177,32 @@ pub(crate) async fn run(
     if let Some(problem) = signing_problem {
         failure::warn(&format!("the backup is not signed: {problem}"), output.format());
     }
+    warn_of_gap(place, made.manifest.from, output.format()).await?;
     let outcome = if made.missing.is_empty() { Outcome::Done } else { Outcome::NotVerified };
     output.report(&Made { directory, made, elapsed: started.elapsed() })?;
     Ok(outcome)
+}
+
+/// Warns if the earlier backups in a place end before `from`, the first time of a new one.
+async fn warn_of_gap(place: Place, from: TimestampUs, format: Format) -> Result<(), Error> {
+    match progress::blocking(move |_| BackupDirectory::list_at(&place)).await? {
+        Ok(found) => {
+            // Backups can begin at the same time. Only the first of them has left the gap.
+            let manifests = found.iter().filter_map(|found| found.manifest.as_ref().ok());
+            let is_first = manifests.filter(|manifest| manifest.from == from).count() == 1;
+            let gaps = Listing { found }.gaps();
+            if is_first && let Some((after, _)) = gaps.into_iter().find(|(_, before)| *before == from) {
+                let text = format!(
+                    "no backup in this target has the times between {after} and {from}; {GAP_CAUSES}"
+                );
+                failure::warn(&text, format);
+            }
+        }
+        Err(error) => {
+            failure::warn(&format!("the backup was made, but not checked for a gap: {error}"), format)
+        }
+    }
+    Ok(())
 }
 
 /// Lists, checks or removes backups.
@@ -400,9 +428,7 @@ impl Report for Listing {
             page.verdict(false, &format!("gap: no backup has the times between {after} and {before}"), "");
         }
         if !gaps.is_empty() {
-            page.note(
-                "an erasure, a nearly full disk or a pause longer than `keep_for_backups` leaves a gap",
-            );
+            page.note(GAP_CAUSES);
         }
         for Found { name, manifest } in &self.found {
             let missing = manifest.as_ref().map_or(0, |manifest| manifest.missing.len() as u64);
