@@ -16,6 +16,7 @@ use lineate_service::{
 };
 use lineate_signin::Providers;
 use lineate_sources::Sources;
+use lineate_storage::WaitingLock;
 use lineate_tls::Acceptor;
 use lineate_types::DurationUs;
 use tokio::time::{Instant, sleep, timeout};
@@ -98,7 +99,7 @@ enum Store {
     /// It is open.
     Open(Node),
     /// It is opened when the node takes part in its cluster, since that needs the other nodes.
-    Member { network: Network, peers: PeerServer, options: Options },
+    Member { network: Network, peers: PeerServer, options: Options, waiting_lock: Option<WaitingLock> },
 }
 
 impl Server {
@@ -153,9 +154,12 @@ impl Server {
             }
             Some(cluster) => {
                 let between_nodes = tls.as_ref().map(|tls| tls.between_nodes(cluster.node)).transpose()?;
+                // Wrong settings must not leave a directory behind.
+                cluster.check()?;
+                let waiting_lock = WaitingLock::take(&data_dir).map_err(lineate_node::Error::from)?;
                 let network = Network::new(cluster, between_nodes, tasks, data_dir)?;
                 let peers = PeerServer::start(network.clone(), insecure).await?;
-                Store::Member { network, peers, options }
+                Store::Member { network, peers, options, waiting_lock }
             }
         };
         let listeners = Listeners { main, resp };
@@ -261,7 +265,7 @@ impl Server {
         };
         let address = listeners.main.address();
         let mut stop = std::pin::pin!(stop);
-        let (network, peers, options) = match store {
+        let (network, peers, options, waiting_lock) = match store {
             Store::Open(node) => {
                 configure(&node);
                 let app = App::new(node.clone(), Admission::Network { insecure }, bounds, signer, None, sql);
@@ -273,7 +277,9 @@ impl Server {
                 let hosts = HostCheck::of(address, &allowed_hosts, None);
                 return serve(app, node, None, &listeners, hosts, stop).await.map(drop);
             }
-            Store::Member { network, peers, options } => (network, peers, options),
+            Store::Member { network, peers, options, waiting_lock } => {
+                (network, peers, options, waiting_lock)
+            }
         };
         let hosts = HostCheck::of(address, &allowed_hosts, Some(&network.options().nodes));
         tokio::select! {
@@ -281,6 +287,8 @@ impl Server {
             () = resp::reject(listeners.resp.as_ref()) => {}
             () = &mut stop => return Ok(()),
         }
+        // `MEMBER` names the cluster by now, so a restore refuses the directory. The store takes the same lock.
+        drop(waiting_lock);
         loop {
             let node = open_member(&options, &network).await?;
             configure(&node);

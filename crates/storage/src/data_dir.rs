@@ -32,7 +32,7 @@ const MAGIC: &str = "lineate store";
 /// What `FORMAT` says of the log.
 pub(crate) const FOUNDED: &str = "founded";
 pub(crate) const NOT_FOUNDED: &str = "new";
-const LOCK: &str = "LOCK";
+pub(crate) const LOCK: &str = "LOCK";
 pub(crate) const FORMAT: &str = "FORMAT";
 const FORMAT_UNFINISHED: &str = "FORMAT.tmp";
 const HIGH_WATER: &str = "HIGH_WATER";
@@ -408,7 +408,7 @@ impl Format {
 }
 
 /// Locks the directory. If another process holds the lock, the error describes that process.
-fn take_lock(path: &Path) -> Result<File> {
+pub(crate) fn take_lock(path: &Path) -> Result<File> {
     let lock_path = path.join(LOCK);
     match lineate_os::open_locked(&lock_path).map_err(|source| Error::io("open", &lock_path, source))? {
         Ok(lock) => Ok(lock),

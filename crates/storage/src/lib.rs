@@ -31,5 +31,5 @@ pub use data_dir::{
 pub use error::{Error, Result};
 pub use member_file::{Founding, Member};
 pub use seeded_rng::SeededRng;
-pub use staging::{publish_store, stage_store};
+pub use staging::{WaitingLock, publish_store, stage_store};
 pub use unwinding::catch_panic;

@@ -2,25 +2,92 @@
 //!
 //! Invariants:
 //! - `FORMAT` is moved last. Until then there is no store in the data directory;
-//! - what an interrupted attempt left is removed by the next one, and nothing else is.
+//! - what an interrupted attempt left is removed by the next one, as are the files of a stopped node that never joined a cluster.
+//!   Nothing else is.
 
 use std::{
-    fs,
+    fs::{self, File},
+    io::Write,
     path::{Path, PathBuf},
 };
 
 use crate::{
-    Error, Result,
-    data_dir::{DataDir, FORMAT, OpenMode, PARTS, children, make_directory, sync_directory},
+    Error, Member, Result,
+    data_dir::{
+        DataDir, FORMAT, LOCK, MEMBER, OpenMode, PARTS, children, make_directory, sync_directory, take_lock,
+    },
 };
 
 /// The directory inside the data directory.
 const STAGING: &str = "restoring";
 
+/// The lock of a data directory that has no store yet. A node holds it while it waits for its cluster, so that no store is restored
+/// there. Internal.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct WaitingLock(File);
+
+impl WaitingLock {
+    /// Creates a directory if needed, and locks it. Returns `None` if it has a store. Drop the lock before a store is opened.
+    ///
+    /// # Errors
+    /// [`Error::Locked`] if another process uses the directory, [`Error::Invalid`] if it has an unfinished restore.
+    pub fn take(directory: &Path) -> Result<Option<Self>> {
+        if DataDir::exists(directory) {
+            return Ok(None);
+        }
+        make_directory(directory)?;
+        let mut lock = match take_lock(directory) {
+            Err(Error::Locked { path, owner, .. }) => {
+                return Err(Error::Locked { path, owner, advice: "stop that process first".to_owned() });
+            }
+            other => Self(other?),
+        };
+        if directory.join(STAGING).exists() {
+            return Err(Error::invalid(format!(
+                "{} has an unfinished restore; wait for `lineate restore`, run it again, or use an empty directory",
+                directory.display()
+            )));
+        }
+        let written = lock.0.set_len(0).and_then(|()| writeln!(lock.0, "pid {}", std::process::id()));
+        written.map_err(|source| Error::io("write", directory.join(LOCK), source))?;
+        Ok(Some(lock))
+    }
+}
+
+impl Drop for WaitingLock {
+    fn drop(&mut self) {
+        // Closing the file is not enough: a child process that has not called `exec` yet would keep the lock.
+        let _ = self.0.unlock();
+    }
+}
+
+/// If `target` has only the files of a stopped node that never joined a cluster, marks them as left over.
+fn claim_unused_node(target: &Path) -> Result<()> {
+    let is_unused = || -> Result<bool> {
+        let mut found = children(target)?;
+        found.sort_unstable();
+        // Earlier releases wait without `LOCK`, so nothing shows whether such a node still runs.
+        Ok(found == [target.join(LOCK), target.join(MEMBER)]
+            && Member::read(target)?.is_some_and(|member| member.cluster.is_none()))
+    };
+    if !is_unused()? {
+        return Ok(());
+    }
+    let _lock = WaitingLock::take(target)?;
+    // The node may have joined a cluster before it released the lock.
+    if is_unused()? {
+        // No node starts here from now on.
+        make_directory(&target.join(STAGING))?;
+    }
+    Ok(())
+}
+
 /// Returns an empty directory inside `target`, in which a store can be made. [`publish_store`] then moves it up.
 ///
 /// # Errors
-/// [`Error::Invalid`] if `target` has a store or anything else, [`Error::Locked`] if another process is making a store there.
+/// [`Error::Invalid`] if `target` has anything but the files of a node that never joined a cluster, [`Error::Locked`] if that node runs
+/// or another process is making a store there.
 pub fn stage_store(target: &Path) -> Result<PathBuf> {
     if DataDir::exists(target) {
         return Err(Error::invalid(format!(
@@ -29,6 +96,7 @@ pub fn stage_store(target: &Path) -> Result<PathBuf> {
         )));
     }
     make_directory(target)?;
+    claim_unused_node(target)?;
     let staging = target.join(STAGING);
     if DataDir::exists(&staging) {
         // Fails if another process is using it.
@@ -73,9 +141,11 @@ pub fn publish_store(target: &Path) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use lineate_types::PeerId;
     use uuid::Uuid;
 
     use super::*;
+    use crate::Founding;
 
     const ID: Uuid = Uuid::from_u128(7);
 
@@ -115,6 +185,38 @@ mod tests {
         assert!(DataDir::exists(&again), "nothing was removed");
         fs::remove_dir_all(&again).expect("removes");
         stage_store(target).expect_err("has a foreign file");
+    }
+
+    #[test]
+    fn only_a_stopped_node_that_never_joined_a_cluster_is_replaced() {
+        let parent = tempfile::tempdir().expect("a directory");
+        let target = parent.path();
+        let peer = PeerId::new(1, 7);
+        let waiting = Member { peer, cluster: None };
+        waiting.write(target).expect("writes");
+        stage_store(target).expect_err("an earlier release may be running");
+        assert!(!target.join(LOCK).exists());
+        let running = WaitingLock::take(target).expect("locks");
+        assert!(matches!(stage_store(target), Err(Error::Locked { .. })));
+        drop(running);
+
+        for is_done in [false, true] {
+            let joined =
+                Member { peer, cluster: Some(Founding { store_id: ID, voters: vec![peer], is_done }) };
+            joined.write(target).expect("writes");
+            stage_store(target).expect_err("belongs to a cluster");
+            assert_eq!(Member::read(target).expect("reads"), Some(joined));
+        }
+        waiting.write(target).expect("writes");
+        fs::create_dir(target.join("log")).expect("creates");
+        stage_store(target).expect_err("has a part of a store");
+        fs::remove_dir(target.join("log")).expect("removes");
+
+        make(&stage_store(target).expect("stages"));
+        WaitingLock::take(target).expect_err("no node starts during a restore");
+        publish_store(target).expect("publishes");
+        assert_eq!(Member::read(target).expect("reads"), None);
+        assert!(WaitingLock::take(target).expect("has a store").is_none());
     }
 
     #[test]
