@@ -92,7 +92,9 @@ impl Fetcher {
     }
 
     pub(crate) async fn get(&self, address: &str) -> Result<Vec<u8>, String> {
-        match send(self.client.get(address)).await.map_err(|why| format!("{address} {why}"))? {
+        // Kubernetes serves its keys only with the second type.
+        let request = self.client.get(address).header(ACCEPT, "application/json, application/jwk-set+json");
+        match send(request).await.map_err(|why| format!("{address} {why}"))? {
             (StatusCode::OK, body) => Ok(body),
             (status, _) if status.is_redirection() => {
                 Err(format!("{address} redirects, which is not followed"))
@@ -110,7 +112,7 @@ impl Fetcher {
     ) -> Result<(StatusCode, Vec<u8>), String> {
         let address =
             endpoints.token.as_ref().ok_or("the provider names no `token_endpoint` with https://")?;
-        let request = self.client.post(address.clone());
+        let request = self.client.post(address.clone()).header(ACCEPT, "application/json");
         let request = if endpoints.wants_secret_in_form {
             let mut fields =
                 vec![("client_id", client.id.as_str()), ("client_secret", client.secret.as_str())];
@@ -130,7 +132,7 @@ impl Fetcher {
 }
 
 async fn send(request: RequestBuilder) -> Result<(StatusCode, Vec<u8>), String> {
-    let mut response = request.header(ACCEPT, "application/json").send().await.map_err(unanswered)?;
+    let mut response = request.send().await.map_err(unanswered)?;
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(unanswered)? {
         if body.len() + chunk.len() > DOCUMENT_BYTES {

@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use axum::{
     Router,
-    http::{StatusCode, Uri, header::LOCATION},
+    http::{
+        HeaderMap, StatusCode, Uri,
+        header::{ACCEPT, LOCATION},
+    },
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use parking_lot::Mutex;
@@ -86,11 +89,16 @@ impl Mock {
         mock.discover(&json!({}));
         mock.answer("/keys", 200, key_set(&[key]));
         let state = mock.state.clone();
-        let router: Router = Router::new().fallback(move |uri: Uri, body: String| {
+        let router: Router = Router::new().fallback(move |uri: Uri, headers: HeaderMap, body: String| {
             let mut state = state.lock();
             state.requests.push((uri.path().to_owned(), body));
             let (status, text) =
                 state.answers.get(uri.path()).cloned().unwrap_or((StatusCode::NOT_FOUND, String::new()));
+            // Like Kubernetes, it has each document with only one type.
+            let media_type =
+                if uri.path() == "/keys" { "application/jwk-set+json" } else { "application/json" };
+            let accepted = headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
+            let status = if accepted.contains(media_type) { status } else { StatusCode::NOT_ACCEPTABLE };
             std::future::ready((status, [(LOCATION, "/moved")], text))
         });
         tokio::spawn(async move { axum::serve(listener, router).await });
