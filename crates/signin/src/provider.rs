@@ -57,6 +57,14 @@ impl Provider {
         format!("group:{}:", self.name)
     }
 
+    /// The claim with the groups. Its whole name comes first, since some providers name claims by URLs, which have dots.
+    fn groups_in<'a>(&self, claims: &'a Claims) -> Option<&'a Value> {
+        claims.get(&self.groups_claim).or_else(|| {
+            let (first, rest) = self.groups_claim.split_once('.')?;
+            rest.split('.').try_fold(claims.get(first)?, |parent, name| parent.get(name))
+        })
+    }
+
     fn identify(&self, claims: Claims, validity: Validity, now: TimestampUs) -> Result<Verified, Refusal> {
         let subject = claims.get("sub").and_then(Value::as_str).filter(|subject| {
             (1..=SUBJECT_BYTES).contains(&subject.len()) && !subject.contains(char::is_control)
@@ -69,7 +77,7 @@ impl Provider {
         }
         let prefix = self.group_prefix();
         let mut groups: Vec<String> =
-            jwt::texts(claims.get(&self.groups_claim)).map(|group| format!("{prefix}{group}")).collect();
+            jwt::texts(self.groups_in(&claims)).map(|group| format!("{prefix}{group}")).collect();
         groups.sort_unstable();
         groups.dedup();
         Ok(Verified { identity: Identity { user, groups, expires }, claims, validity })

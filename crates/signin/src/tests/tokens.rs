@@ -45,6 +45,26 @@ async fn a_token_names_its_user_and_groups_until_it_expires() {
 }
 
 #[tokio::test]
+async fn dots_lead_to_nested_groups_unless_a_claim_has_the_whole_name() {
+    let key = Key::new("one");
+    let (_, file) = with_file(&key_set(&[&key]));
+    let provider = ProviderOptions {
+        keys_file: Some(file.path().to_owned()),
+        groups_claim: Some("access.app.roles".to_owned()),
+        ..options(JOBS)
+    };
+    let providers = Providers::new(vec![provider]).expect("is valid");
+    for (changes, expected) in [
+        (json!({"access": {"app": {"roles": ["a"]}}}), "group:corp:a"),
+        (json!({"access": {"app": {"roles": ["a"]}}, "access.app.roles": ["b"]}), "group:corp:b"),
+        (json!({"access": {"app": ["a"]}, "roles": ["b"]}), ""),
+    ] {
+        let token = key.sign(&claims(JOBS, &changes));
+        assert_eq!(providers.verify(&token, now()).await.expect("is valid").groups.join(" "), expected);
+    }
+}
+
+#[tokio::test]
 async fn rs256_is_verified_beside_a_key_of_another_kind() {
     let fixture = include_str!("rs256.json");
     let (providers, _file) = with_file(fixture);
