@@ -48,7 +48,7 @@ The store keeps working meanwhile. Only what the directory lacks is copied, so b
 
 After a backup, the store keeps what the next one needs to be restored to any time in between, for at most a day \
 (`keep_for_backups` of `lineate serve`). An erasure, a nearly full disk, a very long log or a backup to another target ends that. Then the \
-next backup warns of the gap, and `list` shows it.";
+next backup warns, and `list` shows the gap.";
 
 /// Why a store may lack what a backup needs for the times since the one before.
 const GAP_CAUSES: &str = "a gap is left by a backup to another target in between, an erasure, a nearly full disk, a pause longer than \
