@@ -38,6 +38,8 @@ struct SignedIn {
     agents: Vec<Hash>,
     /// The names of the groups among them.
     groups: Vec<String>,
+    /// Whether its token lists any group, with or without a grant.
+    lists_groups: bool,
     /// The access list that they are from.
     callers: Arc<Callers>,
 }
@@ -86,7 +88,9 @@ impl Caller {
         }
         access.expires = Some(expires);
         let (token_expires, callers) = (identity.expires, callers.clone());
-        let roles = Roles::SignedIn(SignedIn { access, token_expires, agents, groups, callers });
+        let lists_groups = !identity.groups.is_empty();
+        let roles =
+            Roles::SignedIn(SignedIn { access, token_expires, agents, groups, lists_groups, callers });
         Self { principal: Principal(identity.user.clone()), roles }
     }
 
@@ -107,6 +111,11 @@ impl Caller {
             Roles::SignedIn(signed) => &signed.groups,
             _ => &[],
         }
+    }
+
+    /// Whether it has a signed token that lists no groups. The cookie of a browser only lists those that had a grant.
+    pub(crate) fn is_signed_in_without_groups(&self) -> bool {
+        matches!(&self.roles, Roles::SignedIn(signed) if !signed.lists_groups)
     }
 
     /// Whether it has a role in a project. `audit` counts as `read`.

@@ -113,8 +113,14 @@ impl App {
 
     fn missing_grant(&self, role: &str, options: &str) -> Error {
         let caller = self.principal();
+        let about_groups = if self.caller().is_signed_in_without_groups() {
+            " (its token lists no group with a grant; groups that a provider moves to `_claim_names` are not read, and Entra ID does \
+             that beyond 200)"
+        } else {
+            ""
+        };
         Error::Forbidden(format!(
-            "`{caller}` needs the role {role}; an operator can grant it: `lineate access grant {} --role {options}`",
+            "`{caller}` needs the role {role}{about_groups}; an operator can grant it: `lineate access grant {} --role {options}`",
             shell_word(&caller.0)
         ))
     }

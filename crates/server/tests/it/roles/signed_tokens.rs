@@ -21,6 +21,11 @@ async fn roles_of_a_user_and_its_groups_add_up_and_end() {
         status == 403 && answer.contains("lineate access grant 'user:corp:id|7' --role read"),
         "{answer}"
     );
+    assert!(!answer.contains("_claim_names"), "{answer}");
+    let without_groups = cluster.signed("id|7", &groups[..0], 3_600);
+    let (status, answer) =
+        cluster.nodes[0].http(Some(without_groups.as_str()), "/v1/lookup/shelf", ENTITY).await;
+    assert!(status == 403 && answer.contains("`_claim_names` are not read"), "{answer}");
 
     let group = format!("group:corp:{}", groups[150]);
     cluster.grant(&group, GrantedRole::Ordered(AccessRole::Write), "shop").await;
