@@ -152,7 +152,8 @@ async fn write_report(arguments: ReportArguments) -> Result<()> {
     let root = xtask::tree::root();
     let kind = Machine::build_kind(&arguments.shared.program()?);
     if kind != "release" {
-        if arguments.output.is_none() {
+        let published = root.join(REPORT).canonicalize().ok();
+        if arguments.output.as_ref().is_none_or(|output| output.canonicalize().ok() == published) {
             return Err(Error::NoReleaseBuild(kind));
         }
         eprintln!("bench: this is not a release build ({kind}); do not publish its figures");
@@ -168,7 +169,9 @@ async fn write_report(arguments: ReportArguments) -> Result<()> {
     let results = match arguments.output {
         None => root.join(RESULTS),
         Some(_) => {
-            target()?.join(OTHER_RESULTS).join(format!("{}-runs-at-{}", arguments.runs, arguments.scale))
+            // A report also has the workloads of earlier runs, which must be of the same kind of build.
+            let of_kind = target()?.join(OTHER_RESULTS).join(&kind);
+            of_kind.join(format!("{}-runs-at-{}", arguments.runs, arguments.scale))
         }
     };
     let plan = Plan {

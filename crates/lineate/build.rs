@@ -45,16 +45,27 @@ fn build_kind(opt_level: &str) -> &'static str {
     // `PROFILE` also says "release" for a profile that inherits from it. This path ends in PROFILE/build/PACKAGE/out.
     let output = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
     let is_release = output.ancestors().nth(3).is_some_and(|profile| profile.ends_with("release"));
-    let is_overridden = env::vars_os().any(|(name, value)| {
-        name.to_string_lossy().starts_with("CARGO_PROFILE_RELEASE_")
-            || (name == "CARGO_INCREMENTAL" && value == "1")
-    });
-    if !is_release || opt_level != "3" || is_overridden {
+    if !is_release || opt_level != "3" || is_profile_overridden() {
         return "custom";
     }
     // `cargo xtask optimised` sets it.
     println!("cargo::rerun-if-env-changed=BUILD_KIND");
     if env::var("BUILD_KIND").is_ok_and(|kind| kind == "optimised") { "optimised" } else { "release" }
+}
+
+/// Whether the environment changes how the release profile generates code.
+fn is_profile_overridden() -> bool {
+    for setting in ["CODEGEN_UNITS", "LTO", "INCREMENTAL", "PANIC", "DEBUG_ASSERTIONS", "OVERFLOW_CHECKS"] {
+        println!("cargo::rerun-if-env-changed=CARGO_PROFILE_RELEASE_{setting}");
+    }
+    env::vars_os().any(|(name, value)| match name.to_string_lossy().as_ref() {
+        "CARGO_INCREMENTAL" => value == "1",
+        "CARGO_BUILD_INCREMENTAL" => value == "true",
+        "CARGO_ENCODED_RUSTFLAGS" => {
+            ["opt-level", "codegen-units"].iter().any(|flag| value.to_string_lossy().contains(flag))
+        }
+        other => other.starts_with("CARGO_PROFILE_RELEASE_"),
+    })
 }
 
 /// Returns the commit that is checked out, and watches the files that change with it.
