@@ -110,19 +110,22 @@ def _copy_for_definition(store: Store, config: Any, feature_view: Any, wanted: V
         warnings.simplefilter("ignore", DataWarning)
         # Pushed rows are only in the stored view.
         if stored.tags.get(SOURCE) == wanted.tags.get(SOURCE) and _has_rows(store, stored):
-            _fill_below_files(store, copy, stored, parts)
+            _fill_below_files(store, copy, stored, parts, is_streamed=_is_streamed(feature_view))
     for part in parts:
         _load(store, part, copy, None)
     return copy
 
 
-def _fill_below_files(store: Store, copy: View, stored: View, parts: list[_Part]) -> None:
+def _fill_below_files(store: Store, copy: View, stored: View, parts: list[_Part], *, is_streamed: bool) -> None:
     """Copies the rows of a view, so that they hide no feature that only the files have."""
     before_us = _last_commit_us(store, stored)
     try:
         store.fill(copy.name, from_view=stored.name)
     except InvalidError as error:
-        _log.warning("historical features lack the rows that were pushed to %s: %s", stored.name, error)
+        lost = f"this definition cannot read the rows that were pushed to {stored.name}"
+        if is_streamed or not parts:
+            raise InvalidError(f"{lost} ({error}); use the served definition, or another name for the view") from error
+        _log.warning("%s: %s", lost, error)
         return
     if copy.features.items() <= stored.features.items() and copy.created_time == stored.created_time:
         return

@@ -258,3 +258,17 @@ def test_an_erased_entity_has_null_historical_features(tmp_path):
         server.client.json("erase", "--entity", "shops/shop_id_int64=2", "--order", "a request", "--yes")
         asked = pd.DataFrame({"shop_id": [3, 2, 1], "event_timestamp": NOW})
         assert store.get_historical_features(asked, ["erased:x"]).to_arrow()["x"].to_pylist() == [3.0, None, 1.0]
+
+
+def test_training_refuses_a_definition_that_would_lose_pushed_rows(tmp_path, address):
+    path = tmp_path / "rows.parquet"
+    pd.DataFrame({"shop_id": [1], "ts": NOW - 2 * HOUR, "x": [1]}).to_parquet(path)
+    production = repository(tmp_path, address)
+    production.apply([shop, sales("retyped", path, is_pushed=True)])
+    production.push("retyped_pushed", pd.DataFrame({"shop_id": [1], "ts": NOW - HOUR, "x": [2.5]}))
+    root = tmp_path / "notebook"
+    root.mkdir()
+    notebook = repository(root, address, {"type": "sqlite", "path": str(root / "online.db")})
+    notebook.apply([shop, sales("retyped", path, is_pushed=True, x=Int64)])
+    with pytest.raises(lineate.InvalidError, match="cannot read the rows that were pushed"):
+        historical(notebook, "retyped")
