@@ -45,8 +45,10 @@ impl Level {
     pub const GOVERNANCE: Self = Self(12);
     /// The level with training sets in parts, and with the hash of the download of a training set that has several files.
     pub const PARTS: Self = Self(13);
+    /// The level with monitors of skew, windows in steps, lists that keep nulls, filled events, gaps in splits, more metrics, and revision 6.
+    pub const SKEW: Self = Self(14);
     /// The greatest level that this release supports.
-    pub const SUPPORTED: Self = Self::PARTS;
+    pub const SUPPORTED: Self = Self::SKEW;
 }
 
 impl fmt::Display for Level {

@@ -19,6 +19,7 @@ const REVISION_LEVELS: [(Revision, Level); Revision::LATEST.number() as usize] =
     (Revision::THIRD, Level::REMAINING_ROWS),
     (Revision::FOURTH, Level::MIXED_NUMBERS),
     (Revision::FIFTH, Level::GOVERNANCE),
+    (Revision::SIXTH, Level::SKEW),
 ];
 
 /// How a request chooses the revisions of its definitions. Internal.
