@@ -110,6 +110,10 @@ def _part(view: Any, feature: str, found: Any, types: Mapping[str, str]) -> tupl
     parameters = {parameter: getattr(found, parameter) for parameter in ("at", "k") if found.HasField(parameter)}
     if found.unique:
         parameters["unique"] = True
+    if found.keeps_nulls:
+        parameters["nulls"] = "keep"
+    if found.HasField("step_us"):
+        parameters["step"] = duration_text(_duration(found.step_us))
     if found.HasField("half_life_us"):
         parameters["half_life"] = duration_text(_duration(found.half_life_us))
     return name, _FUNCTIONS[found.function](

@@ -245,6 +245,8 @@ class Aggregate:
     offset: Duration | Sequence[Duration] | None = None
     """How long before that time the windows end. Each offset has its own features, such as `spent_7d_before_28d`. An
     offset of zero gives the plain name."""
+    step: Duration | None = None
+    """Makes windows of whole days or hours of UTC, such as `"1d"` for daily totals. Without it, they slide."""
     where: str | None = None
     """A condition in SQL that events must meet."""
     for_each: Mapping[str, Sequence[str | int | bool]] = field(default_factory=dict)
@@ -258,6 +260,7 @@ class Aggregate:
             raise WrongTypeError('`for_each` is a dictionary of lists, such as {"channel": ["web", "shop"]}')
         check_single(self, value="one column or expression, as text", where="one condition; join several with AND")
         check_single(self, k="one `int`", at="one `float`", half_life="one duration", description="text")
+        check_single(self, step="one duration", nulls='"keep" or "skip"')
         check_windows(self)
 
     def document(self, name: str) -> dict[str, Any]:
@@ -267,9 +270,11 @@ class Aggregate:
             self._FUNCTION: self.value,
             **{parameter: getattr(self, parameter, None) for parameter in ("at", "k")},
             "unique": getattr(self, "unique", None) or None,
+            "nulls": getattr(self, "nulls", None),
             "half_life": duration_text(getattr(self, "half_life", None)),
             "over": _duration_texts(self.over),
             "offset": _duration_texts(self.offset),
+            "step": duration_text(self.step),
             "where": self.where,
             "for_each": {column: list(values) for column, values in self.for_each.items()},
             "description": self.description,
@@ -352,6 +357,9 @@ class LastK(Aggregate):
     k: int
     unique: bool = field(default=False, kw_only=True)
     """Whether only the latest event of each value counts."""
+    nulls: str | None = field(default=None, kw_only=True)
+    """`"keep"` gives an event without a value a null in the list, so that lists with the same window and filter are
+    aligned. By default, it is skipped."""
 
 
 @dataclass(frozen=True)

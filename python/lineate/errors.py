@@ -248,7 +248,19 @@ _ADVICE_IN_YAML = re.compile(
     r'`(?P<field>count: "\*", where|\w+): (?P<value>[^`]+)`(?! \(in Python)'
     r"|rename one of (?:them|the views) with `as`$"
 )
-_TEXT_FIELDS = {"created_time", "group", "half_life", "identity", "naive_times", "over", "pool", "was"}
+_TEXT_FIELDS = {
+    "created_time",
+    "group",
+    "half_life",
+    "step",
+    "offset",
+    "nulls",
+    "identity",
+    "naive_times",
+    "over",
+    "pool",
+    "was",
+}
 
 _REFINED: dict[str, type[LineateError]] = {
     "missing_column": MissingColumnError,

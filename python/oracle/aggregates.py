@@ -4,6 +4,7 @@ At time T, the rows that the mode admits are grouped into events: by the keys of
 identity. A row with a null id is an event of its own. The row of greatest rank stands for its event, which counts if
 that row is no tombstone and `T - offset - window <= event_time < T - offset`. The window `all` has no start. Lists are
 by falling event time, then ids, then the values of all `last_k` of the view, with nulls lowest.
+With a step, `T - offset` is first rounded down to a multiple of it.
 
 DuckDB evaluates expressions, so they must mean the same there as in DataFusion. Its integer literals are narrower, and
 it takes -0.0 for 0.0 in comparisons.
@@ -62,7 +63,7 @@ class Windows:
         aggregate = next(one for one in self._view.features if isinstance(one, Aggregate) and one.name == name)
         column = self._evaluate(self._events.event_time if aggregate.value == "*" else aggregate.value)
         values = column.to_pylist()
-        conditions = [[value is not None for value in values]]
+        conditions = [[aggregate.keeps_nulls or value is not None for value in values]]
         conditions += [self._evaluate(aggregate.where).to_pylist()] if aggregate.where else []
         conditions += [[one == wanted for one in self._columns[by].to_pylist()] for by, wanted in aggregate.bucket]
         is_counted = [all(of_row) for of_row in zip(*conditions, strict=True)]

@@ -43,10 +43,12 @@ class Aggregate:
     offset_us: int = 0
     unique: bool = False
     half_life_us: int | None = None
+    step_us: int = 1
+    keeps_nulls: bool = False
 
     def covers(self, event_us: int, time_us: int) -> bool:
         """Whether the window at a time has an event time."""
-        end_us = time_us - self.offset_us
+        end_us = (time_us - self.offset_us) // self.step_us * self.step_us
         return event_us < end_us and (self.window_us is None or end_us - self.window_us <= event_us)
 
 
@@ -183,6 +185,8 @@ def _expanded(raw: dict) -> list[Aggregate]:
             offset_us=duration_us(offset),
             unique=raw.get("unique", False),
             half_life_us=duration_us(raw["half_life"]) if "half_life" in raw else None,
+            step_us=duration_us(raw.get("step", "1us")),
+            keeps_nulls=raw.get("nulls") == "keep",
         )
         for values in itertools.product(*(raw["for_each"][column] for column in columns))
         for window in _listed(raw["over"])

@@ -75,6 +75,9 @@ DEFINITIONS = f"""{EVENTS}
       - {{name: heat, sum: price, half_life: 7h, over: [3d], offset: [0s, 5h]}}
       - {{name: glow, sum: stars, half_life: 15m, over: [64h]}}
       - {{name: pace, count: "*", half_life: 14d, over: [2d], where: liked}}
+      - {{name: daily, sum: price, over: [1d, all], offset: [0s, 5h], step: 1d}}
+      - {{name: variety, distinct: movie_id, over: [1d], step: 6h}}
+      - {{name: paid, last_k: price, k: 4, nulls: keep, over: [1d, all], step: 6h, where: stars > 0}}
   - name: lifetime
     entity: user
     events: ratings

@@ -45,6 +45,7 @@ def test_new_aggregates_are_read_back_as_they_were_applied(shared):
         "spent": lineate.Sum("amount", over=["7d", "all"]),
         "recent": lineate.LastK("item", k=5, unique=True, over=["30d"]),
         "heat": lineate.Sum("amount", half_life="14d", over=["896d"]),
+        "whole": lineate.LastK("amount", k=5, nulls="keep", over=["7d"], step="1d"),
         "buzz": lineate.Count(half_life="1h", over=["1d"]),
     }
     shared.apply(lineate.Aggregates("habits", USER, events, features), quiet=True)

@@ -43,6 +43,8 @@ pub(crate) struct ResultColumn {
     /// Where the bytes of each value start, and finally the end. Empty for scalars.
     value_starts: Vec<usize>,
     nulls: NullBufferBuilder,
+    /// Which items of the lists of `last_k` are null. Empty for other functions.
+    item_nulls: NullBufferBuilder,
 }
 
 impl ResultColumn {
@@ -59,6 +61,7 @@ impl ResultColumn {
             list_starts: starts(),
             value_starts: starts(),
             nulls: NullBufferBuilder::new(rows),
+            item_nulls: NullBufferBuilder::new(0),
         }
     }
 
@@ -77,10 +80,14 @@ impl ResultColumn {
     }
 
     /// Appends to a column of lists. The values are given as `ValueBytes` returns them. Without any, the list is null.
-    pub(crate) fn push_list<'v>(&mut self, values: impl IntoIterator<Item = &'v [u8]>) {
+    pub(crate) fn push_list<'v>(&mut self, values: impl IntoIterator<Item = Option<&'v [u8]>>) {
         let before = self.value_starts.len();
         for value in values {
-            self.values.extend_from_slice(value);
+            match value {
+                Some(bytes) => self.values.extend_from_slice(bytes),
+                None => self.values.extend_zeros(null_item_bytes(&self.data_type)),
+            }
+            self.item_nulls.append(value.is_some());
             self.value_starts.push(self.values.len());
         }
         self.list_starts.push(self.value_starts.len() - 1);
@@ -111,10 +118,13 @@ impl ResultColumn {
     /// # Errors
     /// The lists are too large, or the results do not have the type of the column.
     pub(crate) fn finish(self) -> Result<ArrayRef> {
-        let Self { data_type, values, counts, list_starts, value_starts, mut nulls, .. } = self;
+        let Self { data_type, values, counts, list_starts, value_starts, mut nulls, mut item_nulls, .. } =
+            self;
+        let item_nulls = item_nulls.finish();
         let column = ArrayData::builder(data_type.clone()).len(nulls.len()).nulls(nulls.finish());
         let items = |data_type: &ArrowType, values: MutableBuffer| -> Result<ArrayData> {
-            let items = ArrayData::builder(data_type.clone()).len(value_starts.len() - 1);
+            let items =
+                ArrayData::builder(data_type.clone()).len(value_starts.len() - 1).nulls(item_nulls.clone());
             Ok(items.buffers(buffers(data_type, values, &value_starts)?).align_buffers(true).build()?)
         };
         let column = match &data_type {
@@ -153,6 +163,16 @@ impl ResultColumn {
             Category::Text(text) => self.values.extend_from_slice(text),
         }
         self.value_starts.push(self.values.len());
+    }
+}
+
+/// The room that a null takes among the values of a type of lists.
+fn null_item_bytes(lists: &ArrowType) -> usize {
+    let ArrowType::List(item) = lists else { return 0 };
+    match item.data_type() {
+        ArrowType::Boolean => 1,
+        ArrowType::FixedSizeBinary(width) => *width as usize,
+        other => other.primitive_width().unwrap_or(0),
     }
 }
 

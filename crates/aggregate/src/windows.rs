@@ -26,6 +26,9 @@ pub(crate) struct Treatment {
     pub(crate) decay: Option<Decay>,
     /// Whether their windows have no start.
     pub(crate) is_lifetime: bool,
+    /// For lists that keep nulls, the position of an input with the same filters and no value. That one says which events are skipped,
+    /// and may have no aggregates of its own.
+    pub(crate) events_input: Option<usize>,
 }
 
 /// The last inputs, by which `last_k` orders the events of one time. Without any, it orders them by rank.
@@ -79,11 +82,13 @@ impl Windows {
                     "`{aggregate}` has a window that its function does not take"
                 )));
             }
-            let wanted = (input, Treatment { decay: Decay::of(function), is_lifetime: window.is_lifetime });
-            let input = treated.iter().position(|known| *known == wanted).unwrap_or_else(|| {
-                treated.push(wanted);
-                treated.len() - 1
-            });
+            let mut treatment =
+                Treatment { decay: Decay::of(function), is_lifetime: window.is_lifetime, events_input: None };
+            if aggregate.keeps_nulls.is_some() && matches!(function, AggregateFunction::LastK { .. }) {
+                let events = Input { value: None, ..input.clone() };
+                treatment.events_input = Some(position_in(&mut treated, (events, treatment)));
+            }
+            let input = position_in(&mut treated, (input, treatment));
             outputs.push(Output { function, input, window, data_type });
         }
         let (inputs, treatments) = treated.into_iter().unzip();
@@ -111,7 +116,7 @@ impl Windows {
     }
 
     /// The inputs, in the order of their first aggregates. Any that break ties follow. One can occur again for aggregates that decay,
-    /// or whose windows have no start.
+    /// that keep nulls, or whose windows have no start.
     pub fn inputs(&self) -> &[Input] {
         &self.inputs
     }
@@ -121,7 +126,7 @@ impl Windows {
         &self.lengths
     }
 
-    /// The length of the longest window, with its offset. It is the greatest duration if a window has no start.
+    /// The length of the longest window, with its offset and step. It is the greatest duration if a window has no start.
     pub fn longest(&self) -> DurationUs {
         self.outputs.iter().map(|output| output.window.reach()).max().unwrap_or(DurationUs(0))
     }
@@ -171,6 +176,13 @@ impl Windows {
     }
 }
 
+impl Treatment {
+    /// Returns the column that is null where an event is skipped, given that of the input and one for each of [`Windows::inputs`].
+    pub(crate) fn events<'c>(self, own: &'c ArrayRef, inputs: &'c [ArrayRef]) -> &'c ArrayRef {
+        self.events_input.and_then(|position| inputs.get(position)).unwrap_or(own)
+    }
+}
+
 impl TieBreakers {
     /// Returns their columns, given one for each of [`Windows::inputs`].
     pub(crate) fn columns(self, inputs: &[ArrayRef]) -> &[ArrayRef] {
@@ -190,6 +202,14 @@ impl Input {
     pub fn data_type(&self) -> &DataType {
         self.value.as_ref().map_or(&DataType::Bool, |value| &value.data_type)
     }
+}
+
+/// Returns the position of an input, which is added if it is new.
+fn position_in(treated: &mut Vec<(Input, Treatment)>, wanted: (Input, Treatment)) -> usize {
+    treated.iter().position(|known| *known == wanted).unwrap_or_else(|| {
+        treated.push(wanted);
+        treated.len() - 1
+    })
 }
 
 /// Whether the state of a function is bounded for a window, which summaries and decayed sums rely on.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use minicbor::{Decode, Encode};
 
-use crate::{DataType, Derived, DurationUs, HistoryId, Name, ViewId};
+use crate::{DataType, Derived, DurationUs, HistoryId, Name, TimestampUs, ViewId};
 
 /// Which rows of a view are versions of the same event.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
@@ -56,7 +56,7 @@ pub struct Aggregate {
     /// The function.
     #[n(0)]
     pub function: AggregateFunction,
-    /// Its argument. Events for which it is null are skipped. `None` for `count: "*"`.
+    /// Its argument. Events for which it is null are skipped, unless it keeps nulls. `None` for `count: "*"`.
     #[n(1)]
     pub value: Option<EventExpression>,
     /// Only events for which this is true count.
@@ -74,6 +74,12 @@ pub struct Aggregate {
     /// `Some(true)` if the window has no start (`over: all`), and otherwise `None`. Since level 11.
     #[n(6)]
     pub over_all: Option<bool>,
+    /// The end of the window is rounded down to a multiple of this since 1970. `None` if the window slides. Since level 14.
+    #[n(7)]
+    pub step: Option<DurationUs>,
+    /// `Some(true)` if an event without a value has a null in the list of `last_k`, and otherwise `None`. Since level 14.
+    #[n(8)]
+    pub keeps_nulls: Option<bool>,
 }
 
 /// A function of the values in a window.
@@ -205,10 +211,26 @@ impl Aggregate {
         self.over_all == Some(true)
     }
 
-    /// How long an event can count after its event time: the offset plus the window. `None` means forever.
+    /// The first time after its window, for a label or lookup at a time. Internal.
+    #[doc(hidden)]
+    pub fn end(&self, at: TimestampUs) -> TimestampUs {
+        Self::window_end(at, self.offset.unwrap_or(DurationUs(0)), self.step)
+    }
+
+    /// Like [`Self::end`], given the offset and the step. Internal.
+    #[doc(hidden)]
+    #[inline]
+    pub fn window_end(at: TimestampUs, offset: DurationUs, step: Option<DurationUs>) -> TimestampUs {
+        let sliding = at.0.saturating_sub(offset.0);
+        let into_step = step.and_then(|step| sliding.checked_rem_euclid(step.0)).unwrap_or(0);
+        TimestampUs(sliding.saturating_sub(into_step))
+    }
+
+    /// How long an event can count after its event time: the sum of offset, window and step. `None` means forever.
     pub fn reach(&self) -> Option<DurationUs> {
         let offset = self.offset.map_or(0, |offset| offset.0);
-        (!self.is_lifetime()).then_some(DurationUs(self.window.0.saturating_add(offset)))
+        let step = self.step.map_or(0, |step| step.0);
+        (!self.is_lifetime()).then_some(DurationUs(self.window.0.saturating_add(offset).saturating_add(step)))
     }
 
     /// How long lookups need each single event. Without a start, older events only count as a summary. Internal.
@@ -216,7 +238,9 @@ impl Aggregate {
     pub fn horizon(&self) -> DurationUs {
         /// An event behind the summary has its key read again, so events that are a little late must not be.
         const DAY: DurationUs = DurationUs(86_400_000_000);
-        self.reach().unwrap_or_else(|| self.offset.map_or(DAY, |offset| offset.max(DAY)))
+        let sliding = self.offset.map_or(DAY, |offset| offset.max(DAY));
+        let step = self.step.map_or(0, |step| step.0);
+        self.reach().unwrap_or(DurationUs(sliding.0.saturating_add(step)))
     }
 
     /// Whether stores below level 11 cannot have it. Internal.
@@ -335,6 +359,7 @@ impl fmt::Display for Aggregate {
         match self.function {
             AggregateFunction::Percentile { millionths } => write!(f, ", {}", f64::from(millionths) / 1e6)?,
             AggregateFunction::LastUnique { k } => write!(f, ", {k}, unique")?,
+            AggregateFunction::LastK { k } if self.keeps_nulls.is_some() => write!(f, ", {k}, with nulls")?,
             other => other.k().map_or(Ok(()), |k| write!(f, ", {k}"))?,
         }
         match self.is_lifetime() {
@@ -343,6 +368,9 @@ impl fmt::Display for Aggregate {
         }
         if let Some(offset) = self.offset {
             write!(f, " before {offset}")?;
+        }
+        if let Some(step) = self.step {
+            write!(f, " in steps of {step}")?;
         }
         if let Some(half_life) = self.function.half_life() {
             write!(f, " with half-life {half_life}")?;

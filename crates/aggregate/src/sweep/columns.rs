@@ -32,6 +32,8 @@ pub struct EventColumns {
 pub(super) struct InputColumn {
     /// Null where an event is skipped.
     pub(super) nulls: Option<NullBuffer>,
+    /// Null where an event has no value. Only present for lists that keep nulls.
+    kept_nulls: Option<NullBuffer>,
     pub(super) words: Option<(WordType, ScalarBuffer<i64>)>,
     /// For `last_k`, and for the dictionary.
     pub(super) bytes: Option<ValueBytes>,
@@ -67,14 +69,21 @@ impl EventColumns {
         let ids = ids.map(EventIds::of).transpose().map_err(|cause| Error::Mismatch(cause.to_string()))?;
         let inputs =
             windows.aggregated_inputs().iter().zip(inputs).enumerate().map(|(position, (input, column))| {
-                InputColumn::of(windows, position, input.data_type(), column)
+                let events = windows.treatment(position).events(column, inputs);
+                InputColumn::of(windows, position, input.data_type(), column, events)
             });
         Ok(Self { inputs: inputs.collect::<Result<_>>()?, ids, tie_breakers })
     }
 }
 
 impl InputColumn {
-    fn of(windows: &Windows, input: usize, data_type: &DataType, column: &dyn Array) -> Result<Self> {
+    fn of(
+        windows: &Windows,
+        input: usize,
+        data_type: &DataType,
+        column: &dyn Array,
+        events: &dyn Array,
+    ) -> Result<Self> {
         let functions =
             || windows.outputs().iter().filter(|output| output.input == input).map(|output| output.function);
         let has_words = functions().any(|function| {
@@ -96,8 +105,15 @@ impl InputColumn {
         });
         let has_bins = functions().any(|function| matches!(function, Percentile { .. }));
         let bins = words.as_ref().filter(|_| has_bins).map(|(word_type, words)| bins(*word_type, words));
-        let nulls = column.nulls().filter(|nulls| nulls.null_count() > 0).cloned();
-        Ok(Self { nulls, words, bytes, dictionary, bins })
+        let nulls = events.nulls().filter(|nulls| nulls.null_count() > 0).cloned();
+        let kept_nulls = windows.treatment(input).events_input.and(column.nulls()).cloned();
+        Ok(Self { nulls, kept_nulls, words, bytes, dictionary, bins })
+    }
+
+    /// Whether the row of an event that is not skipped has a value.
+    #[inline]
+    pub(super) fn has_value(&self, row: u32) -> bool {
+        self.kept_nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row as usize))
     }
 }
 

@@ -354,7 +354,9 @@ impl Aggregates {
     ) {
         for OutputColumn { function, results, .. } in &mut self.outputs {
             buffers.lists(*function, column, windows, |rows| {
-                results.push_list(rows.iter().rev().map(|row| bytes.get(*row as usize)))
+                results.push_list(
+                    rows.iter().rev().map(|row| column.has_value(*row).then(|| bytes.get(*row as usize))),
+                )
             });
         }
     }

@@ -44,7 +44,7 @@ pub(super) struct Partials {
 struct Listed {
     /// A time in its slice.
     slice: i64,
-    value: Arc<[u8]>,
+    value: Option<Arc<[u8]>>,
 }
 
 impl Partials {
@@ -145,7 +145,7 @@ impl Partials {
                 more.clear();
                 for row in rows.iter().rev() {
                     let value = copies.entry(*row).or_insert_with(|| Arc::from(bytes.get(*row as usize)));
-                    more.push(Listed { slice, value: Arc::clone(value) });
+                    more.push(Listed { slice, value: column.has_value(*row).then(|| Arc::clone(value)) });
                 }
                 merge_lists(function, lists.next().expect(LABEL), &more);
             });
@@ -176,7 +176,9 @@ impl Partials {
     ) {
         let function = *function;
         if let Some((_, lists)) = self.lists.iter().find(|(listed, _)| *listed == function) {
-            return lists.iter().for_each(|list| results.push_list(list.iter().map(|listed| &*listed.value)));
+            return lists
+                .iter()
+                .for_each(|list| results.push_list(list.iter().map(|listed| listed.value.as_deref())));
         }
         if let Some(decay) = Decay::of(function) {
             let sums = self.decayed.iter().zip(labels);
@@ -220,8 +222,8 @@ fn merge_lists(function: AggregateFunction, list: &mut Vec<Listed>, more: &[List
     // The values of one slice keep their order.
     list.sort_by_key(|listed| Reverse(listed.slice));
     if matches!(function, LastUnique { .. }) {
-        let mut seen: HashSet<Arc<[u8]>> = HashSet::default();
-        list.retain(|listed| seen.insert(Arc::clone(&listed.value)));
+        let mut seen: HashSet<Option<Arc<[u8]>>> = HashSet::default();
+        list.retain(|listed| seen.insert(listed.value.clone()));
     }
     list.truncate(k);
     list.shrink_to(k);

@@ -79,12 +79,13 @@ impl<'a> Slices<'a> {
     /// The position of the first label whose windows without a start have the same of some versions as those of all later labels.
     fn settled(&self, versions: &[Version], newest: i64) -> usize {
         let inputs = self.sweep.inputs.iter().filter(|input| Part::Lifetime.has(input));
-        let earliest: Option<Window> = inputs.flat_map(|input| input.windows()).max();
+        // With steps, it depends on the label which window ends first.
+        let windows: Vec<Window> = inputs.flat_map(|input| input.windows()).collect();
         let is_seen = |visible: &i64| Some(visible) <= self.labels.last();
         let visible =
             versions.iter().map(|version| version.visible).filter(is_seen).max().unwrap_or(i64::MIN);
         self.labels.partition_point(|label| {
-            *label < visible || earliest.is_some_and(|window| window.end(*label) <= newest)
+            *label < visible || windows.iter().any(|window| window.end(*label) <= newest)
         })
     }
 }

@@ -207,7 +207,7 @@ impl Buffers {
                 lengths.iter_mut().for_each(|windows| self.maxima_so_far(inverted, windows));
             }
             false => lengths
-                .chunk_by_mut(|a, b| a.window.offset == b.window.offset)
+                .chunk_by_mut(|a, b| a.window.has_end_of(b.window))
                 .for_each(|same_end| self.maxima_on_time(inverted, same_end)),
             true => lengths.iter_mut().for_each(|windows| self.maxima_over_changes(inverted, windows)),
         }

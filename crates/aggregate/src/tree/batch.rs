@@ -38,6 +38,10 @@ impl EventBatch {
             batch.set_ids(shape, ids)?;
         }
         for (input, column) in shape.inputs.iter().zip(inputs) {
+            let events = input.treatment.events(column, inputs);
+            if events.logical_null_count() < rows {
+                batch.for_each_valid(events, |_, mut row| row.set_has(input.position));
+            }
             if column.logical_null_count() < rows {
                 batch.set_values(shape, input, column)?;
             }
@@ -80,7 +84,6 @@ impl EventBatch {
     }
 
     fn set_values(&mut self, shape: &Shape, input: &InputShape, column: &dyn Array) -> Result<()> {
-        self.for_each_valid(column, |_, mut row| row.set_has(input.position));
         if let Some((position, _)) = input.cells.word {
             self.set_words(position, column)?;
         }

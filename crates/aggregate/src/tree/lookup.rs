@@ -34,7 +34,7 @@ pub enum Value {
     Float64(f64),
     /// The digits of a decimal.
     Decimal(i128),
-    /// The items of a list, the latest first. There is at least one, and none is null.
+    /// The items of a list, the latest first. There is at least one. Only `nulls: keep` gives null items.
     List(ArrayRef),
     /// The result of `top_k`, `mode` or `histogram`, as a column with one row. That is not null.
     Column(ArrayRef),
@@ -64,7 +64,7 @@ trait Collector<'a> {
 impl<'a> Lookup<'a> {
     pub(super) fn answer(&self, out: &mut impl FnMut(usize, Value)) -> Result<()> {
         let newest_times = self.newest_times();
-        for features in self.input.features.chunk_by(|a, b| a.window.offset == b.window.offset) {
+        for features in self.input.features.chunk_by(|a, b| a.window.has_end_of(b.window)) {
             // These windows have one end, and their lengths ascend. So each only adds its older part to what was collected from some time on.
             let (mut summary, mut summarized_from) = (Summary::new(), None);
             let (mut tally, mut tallied_from): (Option<Tally<'a>>, _) = (None, None);
@@ -98,7 +98,7 @@ impl<'a> Lookup<'a> {
     /// For about how many events [`Self::answer`] takes time, because their nodes do not count their values.
     pub(super) fn uncounted_events(&self) -> u64 {
         let mut uncounted = Uncounted(0);
-        for features in self.input.features.chunk_by(|a, b| a.window.offset == b.window.offset) {
+        for features in self.input.features.chunk_by(|a, b| a.window.has_end_of(b.window)) {
             if let Some(longest) = features.iter().rfind(|feature| feature.is_tallied()) {
                 self.collect(self.root, &self.times(longest), &mut uncounted);
             }
@@ -204,7 +204,7 @@ impl<'a> Lookup<'a> {
         }
         if let Some(position) = self.input.cells.varying {
             let mut lists = ResultColumn::new(&feature.data_type, 1);
-            lists.push_list(rows.filter_map(|row| row.varying(position)));
+            lists.push_list(rows.map(|row| row.varying(position)));
             return Ok(Value::List(lists.finish()?.as_list::<i32>().value(0)));
         }
         let mut items = ResultColumn::new(&self.input.data_type, rows.len());

@@ -58,7 +58,7 @@ pub(super) struct Cells {
     pub(super) word: Option<(usize, WordType)>,
     /// Two words, for `distinct` of other types.
     pub(super) fingerprint: Option<usize>,
-    /// For functions that return values of other types.
+    /// For functions that return values of other types, or keep nulls.
     pub(super) varying: Option<usize>,
 }
 
@@ -111,7 +111,12 @@ impl Shape {
             let mut earlier = windows.aggregated_inputs().iter().zip(&inputs).rev();
             let same_value = earlier.find(|(other, _)| other.value == input.value);
             let mut cells = same_value.map_or_else(Cells::default, |(_, other)| other.cells);
-            cells.provide(&mut layout, input.data_type(), needs);
+            if windows.treatment(position).events_input.is_some() {
+                // A word cannot be null.
+                cells.varying.get_or_insert_with(|| layout.add_varying());
+            } else {
+                cells.provide(&mut layout, input.data_type(), needs);
+            }
             inputs.push(InputShape {
                 position,
                 data_type: input.data_type().clone(),
@@ -274,9 +279,11 @@ impl Feature {
         }
     }
 
-    /// Whether the index of values answers it. That only knows the newest event of each value, so the window must have no offset.
+    /// Whether the index of values answers it. That only knows the newest event of each value, so the window must have no offset or step.
     pub(super) fn is_indexed(&self) -> bool {
-        self.function == AggregateFunction::Distinct && self.window.offset.0 == 0
+        self.function == AggregateFunction::Distinct
+            && self.window.offset.0 == 0
+            && self.window.step.is_none()
     }
 
     /// Whether a lookup counts the events of each value for it.

@@ -67,6 +67,8 @@ fn the_sweep_has_the_values_of_chronon() {
             window: DurationUs(*length),
             offset: None,
             over_all: None,
+            step: None,
+            keeps_nulls: None,
         }
     });
     let windows = Windows::new(&aggregates.collect::<Vec<_>>()).expect("valid");

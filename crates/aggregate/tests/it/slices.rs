@@ -42,8 +42,11 @@ fn results_do_not_depend_on_the_cuts() {
         let items: Int32Array = (0..ROWS).map(|_| random.below(9) as i32 - 4).collect();
         let ids: BooleanArray = (0..ROWS).map(|_| Some(random.below(2) == 0)).collect();
         let [amounts, items, ids]: [ArrayRef; 3] = [Arc::new(amounts), Arc::new(items), Arc::new(ids)];
-        let is_amount = |input: &Input| input.value.as_ref().is_some_and(|value| value.text == "amount");
-        let column = |input: &Input| Arc::clone(if is_amount(input) { &amounts } else { &items });
+        let all_events: ArrayRef = Arc::new(BooleanArray::from(vec![true; ROWS as usize]));
+        let column = |input: &Input| match &input.value {
+            Some(value) => Arc::clone(if value.text == "amount" { &amounts } else { &items }),
+            None => Arc::clone(&all_events),
+        };
         let (inputs, ids): (Vec<ArrayRef>, _) = (windows.inputs().iter().map(column).collect(), [ids]);
         let columns = EventColumns::new(&windows, &inputs, (!is_on_time).then_some(&ids[..])).unwrap();
         let mut versions: Vec<Version> = (0..ROWS)

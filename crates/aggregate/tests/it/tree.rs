@@ -415,6 +415,7 @@ impl Case {
         let winners = self.winners(offered, at);
         for (aggregate, answer) in self.aggregates.iter().zip(answers) {
             let end = at - aggregate.offset.map_or(0, |offset| offset.0);
+            let end = aggregate.step.map_or(end, |step| end.div_euclid(step.0) * step.0);
             let start = if aggregate.over_all.is_some() { i64::MIN } else { end - aggregate.window.0 };
             let events = winners.iter().map(|event| (event.rank.event_time.0, *event));
             let events = events.filter(|(time, _)| (start..end).contains(time));
@@ -478,17 +479,36 @@ pub(crate) fn aggregate(function: AggregateFunction, column: &str, window: i64) 
     let value =
         data_type.map(|data_type| EventExpression { text: column.into(), data_type, inputs: Vec::new() });
     let window = DurationUs(window);
-    Aggregate { function, value, filter: None, bucket: Vec::new(), window, offset: None, over_all: None }
+    Aggregate {
+        function,
+        value,
+        filter: None,
+        bucket: Vec::new(),
+        window,
+        offset: None,
+        over_all: None,
+        step: None,
+        keeps_nulls: None,
+    }
 }
 
 pub(crate) fn lifetime(function: AggregateFunction, column: &str) -> Aggregate {
     Aggregate { over_all: Some(true), ..aggregate(function, column, i64::MAX) }
 }
 
-/// Each aggregate without and with an offset.
+/// Each aggregate as it is, with an offset, and with a step. The last two end at most `offset` early. A `last_k` also keeps its nulls.
 pub(crate) fn with_offsets(aggregates: impl IntoIterator<Item = Aggregate>, offset: i64) -> Vec<Aggregate> {
-    let both = |plain: Aggregate| [plain.clone(), Aggregate { offset: Some(DurationUs(offset)), ..plain }];
-    aggregates.into_iter().flat_map(both).collect()
+    let mut all = Vec::new();
+    for plain in aggregates {
+        all.push(Aggregate { offset: Some(DurationUs(offset)), ..plain.clone() });
+        all.push(Aggregate { step: Some(DurationUs(offset + 1)), ..plain.clone() });
+        if matches!(plain.function, LastK { .. }) {
+            let half = Some(DurationUs(offset / 2)).filter(|half| half.0 > 0);
+            all.push(Aggregate { keeps_nulls: Some(true), offset: half, step: half, ..plain.clone() });
+        }
+        all.push(plain);
+    }
+    all
 }
 
 /// The functions of level 11, and one of each earlier kind for its offset.
@@ -547,6 +567,10 @@ fn all_functions(windows: &[i64]) -> Vec<Aggregate> {
             let filter = is_filtered.then(|| online.clone());
             aggregates.push(Aggregate { filter, ..aggregate(function, column, window) });
         }
+    }
+    for (column, &window) in ["items", "online", "shop"].into_iter().zip(windows.iter().cycle()) {
+        let list = aggregate(LastK { k: 4 }, column, window);
+        aggregates.push(Aggregate { filter: Some(online.clone()), keeps_nulls: Some(true), ..list });
     }
     aggregates
 }
@@ -643,14 +667,15 @@ fn list_of(items: &dyn Array) -> Answer {
 }
 
 fn value_of(aggregate: &Aggregate, event: &Event) -> Option<Answer> {
-    match aggregate.value.as_ref().map(|value| value.text.as_str()) {
-        _ if aggregate.filter.is_some() && !event.online => None,
+    let value = match aggregate.value.as_ref().map(|value| value.text.as_str()) {
+        _ if aggregate.filter.is_some() && !event.online => return None,
         Some("amount") => event.amount.map(float),
         Some("items") => event.items.map(Answer::Int32),
         Some("online") => Some(Answer::Bool(event.online)),
         Some(_) => event.shop.clone().map(Answer::Text),
         None => Some(Answer::Null),
-    }
+    };
+    value.or(aggregate.keeps_nulls.map(|_| Answer::Null))
 }
 
 /// `values` begin with the highest rank.

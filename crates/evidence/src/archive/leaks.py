@@ -360,14 +360,15 @@ class Events:
 
     def aggregate(self, form: list, timelines: list[windows.Timeline], labels: int) -> pa.Array:
         function, value, condition, bucket, length, *bounds = form
-        expect(function[0] < len(windows.FUNCTIONS) and len(bounds) <= 2, "an aggregate is newer than this script")
+        expect(function[0] < len(windows.FUNCTIONS) and len(bounds) <= 4, "an aggregate is newer than this script")
         values = self.evaluate(value, windows.FUNCTIONS[function[0]] == "count") if value else self.column(self.view[5])
-        is_counted = values.is_valid()
+        keeps_nulls = bounds[3:] == [True]
+        is_counted = pc.or_(values.is_valid(), keeps_nulls)
         if condition:
             is_counted = pc.and_(is_counted, self.evaluate(condition))
         for column, text in bucket:
             is_counted = pc.and_(is_counted, pc.equal(self.column(column).cast(pa.string()), text))
-        return windows.aggregate(function, values, windows.Windows(timelines, labels, length, is_counted.fill_null(False).to_pylist(), *bounds))
+        return windows.aggregate(function, values, windows.Windows(timelines, labels, length, is_counted.fill_null(False).to_pylist(), *bounds[:3]))
 
 
 class Expected:

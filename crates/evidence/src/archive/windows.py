@@ -239,9 +239,10 @@ class Windows:
     labels: int
     length: int
     is_counted: list[bool]
-    """For each row, whether it has a value and passes the filters."""
+    """For each row, whether it passes the filters, and has a value or keeps its null."""
     offset: int | None = None
     over_all: bool | None = None
+    step: int | None = None
     time: int = 0
     """That of the label whose result is computed."""
 
@@ -261,7 +262,8 @@ class Windows:
     def changes(self, timeline: Timeline) -> Iterator[tuple[int, int, int, int]]:
         """When each row enters and leaves. All of them leave, so the state is empty for the next key."""
         for rank, (row, event, since, until) in enumerate(timeline.rows):
-            enters = event + (self.offset or 0) + 1
+            step = self.step or 1
+            enters = (event // step + 1) * step + (self.offset or 0)
             start, end = max(enters, since), NEVER if self.over_all else enters + self.length
             end = end if until is None else min(end, until)
             if self.is_counted[row] and start < end:

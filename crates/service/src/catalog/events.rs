@@ -34,5 +34,7 @@ fn aggregate(aggregate: &Aggregate) -> view::Aggregate {
         over_all: aggregate.is_lifetime(),
         unique: matches!(function, AggregateFunction::LastUnique { .. }),
         half_life_us: function.half_life().map(|half_life| half_life.0),
+        step_us: aggregate.step.map(|step| step.0),
+        keeps_nulls: aggregate.keeps_nulls.is_some(),
     }
 }

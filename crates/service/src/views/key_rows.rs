@@ -215,9 +215,7 @@ pub fn window(view: &ViewDefinition, feature: &str) -> Option<DurationUs> {
 /// Where that [`window`] ends for a lookup at a time. Internal.
 #[doc(hidden)]
 pub fn window_end(view: &ViewDefinition, feature: &str, at: TimestampUs) -> TimestampUs {
-    view.aggregate(feature)
-        .and_then(|aggregate| aggregate.offset)
-        .map_or(at, |offset| at.saturating_sub(offset))
+    view.aggregate(feature).map_or(at, |aggregate| aggregate.end(at))
 }
 
 /// The view whose rows are found by the keys of this one.

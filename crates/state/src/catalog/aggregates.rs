@@ -88,6 +88,8 @@ pub(super) fn features(
         let data_type = value.as_ref().map_or(Ok(of_events), |value| result_type(function, value))?;
         let filter = authored.filter.as_ref().map(|text| filter(text, events, check)).transpose()?;
         let windows = windows(authored, function)?;
+        let step = authored.step.as_ref().map(|text| step(text, &windows)).transpose()?;
+        let keeps_nulls = keeps_nulls(authored, function)?.then_some(true);
         let mut features = Vec::new();
         for bucket in buckets(authored, events)? {
             for Window { suffix, length, offset } in &windows {
@@ -100,6 +102,8 @@ pub(super) fn features(
                     window: length.unwrap_or(DurationUs(i64::MAX)),
                     offset: *offset,
                     over_all: length.is_none().then_some(true),
+                    step,
+                    keeps_nulls,
                 };
                 features.push((Feature::new(name, data_type.clone()), aggregate));
             }
@@ -284,6 +288,36 @@ fn windows(authored: &authored::Aggregate, function: AggregateFunction) -> Resul
         }
     }
     Ok(windows)
+}
+
+/// Returns a step that all windows are multiples of.
+fn step(text: &str, windows: &[Window]) -> Result<DurationUs, String> {
+    let step: DurationUs = text.parse().map_err(|cause| format!("step: {cause}"))?;
+    if step.0 <= 0 {
+        return Err("step: it is zero; write `step: 1d`, for example, or leave it out".into());
+    }
+    match windows.iter().filter_map(|window| window.length).find(|length| length.0 % step.0 != 0) {
+        Some(length) => Err(format!(
+            "step: a window of {length} is not a multiple of {step}; change one of them, or give this window an aggregate of its own"
+        )),
+        None => Ok(step),
+    }
+}
+
+/// Whether an aggregate has `nulls: keep`.
+fn keeps_nulls(authored: &authored::Aggregate, function: AggregateFunction) -> Result<bool, String> {
+    match (authored.nulls.as_deref(), function) {
+        (None | Some("skip"), _) => Ok(false),
+        (Some("keep"), AggregateFunction::LastK { .. }) => Ok(true),
+        (Some("keep"), AggregateFunction::LastUnique { .. }) => {
+            Err("`nulls: keep` gives every event a place, but `unique` leaves events out; remove one of them"
+                .into())
+        }
+        (Some("keep"), _) => {
+            Err("`nulls: keep` is only for `last_k`; remove it, or replace nulls with `coalesce`".into())
+        }
+        (Some(other), _) => Err(format!("nulls: `{other}` is unknown; write `keep` or `skip`")),
+    }
 }
 
 /// Returns the length of a window that a function can have. `None` if it has no start.

@@ -198,6 +198,80 @@ fn offsets_and_lifetimes_are_named_and_need_level_11() {
     assert!(plan_of(json!([payments(), stats("card", spent())])).is_ok());
 }
 
+/// The warnings in the plan of a file, a line each, without those about its revision.
+fn warnings_of(catalog: &Catalog, file: Value) -> String {
+    let plan = catalog.plan(&read(file)).expect("valid");
+    let details = plan.changes.iter().flat_map(|change| &change.details);
+    let details = details.filter(|line| !line.contains("it has revision"));
+    details.filter_map(|line| line.strip_prefix("warning: ")).collect::<Vec<_>>().join("\n")
+}
+
+/// A file with one aggregate of events that are known after a delay.
+fn delayed(delay: &str, mut aggregate: Value) -> Value {
+    let mut events = payments();
+    events["created_time"] = json!(format!("paid_at + {delay}"));
+    aggregate["name"] = json!("a");
+    file(json!([events, stats("card", aggregate)]), json!([]))
+}
+
+#[test]
+fn windows_over_delayed_events_are_told_their_step() {
+    let cases = [
+        ("59m", json!({"sum": "amount", "over": "7d"}), ""),
+        ("1h", json!({"sum": "amount", "over": "7d"}), "write `step: 1h`"),
+        ("1d", json!({"sum": "amount", "over": "1d"}), "write `step: 1d`"),
+        ("1d", json!({"sum": "amount", "over": "1d", "step": "1d"}), ""),
+        ("1d6h", json!({"sum": "amount", "over": "7d"}), "write `step: 1d` and `offset: 6h`"),
+        ("1d6h", json!({"sum": "amount", "over": "1d", "step": "1d"}), "write `offset: 6h`"),
+        ("1d6h", json!({"sum": "amount", "over": "1d", "step": "1d", "offset": "6h"}), ""),
+        ("1mo", json!({"sum": "amount", "over": "90d"}), "`last_k`"),
+    ];
+    for (delay, aggregate, advice) in cases {
+        let warnings = warnings_of(&Catalog::default(), delayed(delay, aggregate));
+        assert!(warnings.contains(advice) && warnings.is_empty() == advice.is_empty(), "{delay}: {warnings}");
+    }
+}
+
+#[test]
+fn only_a_new_window_without_events_is_refused() {
+    let daily = json!({"sum": "amount", "over": "1d"});
+    assert!(error_of(delayed("1d6h", daily.clone())).contains("can never have an event"));
+    let mut host = upgraded();
+    assert_eq!(define(&mut host, delayed("1m", daily.clone())), Reply::Done);
+    let warnings = warnings_of(host.store.meta.catalog(), delayed("1d6h", daily));
+    assert!(warnings.contains("can never have an event"), "{warnings}");
+}
+
+#[test]
+fn steps_and_kept_nulls_are_checked_and_need_level_14() {
+    let cases = [
+        (json!({"sum": "amount", "over": "1d", "step": "1d"}), "can never have an event"),
+        (json!({"sum": "amount", "over": "36h", "step": "1d"}), "not a multiple"),
+        (json!({"sum": "amount", "over": "7d", "step": "0d"}), "it is zero"),
+        (json!({"sum": "amount", "over": "90d", "step": "1d"}), "plus one step of 1d"),
+        (json!({"sum": "amount", "over": "7d", "nulls": "keep"}), "only for `last_k`"),
+        (json!({"last_k": "amount", "k": 2, "over": "7d", "nulls": "keep", "unique": true}), "remove one"),
+    ];
+    for (aggregate, expected) in cases {
+        let error = error_of(delayed("2d", aggregate));
+        assert!(error.contains(expected), "{error}");
+    }
+    let stepped = delayed("1d", json!({"sum": "amount", "over": "7d", "step": "1d"}));
+    let mut local = stepped.clone();
+    local["views"][0]["files"] = json!({"time_zone": "Europe/Berlin"});
+    assert!(error_of(local).contains("Europe/Berlin"));
+    for new in [stepped, delayed("1m", json!({"last_k": "amount", "k": 2, "over": "7d", "nulls": "keep"}))] {
+        assert!(refusal(define(&mut upgraded(), new)).to_string().contains("need level 14"));
+    }
+}
+
+#[test]
+fn service_that_reads_the_latest_event_is_warned_of_deletions() {
+    let services = json!([{"name": "latest", "features": ["payments.amount"]}]);
+    let warnings = warnings_of(&Catalog::default(), file(json!([payments()]), services));
+    assert!(warnings.contains("`absent`") && warnings.contains("`last_k`"), "{warnings}");
+}
+
 #[test]
 fn store_refuses_events_until_all_nodes_know_them() {
     let refused = refusal(define(&mut Host::default(), file(json!([payments()]), json!([]))));

@@ -14,19 +14,26 @@ pub struct LookupInput {
     pub key_sources: Vec<usize>,
     /// How long before a lookup its window ends.
     pub(super) offset: DurationUs,
-    /// How long a row counts after its event time. `None` means forever.
-    reach: Option<DurationUs>,
+    /// What that end is rounded down to a multiple of.
+    step: Option<DurationUs>,
+    /// The length of the window, or the TTL. `None` means forever.
+    length: Option<DurationUs>,
 }
 
 impl LookupInput {
     /// The least event time of a row that can count at a time.
     pub(super) fn oldest(&self, at: TimestampUs) -> TimestampUs {
-        self.reach.map_or(TimestampUs::MIN, |reach| at.saturating_sub(reach))
+        self.length.map_or(TimestampUs::MIN, |length| self.end(at).saturating_sub(length))
+    }
+
+    /// Where its window ends for a lookup at a time.
+    fn end(&self, at: TimestampUs) -> TimestampUs {
+        Aggregate::window_end(at, self.offset, self.step)
     }
 
     /// Those of some ascending times at which an event is in the window.
     pub(super) fn times_with(&self, event_time: TimestampUs, times: &[i64]) -> Range<usize> {
-        let start = times.partition_point(|at| TimestampUs(*at).saturating_sub(self.offset) <= event_time);
+        let start = times.partition_point(|at| self.end(TimestampUs(*at)) <= event_time);
         start..times.partition_point(|at| self.oldest(TimestampUs(*at)) <= event_time)
     }
 }
@@ -68,7 +75,10 @@ fn input(view: usize, plan: &ViewPlan, stored: &str, key_sources: Vec<usize>) ->
     let feature = plan.view.features.iter().find(|feature| feature.column.as_str() == stored);
     let aggregate = feature.and_then(|feature| plan.view.aggregate(feature.name.as_str()));
     let offset = aggregate.and_then(|aggregate| aggregate.offset).unwrap_or(DurationUs(0));
-    LookupInput { view, key_sources, offset, reach: aggregate.map_or(plan.view.ttl, Aggregate::reach) }
+    let step = aggregate.and_then(|aggregate| aggregate.step);
+    let length =
+        aggregate.map_or(plan.view.ttl, |aggregate| (!aggregate.is_lifetime()).then_some(aggregate.window));
+    LookupInput { view, key_sources, offset, step, length }
 }
 
 /// Returns the position of an input, which is added if it is new.

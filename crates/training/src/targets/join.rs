@@ -214,6 +214,10 @@ impl OpenTarget {
         for aggregate in target.plan.views.iter().filter_map(|plan| plan.view.aggregate(feature.as_str())) {
             let advice = match aggregate.reach() {
                 Some(reach) if reach <= *after => continue,
+                Some(reach) if aggregate.step.is_some_and(|step| reach.0 - step.0 <= after.0) => {
+                    "this only affects labels between two steps; for those, use a window without `step`"
+                        .to_owned()
+                }
                 Some(reach) => format!("take it {reach} after the label, or use a shorter window"),
                 None => format!("use a window of {after} instead of `all`"),
             };

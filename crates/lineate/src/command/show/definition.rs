@@ -354,6 +354,8 @@ fn aggregate_document(aggregate: &Aggregate) -> Value {
         "offset": (aggregate.offset_us != 0).then(|| duration(aggregate.offset_us)),
         "unique": aggregate.unique,
         "half_life": aggregate.half_life_us.map(duration),
+        "step": aggregate.step_us.map(duration),
+        "nulls": if aggregate.keeps_nulls { "keep" } else { "skip" },
     })
 }
 

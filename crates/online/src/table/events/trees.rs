@@ -450,7 +450,17 @@ mod tests {
     /// An empty table that counts events, and a batch with one.
     fn counting(window: DurationUs, over_all: Option<bool>) -> (EventTrees, EventBatch) {
         let (function, bucket) = (AggregateFunction::Count, Vec::new());
-        let count = Aggregate { function, value: None, filter: None, bucket, window, offset: None, over_all };
+        let count = Aggregate {
+            function,
+            value: None,
+            filter: None,
+            bucket,
+            window,
+            offset: None,
+            over_all,
+            step: None,
+            keeps_nulls: None,
+        };
         let windows = Windows::new(&[count]).expect("valid");
         let shape = Arc::new(Shape::new(&windows, None));
         let counted: ArrayRef = Arc::new(BooleanArray::from(vec![true]));

@@ -65,6 +65,9 @@ pub struct Aggregate {
     /// For `last_k`: whether only the latest event of each value counts.
     #[serde(default)]
     pub unique: bool,
+    /// For `last_k`: `keep` gives an event without a value a null in the list, so that lists with the same window and filter are aligned.
+    /// The default is `skip`.
+    pub nulls: Option<String>,
     /// For `sum` and `count`: the age at which an event counts half, such as `14d`. A window has at most 256 half-lives.
     pub half_life: Option<String>,
     /// The aggregation windows, such as `[1h, 30d]`. The window `all` has no start.
@@ -76,6 +79,9 @@ pub struct Aggregate {
     #[serde(default, deserialize_with = "durations")]
     #[cfg_attr(test, schemars(with = "Durations"))]
     pub offset: Vec<String>,
+    /// Makes windows of whole days or hours of UTC, such as `1d` for daily totals. Each window must be a multiple of it. Without it, the
+    /// windows slide.
+    pub step: Option<String>,
     /// A condition in SQL that events must meet.
     #[serde(rename = "where")]
     pub filter: Option<String>,

@@ -39,6 +39,8 @@ impl Planner<'_> {
             entity.keys.iter().map(|key| &key.name).chain([&events.event_time]).chain(&events.created_time);
         check_unique("column", fixed.chain(features.iter().map(|feature| &feature.name)))?;
         self.check_retention(&events, &functions)?;
+        let about_steps =
+            self.review_steps(&authored.name, self.newest_of(&events), &features, &functions)?;
         self.note(NodeKind::View, &authored.name, &authored.owner, &authored.description, &authored.tags);
         self.note_columns(
             NodeKind::View,
@@ -75,6 +77,7 @@ impl Planner<'_> {
             ..events.clone()
         };
         self.add_aggregates(view, &events, has_new_copy);
+        self.warn(about_steps, None);
         Ok(())
     }
 
@@ -176,8 +179,9 @@ impl Planner<'_> {
         };
         let offset =
             aggregate.offset.map(|offset| format!(" with an offset of {offset}")).unwrap_or_default();
+        let step = aggregate.step.map(|step| format!(", plus one step of {step},")).unwrap_or_default();
         Err(Error::Invalid(format!(
-            "a window of {}{offset} needs events that `{name}` removes after {retention}; shorten the window, or raise its `retention`",
+            "a window of {}{offset}{step} needs events that `{name}` removes after {retention}; shorten the window, or raise its `retention`",
             aggregate.window
         )))
     }

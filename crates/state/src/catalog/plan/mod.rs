@@ -4,10 +4,12 @@
 mod aggregates;
 mod derived;
 mod entity;
+mod event_warnings;
 mod queries;
 mod service;
 mod size;
 mod source;
+mod steps;
 mod view;
 mod view_change;
 mod watches;
@@ -81,6 +83,9 @@ impl Resolved {
     }
 
     fn level_without_revisions(&self) -> Level {
+        if self.views.iter().any(steps::has_step_or_kept_nulls) {
+            return Level::SKEW;
+        }
         let mut watches = self.watches.iter().flatten().filter_map(|change| change.watch.as_ref());
         if watches.any(|watch| watch.approvers().is_some()) {
             return Level::GOVERNANCE;

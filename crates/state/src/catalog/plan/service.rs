@@ -7,7 +7,7 @@ use lineate_types::{
     VersionedName, ViewDefinition, limits,
 };
 
-use super::{ChangeKind, Planner, check_limit, count, entity::show_keys};
+use super::{ChangeKind, Planner, check_limit, count, entity::show_keys, event_warnings};
 use crate::{
     Error,
     catalog::{answers, authored, on_demand, service_change, sources::rejects_of, watches::holds_rows_of},
@@ -75,7 +75,9 @@ impl Planner<'_> {
         self.push_change(kind, "service", service.to_string(), details, vec![]);
         let reviewer = self.reviewer();
         self.warn(reviewer.doubts_about_service(&service), reviewer.outdated_service(&service));
+        self.warn(event_warnings::misaligned_lists(&self.catalog, &service), None);
         if kind != ChangeKind::Unchanged {
+            self.warn(event_warnings::hidden_by_deletions(&self.catalog, &service), None);
             self.catalog.insert_service(service.clone());
             self.resolved.services.push(service);
         }
