@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
-use super::{Tally, mode, shares};
+use super::{
+    Tally,
+    calendar::{DatedNumber, may_be_part_of_date},
+    mode, shares,
+};
 use crate::{Bins, Counts, bins::Shape, drift::LEAST_WINDOWS};
 
 /// A trend needs this correlation of the windows' times and mean ranks, and this t statistic.
@@ -18,8 +22,6 @@ const DISTANCE_PER_RANK: f64 = 3.0;
 const MOST_TURNS: usize = 3;
 /// A part of a date stays below this multiple of its greatest value in the training set.
 const CALENDAR_FACTOR: f64 = 50.0;
-/// The last decimal place of a rate that is written as a fraction, such as 0.04125.
-const QUOTED_UNIT: f64 = 1e-5;
 
 #[derive(Debug)]
 pub(super) enum Course {
@@ -44,12 +46,17 @@ pub(super) struct Trend {
 }
 
 impl Course {
-    /// `windows` are those with values, ascending.
-    pub(super) fn of(bins: &Bins, whole: &Counts, windows: &[(i64, &Counts)]) -> Self {
+    /// `windows` are those with values, ascending. `numbers` has the usual value of each, if the column has numbers.
+    pub(super) fn of(
+        bins: &Bins,
+        whole: &Counts,
+        windows: &[(i64, &Counts)],
+        numbers: &[DatedNumber],
+    ) -> Self {
         let is_learnable = windows.len() >= LEAST_WINDOWS && has_cycled(bins, windows);
         if depends_only_on_time(whole, windows) && !is_learnable {
             return match windows {
-                [(first, _), .., (last, _)] if !may_be_part_of_date(bins) => {
+                [(first, _), .., (last, _)] if !may_be_part_of_date(numbers) => {
                     Self::SharedLevel { first: *first, last: *last }
                 }
                 _ => Self::Calendar,
@@ -132,21 +139,6 @@ fn depends_only_on_time(whole: &Counts, windows: &[(i64, &Counts)]) -> bool {
         && windows.iter().all(|(_, counts)| has_few(counts))
         && impurity(whole)
             .is_some_and(|overall| within.iter().sum::<f64>() < 0.6 * overall * within.len() as f64)
-}
-
-/// Whether the values can be parts of dates: names, whole numbers, or positions in a cycle, such as the sine of the month.
-fn may_be_part_of_date(bins: &Bins) -> bool {
-    let Shape::Ranges { edges, .. } = &bins.shape else { return true };
-    let numbers: Vec<f64> = edges.iter().map(|edge| bins.kind.number(*edge)).collect();
-    let are_multiples_of = |unit: f64| {
-        let mut counts = numbers.iter().map(|number| number / unit);
-        counts.all(|count| (count - count.round()).abs() <= count.abs() * f64::from(f32::EPSILON))
-    };
-    if numbers.iter().any(|number| number.abs() > 1.0) {
-        return are_multiples_of(1.0);
-    }
-    // A rate is quoted with few decimals. The sine of a part of a cycle has endless ones, unless it is a multiple of a half.
-    are_multiples_of(0.5) || !are_multiples_of(QUOTED_UNIT)
 }
 
 /// The chance that two different rows are in different bins.

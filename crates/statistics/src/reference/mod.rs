@@ -5,6 +5,7 @@
 
 mod aspect;
 mod bars;
+mod calendar;
 mod course;
 mod lost;
 mod lost_texts;
@@ -44,6 +45,9 @@ pub struct Learner<'a> {
     bins: Bins,
     whole: Counts,
     of_windows: Vec<Counts>,
+    /// The usual number of each window.
+    majorities: Vec<calendar::MajorityNumber>,
+    window_days: f64,
     rare: TextSample,
     rows: usize,
 }
@@ -99,7 +103,24 @@ impl<'a> Learner<'a> {
         let bins = rare::without_rare(profile);
         let whole = rare::no_rows(&bins);
         let of_windows = vec![whole.clone(); windows.numbers.len()];
-        Self { windows, bins, whole, of_windows, rare: TextSample::default(), rows: 0 }
+        let majorities = vec![calendar::MajorityNumber::default(); windows.numbers.len()];
+        Self {
+            windows,
+            bins,
+            whole,
+            of_windows,
+            majorities,
+            window_days: 1.0,
+            rare: TextSample::default(),
+            rows: 0,
+        }
+    }
+
+    /// Sets the length of a window, which is a day otherwise. Window 0 begins with 1970. Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_window_days(self, window_days: f64) -> Self {
+        Self { window_days, ..self }
     }
 
     /// Adds the next rows.
@@ -107,7 +128,18 @@ impl<'a> Learner<'a> {
     /// # Errors
     /// They cannot be read as values of the profile's kind.
     pub fn add(&mut self, column: &ArrayRef) -> Result<()> {
-        let Self { windows, bins, whole, of_windows, rare, rows } = self;
+        let Self { windows, bins, whole, of_windows, majorities, rare, rows, .. } = self;
+        if matches!(bins.shape, Shape::Ranges { .. }) {
+            let kind = bins.kind;
+            let mut of_rows = windows.of_rows.iter().skip(*rows);
+            kind.keys(column, |key| {
+                if let Some((window, key)) = of_rows.next().zip(key)
+                    && let Some(majority) = majorities.get_mut(*window as usize)
+                {
+                    majority.add(kind.number(key));
+                }
+            })?;
+        }
         rare::visit(bins, column, |bin, unlisted| {
             let window = windows.of_rows.get(*rows).map_or(usize::MAX, |window| *window as usize);
             *rows += 1;
@@ -126,13 +158,17 @@ impl<'a> Learner<'a> {
 
     /// Learns from the windows.
     pub fn finish(self) -> Reference {
-        let Self { windows, bins, whole, of_windows, rare, .. } = self;
+        let Self { windows, bins, whole, of_windows, majorities, window_days, rare, .. } = self;
         let drifts: Vec<Drift> =
             of_windows.iter().map(|counts| Drift::watched(&bins, &whole, counts)).collect();
         let numbered = windows.numbers.iter().copied().zip(&of_windows);
         let filled: Vec<(i64, &Counts)> = numbered.filter(|(_, counts)| counts.values() > 0).collect();
         let variations = filled.iter().map(|(_, counts)| variation(&whole, counts));
-        let course = Course::of(&bins, &whole, &filled);
+        let dated = windows.numbers.iter().zip(majorities).filter_map(|(window, majority)| {
+            let start = *window as f64 * window_days;
+            Some(calendar::DatedNumber { start, end: start + window_days, number: majority.number? })
+        });
+        let course = Course::of(&bins, &whole, &filled, &dated.collect::<Vec<_>>());
         let recent = of_windows.iter().skip(of_windows.len().saturating_sub(RECENT));
         Reference {
             usual_distance: usual(drifts.iter().filter_map(|drift| drift.distance).collect()).unwrap_or(0.0),

@@ -25,10 +25,15 @@ impl Chance {
 }
 
 /// Learns from the windows 0, 1 and so on.
-fn learned(windows: u32, mut column: impl FnMut(u32) -> ArrayRef) -> Reference {
+fn learned(windows: u32, column: impl FnMut(u32) -> ArrayRef) -> Reference {
+    learned_from(0, windows, column)
+}
+
+/// The same, with a first window so many days after the start of 1970.
+fn learned_from(first: i64, windows: u32, mut column: impl FnMut(u32) -> ArrayRef) -> Reference {
     let columns: Vec<ArrayRef> = (0..windows).map(&mut column).collect();
     let of_rows = columns.iter().zip(0..).flat_map(|(column, window)| vec![window; column.len()]).collect();
-    let windows = Windows { numbers: (0..i64::from(windows)).collect(), of_rows };
+    let windows = Windows { numbers: (first..first + i64::from(windows)).collect(), of_rows };
     let whole =
         arrow::compute::concat(&columns.iter().map(AsRef::as_ref).collect::<Vec<_>>()).expect("joins");
     let mut learner = Learner::new(profile(&whole), &windows);
@@ -136,17 +141,36 @@ fn a_trend_may_go_on_but_neither_jump_nor_start_anew() {
     }
 }
 
+/// The month of a day since 1970, from 1 to 12.
+fn month(day: u32) -> u32 {
+    let date = arrow::temporal_conversions::date32_to_datetime(day as i32).expect("a date");
+    date.to_string().split('-').nth(1).expect("a month").parse().expect("a number")
+}
+
+#[test]
+fn whole_and_unrounded_rates_are_no_parts_of_dates() {
+    let courses =
+        [[425.0, 450.0, 475.0], [4.0, 5.0, 6.0], [5.0, 4.0, 3.0], [0.042_513_7, 0.044_871_3, 0.047_338_9]];
+    for rates in courses {
+        let reference = learned(60, |day| floats([rates[day as usize / 20]; 100]));
+        assert_eq!(reference.why_not_compared(None), None, "{rates:?}");
+        assert!(above(&reference, 61, &floats([rates[2] * 1.05; 100])).is_empty(), "{rates:?}");
+        assert_eq!(above(&reference, 61, &floats([rates[1] * 3.0; 100])), ["outside"], "{rates:?}");
+    }
+}
+
 #[test]
 fn parts_of_dates_pass_however_much_of_their_cycle_was_seen() {
-    let parts: [fn(u32) -> u32; 3] = [|day| day % 7, |day| day % 30, |day| day / 30 % 12];
+    let parts: [fn(u32) -> u32; 3] = [|day| day % 7, |day| day % 30, month];
     for (part, days) in parts.into_iter().flat_map(|part| [10, 45, 400, 1_100].map(|days| (part, days))) {
         for as_text in [false, true] {
             let column = |day: u32| match (part(day + 25), as_text) {
                 (value, true) => texts(&[value.to_string().as_str(); 100]),
                 (value, false) => floats([f64::from(value); 100]),
             };
-            let reference = learned(days, column);
-            let alarms = (days..days + 360).filter(|day| !above(&reference, *day, &column(*day)).is_empty());
+            let reference = learned_from(25, days, column);
+            let alarms =
+                (days..days + 360).filter(|day| !above(&reference, *day + 25, &column(*day)).is_empty());
             assert_eq!(alarms.count(), 0, "{} after {days} days, as text: {as_text}", part(359));
         }
     }

@@ -15,6 +15,7 @@ use lineate_statistics::{
 use lineate_training::DatasetRows;
 use lineate_types::{DurationUs, Hash, VersionedName};
 
+use super::DAY_US;
 use crate::{Result, invalid, unreadable};
 
 /// The values of one column of so many rows take 800 MB.
@@ -127,14 +128,14 @@ impl Baseline {
         let sent = sent.filter(|name| keys.iter().all(|(key, _)| key.as_str() != *name)).filter_map(position);
         let (windows, mut features) = (in_order(numbers, of_rows), Vec::new());
         for position in (draft.spine.columns as usize..draft.columns.len()).chain(sent) {
-            features.push(Arc::new(Feature::of(|| read(position), &windows)?));
+            features.push(Arc::new(Feature::of(|| read(position), &windows, window)?));
         }
         Ok(Self { features, windows: windows.numbers.len() })
     }
 }
 
 impl Feature {
-    fn of(read: impl Fn() -> Result<DatasetRows>, windows: &Windows) -> Result<Self> {
+    fn of(read: impl Fn() -> Result<DatasetRows>, windows: &Windows, length: DurationUs) -> Result<Self> {
         let field = read()?.schema().field(0).clone();
         let mut aspects = Vec::new();
         for (aspect, kind) in Aspect::all_of(field.data_type()) {
@@ -143,7 +144,8 @@ impl Feature {
             for batch in read()? {
                 aspect.read(batch?.column(0)).and_then(|column| values.add(&column)).map_err(unreadable)?;
             }
-            let mut learner = Learner::new(values.finish(), windows);
+            let mut learner =
+                Learner::new(values.finish(), windows).with_window_days(length.0 as f64 / DAY_US);
             for batch in read()? {
                 aspect.read(batch?.column(0)).and_then(|column| learner.add(&column)).map_err(unreadable)?;
             }
