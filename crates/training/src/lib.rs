@@ -65,7 +65,7 @@ pub use recall::{ChangedDataset, Corrections, Recall, Uncompared, recall, uncomp
 #[doc(hidden)]
 pub use repeat::{
     InputRead, InputVerdict, LoggedLookups, LookupComparison, LookupInput, LookupMode, RepeatedLookups,
-    RowLoss,
+    RowLoss, SkewCause, SkewedValue, UnseenRows,
 };
 pub use row_erasure::{
     ErasureReport, RowsOfDataset, RowsOfKeys, count_rows, erase_entities, erase_rows, erase_rows_again,

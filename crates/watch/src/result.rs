@@ -1,10 +1,14 @@
 //! What a check has found.
 
+use std::collections::BTreeSet;
+
 use lineate_types::{Name, TimestampUs};
 use serde::{Deserialize, Serialize};
 
 /// How many columns a summary names.
 const NAMED: usize = 10;
+/// Follows the column of a recorded finding of skew. The column is a key, and the same feature has a finding of drift.
+const SKEW_SUFFIX: &str = " (skew)";
 
 /// The outcome of a check, from the best to the worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
@@ -62,6 +66,9 @@ pub struct Finding {
     pub window: Option<TimestampUs>,
     /// What there is to say, for people.
     pub detail: Option<String>,
+    /// The id of a prediction with skew. It is a value of a row, so it is not recorded.
+    #[serde(skip)]
+    pub(crate) example: Option<String>,
 }
 
 impl State {
@@ -80,6 +87,39 @@ impl State {
 }
 
 impl Finding {
+    /// The statistic of the share of predictions that differ from training.
+    pub(crate) const SKEW: &str = "skew";
+    /// What a detail says in the place of its example.
+    pub(crate) const WITHOUT_EXAMPLE: &str = "`lineate check` names a prediction to explain";
+
+    /// Puts its example into the detail, for a caller who may read the rows. Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_example(mut self) -> Self {
+        if let Some(id) = self.example.take() {
+            let is_plain = id.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.:".contains(letter));
+            let word = if is_plain { id } else { format!("'{}'", id.replace('\'', r"'\''")) };
+            let example = format!("a prediction shows it: `lineate explain {word}`");
+            self.detail = self.detail.map(|detail| detail.replace(Self::WITHOUT_EXAMPLE, &example));
+        }
+        self
+    }
+
+    pub(crate) fn is_skew(&self) -> bool {
+        self.statistic.as_deref() == Some(Self::SKEW)
+    }
+
+    /// Its key among the recorded findings of a result.
+    pub(crate) fn recorded_column(&self) -> String {
+        if self.is_skew() { format!("{}{SKEW_SUFFIX}", self.column) } else { self.column.clone() }
+    }
+
+    /// Undoes [`Self::recorded_column`].
+    pub(crate) fn with_plain_column(self) -> Self {
+        let column = self.column.trim_end_matches(SKEW_SUFFIX).to_owned();
+        Self { column, ..self }
+    }
+
     pub(crate) fn new(column: &str, state: State, detail: impl Into<String>) -> Self {
         let detail = Some(detail.into()).filter(|detail| !detail.is_empty());
         Self { column: column.to_owned(), state, detail, ..Self::default() }
@@ -98,7 +138,8 @@ impl Finding {
             [Self { column, detail: Some(detail), .. }] => format!("{column}: {detail}"),
             _ => {
                 let mut names: Vec<&str> = worst.iter().map(|finding| finding.column.as_str()).collect();
-                names.dedup();
+                let mut seen = BTreeSet::new();
+                names.retain(|name| seen.insert(*name));
                 let more = names.len().checked_sub(NAMED).filter(|more| *more > 0);
                 names.truncate(NAMED);
                 let more = more.map(|more| format!(" and {more} more")).unwrap_or_default();

@@ -40,6 +40,7 @@ pub(crate) struct Row {
 
 impl Row {
     pub(crate) fn new(check: &str, at: TimestampUs, finding: Finding) -> Self {
+        let finding = Finding { column: finding.recorded_column(), ..finding };
         Self { check: check.to_owned(), checked_at: Some(at), finding, ..Self::default() }
     }
 
@@ -154,11 +155,12 @@ fn results_of(project: &Name, rows: Vec<Row>) -> Vec<CheckResult> {
         rows.into_iter().partition(|row| row.finding.column.is_empty());
     let mut findings: BTreeMap<_, Vec<Finding>> = BTreeMap::new();
     for Row { check, checked_at, finding, .. } in parts {
-        findings.entry((check, checked_at)).or_default().push(finding);
+        findings.entry((check, checked_at)).or_default().push(finding.with_plain_column());
     }
     let result = |row: Row| {
         let mut findings = findings.remove(&(row.check.clone(), row.checked_at)).unwrap_or_default();
-        findings.sort_by(|left, right| left.column.cmp(&right.column));
+        findings
+            .sort_by(|left, right| left.column.cmp(&right.column).then(right.is_skew().cmp(&left.is_skew())));
         let (models, since) = (row.models(), row.since);
         Some(CheckResult {
             findings,

@@ -210,10 +210,13 @@ impl Watcher {
             ..Row::new(&check, now, result.summary.clone())
         };
         let parts = result.findings.iter().map(|finding| Row::new(&check, now, finding.clone()));
-        let gone = before.iter().flat_map(|before| &before.findings).map(|finding| finding.column.as_str());
-        let gone = gone.filter(|column| result.findings.iter().all(|finding| finding.column != *column));
-        let rows =
-            [summary].into_iter().chain(parts).chain(gone.map(|column| Row::tombstone(&check, column, now)));
+        let gone = before.iter().flat_map(|before| &before.findings).map(Finding::recorded_column);
+        let kept: BTreeSet<String> = result.findings.iter().map(Finding::recorded_column).collect();
+        let gone: Vec<String> = gone.filter(|column| !kept.contains(column)).collect();
+        let rows = [summary]
+            .into_iter()
+            .chain(parts)
+            .chain(gone.into_iter().map(|column| Row::tombstone(&check, &column, now)));
         let written = results::write(node, &self.writers, &project, &rows.collect::<Vec<_>>()).await;
         // Also after an error: the rows may be committed.
         self.alerts.fetch_add(u64::from(is_changed), Ordering::Relaxed);
@@ -313,7 +316,10 @@ impl Watcher {
                     last.insert(key, (ran, result.summary.state));
                 } else if is_current.is_none() && !key.1.starts_with(alerts::PREFIX) {
                     let columns = [&result.summary].into_iter().chain(&result.findings);
-                    gone.extend(columns.map(|finding| Row::tombstone(&key.1, &finding.column, present.now)));
+                    gone.extend(
+                        columns
+                            .map(|finding| Row::tombstone(&key.1, &finding.recorded_column(), present.now)),
+                    );
                 }
             }
             if !gone.is_empty() {

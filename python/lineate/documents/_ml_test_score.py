@@ -121,7 +121,8 @@ def _is_judged_first(facts: Facts) -> bool:
 
 def _of_monitor(watched: Watched) -> Iterator[_Passed]:
     """Each part of a monitor counts by itself."""
-    findings = watched.result.findings
+    skew = [one for one in watched.result.findings if one.statistic == "skew"]
+    findings = [one for one in watched.result.findings if one.statistic != "skew"]
     if watched.result:
         yield (
             "monitor-1",
@@ -137,6 +138,9 @@ def _of_monitor(watched: Watched) -> Iterator[_Passed]:
         "monitor-5": ([one for one in findings if one.column == "(outputs)"], "No output is null, NaN or infinite"),
         "monitor-7": (quality, f"With late labels, these hold: {', '.join(one.column[1:-1] for one in quality)}"),
     }
+    # Skew without a limit passes, but contradicts that training and serving compute the same values.
+    if any(one.state != PASSED or (one.value and one.limit is None) for one in skew):
+        del parts["monitor-3"]
     for test, (own, statement) in parts.items():
         if own and all(finding.state == PASSED for finding in own):
             yield test, statement, watched

@@ -279,7 +279,7 @@ fn message(result: CheckResult) -> v1::CheckResult {
         project: project.to_string(),
         check,
         summary: Some(finding(summary)),
-        findings: findings.into_iter().map(finding).collect(),
+        findings: findings.into_iter().map(Finding::with_example).map(finding).collect(),
         models,
         query,
         checked_at_us: Some(checked_at.0),

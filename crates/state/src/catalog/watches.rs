@@ -105,6 +105,9 @@ pub struct Monitor {
     /// What a version must pass to get the alias.
     #[n(9)]
     pub gate: Option<Gate>,
+    /// The share of predictions, in millionths, for which a feature may differ from training. Since level 14.
+    #[n(10)]
+    pub max_skew: Option<u32>,
 }
 
 /// What a version of a model must pass to get an alias.
@@ -238,6 +241,7 @@ impl Watch {
                 let mut lines = vec![
                     Some(format!("window: {}", monitor.window)),
                     monitor.max_age.map(|age| format!("max_age: {age}")),
+                    monitor.max_skew.map(|share| format!("max_skew: {}", f64::from(share) / 1e6)),
                     monitor
                         .labels
                         .as_ref()

@@ -5,10 +5,11 @@
 //! - of a derived view, also the last refresh, which decides that a key has no row;
 //! - of a window, the version that counts of each event in it, also a tombstone, whatever its filter says (`windows`).
 //!
-//! `losses` says where the store no longer has all rows that a lookup could see.
+//! `losses` says where the store no longer has all rows that a lookup could see. `skew` compares lookups with a training set of today.
 
 mod inputs;
 mod losses;
+mod skew;
 mod windows;
 mod winners;
 
@@ -30,6 +31,7 @@ use crate::{Result, join::LabelJoin};
 pub use inputs::LookupInput;
 use losses::Losses;
 pub use losses::RowLoss;
+pub use skew::{SkewCause, SkewedValue, UnseenRows};
 use winners::Refreshes;
 
 /// The column with the time of each lookup. No column of a service can have this name.
@@ -128,6 +130,9 @@ struct Findings {
 struct UsedRow {
     input: usize,
     commit_time: TimestampUs,
+    event_time: TimestampUs,
+    /// In a window, the commit time of the first version of its event. Otherwise its own.
+    first_commit: TimestampUs,
     /// Its position in the commit. `None` stands for a whole refresh.
     ordinal: Option<u64>,
     probes: Range<usize>,

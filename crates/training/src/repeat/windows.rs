@@ -136,6 +136,7 @@ impl ProbedKey<'_> {
         visibility: &Visibility,
         used: &mut dyn FnMut(UsedRow),
     ) {
+        let Some(first_commit) = event.iter().map(|version| version.rank.commit_time).min() else { return };
         let before = |time: TimestampUs| self.times.partition_point(|at| *at < time.0);
         let mut open: Vec<Range<usize>> = std::iter::once(0..self.times.len()).collect();
         for Version { rank, .. } in event {
@@ -150,6 +151,8 @@ impl ProbedKey<'_> {
                     used(UsedRow {
                         input: *input,
                         commit_time: rank.commit_time,
+                        event_time: rank.event_time,
+                        first_commit,
                         ordinal: Some(rank.ordinal.unsigned_abs()),
                         probes: self.first_probe + part.start..self.first_probe + part.end,
                     });

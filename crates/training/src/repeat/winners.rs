@@ -56,11 +56,13 @@ pub(super) fn visit(
         let run = runs.get(run as usize).expect("invariant: a winner is in one of the runs");
         let times = run.row_times(&rows, WantedTimes::All)?;
         for (entry, of_row) in of_rows().enumerate() {
-            let Rank { commit_time, ordinal, .. } = times.rank(entry);
+            let Rank { event_time, commit_time, ordinal, .. } = times.rank(entry);
             for (_, probe) in of_row {
                 used(UsedRow {
                     input,
                     commit_time,
+                    event_time,
+                    first_commit: commit_time,
                     ordinal: Some(ordinal.unsigned_abs()),
                     probes: *probe..*probe + 1,
                 });
@@ -111,6 +113,8 @@ impl Refreshes {
                 used(UsedRow {
                     input,
                     commit_time: last.commit_time,
+                    event_time: last.event_time,
+                    first_commit: last.commit_time,
                     ordinal: None,
                     probes: probe..probe + 1,
                 });

@@ -5,6 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::Range,
     sync::Arc,
 };
 
@@ -13,7 +14,7 @@ use arrow::{
     compute::filter_record_batch,
     datatypes::TimestampMicrosecondType,
 };
-use lineate_node::{Node, PredictionLog, ViewRows, WantedRows, history_schema};
+use lineate_node::{Node, PredictionLog, ServicePlan, ViewRows, WantedRows, history_schema};
 use lineate_segment::{schema::DELETED_COLUMN, segment::TimeRange};
 use lineate_state::{catalog::Catalog, meta::ModelState};
 use lineate_types::{DurationUs, Name, ServiceDefinition, TimestampUs, ViewDefinition, limits};
@@ -49,9 +50,14 @@ pub(super) struct Predictions {
 /// Some predictions that have asked the same service.
 pub(super) struct Logged<'a> {
     pub(super) rows: RecordBatch,
+    /// The title of the service.
+    pub(super) service: &'a str,
     /// The name in the log of each column of the service.
     names: &'a BTreeMap<String, Name>,
 }
+
+/// Takes the batches of a log.
+type TakeBatch<'a> = &'a mut dyn FnMut(RecordBatch) -> lineate_node::Result<()>;
 
 impl Window {
     /// The last one that has ended at a time.
@@ -116,49 +122,90 @@ impl Predictions {
     /// Reads them, and returns the services that they name. Blocks.
     pub(super) fn read(
         &self,
+        take: impl FnMut(Logged<'_>) -> lineate_node::Result<()>,
+    ) -> Result<Vec<ServiceDefinition>> {
+        let columns: Vec<usize> = (0..history_schema(&self.log.view).fields().len() - 1).collect();
+        self.select(
+            |batches| {
+                self.rows.read_share(
+                    0..limits::BUCKETS,
+                    &columns,
+                    limits::BATCH_ROWS,
+                    &Default::default(),
+                    batches,
+                )
+            },
+            take,
+        )
+    }
+
+    /// Reads those among the first `most` rows of some buckets, with their commit times. Returns how many rows it has read. Blocks.
+    pub(super) fn read_buckets(
+        &self,
+        buckets: Range<u16>,
+        most: usize,
+        take: impl FnMut(Logged<'_>) -> lineate_node::Result<()>,
+    ) -> Result<usize> {
+        let columns: Vec<usize> = (0..history_schema(&self.log.view).fields().len()).collect();
+        let mut read = 0;
+        self.select(
+            |batches| {
+                self.rows.read(buckets, &columns, Some(most), &mut |batch| {
+                    read += batch.num_rows();
+                    batches(batch)
+                })
+            },
+            take,
+        )?;
+        Ok(read)
+    }
+
+    /// The plan of the service with a title, if it exists. Blocks.
+    pub(super) fn plan_of(&self, node: &Node, title: &str) -> Result<Option<ServicePlan>> {
+        let found = PredictionLog::of(&self.log.view).and_then(|log| log.service(&self.catalog, title));
+        let Some((service, _)) = found else { return Ok(None) };
+        Ok(Some(node.reads().plan_in(&self.catalog, service)?))
+    }
+
+    /// Takes them from the rows that `scan` reads, and returns the services that they name.
+    fn select(
+        &self,
+        scan: impl FnOnce(TakeBatch<'_>) -> lineate_node::Result<()>,
         mut take: impl FnMut(Logged<'_>) -> lineate_node::Result<()>,
     ) -> Result<Vec<ServiceDefinition>> {
         let (view, Window { start, end }) = (self.log.view.as_ref(), self.window);
         let full_title = format!("{}/{}", view.project, self.log.model);
-        let columns: Vec<usize> = (0..history_schema(view).fields().len() - 1).collect();
         let mut services: BTreeMap<String, BTreeMap<String, Name>> = BTreeMap::new();
         let mut in_window = BTreeSet::new();
-        self.rows.read_share(
-            0..limits::BUCKETS,
-            &columns,
-            limits::BATCH_ROWS,
-            &Default::default(),
-            &mut |batch| {
-                let column =
-                    |name: &str| batch.column_by_name(name).expect("invariant: a log has these columns");
-                let (models, titles) =
-                    (column("model").as_string::<i32>(), column("service").as_string::<i32>());
-                let deleted = column(DELETED_COLUMN).as_boolean();
-                let mut of_services: BTreeMap<&str, Vec<bool>> = BTreeMap::new();
-                for (row, model) in models.iter().enumerate() {
-                    let is_own = model.is_some_and(|model| model == full_title || model == self.log.model);
-                    if is_own && !deleted.value(row) {
-                        let title = if titles.is_valid(row) { titles.value(row) } else { "" };
-                        let marks = of_services.entry(title).or_insert_with(|| vec![false; batch.num_rows()]);
-                        marks.get_mut(row).into_iter().for_each(|mark| *mark = true);
-                    }
+        scan(&mut |batch: RecordBatch| {
+            let column = |name: &str| batch.column_by_name(name).expect("invariant: a log has these columns");
+            let (models, titles) = (column("model").as_string::<i32>(), column("service").as_string::<i32>());
+            let deleted = column(DELETED_COLUMN).as_boolean();
+            let mut of_services: BTreeMap<&str, Vec<bool>> = BTreeMap::new();
+            for (row, model) in models.iter().enumerate() {
+                let is_own = model.is_some_and(|model| model == full_title || model == self.log.model);
+                if is_own && !deleted.value(row) {
+                    let title = if titles.is_valid(row) { titles.value(row) } else { "" };
+                    let marks = of_services.entry(title).or_insert_with(|| vec![false; batch.num_rows()]);
+                    marks.get_mut(row).into_iter().for_each(|mark| *mark = true);
                 }
-                for (title, mut marks) in of_services {
-                    let names = services.entry(title.to_owned()).or_insert_with(|| self.names_of(title));
-                    for (mark, time) in marks.iter_mut().zip(self.lookup_times(&batch, names)) {
-                        *mark &= (start.0..end.0).contains(&time);
-                    }
-                    if marks.contains(&true) {
-                        in_window.insert(title.to_owned());
-                        take(Logged {
-                            rows: filter_record_batch(&batch, &BooleanArray::from(marks))?,
-                            names,
-                        })?;
-                    }
+            }
+            for (title, mut marks) in of_services {
+                let names = services.entry(title.to_owned()).or_insert_with(|| self.names_of(title));
+                for (mark, time) in marks.iter_mut().zip(self.lookup_times(&batch, names)) {
+                    *mark &= (start.0..end.0).contains(&time);
                 }
-                Ok(())
-            },
-        )?;
+                if marks.contains(&true) {
+                    in_window.insert(title.to_owned());
+                    take(Logged {
+                        rows: filter_record_batch(&batch, &BooleanArray::from(marks))?,
+                        service: title,
+                        names,
+                    })?;
+                }
+            }
+            Ok(())
+        })?;
         let named =
             in_window.iter().filter_map(|title| PredictionLog::of(view)?.service(&self.catalog, title));
         // A title may or may not have the project.
@@ -168,7 +215,7 @@ impl Predictions {
     }
 
     /// The time of each lookup, for rows of the service with these columns.
-    fn lookup_times(&self, rows: &RecordBatch, names: &BTreeMap<String, Name>) -> Vec<i64> {
+    pub(super) fn lookup_times(&self, rows: &RecordBatch, names: &BTreeMap<String, Name>) -> Vec<i64> {
         let is_taken = |name: &Name| names.values().any(|logged| logged == name);
         let past =
             PredictionLog::of(&self.log.view).map(|log| log.lookup_times(is_taken)).unwrap_or_default();
@@ -182,7 +229,7 @@ impl Predictions {
     }
 
     /// A service that does not exist has no columns.
-    fn names_of(&self, title: &str) -> BTreeMap<String, Name> {
+    pub(super) fn names_of(&self, title: &str) -> BTreeMap<String, Name> {
         let service = PredictionLog::of(&self.log.view).and_then(|log| log.service(&self.catalog, title));
         service
             .into_iter()

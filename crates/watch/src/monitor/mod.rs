@@ -1,4 +1,4 @@
-//! Monitors: what the version with an alias was served, against its training set; its metrics, its age, and its definitions.
+//! Monitors: what the version with an alias was served, against its training set; its skew, its metrics, its age, and its definitions.
 
 mod baseline;
 mod definitions;
@@ -8,8 +8,9 @@ mod log;
 mod logged;
 mod select_list;
 mod served;
+mod skew;
 
-use std::collections::BTreeSet;
+use std::{cmp::Reverse, collections::BTreeSet};
 
 use lineate_ledger::{
     Record,
@@ -30,6 +31,7 @@ use self::{
     drift::{Compared, Comparison},
     log::{Log, Window},
     served::ServedColumn,
+    skew::{SkewReport, TrainingJoin},
 };
 use crate::{CheckResult, Finding, Present, Result, State, Store, blocking, models};
 
@@ -60,6 +62,8 @@ struct Watched {
     of_other_sets: BTreeSet<String>,
     /// The services of all of them.
     trained: Vec<ServiceDefinition>,
+    /// How each of them was joined, the largest first.
+    joins: Vec<TrainingJoin>,
     log: Option<Log>,
     /// What follows from the records alone.
     findings: Vec<Finding>,
@@ -74,7 +78,7 @@ pub(crate) async fn run(
     result: &mut CheckResult,
 ) -> Result<()> {
     let watched = Watched::read(&store.node, &result.project, monitor, (present, at)).await?;
-    let Some(Watched { model, reference, of_other_sets, trained, log, mut findings }) = watched else {
+    let Some(Watched { model, reference, of_other_sets, trained, joins, log, mut findings }) = watched else {
         let Monitor { model, alias, .. } = monitor;
         let why = match at < present.now {
             true => format!("no version had the alias at {at}"),
@@ -88,6 +92,7 @@ pub(crate) async fn run(
     let (title, window) = (models::title(&model), Window::before(at, monitor.window));
     result.models = vec![title.clone()];
     let mut comparison = Comparison::default();
+    let mut skew = SkewReport::default();
     match &log {
         None => {
             let why = format!("{title} has no log; `store.log_predictions` in Python writes one");
@@ -96,6 +101,8 @@ pub(crate) async fn run(
         Some(log) => {
             result.query = log.query(window);
             let compared = Compared { node: &store.node, baselines, monitor, log, window, present };
+            skew = skew::report(&compared, &joins).await;
+            result.cause = skew.cause.take().unwrap_or_default();
             match compared.run(reference, &of_other_sets).await {
                 Ok(found) => comparison = found,
                 Err(error) => {
@@ -123,12 +130,13 @@ pub(crate) async fn run(
     let Comparison { findings: of_columns, passed, caveats, services } = comparison;
     let (node, ignore) = (store.node.clone(), monitor.ignore.clone());
     let changed = blocking(move || Ok(changed_definitions(&node, &trained, &services, &ignore))).await?;
-    result.findings = [of_columns, changed, findings].concat();
+    // Skew comes first, so a program that indexes findings by their column gets those of drift.
+    result.findings = [skew.findings, of_columns, changed, findings].concat();
     result.summary = Finding { window: Some(window.start), ..Finding::summary(&result.findings, passed) };
     if let Some(detail) = &mut result.summary.detail
         && result.cause.is_empty()
     {
-        detail.extend(caveats.iter().map(|caveat| format!("; {caveat}")));
+        detail.extend(skew.remarks.iter().chain(&caveats).map(|caveat| format!("; {caveat}")));
     }
     Ok(())
 }
@@ -188,6 +196,7 @@ impl Watched {
         Self {
             of_other_sets: features_of(meta, &sets).difference(&compared).cloned().collect(),
             trained: services_of(meta, &sets),
+            joins: joins_of(meta, &sets),
             reference: reference.cloned(),
             log: Log::of(meta.catalog(), model),
             findings: Vec::from_iter(age),
@@ -199,6 +208,13 @@ impl Watched {
 /// The training sets of a model that were not removed.
 fn training_sets<'m>(meta: &'m Meta, model: &ModelState) -> Vec<&'m DatasetState> {
     models::training_sets(meta, model).iter().filter_map(|record| models::dataset(meta, record)).collect()
+}
+
+/// The largest set comes first, and of equal ones the last, which is also the reference for drift.
+fn joins_of(meta: &Meta, sets: &[&DatasetState]) -> Vec<TrainingJoin> {
+    let mut sets: Vec<&DatasetState> = sets.iter().rev().copied().collect();
+    sets.sort_by_key(|set| Reverse(set.draft.all_rows()));
+    sets.into_iter().filter_map(|set| Some((services_of(meta, &[set]).pop()?, set.draft.mode))).collect()
 }
 
 fn services_of(meta: &Meta, sets: &[&DatasetState]) -> Vec<ServiceDefinition> {

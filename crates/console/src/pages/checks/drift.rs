@@ -36,9 +36,11 @@ impl Monitor {
         Ok(Self { last, windows })
     }
 
-    /// The picture of the columns, the distributions of the first failed ones, and a table of the other findings.
+    /// The picture of the columns, the distributions of the first failed ones, and tables of skew and of the other findings.
     pub(in crate::pages) fn blocks(&self) -> Vec<Block> {
-        let others = self.last.findings.iter().filter(|finding| !is_column(finding));
+        let skew = self.last.findings.iter().filter(|finding| is_skew(finding));
+        let skew = results::findings("Skew between training and serving", skew).map(Block::from);
+        let others = self.last.findings.iter().filter(|finding| !is_column(finding) && !is_skew(finding));
         let others = results::findings("Also watched", others).map(Block::from);
         let failed =
             self.last.findings.iter().filter(|finding| is_column(finding) && finding.state == "failed");
@@ -48,7 +50,7 @@ impl Monitor {
                 text: "Show the distributions of a failed column",
             })
         });
-        self.picture().into_iter().flatten().chain(charts).chain(others).collect()
+        self.picture().into_iter().flatten().chain(charts).chain(skew).chain(others).collect()
     }
 
     /// The page with the distributions of a column.
@@ -117,12 +119,17 @@ pub(super) async fn distributions(app: &App, result: &CheckResult, column: &str)
     Ok(vec![PairedChart::new(column, &bars).into(), Block::quiet(&caption)])
 }
 
+fn is_skew(finding: &CheckFinding) -> bool {
+    finding.statistic == "skew"
+}
+
+/// Whether it is about the drift of a column.
 fn is_column(finding: &CheckFinding) -> bool {
-    !finding.column.starts_with('(')
+    !finding.column.starts_with('(') && !is_skew(finding)
 }
 
 fn find<'a>(findings: &'a [CheckFinding], column: &str) -> Option<&'a CheckFinding> {
-    findings.iter().find(|finding| finding.column == column)
+    findings.iter().find(|finding| finding.column == column && !is_skew(finding))
 }
 
 fn figure(number: f64) -> String {

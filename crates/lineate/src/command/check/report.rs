@@ -14,11 +14,12 @@ pub(super) const TITLES: [&str; 6] = ["state", "about", "statistic", "value", "l
 /// The most findings of a check in a terminal. The other formats have all.
 const SHOWN: usize = 20;
 /// In a detail, the server puts the text of an error behind one of these and a colon.
-const BEFORE_CAUSE: [&str; 6] = [
+const BEFORE_CAUSE: [&str; 7] = [
     "it cannot be computed",
     "they cannot be compared",
     "they cannot be read",
     "it has stopped",
+    "a prediction shows it",
     "its retries keep failing",
     "it began to retry less than five minutes ago",
 ];

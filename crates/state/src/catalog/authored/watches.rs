@@ -38,6 +38,9 @@ pub struct Monitor {
     pub window: Option<String>,
     /// The monitor fails if the version is older than this, such as `90d`.
     pub max_age: Option<String>,
+    /// The monitor fails if a feature differs from training in a greater share of the predictions, such as `0.05`. Default: skew is
+    /// only reported.
+    pub max_skew: Option<Limit>,
     /// A query that returns the true outcomes, in the columns `prediction_id` and `label`.
     pub labels: Option<String>,
     /// How long outcomes take to arrive, such as `30d`. Default: no time.
@@ -49,7 +52,7 @@ pub struct Monitor {
     /// Drift thresholds from 0 to 1, such as `{sales__items: 0.3}`. Default: learned from the training set.
     #[serde(default)]
     pub limits: BTreeMap<String, Limit>,
-    /// Columns or views whose drift is not watched.
+    /// Columns or views whose drift and skew are not watched.
     #[serde(default)]
     pub ignore: Vec<String>,
     /// What a version must achieve to get the alias.

@@ -290,6 +290,7 @@ fn monitor(authored: &authored::Monitor) -> Result<Monitor, Error> {
         alias,
         window: period("window", authored.window.as_deref())?.unwrap_or(DAY),
         max_age: period("max_age", authored.max_age.as_deref())?,
+        max_skew: authored.max_skew.map(|limit| limit.0),
         labels: authored.labels.as_deref().map(|sql| query("labels", sql)).transpose()?,
         labels_after: duration("labels_after", authored.labels_after.as_deref())?.unwrap_or(DurationUs(0)),
         expect: authored.expect.clone(),

@@ -27,6 +27,9 @@ impl Meta {
             if watch.as_ref().is_some_and(Watch::needs_level_11) {
                 self.check_level(Level::RANKING_FEATURES, "a monitor with these metrics or this gate")?;
             }
+            if matches!(watch, Some(Watch::Monitor(monitor)) if monitor.max_skew.is_some()) {
+                self.check_level(Level::SKEW, "a monitor with `max_skew`")?;
+            }
             if let Some((_, approvers)) = watch.as_ref().and_then(Watch::approvers) {
                 self.check_level(Level::GOVERNANCE, "a gate with approvers")?;
                 let is_agent = |approver: &Hash| self.agents.values().any(|agent| agent == approver);
