@@ -180,4 +180,7 @@ def _column(outputs: Any) -> pa.Array:
     column = _values(outputs, None)
     # A matrix with one column, as many models return it.
     is_matrix = pa.types.is_list(column.type) and column.value_lengths().unique().to_pylist() == [1]
-    return column.flatten() if is_matrix else column
+    column = column.flatten() if is_matrix else column
+    # The log loss clips scores by the precision of their type.
+    is_single = str(getattr(outputs, "dtype", "")).lower().endswith("float32")
+    return column.cast(pa.float32()) if is_single and pa.types.is_floating(column.type) else column

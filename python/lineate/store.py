@@ -681,6 +681,7 @@ class Store:
         `split` adds the column `split`, with `train`, `validation` or `test`. `time:2024-05-01,2024-06-01` says when
         validation and test begin. `key:80,10,10` splits by a hash of the keys, in percent, and `key=COLUMN:80,10,10` by
         one key. With one time or two percentages, there is no validation. `TrainingSet.split` returns a part.
+        With `time:2024-06-01,gap=28d`, the labels of the 28 days before a part get `gap`, and are in no part.
 
         `targets` adds labels from later rows: `{"trips": Target("stats.trips_28d", after="28d")}`. A value is null if
         its time is later than `complete_until`, up to which the store has all rows. The default is the snapshot.

@@ -364,8 +364,9 @@ class _Part(TrainingSet):
         return batch.filter(pc.equal(batch.column("split"), self._part))
 
     def __len__(self) -> int:
-        # Rows can have been erased since they were counted.
-        is_counted = sum(self._message.split_rows) == self._message.rows and self._file is None
+        # Rows can have been erased since they were counted. With a gap, the total does not show that.
+        has_all_rows = ",gap=" not in self._message.split and sum(self._message.split_rows) == self._message.rows
+        is_counted = (self._is_in_parts or has_all_rows) and self._file is None
         return self.split_rows[self._part] if is_counted else int(pq.read_metadata(self._downloaded()).num_rows)
 
     def __repr__(self) -> str:

@@ -88,6 +88,40 @@ def test_a_gate_judges_a_version_on_its_own_definitions(store):
     store.promote(model, "production")
 
 
+@pytest.mark.parametrize("how", ["bare", "with_test_set", "queried", "queried_with_test_set"])
+def test_a_gate_finds_the_definitions_of_a_version_however_it_was_registered(store, how):
+    def labelled(name: str, service: str, days: int = 9):
+        labels = [{"id": n, "event_timestamp": TIME + pd.Timedelta(days=days), "y": n} for n in (0, 1)]
+        return store.training_set(labels, f"of_{how}@{service}", name=f"{how}_{name}")
+
+    define(store, how, "a")
+    holdout = labelled("holdout", "v1")
+    gate = lineate.Gate(holdout, label="y", expect="accuracy >= 0.9")
+    store.apply(lineate.Monitor(f"{how}@production", gate=gate), quiet=True)
+    define(store, how, "a", ttl="5d")
+    training = labelled("training", "v2", days=1)
+    with store.run("train", code="") as run:
+        if "queried" in how:
+            run.inputs(store.sql(f"SELECT * FROM {how}_training__dataset"))
+        elif how != "bare":
+            training.to_arrow()
+        if "with_test_set" in how:
+            holdout.to_arrow()
+        model = run.model(how)
+
+    for outdated in (holdout, labelled("copy", "v1")):
+        store.evaluate(model, outdated, [0, 1], label="y")
+        with pytest.raises(lineate.GateError, match=f"has another definition of {how}__a"):
+            store.promote(model, "production")
+    store.evaluate(model, labelled("renewed", "v2"), [0, 1], label="y")
+    store.promote(model, "production")
+
+    # A version that has only the test set is served with its definitions.
+    earlier = store.register_model(how, datasets=[holdout])
+    store.evaluate(earlier, holdout, [0, 1], label="y")
+    store.promote(earlier, "production")
+
+
 def test_a_load_reports_rows_that_collapse_until_the_identity_tells_them_apart(store):
     # Only the first row is lost. The others are repeated exactly, have no id, or have another key.
     lines = [(1, 1, 60), (1, 2, 30), (1, 1, 10), (1, 2, 30), (1, None, 1), (1, None, 2), (2, 1, 5)]

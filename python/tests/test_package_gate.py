@@ -55,6 +55,9 @@ def test_the_metrics_are_those_of_scikit_learn_however_the_outputs_come(store, h
         "recall": metrics.recall_score(labels, scores >= 0.5),
         "mae": metrics.mean_absolute_error(labels, scores),
         "rmse": metrics.mean_squared_error(labels, scores) ** 0.5,
+        "average_precision": metrics.average_precision_score(labels, scores),
+        "log_loss": metrics.log_loss(labels, scores),
+        "r2": metrics.r2_score(labels, scores),
     }
     frame = pd.DataFrame({"id": holdout["customer_id"], "output": scores})
     frame.to_csv(tmp_path / "outputs.csv", index=False)
@@ -66,6 +69,14 @@ def test_the_metrics_are_those_of_scikit_learn_however_the_outputs_come(store, h
     assert store.evaluate(model, "holdout", queried, label="churned").metrics == result.metrics
     assert (result.model, result.test) == (model.name, "main/holdout@v1")
     assert "auc 0." in repr(result) and "brier" in result._repr_html_()
+
+
+@pytest.mark.parametrize("precision", ["float32", "float64"])
+def test_certain_scores_are_clipped_as_in_scikit_learn(store, holdout, precision):
+    scores = holdout["bad"].round().to_numpy(precision)
+    found = store.evaluate(version(store, "certain"), "holdout", scores, label="churned").metrics
+    assert found["log_loss"] == pytest.approx(metrics.log_loss(holdout["churned"], scores), rel=1e-5)
+    assert found["average_precision"] == pytest.approx(metrics.average_precision_score(holdout["churned"], scores))
 
 
 def test_wrong_outputs_say_what_is_right(store, holdout):
@@ -170,6 +181,8 @@ def test_a_gate_judges_whole_groups_of_its_part(store, offers):
         ({"expect": "ndcg@5 > 0.5"}, "such as `group: request_id`"),
         ({"expect": "f1 > 0.5", "group": "request"}, "`group` is only for"),
         ({"expect": "f1 > 50"}, "between 0 and 1"),
+        ({"expect": ["log_loss < 2", "r2 > -2", "average_precision > 80"]}, "> 80`: this metric lies between"),
+        ({"expect": "r2 > 80"}, "at most 1"),
         ({"expect": "f1 > 0.5", "split": "train"}, "`test` or `validation`"),
     ],
 )

@@ -533,3 +533,18 @@ def test_a_set_in_several_files_is_read_as_one(store):
     assert len(made._message.files) > 1
     assert made.to_arrow()["things__x"].combine_chunks() == pc.add(ids, 100)
     assert len(made.split("train").to_arrow()) + len(made.split("test").to_arrow()) == count and made.verify()
+
+
+def test_a_set_in_parts_has_a_gap_and_the_notices_of_its_targets(store, tmp_path):
+    rows = pa.table({"id": [1, 2, 3], "ts": [NOW - days * DAY for days in (9, 8, 7)]})
+    split = f"time:{(NOW - 7 * DAY).isoformat()},gap=1d"
+    targets = {"later": lineate.Target("things.x", after="3d")}
+    with (
+        pytest.warns(lineate.DataWarning) as said,
+        _parts.begin(store, rows.schema, "things", name="gap", output=tmp_path, split=split, targets=targets) as making,
+    ):
+        made = making.commit(joined(making, store, rows))
+    for advice in ("`,gap=3d`", "`complete_until`"):
+        assert any(advice in str(one.message) for one in said), advice
+    assert made.to_arrow()["split"].to_pylist() == ["train", "gap", "test"]
+    assert len(made.split("train")) == 1 and made.verify().verified

@@ -1,6 +1,7 @@
 """Labels from later events, wherever a column of a training set is used."""
 
 import pickle
+import re
 
 import lineate
 import pytest
@@ -108,6 +109,35 @@ def test_a_window_that_starts_before_its_label_gets_a_notice(shop):
     early, ever = (str(one.message) for one in said if "can leak the target" in str(one.message))
     assert "`early`" in early and "take it 8d after the label" in early
     assert "`ever`" in ever and "a window of 7d instead of `all`" in ever
+
+
+def test_a_gap_keeps_targets_out_of_the_next_part(shop):
+    labels = [{"customer_id": 7, "event_timestamp": day(at)} for at in (2, 3, 9, 10, 14, 20)]
+    for gap, reaching, parts in [
+        ("", ["2"], "train train train validation validation test"),
+        (",gap=1d", ["1"], "train train gap validation validation test"),
+        (",gap=7d", [], "train gap gap validation gap test"),
+    ]:
+        with pytest.warns(lineate.DataWarning) as said:
+            made = shop.training_set(labels, "churn", targets=TRIPS, split=f"time:2024-03-10,2024-03-20{gap}")
+        notices = "\n".join(str(one.message) for one in said)
+        assert column(made, "split") == parts.split()
+        assert len(made.split("train")) == made.split_rows["train"] == parts.count("train")
+        assert made.verify().verified
+        assert re.findall(r"for (\d) of 6 labels, the target reaches .*`,gap=7d`", notices) == reaching
+
+
+def test_a_target_from_a_row_before_its_label_gets_a_notice(shop):
+    shop.apply(lineate.View("plans", "customer", {"tier": "int64"}, event_time="at", ttl="10d"), quiet=True)
+    # These rows are expired, earlier than the label, at its time, and later. Customer 30 has none.
+    shop.ingest("plans", [{"customer_id": at, "at": day(at), "tier": at} for at in (1, 9, 10, 11)])
+    labels = [{"customer_id": who, "event_timestamp": day(10)} for who in (1, 9, 10, 11, 30)]
+    labels.append({"customer_id": 11, "event_timestamp": day(19)})
+    targets = {"tier": Target("plans.tier", after="7d")}
+    with pytest.warns(lineate.DataWarning) as said:
+        made = shop.training_set(labels, "churn", targets=targets, complete_until=day(20))
+    assert column(made, "tier") == [None, 9, 10, 11, None, None]
+    assert any("for 2 of 6 labels, the value is from a row at or before" in str(one.message) for one in said)
 
 
 def test_a_wrong_target_is_refused_and_nothing_is_recorded(shop):

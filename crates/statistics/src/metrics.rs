@@ -109,13 +109,54 @@ pub fn auc(pairs: &[Pair]) -> Measured {
     }
 }
 
+/// The mean, over the labels of 1, of the precision among all rows with at least their score. It is 0 without such labels.
+pub fn average_precision(pairs: &[Pair]) -> Measured {
+    check_binary(pairs)?;
+    if pairs.is_empty() {
+        return Err("there are no labels");
+    }
+    let mut sorted = pairs.to_vec();
+    sorted.sort_unstable_by(|(_, left), (_, right)| right.total_cmp(left));
+    let mut rows = 0_usize;
+    let mut positives = 0_f64;
+    let mut precisions = 0_f64;
+    // No threshold separates equal scores, so their rows share one precision.
+    for equal in sorted.chunk_by(|(_, left), (_, right)| left == right) {
+        let positive: f64 = equal.iter().map(|(label, _)| label).sum();
+        rows += equal.len();
+        positives += positive;
+        precisions += positive * (positives / rows as f64);
+    }
+    Ok(precisions / positives.max(1.0))
+}
+
 /// The mean squared error of probabilities.
 pub fn brier(pairs: &[Pair]) -> Measured {
-    check_binary(pairs)?;
-    if pairs.iter().any(|(_, output)| !(0.0..=1.0).contains(output)) {
-        return Err("it needs outputs from 0 to 1");
-    }
+    check_probabilities(pairs)?;
     mean(pairs, squared_error)
+}
+
+/// The mean negative logarithm of the probability of each label. Probabilities stay `epsilon` away from 0 and 1; it is below one half.
+pub fn log_loss(pairs: &[Pair], epsilon: f64) -> Measured {
+    check_probabilities(pairs)?;
+    mean(pairs, |(label, output)| {
+        let of_label = if label == 1.0 { output } else { 1.0 - output };
+        -of_label.clamp(epsilon, 1.0 - epsilon).ln()
+    })
+}
+
+/// The share of the variance of the labels that the outputs explain. For constant labels, it is 1 if all outputs are right, and else 0.
+pub fn r2(pairs: &[Pair]) -> Measured {
+    let [(first, _), _, ..] = pairs else { return Err("it needs at least two labels") };
+    let error = mean(pairs, squared_error)?;
+    // Counting from one label keeps the variance of constant labels at exactly 0, which their rounded mean would not.
+    let centre = mean(pairs, |(label, _)| label - first)?;
+    let variance = mean(pairs, |(label, _)| (label - first - centre).powi(2))?;
+    if variance == 0.0 {
+        return Ok(f64::from(u8::from(error == 0.0)));
+    }
+    let explained = 1.0 - error / variance;
+    if explained.is_finite() { Ok(explained) } else { Err("the errors are too large for a float") }
 }
 
 /// The mean absolute error.
@@ -178,6 +219,14 @@ fn is_binary(label: f64) -> bool {
 
 fn check_binary(pairs: &[Pair]) -> Result<(), &'static str> {
     pairs.iter().all(|(label, _)| is_binary(*label)).then_some(()).ok_or("it needs labels of 0 and 1")
+}
+
+fn check_probabilities(pairs: &[Pair]) -> Result<(), &'static str> {
+    check_binary(pairs)?;
+    if pairs.iter().any(|(_, output)| !(0.0..=1.0).contains(output)) {
+        return Err("it needs outputs from 0 to 1");
+    }
+    Ok(())
 }
 
 fn squared_error((label, output): Pair) -> f64 {

@@ -165,6 +165,9 @@ async fn make(
     let run = request.run.as_ref().map(|run| node.records().run(run)).transpose()?;
     let files = LabelFiles::take(node, &request, &labels).await?;
     let split = labels.split.map(|rule| Split::parse(&rule, &plan)).transpose()?;
+    if split.as_ref().is_some_and(Split::has_gap) {
+        node.records().require_split_gaps().await?;
+    }
     if split.is_some() {
         node.records().require_splits().await?;
     }

@@ -31,6 +31,8 @@ pub(crate) struct Classes {
 pub(crate) struct Scorer {
     are_texts: bool,
     are_scores: bool,
+    /// How far the log loss keeps probabilities from 0 and 1.
+    epsilon: f64,
 }
 
 impl Classes {
@@ -69,11 +71,21 @@ impl Classes {
 
     pub(crate) fn scorer(&self, all: &[Pair]) -> Scorer {
         let are_texts = self.are_texts == Some(true);
-        Scorer { are_texts, are_scores: !are_texts && metrics::are_scores(all) }
+        Scorer { are_texts, are_scores: !are_texts && metrics::are_scores(all), epsilon: f64::EPSILON }
     }
 }
 
 impl Scorer {
+    /// Clips probabilities by the precision of their type, as scikit-learn does.
+    pub(crate) fn for_outputs(self, outputs: &[ArrayRef]) -> Self {
+        let epsilon = match outputs.first().map(|part| part.data_type()) {
+            Some(DataType::Float16) => 2_f64.powi(-10),
+            Some(DataType::Float32) => f64::from(f32::EPSILON),
+            _ => f64::EPSILON,
+        };
+        Self { epsilon, ..self }
+    }
+
     pub(crate) fn measure(self, metric: Metric, pairs: &[Pair]) -> Measured {
         let positive = || metrics::of_positive_class(pairs, self.are_scores);
         let all = || metrics::of_all_classes(pairs, self.are_scores);
@@ -91,6 +103,9 @@ impl Scorer {
             Metric::Brier => metrics::brier(pairs),
             Metric::Mae => metrics::mae(pairs),
             Metric::Rmse => metrics::rmse(pairs),
+            Metric::AveragePrecision => metrics::average_precision(pairs),
+            Metric::LogLoss => metrics::log_loss(pairs, self.epsilon),
+            Metric::R2 => metrics::r2(pairs),
             Metric::NdcgAt(_) | Metric::RecallAt(_) => Err("it needs a `group`"),
         }
     }

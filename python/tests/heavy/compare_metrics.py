@@ -33,6 +33,7 @@ def of_scikit_learn(kind: str, labels: np.ndarray, outputs: np.ndarray) -> dict[
     found = {
         "mae": metrics.mean_absolute_error(labels, outputs),
         "rmse": metrics.root_mean_squared_error(labels, outputs),
+        "r2": metrics.r2_score(labels, outputs),
     }
     if kind == "amounts":
         return found
@@ -45,6 +46,8 @@ def of_scikit_learn(kind: str, labels: np.ndarray, outputs: np.ndarray) -> dict[
         "accuracy": metrics.accuracy_score(labels, outputs >= 0.5),
         "auc": metrics.roc_auc_score(labels, outputs),
         "brier": metrics.brier_score_loss(labels, outputs),
+        "average_precision": metrics.average_precision_score(labels, outputs),
+        "log_loss": metrics.log_loss(labels, outputs),
     }
 
 

@@ -16,6 +16,20 @@ fn split(last_column: &str) -> CreateDataset {
 }
 
 #[test]
+fn a_gap_needs_level_14() {
+    let mut host = Host::new();
+    let mut draft = split("split");
+    let rule = "time:2024-05-01T00:00:00Z,2024-06-01T00:00:00Z,gap=7d";
+    draft.spine.split = Some(SplitDraft { rule: rule.into(), rows: [1, 0, 1] });
+    for level in [Level::PARTS, Level::SKEW] {
+        let nodes = [(1, level)].into();
+        host.apply(Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes }));
+        let reply = host.apply(Command::CreateDataset(draft.clone()));
+        assert_eq!(matches!(reply, Reply::Refused(_)), level < Level::SKEW);
+    }
+}
+
+#[test]
 fn a_split_needs_level_3_and_its_column_and_is_recorded() {
     let (mut host, level) = (Host::new(), Level::WITHDRAWALS);
     assert!(matches!(host.apply(Command::CreateDataset(split("split"))), Reply::Refused(_)));

@@ -124,6 +124,27 @@ fn scores_that_are_no_probabilities_have_no_accuracy() {
 }
 
 #[test]
+fn ties_certainty_and_constant_labels_have_the_values_of_scikit_learn() {
+    let tied = [(0.0, 0.1), (0.0, 0.4), (1.0, 0.35), (1.0, 0.8), (1.0, 0.4)];
+    assert_near(metrics::average_precision(&tied).ok(), 0.80555555556);
+    assert_near(metrics::log_loss(&tied, f64::EPSILON).ok(), 0.56108850942);
+    assert_near(metrics::r2(&tied).ok(), 0.17291666667);
+    assert_eq!(metrics::average_precision(&[(1.0, 0.0), (0.0, -0.0)]), Ok(0.5));
+
+    let wrong = [(0.0, 1.0), (1.0, 0.0)];
+    assert_near(metrics::log_loss(&wrong, f64::EPSILON).ok(), 36.0436533891);
+    assert_eq!(metrics::r2(&wrong), Ok(-3.0));
+
+    for label in [0.0, 1.0] {
+        assert_eq!(metrics::average_precision(&[(label, 0.1), (label, 0.2)]), Ok(label));
+    }
+    assert_eq!(metrics::r2(&[(0.1, 0.1); 3]), Ok(1.0));
+    assert_eq!(metrics::r2(&[(2.0, 2.0), (2.0, 3.0)]), Ok(0.0));
+    assert!(metrics::r2(&[(1.0, 1.0)]).is_err());
+    assert!(metrics::log_loss(&[(1.0, 1.5)], f64::EPSILON).is_err());
+}
+
+#[test]
 fn metrics_are_those_of_the_textbook() {
     let pairs = [(0.0, 0.1), (0.0, 0.4), (1.0, 0.35), (1.0, 0.8), (1.0, 0.4)];
     assert_near(metrics::auc(&pairs).ok(), 0.75);

@@ -26,7 +26,7 @@ use lineate_segment::{
     run::column_bytes,
     segment::ReadCounts,
 };
-use lineate_types::{BucketRange, EntityKey, HistoryId, MatchMode, TimestampUs, limits};
+use lineate_types::{BucketRange, DurationUs, EntityKey, HistoryId, MatchMode, TimestampUs, limits};
 
 use super::{
     answers::{Answers, Buffers},
@@ -257,6 +257,28 @@ impl LabelJoin {
             Err(_) if room.is_exceeded() => self.features_of_first(&labels.slice(0, labels.num_rows() / 2)),
             joined => Ok(joined?.columns().to_vec()),
         }
+    }
+
+    /// Counts the converted labels that get their values from a row that is older than `age`. The service has one view of rows. Blocks.
+    pub(crate) fn count_older_answers(&self, labels: &[RecordBatch], age: DurationUs) -> Result<u64> {
+        let plan = self.plan.views.first().expect(VIEW);
+        let (rows, visibility) = self.rows.first().zip(self.visibility.first()).expect(VIEW);
+        if labels.is_empty() || visibility.ttl.is_some_and(|ttl| ttl <= age) {
+            return Ok(0);
+        }
+        // These are the rows that would expire at that age, less those that have really expired.
+        let shortened = Visibility { ttl: Some(age), ..visibility.clone() };
+        let sorted = KeySets::of(&self.plan).sort(labels, &self.time_column)?;
+        let mut older = 0;
+        for buckets in shares(sorted.of_view(0)) {
+            let runs = rows.runs_in(&buckets)?;
+            let part = sorted.of_view(0).buckets(buckets);
+            older += match_runs(plan, &runs, &part, &shortened)?.1.expired;
+            if visibility.ttl.is_some() {
+                older -= match_runs(plan, &runs, &part, visibility)?.1.expired;
+            }
+        }
+        Ok(older)
     }
 
     /// A time after which no view has an event time: [`TimestampUs::MIN`] if they have no rows, and the greatest one if it is not known.

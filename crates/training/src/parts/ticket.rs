@@ -104,7 +104,12 @@ impl Ticket {
     }
 
     pub(crate) fn targets(&self, node: &Node) -> Result<Vec<TargetPlan>> {
-        TargetPlan::of_drafts(node, &self.targets)
+        let default_end = node.time().clock_corrections().time_of(self.snapshot);
+        let mut targets = TargetPlan::of_drafts(node, &self.targets)?;
+        for target in &mut targets {
+            target.has_stated_end = target.draft.complete_until != default_end;
+        }
+        Ok(targets)
     }
 
     /// Checks that parts from before and after this moment would be joined with the same rows, at the same times.

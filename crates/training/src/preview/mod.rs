@@ -153,13 +153,13 @@ impl Preview {
             rows += times.len() as u64;
             ahead += times.iter().filter(|time| **time > as_of.saturating_add(CLOCK_SKEW)).count() as u64;
             earliest = times.into_iter().fold(earliest, Ord::min);
-            targets.count(&joined)?;
+            targets.count(&joined, None)?;
             take(joined)?;
         }
         notices.extend(labels.intake.notices().of_file(""));
         notices.extend(plan.failure_notices());
         notices.extend(removed_rows(&node.rows().read(), &plan, earliest));
-        notices.extend(targets.notices(&node));
+        notices.extend(targets.notices(&node)?);
         notices.extend(labels_ahead(ahead, rows, as_of));
         Ok(notices)
     }

@@ -126,7 +126,8 @@ pub(crate) fn store_spine(
     let (file_rows, read_as) = (labels.source.batches.rows_of_files(), labels.source.batches.read_as());
     let split = labels.source.split.as_ref();
     let split = split.map(|split| SplitDraft { rule: split.to_string(), rows: labels.source.split_rows });
-    let (targets, of_targets) = (labels.source.targets.drafts(), labels.source.targets.notices(&worker.node));
+    let targets = labels.source.targets.drafts();
+    let of_targets = labels.source.targets.notices(&worker.node)?;
     let only_window =
         (labels.windows == 1 && !worker.plan.service.has_key_features()).then_some(labels.window);
     // The labels are sorted while the spine becomes durable.
@@ -181,7 +182,7 @@ impl LabelSource<'_> {
     }
 
     fn with_targets(&mut self) -> Result<Option<RecordBatch>> {
-        let Self { batches, erased, targets, adder, time_column, left_out, .. } = self;
+        let Self { batches, erased, targets, adder, split, time_column, left_out, .. } = self;
         let mut read = || -> Result<Option<RecordBatch>> {
             while let Some(labels) = batches.next().transpose()? {
                 let (labels, of_erased) = erased.leave_out(labels, time_column)?;
@@ -196,7 +197,7 @@ impl LabelSource<'_> {
             return read();
         }
         let labels = adder.next_batch(read, |labels| targets.compute(labels))?;
-        labels.iter().try_for_each(|labels| targets.count(labels))?;
+        labels.iter().try_for_each(|labels| targets.count(labels, split.as_ref()))?;
         Ok(labels)
     }
 }

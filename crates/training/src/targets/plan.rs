@@ -29,7 +29,7 @@ pub(crate) struct TargetPlan {
     /// A service with only this feature, whose column has the name of the target.
     pub(crate) plan: Arc<ServicePlan>,
     /// Whether the caller has said until when the rows are complete.
-    pub(super) has_stated_end: bool,
+    pub(crate) has_stated_end: bool,
 }
 
 impl Targets {

@@ -14,7 +14,7 @@ pub enum Metric {
     Brier,
     Mae,
     Rmse,
-    /// Of the label 1. Since level 11, like all that follow.
+    /// Of the label 1. Since level 11, like those up to `RecallAt`.
     Precision,
     Recall,
     F1,
@@ -25,6 +25,10 @@ pub enum Metric {
     /// Of the `k` rows of each group that have the highest outputs.
     NdcgAt(u32),
     RecallAt(u32),
+    /// Since level 14, like all that follow.
+    AveragePrecision,
+    LogLoss,
+    R2,
 }
 
 /// A comparison of a metric with a number, or with a metric of the current version plus a number.
@@ -73,6 +77,9 @@ impl Metric {
     pub const BINARY: [Self; 3] = [Self::Precision, Self::Recall, Self::F1];
     /// Their means over all classes.
     pub const MACRO: [Self; 3] = [Self::PrecisionMacro, Self::RecallMacro, Self::F1Macro];
+    /// Those that expectations can have from level 14 on. Internal.
+    #[doc(hidden)]
+    pub const OF_LEVEL_14: [Self; 3] = [Self::AveragePrecision, Self::LogLoss, Self::R2];
 
     /// Its name, with the letter `k` for the number that it is displayed with.
     pub const fn as_str(self) -> &'static str {
@@ -90,6 +97,9 @@ impl Metric {
             Self::F1Macro => "f1_macro",
             Self::NdcgAt(_) => "ndcg@k",
             Self::RecallAt(_) => "recall@k",
+            Self::AveragePrecision => "average_precision",
+            Self::LogLoss => "log_loss",
+            Self::R2 => "r2",
         }
     }
 
@@ -105,7 +115,7 @@ impl Metric {
                 format!("`{name}`: write after `@` how many rows of each group count, as in `ndcg@10`")
             })
         };
-        let plain = || Self::ALL.into_iter().chain(Self::BINARY).chain(Self::MACRO);
+        let plain = || Self::ALL.into_iter().chain(Self::OF_LEVEL_14).chain(Self::BINARY).chain(Self::MACRO);
         match name.split_once('@') {
             Some(("ndcg", text)) => k(text).map(Self::NdcgAt),
             Some(("recall", text)) => k(text).map(Self::RecallAt),
@@ -212,6 +222,10 @@ mod tests {
             "mae < current.rmse",
             "auc > current.auc - 0.01",
             "f1_macro > 0.5",
+            "average_precision >= current.average_precision",
+            "log_loss < 1.5",
+            "r2 > -2",
+            "r2 >= current.r2 - 0.1",
             "recall >= current.recall@5",
             "ndcg@10 >= current.ndcg@10 - 0.01",
         ] {

@@ -240,8 +240,8 @@ fn metrics(scored: &Scored, rankings: &[Metric]) -> Result<Vec<(String, String)>
         scored.measure(metric, ALL_ROWS).map(|value| (metric.to_string(), value.to_string()))
     };
     let of_classes = if measure(Metric::F1).is_ok() { Metric::BINARY } else { Metric::MACRO };
-    let mut metrics: Vec<_> =
-        Metric::ALL.into_iter().chain(of_classes).filter_map(|metric| measure(metric).ok()).collect();
+    let wanted = Metric::ALL.into_iter().chain(Metric::OF_LEVEL_14).chain(of_classes);
+    let mut metrics: Vec<_> = wanted.filter_map(|metric| measure(metric).ok()).collect();
     if metrics.is_empty() {
         return Err(invalid("no row of the test set has a label"));
     }

@@ -2,6 +2,7 @@
 
 mod evaluate;
 mod groups;
+mod own_definitions;
 mod scored;
 mod test_rows;
 
@@ -23,10 +24,11 @@ use serde::{Deserialize, Serialize};
 pub use self::evaluate::{EvaluationOptions, EvaluationRequest, evaluate, evaluate_with};
 use self::{
     groups::check_uncut,
+    own_definitions::OwnDefinitions,
     scored::{ALL_ROWS, Scored},
     test_rows::{TestRows, check_part, position_of},
 };
-use crate::{CheckResult, Finding, Result, State, models, monitor};
+use crate::{CheckResult, Finding, Result, State, models};
 
 /// The most findings of a report. Those that have passed are left out first.
 const FINDINGS: usize = 200;
@@ -80,6 +82,8 @@ struct ScoredVersion {
     set: Hash,
     /// Which features that set defines in another way than the version's training sets, with advice.
     redefined: Option<String>,
+    /// See [`OwnDefinitions::ambiguity`].
+    ambiguity: Option<String>,
 }
 
 /// A report as it is recorded with a promotion.
@@ -223,18 +227,15 @@ fn judge_outputs(
     let candidate = model.record;
     let by = if gate.approvers.is_some() { " by an approver who is no author of the candidate" } else { "" };
     let scored = |model: &ModelState| -> Result<ScoredVersion> {
-        let redefined = monitor::redefined_in(node, &test, model).map(|(service, features)| {
-            format!(
-                "{} was trained on {service}, and {wanted} has another definition of {features}; create a training set with the labels, \
-                 split and time mode of {wanted} and the service {service}, and evaluate it on that{by}, or give the gate a new test set",
-                models::title(model)
-            )
-        });
+        let definitions = OwnDefinitions::of(node, model, &test, by);
         let mut accepted: Vec<&EvaluationState> = evaluations
             .iter()
             .filter(|one| one.draft.model == model.record)
-            .filter(|one| is_of_gate(one, &test, gate) || is_of_equivalent_set(node, one, model, &test, gate))
+            .filter(|one| {
+                is_of_gate(one, &test, gate) || is_of_equivalent_set(node, one, &definitions, &test, gate)
+            })
             .collect();
+        let OwnDefinitions { redefined, ambiguity, .. } = definitions;
         // The last one counts. An evaluation on the version's own definitions goes after all those on others.
         if redefined.is_some() {
             accepted.sort_by_key(|one| one.draft.test != test.record);
@@ -252,13 +253,15 @@ fn judge_outputs(
             ))
         })?;
         if set == test.record {
-            return Ok(ScoredVersion { scores: Scored::read(node, &outputs, None, gate)?, set, redefined });
+            let scores = Scored::read(node, &outputs, None, gate)?;
+            return Ok(ScoredVersion { scores, set, redefined, ambiguity });
         }
         let of_gate = TestRows::new(node, &test, gate.split.as_deref())?;
         Ok(ScoredVersion {
             scores: Scored::read(node, &outputs, Some(&of_gate), gate)?,
             set,
             redefined: None,
+            ambiguity,
         })
     };
     let is_needed = gate.expect.iter().any(|expectation| expectation.current.is_some());
@@ -285,7 +288,8 @@ fn judge_outputs(
     if !is_left {
         findings.push(of_uses("too many versions were evaluated on these labels; choose a new test set"));
     }
-    let ScoredVersion { scores: own, set, redefined } = scored(model)?;
+    let ScoredVersion { scores: own, set, redefined, ambiguity } = scored(model)?;
+    warnings.extend(ambiguity);
     if let Some(detail) = redefined {
         match on_redefined {
             OnWithdrawnRows::Refuse => findings.push(Finding::new(DEFINITIONS, State::Failed, detail)),
@@ -401,7 +405,7 @@ fn is_of_gate(evaluation: &EvaluationState, test: &DatasetState, gate: &Gate) ->
 fn is_of_equivalent_set(
     node: &Node,
     evaluation: &EvaluationState,
-    model: &ModelState,
+    definitions: &OwnDefinitions,
     test: &DatasetState,
     gate: &Gate,
 ) -> bool {
@@ -414,7 +418,7 @@ fn is_of_equivalent_set(
     let is_joined_alike = models::dataset(&meta, &draft.outputs).is_some_and(|outputs| {
         outputs.draft.mode == test.draft.mode
             && outputs.draft.spine.time_column == test.draft.spine.time_column
-            && monitor::has_service_of(&meta, outputs, model)
+            && definitions.has_service_of(outputs)
     });
     drop(meta);
     // Keys and times must be equal, too. Further columns are allowed, since another service can need them.

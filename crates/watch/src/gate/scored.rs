@@ -89,14 +89,14 @@ impl Scored {
         rows: &TestRows,
         label: &str,
         group: Option<&str>,
-        outputs: &[ArrayRef],
+        output_parts: &[ArrayRef],
     ) -> Result<(Self, Vec<bool>)> {
         let mut classes = Classes::default();
         let mut read = |what, parts: &[ArrayRef]| -> Result<Vec<Option<f64>>> {
             Ok(parts.iter().map(|part| classes.read(what, part)).collect::<Result<Vec<_>>>()?.concat())
         };
         let labels = read("labels", &rows.column(position_of(&rows.set, label)?)?)?;
-        let outputs = read("outputs", outputs)?;
+        let outputs = read("outputs", output_parts)?;
         if let Some(row) =
             labels.iter().zip(&outputs).position(|(label, output)| label.is_some() && output.is_none())
         {
@@ -109,7 +109,8 @@ impl Scored {
             labels.iter().zip(outputs).filter_map(|(label, output)| label.zip(output)).collect();
         let is_labelled: Vec<bool> = labels.iter().map(Option::is_some).collect();
         let groups = group.map(|name| Groups::read(rows, name, &is_labelled)).transpose()?;
-        Ok((Self { scorer: classes.scorer(&pairs), pairs, slices: BTreeMap::new(), groups }, is_labelled))
+        let scorer = classes.scorer(&pairs).for_outputs(output_parts);
+        Ok((Self { scorer, pairs, slices: BTreeMap::new(), groups }, is_labelled))
     }
 
     fn add_slices(&mut self, first: &Slicing, second: Option<&Slicing>) {

@@ -42,7 +42,8 @@ served (the row must also have been committed to this store by then).
 
 --split adds the column `split`: train, validation or test. time:2024-05-01,2024-06-01 says when validation and test begin. \
 key:80,10,10 splits by a hash of the keys, in percent, and key=COLUMN:80,10,10 by one key. With one time or two \
-percentages, there is no validation.
+percentages, there is no validation. With time:2024-06-01,gap=28d, the labels of the 28 days before a part get `gap`, \
+and are in no part.
 
 --target trips=stats.trips_28d+28d adds the label `trips`: that feature 28 days after each label, in mode event.";
 

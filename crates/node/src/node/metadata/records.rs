@@ -43,6 +43,12 @@ impl RecordsHandle<'_> {
         self.node.inner.replica.require_level(Level::WITHDRAWALS).await
     }
 
+    /// Checks that all nodes can repeat a split with a gap. Internal.
+    #[doc(hidden)]
+    pub async fn require_split_gaps(self) -> Result<()> {
+        self.node.inner.replica.require_level(Level::SKEW).await
+    }
+
     /// Checks that all nodes can record the part and the groups of an evaluation. Internal.
     #[doc(hidden)]
     pub async fn require_evaluation_options(self) -> Result<()> {

@@ -89,6 +89,9 @@ impl Meta {
         if draft.spine.split.is_some() {
             self.check_level(Level::WITHDRAWALS, "a split")?;
         }
+        if draft.spine.split.as_ref().is_some_and(|split| split.rule.contains(",gap=")) {
+            self.check_level(Level::SKEW, "a split with a gap")?;
+        }
         if draft.further_sources.is_some() {
             self.check_level(Level::FILES, "a training set of several files")?;
         }
