@@ -193,7 +193,7 @@ impl Push<'_> {
 
     async fn files(&self, files: PushedFiles) -> Result<PushSummary, Error> {
         let (rows, notices) = files.check().await?;
-        let files = files.with_earlier_columns(self.client, &self.open, &notices).await?;
+        let (files, unread) = files.with_earlier_columns(self.client, &self.open, &notices).await?;
         let (mut bar, mut progress) = (Bar::new(), pushing(Some(rows), Unit::Rows));
         // The rows are converted and checked, so the server only has to find their columns, and to derive created times in their zone.
         let zone = self.open.file_options.as_ref().map(|stated| v1::FileOptions {
@@ -206,7 +206,10 @@ impl Push<'_> {
             progress.done += ack.rows;
             bar.show(&progress);
         });
-        let mut summary = pushed.await.map_err(|source| self.failed(source))?;
+        let mut summary = pushed.await.map_err(|refusal| {
+            let explained = unread.iter().find_map(|columns| columns.explain(&refusal));
+            self.failed(explained.unwrap_or(refusal))
+        })?;
         // The check has already reported the columns that only earlier versions take.
         summary.notices.retain(|notice| notice.kind() != v1::notice::Kind::Ignored);
         summary.notices.splice(..0, notices);

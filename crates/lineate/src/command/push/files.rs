@@ -14,7 +14,8 @@ use lineate_client::{
 };
 use lineate_intake::{Intake, Notice, NoticeKind, Reading, folded, partitions_in};
 use lineate_types::{
-    DataType, EventIdentity, Feature, HistoryId, KeyColumn, KeyType, Name, ViewDefinition, ViewId, limits,
+    DataType, ErrorCode, EventIdentity, Feature, HasKind, HistoryId, KeyColumn, KeyType, Name,
+    ViewDefinition, ViewId, limits,
 };
 use tokio::sync::mpsc;
 
@@ -33,6 +34,32 @@ pub(super) struct PushedFiles {
     intake: Intake,
     /// The columns under the names that the server looks for, which are those of the data.
     schema: Arc<Schema>,
+}
+
+/// Columns of an earlier version that are not sent, because one of them cannot be read.
+pub(super) struct UnreadColumns {
+    /// The version, such as `pay@v1`.
+    version: String,
+    names: Vec<Name>,
+    cause: Error,
+}
+
+impl UnreadColumns {
+    /// The real fault, if the server has refused the rows because it misses one of these columns.
+    pub(super) fn explain(&self, refusal: &lineate_client::Error) -> Option<lineate_client::Error> {
+        let missing = refusal.reason().filter(|reason| reason.code == ErrorCode::MissingColumn)?.column?;
+        if self.names.iter().all(|name| name.as_str() != missing) {
+            return None;
+        }
+        let version = &self.version;
+        let mut detail = self.cause.detail();
+        detail.message = format!(
+            "{}; the rows also go to {version} while a service reads it: correct the file, or run `lineate retire view:{version}` if \
+             that version is no longer needed",
+            detail.message
+        );
+        Some(lineate_client::Error::Refused(Box::new(detail)))
+    }
 }
 
 impl PushedFiles {
@@ -76,7 +103,7 @@ impl PushedFiles {
     /// Adds the columns of the files that only earlier versions of the view have, since those versions can get the rows, too.
     ///
     /// Only the server knows which versions do. So columns that are absent or do not fit are left out, and it refuses rows that need them.
-    /// `notices` are those of [`Self::check`].
+    /// `notices` are those of [`Self::check`]. Also returns the columns that do not fit.
     ///
     /// # Errors
     /// The server cannot be reached.
@@ -85,10 +112,11 @@ impl PushedFiles {
         client: &Client,
         open: &PushOpen,
         notices: &[v1::Notice],
-    ) -> Result<Self, Error> {
+    ) -> Result<(Self, Vec<UnreadColumns>), Error> {
+        let mut unread = Vec::new();
         // Rows for a named version go to no other one.
         if open.view.contains('@') {
-            return Ok(self);
+            return Ok((self, unread));
         }
         let spare = self.spare_columns(notices);
         // A very wide file has more columns than notices, so all are tried, unless absent ones would become null.
@@ -97,7 +125,7 @@ impl PushedFiles {
                 .chunk_by(|one, next| one.file == next.file)
                 .any(|of_file| of_file.len() > limits::NOTICES);
         if spare.is_empty() && !tries_all {
-            return Ok(self);
+            return Ok((self, unread));
         }
         let is_spare = |name: &str| tries_all || spare.contains(&folded(name));
         // Each attempt reads the files, so none is repeated for versions with the same columns.
@@ -120,12 +148,16 @@ impl PushedFiles {
                 }
                 tried.push(view.clone());
                 let files = Self::of_view(view, open, self.inputs.clone())?;
-                if files.check().await.is_ok() {
+                let Err(cause) = files.check().await else {
                     self = files;
-                }
+                    continue;
+                };
+                let added = files.view.features.iter().skip(self.view.features.len());
+                let names = added.map(|feature| feature.name.clone()).collect();
+                unread.push(UnreadColumns { version: earlier.to_string(), names, cause });
             }
         }
-        Ok(self)
+        Ok((self, unread))
     }
 
     /// The folded names of the columns that the view may not read: those that its check has left out, and those in paths.
