@@ -34,6 +34,8 @@ class Plan:
     confirmations: list[str]
     """What has to be confirmed: services that answer differently, sources that start anew, rows that are removed."""
     catalog_version: int
+    project: str = ""
+    """The project of the definitions. It is empty if the server is older than release 0.14."""
 
     @classmethod
     def of(cls, message: Any) -> Plan:
@@ -49,7 +51,7 @@ class Plan:
         ]
         confirmations = [_answers(service) for service in message.changed_answers]
         confirmations += [_old_rows(old) for old in message.old_rows]
-        return cls(changes, message.applied, confirmations, message.catalog_version)
+        return cls(changes, message.applied, confirmations, message.catalog_version, message.project)
 
     @property
     def warnings(self) -> list[str]:
@@ -65,11 +67,15 @@ class Plan:
     def _has_changes(self) -> bool:
         return any(change.kind != "unchanged" for change in self.changes)
 
+    def _in_project(self) -> str:
+        return f" in project {self.project}" if self.project else ""
+
     def __str__(self) -> str:
         if not self._has_changes():
-            return "\n".join(["nothing to change", *(_WARNING + warning for warning in self.warnings)])
+            summary = f"nothing to change{self._in_project()}"
+            return "\n".join([summary, *(_WARNING + warning for warning in self.warnings)])
         marks = {word: mark for mark, word in _MARKS.values()}
-        lines = []
+        lines = [f"project {self.project}"] if self.project else []
         for change in self.changes:
             lines.append(f"{marks.get(change.kind, '?')} {change.name}  {change.kind}")
             lines += [f"    {detail}" for detail in change.details]
@@ -83,7 +89,7 @@ class Plan:
         counts = ", ".join(
             f"{sum(change.kind == word for change in self.changes)} {word}" for _, word in _MARKS.values()
         )
-        return f"<Plan: applied, {counts}>"
+        return f"<Plan: applied{self._in_project()}, {counts}>"
 
 
 def _answers(service: Any) -> str:

@@ -22,7 +22,7 @@ NODE = {"id", "kind", "title", "rows", "note", "commit_time", "seq", "fields", "
 NODE |= {"aliases", "promotions", "promotions_left_out", "record", "size", "root"}
 VERDICT = {"subject", "size", "root", "head", "verified", "checks", "findings", "erasures", "erasures_left_out"}
 
-PLAN = {"applied", "repeated", "changes", "changed_answers", "old_rows"}
+PLAN = {"project", "applied", "repeated", "changes", "changed_answers", "old_rows"}
 PUSHED = {"view", "rows", "batches", "repeated_batches", "last_commit_time", "session", "writer", "notices"}
 
 SHAPES = [

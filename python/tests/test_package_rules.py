@@ -36,7 +36,7 @@ def test_rules_and_fresh_come_back_from_the_server_and_from_yaml(shared):
     view = sales(shared, "declared", rules=RULES, fresh=datetime.timedelta(hours=2))
     assert shared.view("declared") == view
     assert '- {name: positive, check: "amount >= 0", else: reject}' in str(view) and "fresh: 2h" in str(view)
-    assert str(shared.plan(f"project: main\n{view}")) == "nothing to change"
+    assert str(shared.plan(f"project: main\n{view}")) == "nothing to change in project main"
     assert "amount &gt;= 0" in view._repr_html_()
     shared.apply(dataclasses.replace(view, rules=RULES[:1], fresh=None), quiet=True)
     assert (shared.view("declared@v1").rules, shared.view("declared").fresh) == (RULES[:1], None)

@@ -122,5 +122,5 @@ def test_the_package_reads_definitions_that_change_nothing(bank):
     views = [bank.store.view(name) for name in ("payments", "card_stats", "merchant_stats")]
     assert views[0].identity == ["payment_id"]
     assert views[1].features["spent"] == lineate.Sum("amount", over=["3h", "7d"], where="amount > 0")
-    assert str(bank.store.plan(*views)) == "nothing to change"
-    assert str(bank.store.plan(f"project: bank\n{views[1]}")) == "nothing to change"
+    assert str(bank.store.plan(*views)) == "nothing to change in project bank"
+    assert str(bank.store.plan(f"project: bank\n{views[1]}")) == "nothing to change in project bank"

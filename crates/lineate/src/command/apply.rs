@@ -338,6 +338,7 @@ impl Report for Plan {
             json!({"view": old.view, "kept_for": kept_for, "rows": old.rows, "all": old.all})
         });
         json!({
+            "project": self.project,
             "applied": self.applied,
             "repeated": self.repeated,
             "changes": changes,
@@ -347,8 +348,12 @@ impl Report for Plan {
     }
 }
 
-/// Every change, what services answer because of it, the rows that are removed, and gaps.
+/// The project, every change, what services answer because of it, the rows that are removed, and gaps.
 fn changes(page: &mut Page, plan: &Plan) {
+    // A server of an earlier release does not name it.
+    if !plan.project.is_empty() {
+        page.styled(&format!("project {}", style(plain(&plan.project)).bold()));
+    }
     for change in &plan.changes {
         line(page, change);
     }
@@ -479,11 +484,13 @@ mod tests {
                     ..Default::default()
                 },
             ],
+            project: "flights".into(),
             ..Plan::default()
         };
         let mut page = Page::default();
         plan.text(&mut page);
         expect![[r#"
+            project flights
             + entity airport  new
             ~ view weather@v2  changed
                 feature `temp`: float32 becomes float64
@@ -494,5 +501,6 @@ mod tests {
         "#]]
         .assert_eq(page.as_str());
         assert_eq!(plan.json()["changes"][1]["kind"], "changed");
+        assert_eq!(plan.json()["project"], "flights");
     }
 }

@@ -37,6 +37,29 @@ fn value(place: &Place, service: &str) -> Value {
 }
 
 #[test]
+fn a_plan_without_changes_names_its_project() {
+    let place = live();
+    assert_eq!(place.json("apply v.yaml --plan")["project"], "p");
+    let applied = place.embedded(&["apply", "v.yaml"]).text();
+    assert!(applied.starts_with("project p\n"), "{applied}");
+}
+
+#[test]
+fn a_push_names_an_invalid_value_that_only_an_earlier_version_needs() {
+    let place = live();
+    change(&place, "name: x", "name: y", &["--yes"]).text();
+    place.write("rows.csv", "k,ts,x,y\na,2024-01-02T00:00:00Z,many,2\n");
+    let refusal = place.embedded(&["push", "v", "rows.csv"]).stderr;
+    assert!(
+        refusal.contains("many") && refusal.contains("v@v1") && !refusal.contains("is missing"),
+        "{refusal}"
+    );
+
+    place.json("retire view:v@v1 --yes");
+    place.json("push v rows.csv");
+}
+
+#[test]
 fn no_live_service_answers_differently_unless_that_is_confirmed() {
     let place = live();
     for options in [&[][..], &["--format", "json"]] {

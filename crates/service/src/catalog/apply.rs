@@ -124,7 +124,8 @@ impl Prepared {
             progress,
             guard,
         );
-        let mut plan = watches::warn(&app, &definitions, plan_message(applying.await?, revising)).await;
+        let plan = plan_message(&definitions.project, applying.await?, revising);
+        let mut plan = watches::warn(&app, &definitions, plan).await;
         for change in plan.changes.iter_mut().filter(|change| change.what == "view") {
             let name = change.name.split_once('@').and_then(|(name, _)| Name::new(name).ok());
             let warnings = name.and_then(|name| query_warnings.get(&name)).into_iter().flatten();
@@ -137,7 +138,7 @@ impl Prepared {
     }
 }
 
-fn plan_message(applied: DefinitionChanges, revising: Revising) -> Plan {
+fn plan_message(project: &Name, applied: DefinitionChanges, revising: Revising) -> Plan {
     let changed_answers = applied
         .changed_answers
         .into_iter()
@@ -168,5 +169,6 @@ fn plan_message(applied: DefinitionChanges, revising: Revising) -> Plan {
         changed_answers: changed_answers.collect(),
         old_rows: old_rows.collect(),
         latest_revision: revising.latest.number(),
+        project: project.to_string(),
     }
 }
