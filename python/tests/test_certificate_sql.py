@@ -67,6 +67,8 @@ EXPRESSIONS = [
     "regexp_extract(v__zone, '(z)?/(.)', 2) || regexp_extract(v__zone, '[0-9]+')",
     "array_transform(array_filter(v__l, x -> x > v__n), lambda x: sign(x) + x)[1]",
     "any_match([v__doc], item -> item ->> 'f' = '1.50')",
+    "v__doc ->> 'f' BETWEEN v__n AND 2 AND coalesce(v__doc ->> 'f', 0) NOT IN (1, 2) AND v__t < as_of()",
+    "CASE v__doc -> 2 WHEN 0 THEN true ELSE v__doc ->> '$.a.b[0]' > '[9]' ->> 0 END",
 ]
 ROWS = 9
 
@@ -79,7 +81,7 @@ def values_of(values):
 def test_added_sql_is_certified(tmp_path, capsys):
     thing = ln.Entity("thing", {"id": "int64"})
     view = ln.View("v", thing, {name: kind for name, (kind, _) in COLUMNS.items()}, event_time="at", identity=[])
-    count = ln.Count(over="all", where="doc ->> 'f' = '1.50'")
+    count = ln.Count(over="all", where="doc ->> 'f' = '1.50' AND doc ->> 'f' > 1")
     window = ln.Aggregates("w", thing, view, {"n": count, "days": ln.Max("date_diff('day', t, at)", over="all")})
     features = {f"f{number}": sql for number, sql in enumerate(EXPRESSIONS)}
     rows = {"id": range(ROWS), "at": [datetime(2024, 1, 1, tzinfo=UTC)] * ROWS}

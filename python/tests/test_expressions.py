@@ -138,10 +138,10 @@ def test_overflow_in_a_feature_is_null_and_counted(server, store):
 
 
 def test_a_plan_warns_of_what_is_probably_not_meant(store):
-    counts = {"wrong": ln.Count("x > 1", over="1d"), "skipped": ln.Count(over="1d", where="doc ->> 'f' > 1")}
+    counts = {"wrong": ln.Count("x > 1", over="1d"), "skipped": ln.Sum("coalesce(doc ->> 'f', 0)", over="1d")}
     warnings = "\n".join(store.plan(ln.Aggregates("counts", THING, EVENTS, counts)).warnings)
     assert "a count of `x > 1` includes false" in warnings and "read as an integer" in warnings
-    right = {"right": ln.Count("x", over="1d", where="CAST(doc ->> 'f' AS DOUBLE) > 1")}
+    right = {"right": ln.Count("x", over="1d", where="doc ->> 'f' > 1")}
     warnings = store.plan(ln.Aggregates("counts", THING, EVENTS, right)).warnings
     assert [warning for warning in warnings if "created_time" not in warning] == []
     with pytest.raises(ln.InvalidError, match=r"write `as_of\(\)`"):

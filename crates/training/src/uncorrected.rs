@@ -87,7 +87,10 @@ fn without_corrections(
     let mut service = ServiceDefinition { revision, ..plan.service.clone() };
     if let Some(on_demand) = &mut service.on_demand {
         on_demand.features.retain_mut(|feature| {
-            let Some(expression) = with_own_type(feature, &known, revision, engine) else { return false };
+            let Some(expression) = with_own_type(feature, &known, plan.service.revision, revision, engine)
+            else {
+                return false;
+            };
             feature.expression = expression;
             known.entry(feature.name.to_string()).or_insert_with(|| feature.data_type.clone());
             true
@@ -97,9 +100,11 @@ fn without_corrections(
 }
 
 /// The expression of a feature, written so that it has the type of the feature in a revision. `None` if there is no such form.
+/// `defined_in` is the revision of its service.
 fn with_own_type(
     feature: &OnDemandFeature,
     known: &BTreeMap<String, DataType>,
+    defined_in: Revision,
     revision: Revision,
     engine: &impl ExpressionEngine,
 ) -> Option<String> {
@@ -108,8 +113,9 @@ fn with_own_type(
     let fits = |text: &str| {
         engine.check(revision, text, &inputs).is_ok_and(|found| found.data_type == feature.data_type)
     };
-    if fits(&feature.expression) {
-        return Some(feature.expression.clone());
+    let plain = defined_in.for_checker(&feature.expression);
+    if fits(&plain) {
+        return Some(plain);
     }
     let sql_type = match feature.data_type {
         DataType::Int32 => "INT".to_owned(),
@@ -123,5 +129,6 @@ fn with_own_type(
     // The expression can end with a comment. A cast that loses something returns null, as in the checker, so it hides no difference.
     let value = format!("({}\n)", feature.expression);
     let cast = format!("CAST({value} AS {sql_type})");
-    Some(format!("CASE WHEN {cast} = {value} THEN {cast} END")).filter(|text| fits(text))
+    Some(defined_in.for_checker(&format!("CASE WHEN {cast} = {value} THEN {cast} END")))
+        .filter(|text| fits(text))
 }

@@ -34,6 +34,17 @@ impl Revision {
     /// has it. Internal.
     #[doc(hidden)]
     pub const CHECKER: Self = Self(0);
+    /// The comment with which [`Self::for_checker`] begins an expression of the sixth revision or a later one. Internal.
+    #[doc(hidden)]
+    pub const SINCE_SIXTH: &'static str = "/* since revision 6 */ ";
+
+    /// The text to compile with [`Self::CHECKER`] for an expression of this revision. The checker compares numbers in JSON as the
+    /// definition does, so it needs to know both. Internal.
+    #[doc(hidden)]
+    pub fn for_checker(self, expression: &str) -> String {
+        let comment = if self >= Self::SIXTH { Self::SINCE_SIXTH } else { "" };
+        format!("{comment}{expression}")
+    }
 
     /// The revision with this number. `None` if this release does not know it.
     pub fn new(number: u32) -> Option<Self> {

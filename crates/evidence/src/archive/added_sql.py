@@ -3,13 +3,15 @@
 An expression is translated to one that DataFusion can plan. Only the added forms change, and all other words stay.
 What DataFusion cannot express becomes a call of a function in this file, which computes one row at a time.
 
-Of the store's corrections, it only has two: the `epoch` of a duration keeps its fraction, and `date`, `date_diff`
-and `age` read the clocks of a zone. `lineate dataset certify` predicts the results, so it must know of any other.
+Of the store's corrections, it only has three: the `epoch` of a duration keeps its fraction; `date`, `date_diff`
+and `age` read the clocks of a zone; and from revision 6 on, numbers in texts are compared by their values.
+`lineate dataset certify` predicts the results, so it must know of any other.
 """
 
 import calendar
 import datetime
 import functools
+import itertools
 import json
 import math
 import re
@@ -223,6 +225,31 @@ def json_items(document: str) -> int:
     return sum(1 for _ in members(value)) if value.startswith("[") else 0
 
 
+NUMBER = re.compile(r"([+-]?)(?=\.?[0-9])([0-9]*)(?:\.([0-9]*))?(?:[eE]([+-]?[0-9]+))?")
+INVERTED_DIGITS = str.maketrans("0123456789", "9876543210")
+
+
+def number_key(text: str) -> str:
+    """A text that sorts as the number does: its sign, its power of ten, and its digits."""
+    found = NUMBER.fullmatch(text.strip(JSON_SPACE + "\f"))
+    if not found or not -(2**31) <= int(found[4] or 0) < 2**31:
+        raise ValueError(f"{text} is no number")
+    sign, whole, fraction, exponent = found.groups("")
+    digits = (whole + fraction).lstrip("0")
+    if not digits:
+        return "1"
+    magnitude = str(5 * 10**10 + int(exponent or 0) + len(digits) - len(fraction)) + digits.rstrip("0")
+    return f"0{magnitude.translate(INVERTED_DIGITS)}~" if sign == "-" else f"2{magnitude}"
+
+
+def field_key(text: str) -> str:
+    """Other texts follow all numbers."""
+    try:
+        return number_key(text)
+    except ValueError:
+        return f"3{text}"
+
+
 # The functions that DataFusion gets
 
 TEXT, INTEGER, FLOAT, BOOLEAN = pa.string(), pa.int64(), pa.float64(), pa.bool_()
@@ -246,6 +273,8 @@ FUNCTIONS: dict[str, tuple[Callable[..., Any], list[pa.DataType], pa.DataType]] 
     "json_items": (json_items, [TEXT], INTEGER),
     "json_text": (json_text, [TEXT], TEXT),
     "json_valid": (json_valid, [TEXT], BOOLEAN),
+    "number_key": (number_key, [TEXT], TEXT),
+    "field_key": (field_key, [TEXT], TEXT),
 }
 ENGINE_TYPES = {TEXT: "Utf8", INTEGER: "Int64", FLOAT: "Float64", INTERVAL: "Interval(MonthDayNano)"}
 
@@ -348,17 +377,119 @@ def holding(kind: str, value: str) -> str:
     return TIMESTAMP.sub(r"\g<0>(6)", kind) if found and int(found[1]) not in NANOSECOND_YEARS else kind
 
 
+# Numbers in texts. These functions read SQL whose added forms are already translated.
+
+SIGNS = {"<", ">", "=", "!"}
+CHOICES = {"coalesce", "ifnull", "nvl", "nullif", "greatest", "least"}
+# These match a level of brackets in which each operand is replaced by its position.
+ORDERING = re.compile(r"\d+ (?:[<>]=?|(?:not )?between \d+ and) \d+")
+EQUALITY = re.compile(r"\d+ (?:==?|<>|!=|<=>|is (?:not )?distinct from) \d+")
+IN_LIST = re.compile(r"(\d+) (?:not )?in (\d+)")
+CASE_OPERAND = re.compile(r"(?:^|when )(\d+)")
+
+
+def text_of(tokens: list[Token]) -> str:
+    return "".join(token.text + text_of(token.inner) + token.closing for token in tokens)
+
+
+def unbracketed(operand: list[Token]) -> list[Token]:
+    while len(operand) == 1 and operand[0].key == "(" and len(split(operand[0].inner, ",")) == 1:
+        operand = operand[0].inner
+    return operand
+
+
+def called(operand: list[Token]) -> tuple[str, list[list[Token]]]:
+    """The name and the arguments of an operand that is one call. Otherwise both are empty."""
+    operand = unbracketed(operand)
+    is_call = len(operand) == 2 and operand[1].key == "("
+    return (operand[0].key, split(operand[1].inner, ",")) if is_call else ("", [])
+
+
+def comparisons(tokens: list[Token]) -> Iterator[tuple[list[list[Token]], bool]]:
+    """The operands of each comparison in one level of brackets, and whether it asks for their order."""
+    operands: list[list[Token]] = []
+    words: list[str] = []
+    for is_sign, group in itertools.groupby(tokens, lambda token: token.key in SIGNS):
+        for run in [list(group)] if is_sign else [[token] for token in group]:
+            word = "".join(token.key for token in run)
+            if word in KEYWORDS or word == "," or (is_sign and word not in ("<<", ">>")):
+                words.append(word)
+            elif words and words[-1].isdigit():
+                operands[-1] += run
+            else:
+                words.append(str(len(operands)))
+                operands.append(run)
+    shape = " ".join(words)
+    for pattern in (ORDERING, EQUALITY):
+        for found in pattern.findall(shape):
+            yield [operands[int(word)] for word in found.split() if word.isdigit()], pattern is ORDERING
+    for value, items in IN_LIST.findall(shape):
+        if operands[int(items)][0].key == "(":
+            yield [operands[int(value)], *split(operands[int(items)][0].inner, ",")], False
+    if shape.startswith("0 when"):
+        yield [operands[int(position)] for position in CASE_OPERAND.findall(shape)], False
+
+
+def mixes_text_and_exact(kinds: set[str]) -> bool:
+    return ("choice" in kinds or {"text", "exact"} <= kinds) and not {"float", "other"} & kinds
+
+
+def kind_of(operand: list[Token], columns: pa.Schema) -> str:
+    """A choice returns either a text or an exact number, as `coalesce(text, 0)` does."""
+    name, arguments = called(operand)
+    if name in CHOICES and mixes_text_and_exact({kind_of(argument, columns) for argument in arguments}):
+        return "choice"
+    if re.fullmatch(r"null|'(?:[^']|'')*'", " ".join(token.key for token in unbracketed(operand))):
+        return "constant"
+    try:
+        found = planned(columns.empty_table(), text_of(operand)).schema().field(0).type
+    except Exception:  # It has no type of its own. Not all that stands beside `<` is a value, as in `ARRAY<INT>`.
+        return "other"
+    if str(found) in ("string", "large_string", "string_view"):
+        return "text"
+    if pa.types.is_integer(found) or pa.types.is_decimal(found):
+        return "exact"
+    return "float" if pa.types.is_floating(found) else "other"
+
+
+def convert(operand: list[Token], columns: pa.Schema, template: str) -> None:
+    """Puts an operand, or each argument of a choice, in the place of `{}`."""
+    if kind_of(operand, columns) == "choice":
+        for argument in called(operand)[1]:
+            convert(argument, columns, template)
+    else:
+        before, after = template.split("{}")
+        operand[0].text = before + operand[0].text
+        operand[-1].closing += after
+
+
+def compare_as_numbers(sql: str, columns: pa.Schema) -> str:
+    """Converts the operands of the comparisons outside of brackets, if they can have numbers in texts."""
+    tokens = tokens_of(sql)
+    for operands, is_ordering in comparisons(tokens):
+        fields = {"json_field", "json_item", "json_extract"} | ({"json_text"} if is_ordering else set())
+        are_fields = all(called(operand)[0] in fields for operand in operands)
+        kinds = [kind_of(operand, columns) for operand in operands]
+        for operand, kind in zip(operands, kinds, strict=True):
+            if are_fields or mixes_text_and_exact(set(kinds)):
+                convert(operand, columns, call("field_key" if are_fields else "number_key", "{}"))
+            elif kind == "choice" and "float" in kinds:
+                convert(operand, columns, " CAST({} AS DOUBLE)")
+    return text_of(tokens)
+
+
 class Translator:
     """Translates the tokens of one level of brackets, from left to right. The methods return SQL."""
 
-    def __init__(self, tokens: list[Token], columns: pa.Schema, is_in_lambda: bool = False):
+    def __init__(self, tokens: list[Token], columns: pa.Schema, revision: int, is_in_lambda: bool = False):
+        self.revision = revision
         self.tokens, self.columns, self.is_in_lambda = tokens[::-1], columns, is_in_lambda
 
     def next_key(self) -> str:
         return self.tokens[-1].key if self.tokens else ""
 
     def nested(self, tokens: list[Token]) -> str:
-        return Translator(tokens, self.columns, self.is_in_lambda).rest()
+        return Translator(tokens, self.columns, self.revision, self.is_in_lambda).rest()
 
     def type_of(self, sql: str) -> pa.DataType:
         return planned(self.columns.empty_table(), sql).schema().field(0).type
@@ -373,7 +504,7 @@ class Translator:
         while key := self.next_key():
             is_operand = key not in KEYWORDS and re.match(r"""[\w'"`$(\[{]|\.[0-9]""", key)
             sql += self.product() if is_operand else self.take()
-        return sql
+        return compare_as_numbers(sql, self.columns) if self.revision >= 6 else sql
 
     def product(self) -> str:
         sql = self.factor()
@@ -456,7 +587,7 @@ class Translator:
         sql, is_quoted = self.nested(items), parameter.key.startswith('"')
         item = pa.field(parameter.text.strip()[1:-1] if is_quoted else parameter.key, self.type_of(sql).value_type)
         columns = pa.schema([item, *(column for column in self.columns if column.name != item.name)])
-        return f" {name}({sql}, {parameter.text}{LAMBDA_ARROW} {Translator(body, columns, True).rest()})"
+        return f" {name}({sql}, {parameter.text}{LAMBDA_ARROW} {Translator(body, columns, self.revision, True).rest()})"
 
     def is_interval(self, sql: str) -> bool:
         return "interval" in sql.lower() and bool(pa.types.is_interval(self.type_of(sql)))
@@ -520,11 +651,11 @@ ADDED: dict[str, Callable[..., str]] = {
 
 
 @functools.lru_cache(maxsize=16)
-def translated(expression: str, columns: tuple[pa.Field, ...]) -> str:
-    return Translator(tokens_of(expression), pa.schema(columns)).rest()
+def translated(expression: str, columns: tuple[pa.Field, ...], revision: int) -> str:
+    return Translator(tokens_of(expression), pa.schema(columns), revision).rest()
 
 
 def evaluate(rows: pa.Table, expression: str, revision: int) -> pa.ChunkedArray:
     """The values of an expression. It fails if one row does. The first revision has no additions or corrections."""
-    sql = translated(expression, tuple(rows.schema)) if revision > 1 else expression
+    sql = translated(expression, tuple(rows.schema), revision) if revision > 1 else expression
     return planned(rows, sql).to_arrow_table()["value"]

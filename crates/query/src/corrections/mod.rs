@@ -8,7 +8,7 @@
 //! - a correction never changes the name of a column;
 //! - the values of a released revision never change. [`first_revision`] has the rules that only it uses. The second one
 //!   lacks two corrections of subqueries: [`relational::SameNames`], and telling `a + b` from `a - b` in keys. See [`Rules`] for what the
-//!   fourth and the fifth add.
+//!   later ones add.
 
 mod first_revision;
 pub(crate) mod optional_seconds;
@@ -38,7 +38,9 @@ use lineate_types::Revision;
 use optional_seconds::{OptionalSeconds, complete_times};
 use relational::NullSubqueries;
 use scalar::decimals::is_rounded_call;
-pub(crate) use scalar::{has_float, has_long_number, is_far, keep_digits, with_written_names};
+pub(crate) use scalar::{
+    has_float, has_long_number, is_far, keep_digits, with_compared_numbers, with_written_names,
+};
 use separate_lists::{SeparateLists, separate_lists};
 
 use crate::{Result, additions, type_limits::TypeLimits};
@@ -65,6 +67,11 @@ impl Rules {
     /// Whether the `epoch` and the fractions of intervals are corrected.
     fn correct_interval_parts(self) -> bool {
         self.revision > Revision::FOURTH
+    }
+
+    /// Whether a number in a text, such as a field of JSON, is compared by its value.
+    pub(crate) fn compare_text_as_numbers(self) -> bool {
+        self.revision > Revision::FIFTH
     }
 
     /// Whether `%` and the conversion of doubles are also corrected for decimals of 256 bits.

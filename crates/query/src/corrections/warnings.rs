@@ -25,7 +25,7 @@ const DIVISION: &str =
 const CARET: &str = "`^` of two integers is their exclusive or, so 3 ^ 2 is 1; write `power(a, b)` for 9";
 const MERGED_KEYS: &str = "if a subquery compares two values that differ only in an operator, such as `a + b` and `a - b`, with the outer query, this revision computes only one of them; run `lineate apply --upgrade`, or write `b + a` for the first";
 const MONTHS: &str = "in a comparison of lengths, a month has 30 days and a year 360; for the calendar, compare times, as in `born + INTERVAL '18 years' <= asked`";
-const TEXT_AS_INTEGER: &str = "text beside an integer is read as an integer, which fails for a text such as '7.5'; cast the text, as in `CAST(doc ->> 'a' AS DOUBLE) > 5`";
+const TEXT_AS_INTEGER: &str = "text beside an integer is read as an integer, which fails for a text such as '7.5'; cast the text, as in `coalesce(CAST(doc ->> 'a' AS DOUBLE), 0)`";
 const FIRST_ITEM: &str = "lists start at 1, so `list[0]` is always null; write `list[1]` for the first item";
 
 /// The warnings about the expression of a feature or a rule, before its types are coerced.

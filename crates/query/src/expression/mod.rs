@@ -83,7 +83,10 @@ fn planned(rules: Rules, text: &str, schema: &DFSchema) -> Result<Expr> {
 
 fn simplified(rules: Rules, text: &str, columns: &SchemaRef) -> Result<Simplified> {
     let all = DFSchema::try_from(columns.clone())?;
-    let planned = planned(rules, text, &all)?;
+    let mut planned = planned(rules, text, &all)?;
+    if rules.revision == Revision::CHECKER && text.starts_with(Revision::SINCE_SIXTH) {
+        planned = corrections::with_compared_numbers(planned, &all)?;
+    }
     let used = planned.column_refs().into_iter();
     let mut inputs: Vec<usize> = used.filter_map(|column| all.maybe_index_of_column(column)).collect();
     inputs.sort_unstable();
@@ -256,12 +259,18 @@ impl Expression for Computed {
         let read =
             |revision| simplified(Rules::of(revision), text, schema.inner()).ok().map(|read| read.expression);
         let warnings = || -> Result<_> {
-            let written = planned(Rules::of(revision_of(schema.inner())), text, schema)?;
+            let rules = Rules::of(revision_of(schema.inner()));
+            let mut written = planned(rules, text, schema)?;
+            if rules.compare_text_as_numbers() {
+                written = corrections::with_compared_numbers(written, schema)?;
+            }
             Ok(warnings::of_written(written, schema)?)
         };
         let (first, fourth, latest) = (read(Revision::FIRST), read(Revision::FOURTH), read(Revision::LATEST));
-        let in_fifth =
-            (fourth != read(Revision::FIFTH)).then_some("for the seconds of a duration or an interval");
+        let fifth = read(Revision::FIFTH);
+        let in_sixth =
+            (fifth != read(Revision::SIXTH)).then_some("for comparisons of numbers in JSON or text");
+        let in_fifth = (fourth != fifth).then_some("for the seconds of a duration or an interval");
         let in_fourth = match read(Revision::THIRD) != fourth {
             true if planned(Rules::of(Revision::FIFTH), text, schema)
                 .is_ok_and(|it| corrections::has_long_number(&it)) =>
@@ -274,7 +283,8 @@ impl Expression for Computed {
             true => Some("for a float beside a decimal"),
             false => self.wide.as_ref().map(|_| "for quotients from 10^21 on"),
         };
-        let changes = [(Revision::FOURTH, in_fourth), (Revision::FIFTH, in_fifth)];
+        let changes =
+            [(Revision::FOURTH, in_fourth), (Revision::FIFTH, in_fifth), (Revision::SIXTH, in_sixth)];
         Review {
             changes: changes.into_iter().filter_map(|(revision, cases)| Some((revision, cases?))).collect(),
             warnings: warnings().into_iter().flatten().collect(),

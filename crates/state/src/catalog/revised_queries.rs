@@ -36,9 +36,57 @@ pub(super) fn difference(catalog: &Catalog, revision: Revision, derived: &Derive
     }
     let before_fourth =
         (revision < Revision::FOURTH).then(|| until_fourth(revision, &words, &types)).flatten();
-    before_fourth.or_else(|| {
+    let before_fifth = before_fourth.or_else(|| {
         (revision < Revision::FIFTH && has_interval_part(&words, &types))
             .then_some("in which its query could take wrong days or seconds from an interval")
+    });
+    let type_of = |name: &str| {
+        derived.inputs.iter().find_map(|input| Some(catalog.view_by_id(input.view)?.stored_column(name)?.1))
+    };
+    before_fifth.or_else(|| {
+        (revision < Revision::SIXTH && compares_text_as_number(&words, &type_of))
+            .then_some("in which its query could compare numbers in JSON or text wrongly")
+    })
+}
+
+/// Whether a query could compare a field of JSON with a number or another field, or a column of texts with a number.
+fn compares_text_as_number(words: &[&str], type_of: &dyn Fn(&str) -> Option<DataType>) -> bool {
+    let reads_json =
+        has_any(words, &["json_extract", "json_extract_string", "json_field", "json_field_string"])
+            || words.windows(2).any(|pair| matches!(pair, ["-", ">"]));
+    let is_text = |word: &str| matches!(type_of(word), Some(DataType::String | DataType::Json));
+    let is_exact = |word: &str| {
+        word.starts_with(|letter: char| letter.is_ascii_digit())
+            || matches!(
+                type_of(word),
+                Some(DataType::Int32 | DataType::Int64 | DataType::UInt64 | DataType::Decimal { .. })
+            )
+    };
+    let is_sign = |word: &str| ["<", ">", "=", "!"].contains(&word);
+    (1..words.len()).any(|position| {
+        // Find the first word of a comparison, and the last word of its left operand.
+        let (before, rest) = words.split_at(position);
+        let before = match (before, rest[0]) {
+            ([before @ .., "not"], "in" | "between") => before,
+            (_, "in" | "between") => before,
+            ([before @ .., "is", "not", "distinct"] | [before @ .., "is", "distinct"], "from") => before,
+            ([.., last], "when") if *last != "case" => before,
+            ([.., last], sign) if is_sign(sign) && !is_sign(last) && *last != "-" => before,
+            _ => return false,
+        };
+        let Some(&left) = before.last() else { return false };
+        // The right operand follows the rest of the operator, any bracket or minus, and the name of its table.
+        let skipped = rest[1..].iter().take_while(|word| is_sign(word) || ["(", "-"].contains(*word)).count();
+        let ([_, ".", right, ..] | [right, ..]) = &rest[1 + skipped..] else { return false };
+        if (is_text(left) && is_exact(right)) || (is_exact(left) && is_text(right)) {
+            return true;
+        }
+        // A field can hide behind any alias or call, so only comparisons that plainly have none are ruled out.
+        let is_plain_left =
+            type_of(left).is_some() || matches!(before, [.., "as", _, ")"] | [.., ":", ":", _]);
+        let is_plain_right = is_exact(right) || *right == left || *right == "now";
+        let is_unaffected = *right == "'" || (is_plain_left && is_plain_right);
+        reads_json && !is_unaffected
     })
 }
 
@@ -245,6 +293,29 @@ mod tests {
             ("select extract(epoch from b - a), day(b - a), a + interval '1 day'", "timestamp", false),
         ] {
             assert_eq!(has_interval_part(&words(sql), &[column.parse().expect(column)]), is_revised, "{sql}");
+        }
+    }
+
+    #[test]
+    fn only_comparisons_of_texts_with_numbers_could_differ() {
+        let type_of = |name: &str| match name {
+            "doc" => Some(DataType::Json),
+            "code" => Some(DataType::String),
+            "n" => Some(DataType::Int64),
+            _ => None,
+        };
+        for (sql, is_revised) in [
+            ("select doc ->> 'a' >= 5", true),
+            ("select n < t.doc -> 'a'", true),
+            ("select doc ->> 'a' < doc ->> 'b'", true),
+            ("select case doc ->> 'a' when 1 then 2 end", true),
+            ("select a between 1 and 2 from (select json_extract(doc, 'a') as a from t)", true),
+            ("select code not in (1, 2)", true),
+            ("select doc ->> 'a' from t join u on t.code = u.code where n > 5", false),
+            ("select doc ->> 'a' <> 'b', cast(doc ->> 'a' as double) > 5", false),
+            ("select code = '1', sum(n) > 5", false),
+        ] {
+            assert_eq!(compares_text_as_number(&words(sql), &type_of), is_revised, "{sql}");
         }
     }
 

@@ -442,7 +442,7 @@ mod tests {
     #[test]
     fn every_package_that_the_script_imports_is_named() {
         let own = "bisect calendar collections contextlib copy dataclasses datetime decimal fractions functools heapq json math pathlib re \
-                   struct sys typing zoneinfo added_sql verify hashes windows";
+                   itertools struct sys typing zoneinfo added_sql verify hashes windows";
         let lines =
             LEAK_SCRIPTS.iter().chain([&WINDOWS_SCRIPT, &SQL_SCRIPT]).flat_map(|(_, script)| script.lines());
         let imports = lines.filter(|line| line.starts_with("import ") || line.starts_with("from "));

@@ -28,8 +28,8 @@ impl<'a> Corrected<'a> {
 /// What an expression belongs to.
 #[derive(Clone, Copy)]
 pub(super) enum Origin<'a> {
-    /// The on-demand feature with this column.
-    OnDemand(&'a str),
+    /// The on-demand feature with this column, in a service of this revision.
+    OnDemand { revision: u32, column: &'a str },
     /// The same, if it is hidden or uses a hidden feature or `as_of()`. The training set lacks that column, so only a join can compute it.
     Joined(&'a str),
     /// Aggregates of this revision, over the rows of a view.
@@ -85,7 +85,7 @@ pub(super) async fn columns(
         };
         let origin = match is_hidden || mentions(text, &hidden) || calls_as_of(text) {
             true => Origin::Joined(column),
-            false => Origin::OnDemand(column),
+            false => Origin::OnDemand { revision: service.revision, column },
         };
         let may_differ = has_other_aggregates
             || (!text.is_empty()

@@ -39,7 +39,7 @@ pub(super) fn differs(
 ) -> bool {
     match corrected.origin {
         Origin::Joined(column) => equal.iter().all(|name| name != column),
-        Origin::OnDemand(_) | Origin::Aggregates { .. } => {
+        Origin::OnDemand { .. } | Origin::Aggregates { .. } => {
             check_equal(corrected, directory, evidence).is_none()
         }
     }
@@ -47,7 +47,7 @@ pub(super) fn differs(
 
 fn check_equal(corrected: &Corrected<'_>, directory: &Path, evidence: &DatasetEvidence) -> Option<()> {
     let (path, renamed) = match corrected.origin {
-        Origin::OnDemand(_) | Origin::Joined(_) => (directory.join("rows.parquet"), BTreeMap::new()),
+        Origin::OnDemand { .. } | Origin::Joined(_) => (directory.join("rows.parquet"), BTreeMap::new()),
         Origin::Aggregates { events, .. } => (
             directory.join("views").join(format!("{}@v{}.parquet", events.name, events.version)),
             evidence.stored_columns(&events.name, events.version).ok()?,
@@ -57,16 +57,19 @@ fn check_equal(corrected: &Corrected<'_>, directory: &Path, evidence: &DatasetEv
     let columns = file.schema().clone();
     let compile = |text: &str, revision| Computed::new(text, revision, &corrected.inputs, &columns, &renamed);
     let (plain, own, result) = match corrected.origin {
-        Origin::OnDemand(column) | Origin::Joined(column) => {
-            (compile(corrected.text, Revision::CHECKER)?, None, Some(column))
-        }
+        Origin::Joined(_) => return None,
+        Origin::OnDemand { revision, column } => (
+            compile(&Revision::new(revision)?.for_checker(corrected.text), Revision::CHECKER)?,
+            None,
+            Some(column),
+        ),
         Origin::Aggregates { revision, .. } => {
             // What is only counted can have a type that no feature has.
             let counted = format!("CASE WHEN ({}) IS NOT NULL THEN true END", corrected.text);
             let mut texts = [corrected.text, &counted].into_iter();
             let (text, own) =
                 texts.find_map(|text| Some((text, compile(text, Revision::new(revision)?)?)))?;
-            (compile(text, Revision::CHECKER)?, Some(own), None)
+            (compile(&Revision::new(revision)?.for_checker(text), Revision::CHECKER)?, Some(own), None)
         }
     };
     let needed = own.iter().chain([&plain]).flat_map(|computed| &computed.stored).map(String::as_str);

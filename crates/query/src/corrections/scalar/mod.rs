@@ -26,6 +26,7 @@ mod recorded_revisions;
 mod simplifier;
 #[cfg(test)]
 mod tests;
+mod text_numbers;
 mod times;
 
 pub(super) use arithmetic::chain_of;
@@ -56,6 +57,7 @@ pub(super) use names::without_added_calls;
 pub(super) use ordering::LateKeys;
 pub(super) use overloads::overloaded;
 pub(super) use simplifier::{LateLists, late_lists};
+pub(crate) use text_numbers::with_compared_numbers;
 pub(super) use times::{UTC, as_in_checker};
 
 use super::Rules;
@@ -175,8 +177,17 @@ fn with_new_schema(plan: LogicalPlan, inputs: &DFSchema) -> EngineResult<Logical
 pub(super) fn choose_types(expression: Expr, schema: &DFSchema, rules: Rules) -> Rewritten {
     let mut coercion = TypeCoercionRewriter::new(schema);
     expression.transform_down_up(
-        |part| float_literals::narrow(part, schema, rules),
-        |part| {
+        |mut part| {
+            if rules.compare_text_as_numbers() {
+                part = text_numbers::compare_choices(part, schema);
+            }
+            float_literals::narrow(part, schema, rules)
+        },
+        |mut part| {
+            if rules.compare_text_as_numbers() {
+                part = text_numbers::compare_as_numbers(part, schema);
+                part = text_numbers::compare_with_subquery(part, schema)?;
+            }
             let part = if rules.keep_floats() { exact_constants::as_decimals(part, schema)? } else { part };
             let part = arithmetic::choose_types(part, schema, rules)?;
             let part = decimals::compare_as_doubles(part, schema);

@@ -12,7 +12,7 @@ use datafusion::{
 use super::{arithmetic, decimals, kernel::Kernel, long_numbers::LongNumber};
 
 /// The functions of corrections, and what stands between their arguments in a message. The name of a chain does not show its operators.
-const ADDED_CALLS: [(&str, &str); 12] = [
+const ADDED_CALLS: [(&str, &str); 13] = [
     ("rounded_quotient", " /"),
     ("rounded_product", " *"),
     ("checked_arithmetic", " …"),
@@ -20,6 +20,7 @@ const ADDED_CALLS: [(&str, &str); 12] = [
     ("canonical", ","),
     ("digits", ","),
     ("in_microseconds", ","),
+    ("number_key", ","),
     ("opaque", ","),
     ("printable", ","),
     ("translate_pattern", ","),

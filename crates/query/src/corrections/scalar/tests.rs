@@ -96,12 +96,12 @@ async fn text_that_is_read_as_an_integer_and_the_index_0_get_a_warning() {
     let columns = row().await.schema();
     let (text, index) = (Some("read as an integer"), Some("lists start at 1"));
     for (sql, expected) in [
-        ("doc ->> 'f' > 1", text),
-        ("1 = doc ->> 'f'", text),
-        ("doc ->> 'f' IN (1, 2)", text),
-        ("doc ->> 'f' BETWEEN 1 AND cents", text),
+        ("doc ->> 'f' > 1", None),
+        ("1 = doc ->> 'f'", None),
+        ("doc ->> 'f' IN (1, 2)", None),
+        ("doc ->> 'f' BETWEEN 1 AND cents", None),
         ("coalesce(doc ->> 'f', 0)", text),
-        ("CAST(x AS TEXT) > 1", text),
+        ("CAST(x AS TEXT) > 1", None),
         ("doc ->> 'f' > 1.0", None),
         ("doc ->> 'f' = '1'", None),
         ("CAST(doc ->> 'f' AS DOUBLE) > 1", None),
@@ -132,6 +132,27 @@ async fn the_fourth_revision_keeps_its_parts_of_intervals() {
             compiled.expression.evaluate(&row.project(&compiled.inputs).expect("has them")).expect(sql);
         let since_fourth = compiled.expression.review().difference_since(Revision::FOURTH);
         assert_eq!((text(&values).as_str(), since_fourth.is_some()), (value, is_revised), "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn only_comparisons_of_numbers_in_texts_change_after_the_fifth_revision() {
+    let columns = with_revision(&row().await.schema(), Revision::FIFTH);
+    for (sql, is_revised, warnings) in [
+        ("doc ->> 'f' > 1", true, 1),
+        ("doc ->> 'f' IN (1, 2)", true, 1),
+        ("doc ->> 'f' BETWEEN 1 AND cents", true, 1),
+        ("doc ->> 'f' = price", true, 0),
+        ("doc ->> 'f' < doc ->> 'long'", true, 0),
+        ("doc ->> 'f' = doc ->> 'long'", false, 0),
+        ("doc ->> 'f' > 1.0", false, 0),
+        ("doc ->> 'f' = '1'", false, 0),
+        ("CAST(doc ->> 'f' AS BIGINT) > 1", false, 0),
+        ("cents > '5' AND s < zone", false, 0),
+    ] {
+        let review = compile(sql, &columns).expect(sql).expression.review();
+        assert_eq!(review.difference_since(Revision::FIFTH).is_some(), is_revised, "{sql}");
+        assert_eq!(review.warnings.len(), warnings, "{sql}");
     }
 }
 

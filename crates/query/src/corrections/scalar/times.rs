@@ -71,7 +71,7 @@ pub(super) fn correct(mut part: Expr, first: &DataType, schema: &DFSchema) -> En
     Ok(part)
 }
 
-/// The two corrections that the checker of a certificate makes in `added_sql.py`, before types are coerced: an `epoch` keeps the fraction of
+/// The corrections of times that the checker of a certificate makes in `added_sql.py`, before types are coerced: an `epoch` keeps the fraction of
 /// a duration, and the added functions of the calendar read the clocks of a zone.
 pub(in crate::corrections) fn as_in_checker(mut part: Expr, schema: &DFSchema) -> EngineResult<Expr> {
     if let Some((unit, value)) = part_and_value(&mut part)
