@@ -4,9 +4,9 @@ A row is a candidate at time T if its keys are equal, field by field, and
     event_time <= T; commit_time <= S; with a time to live L also event_time >= T - L;
     mode `known`: created_time <= T, a null one counting as the commit time;
     mode `served`: as the view's default mode, and commit_time <= T.
-The winner has the greatest (event_time, created_time with null lowest, commit_time, ordinal); a winner that is a
+The winner has the greatest (event_time, created_time, commit_time, ordinal); a winner that is a
 tombstone, no candidate, or a null key give nothing. Python's integers have no end, so `T - L` needs no care.
-In a view with an identity, a null created_time ranks as the commit time.
+A null created_time ranks as the commit time.
 """
 
 from collections import defaultdict
@@ -40,9 +40,9 @@ def winners(view: View, log: Log, keys: list[list], times_us: list[int], mode: s
                 event, created_us, commit, ordinal, _ = rows[number]
                 if not _is_candidate(view, event, created_us, commit, time_us, mode, snapshot_us):
                     continue
-                if created_us is None and view.has_identity:
+                if created_us is None:
                     created_us = commit
-                rank = (event, created_us is not None, created_us or 0, commit, ordinal)
+                rank = (event, created_us, commit, ordinal)
                 if best_rank is None or rank > best_rank:
                     best, best_rank = number, rank
         found.append(None if best is None or rows[best][4] else best)

@@ -1,13 +1,13 @@
 """One SQL window per view, in DuckDB. For inputs of any size.
 
-Why it is exact. Number the rows of a log by their rank (event_time, created_time nulls first, commit_time, ordinal):
+Why it is exact. Number the rows of a log by their rank (event_time, created_time, commit_time, ordinal):
 the winner among candidates is the one of greatest number. But for the time to live, a row is a candidate at T exactly
 when `visible <= T`, where `visible` is the greatest of the times the mode looks at. So the winner at T is the running
 maximum of the number over the rows of the key in order of `visible`, read where the label stands. Labels and rows go
 through one window: ordered by time, with a RANGE frame, whose peers include rows with `visible = T` (both ends
 inclusive) and whatever order ties come in does not matter. The time to live is then asked of the winner alone: it has
 the greatest event_time of all, so if it is too old, every candidate is. 128-bit integers make `T - L` exact.
-In a view with an identity, a null created_time ranks as the commit time.
+A null created_time ranks as the commit time.
 """
 
 import functools
@@ -47,11 +47,10 @@ def _query(view: View, names: list[str], mode: str, snapshot_us: int | None) -> 
     key_known = " AND ".join(f"{name} IS NOT NULL" for name in names)
     snapshot = "" if snapshot_us is None else f"WHERE commit <= {snapshot_us}"
     fresh = "true" if view.ttl_us is None else f"event::HUGEINT >= label_us::HUGEINT - {view.ttl_us}"
-    created = "coalesce(created, commit)" if view.has_identity else "created NULLS FIRST"
     return f"""
         WITH ranked AS (
             SELECT *, {_visible(view, mode)} AS visible,
-                   row_number() OVER (ORDER BY event, {created}, commit, ordinal) AS rank
+                   row_number() OVER (ORDER BY event, coalesce(created, commit), commit, ordinal) AS rank
             FROM log_rows {snapshot}
         ), timeline AS (
             SELECT {keys}, visible AS time_us, rank, NULL::BIGINT AS label FROM ranked

@@ -59,11 +59,13 @@ def test_a_snapshot_leaves_out_later_commits(tmp_path, engine):
     assert world.values([at(20)], "event", engine, snapshot_us=29) == [None]
 
 
-def test_ties_of_event_time_go_to_the_greater_created_time_and_null_ranks_lowest(tmp_path, engine):
+def test_ties_of_event_time_go_to_the_greater_created_time_and_null_ranks_as_its_commit(tmp_path, engine):
     world = World(tmp_path).load([row(10, 1, created=12), row(10, 2, created=11), row(10, 3)], commit_us=5)
     assert world.values([at(20)], "event", engine) == [1]
     # At 11 the row created at 12 is not known, and the null one, known since 5, ranks lowest.
     assert world.values([at(10), at(11)], "known", engine) == [3, 2]
+    world.load([row(10, 4)], commit_us=15)
+    assert world.values([at(14), at(15)], "known", engine) == [1, 4]
 
 
 def test_full_ties_go_to_the_later_commit_then_to_the_later_row(tmp_path, engine):

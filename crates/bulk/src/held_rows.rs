@@ -409,7 +409,8 @@ impl HeldRows {
     /// The created time by which a row without one ranks. If its version had none, that is its commit time, as in a fill.
     fn implied_created(&self, created: Created, rank: Rank) -> Option<TimestampUs> {
         let order = match created {
-            Created::Null => RowOrder::in_revision(&self.to, Revision::LATEST),
+            // Windows of all revisions rank events by their commit. Other rows only do from the sixth on.
+            Created::Null => RowOrder::in_revision(&self.to, self.to.revision.max(Revision::FIFTH)),
             Created::Undeclared if self.to.known_after().is_none() => RowOrder::Events,
             _ => return None,
         };

@@ -1,8 +1,8 @@
 //! The time of a lookup.
 
 use lineate_replica::read::ViewPlan;
-use lineate_segment::matcher::Visibility;
-use lineate_types::{ClockCorrections, MatchMode, TimestampUs, Withdrawals};
+use lineate_segment::{late_changes::LateChanges, matcher::Visibility};
+use lineate_types::{ClockCorrections, MatchMode, TimestampUs, ViewDefinition, Withdrawals};
 
 /// The time of a lookup ([`Online::moment`](crate::Online::moment)).
 #[derive(Debug, Clone)]
@@ -17,6 +17,8 @@ pub struct Moment {
     pub(crate) mode: Option<MatchMode>,
     /// The corrections that convert commit times to times of day, such as `at`.
     pub(crate) corrections: ClockCorrections,
+    /// At a past time, those of the view that is being read.
+    pub(crate) late_changes: LateChanges,
 }
 
 impl Moment {
@@ -42,20 +44,33 @@ impl Moment {
 
     /// The current time, if the state can be read at `as_of`.
     pub(crate) fn now(as_of: TimestampUs, corrections: ClockCorrections) -> Self {
-        Self { at: corrections.time_of(as_of), as_of, is_now: true, mode: None, corrections }
+        Self {
+            at: corrections.time_of(as_of),
+            as_of,
+            is_now: true,
+            mode: None,
+            corrections,
+            late_changes: LateChanges::default(),
+        }
     }
 
     /// The visibility of rows in a view, with the snapshot `as_of`. For a lookup of now, the default mode is the same as mode `served`,
     /// because rows that were committed later are invisible in both.
     pub(crate) fn visibility(&self, view: &ViewPlan) -> Visibility {
-        let default_mode = view.view.default_mode();
+        self.visibility_of(&view.view)
+    }
+
+    /// The same, given the definition of the view.
+    pub(crate) fn visibility_of(&self, view: &ViewDefinition) -> Visibility {
+        let default_mode = view.default_mode();
         Visibility {
             mode: self.mode.unwrap_or(default_mode),
             default_mode,
             snapshot: self.as_of,
-            ttl: view.view.ttl,
+            ttl: view.ttl,
             corrections: self.corrections.clone(),
             withdrawals: Withdrawals::default(),
+            late_changes: Default::default(),
         }
     }
 }

@@ -110,6 +110,7 @@ impl LookedUp {
 
 /// A view of a service.
 pub(crate) struct PlannedView {
+    pub(crate) definition: Arc<ViewDefinition>,
     /// `name@vN`.
     name: String,
     /// Its table.
@@ -200,6 +201,7 @@ impl LookupPlan {
             let key_features = view.key_features.iter().map(planned_key).collect::<Option<_>>();
             views.push(PlannedView {
                 name: view.view.to_string(),
+                definition: view.view.clone(),
                 rows,
                 table: tables.iter().position(|table| table.table_id() == TableId::of(&view.view)),
                 keys: position_of(&mut key_makers, sent_parts(view), |one, other| one == other),

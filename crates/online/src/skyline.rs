@@ -237,6 +237,7 @@ mod tests {
                 ttl: None,
                 corrections: ClockCorrections::default(),
                 withdrawals: lineate_types::Withdrawals::default(),
+                late_changes: Default::default(),
             };
             let contender = |place: u32| {
                 let rank = run.rank(place as usize);

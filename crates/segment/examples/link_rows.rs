@@ -87,6 +87,7 @@ fn find(run: &OpenRun, entities: u64) -> Result<()> {
         ttl: None,
         corrections: ClockCorrections::default(),
         withdrawals: lineate_types::Withdrawals::default(),
+        late_changes: Default::default(),
     };
     for n in 0..FINDS {
         let key = EntityKey::encode(&[KeyValue::Int64((mix(n) % entities) as i64)])?;

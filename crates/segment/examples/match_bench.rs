@@ -138,6 +138,7 @@ fn visibility(mode: MatchMode) -> Visibility {
         ttl: None,
         corrections: ClockCorrections::default(),
         withdrawals: lineate_types::Withdrawals::default(),
+        late_changes: Default::default(),
     }
 }
 

@@ -16,6 +16,8 @@ pub mod decoded_bytes;
 mod error;
 pub mod ipc;
 pub mod key_index;
+#[doc(hidden)]
+pub mod late_changes;
 pub mod logical_hash;
 pub mod matcher;
 pub mod merge;

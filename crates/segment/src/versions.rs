@@ -76,9 +76,17 @@ impl RowOrder {
 
     /// The order of the rows of a view under the rules of a revision. It is [`Self::Stored`] if the orders cannot differ.
     pub fn in_revision(view: &ViewDefinition, revision: Revision) -> Self {
-        match view.identity.is_some() && view.created_time.is_some() {
-            true => Ranking::of(revision).plain_reads,
-            false => Self::Stored,
+        if view.created_time.is_none() {
+            return Self::Stored;
+        }
+        if view.identity.is_some() {
+            return Ranking::of(revision).plain_reads;
+        }
+        // Nobody corrects a computed view, and with a delay every row has a created time.
+        if revision >= Revision::SIXTH && view.computation.is_none() && view.known_after().is_none() {
+            Self::Events
+        } else {
+            Self::Stored
         }
     }
 
@@ -140,6 +148,12 @@ impl EventIds {
         let has_id = self.nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
         has_id.then(|| self.bytes.as_ref().map_or(&[][..], |bytes| bytes.row(row).data()))
     }
+}
+
+/// Whether the rows of a view can be [late changes](crate::late_changes) under the rules of a revision.
+pub fn has_late_changes(view: &ViewDefinition, revision: Revision) -> bool {
+    let has_versions = matches!(view.identity, None | Some(EventIdentity::Columns(_)));
+    revision >= Revision::SIXTH && has_versions && view.derived().is_none() && view.known_after().is_some()
 }
 
 /// The stored columns that identify an event beside its key and time. All are nullable, and there may be none. Returns `None` if the rows

@@ -488,17 +488,17 @@ fn withdraw(
     Ok(reply)
 }
 
-/// Adds the rows of some bulk loads, all or none. Returns the reply for the first. `refresh` is set if they refresh a derived view.
+/// Adds the rows of some bulk loads, all or none. Returns the reply for the first. `position` is set for a refresh or a source.
 fn load_all(
     parts: &mut impl Parts,
     at: Position,
     agent: Hash,
     loads: Vec<Load>,
-    refresh: Option<&ViewPosition>,
+    position: Option<&ViewPosition>,
     batch: &mut KvBatch,
 ) -> Result<Reply> {
     let segments: Vec<_> = loads.iter().map(|load| (load.segments.clone(), load.copies.clone())).collect();
-    let loaded = parts.meta().load_files(at, agent, loads, refresh, batch)?;
+    let loaded = parts.meta().load_files(at, agent, loads, position, batch)?;
     for (loaded, (segments, copies)) in loaded.iter().zip(segments) {
         parts.rows().load(at, loaded.history, loaded.load, segments, batch);
         for (history, copy) in loaded.copies.iter().zip(copies.into_iter().flatten()) {

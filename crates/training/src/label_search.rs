@@ -30,7 +30,7 @@ use lineate_types::{
 use crate::{
     Error, Result,
     entity_labels::EntityLabels,
-    join::{KeySets, LabelJoin, visibility_in, withdrawn},
+    join::{KeySets, LabelJoin, late_changes, visibility_in, withdrawn},
     spine::StoredSpine,
     targets::{TargetPlan, with_targets},
 };
@@ -220,8 +220,10 @@ impl LabelSearch {
                 ttl: plan.view.ttl,
                 corrections: self.node.time().clock_corrections().recorded_by(dataset.created),
                 withdrawals: withdrawn(&self.node, plan).until(draft.snapshot),
+                late_changes: late_changes(&self.node, plan),
             };
             if !rows.is_empty() {
+                let visibility = with_late_changes(&self.node, plan, rows.clone(), visibility).await?;
                 joined.push(JoinedView {
                     plan: plan.clone(),
                     after,
@@ -281,6 +283,22 @@ impl LabelSearch {
         let keys = self.foreign_keys(view).into_iter();
         keys.filter_map(|(key, wanted)| Some((key.in_copy(&copy_of)?, wanted))).collect()
     }
+}
+
+/// Returns a visibility that hides the late changes of the keys with referring rows, as the training set did.
+async fn with_late_changes(
+    node: &Node,
+    plan: &ViewPlan,
+    referring: Arc<ReferringRows>,
+    visibility: Visibility,
+) -> Result<Visibility> {
+    if visibility.late_change_rule().is_none() {
+        return Ok(visibility);
+    }
+    let wanted = lineate_node::WantedRows::EVERYTHING;
+    let rows = node.reads().open_rows(plan.view.clone(), visibility.snapshot, wanted, Arc::default()).await?;
+    let find = move || -> Result<Visibility> { Ok(rows.find_late_changes(&visibility, referring.keys())?) };
+    spawn_low_priority(find).await?
 }
 
 impl Criteria {

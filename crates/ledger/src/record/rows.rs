@@ -125,6 +125,9 @@ pub struct Load {
     /// The record of the run that created the files, or of an event of that run.
     #[n(9)]
     pub run: Option<Hash>,
+    /// True if a source has loaded the rows into a view with a delay, and otherwise `None`. Since level 14.
+    #[n(10)]
+    pub is_of_source: Option<bool>,
 }
 
 /// A sealed run: streamed rows of a view that were written as a segment.

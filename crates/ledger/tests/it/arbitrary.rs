@@ -104,6 +104,7 @@ fn load() -> impl Strategy<Value = Record> {
                 load_id,
                 rows,
                 tombstones: rows / 2,
+                is_of_source: (rows % 2 == 1).then_some(true),
                 hashes,
                 commit_time,
                 principal,

@@ -81,6 +81,7 @@ pub(crate) fn load(load_id: u64, view: Hash, sources: &[Hash]) -> Record {
         load_id,
         rows: 100,
         tombstones: 2,
+        is_of_source: None,
         hashes: sealed("rows"),
         commit_time: TimestampUs(1_370_088_000_000_000),
         principal: sealed("ada"),

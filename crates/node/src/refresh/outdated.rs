@@ -84,6 +84,7 @@ fn add_late_rows(
         ttl: None,
         corrections: replica.commands.clock_corrections(),
         withdrawals: snapshot.withdrawn(input),
+        late_changes: Default::default(),
     };
     let commits = TimeRange { min: first_read, max: snapshot.at() };
     visit_ranks(replica, snapshot, input, (commits, last.times.at), cancellation, |rank| {

@@ -34,6 +34,7 @@ use lineate_segment::{
     run::{KeyRef, RowSource, RunKeys},
     schema::{COMMIT_TIME_COLUMN, DELETED_COLUMN, ViewSchema},
     segment::SegmentInfo,
+    versions::RowOrder,
 };
 use lineate_state::{catalog::watches::holds_rows_of, command::FilledFrom, meta::Meta};
 use lineate_storage::blob::Lease;
@@ -273,6 +274,8 @@ impl Reader {
         let has_created = from.created_time.is_some() && to.created_time.is_some();
         let comparable = |time| self.created_times.comparable(rank.event_time, time);
         let created_time = comparable(self.created_times.of_row(rank.event_time, rank.created_time));
+        let dated = self.dates_undated_rows().then(|| self.corrections.time_of(rank.commit_time));
+        let same_times = [created_time, created_time.or(dated)];
         // Other held rows may never be released, so they replace nothing.
         let held = held.into_iter().flat_map(|held| held.of_event_time(key, rank));
         let held_by_fills = held.filter(|(run, entry)| {
@@ -283,7 +286,7 @@ impl Reader {
             let rewritten = self.copied_to.0.get(&committed).map_or(committed, |copied| copied.up_to);
             committed <= up_to
                 && rewritten >= written
-                && (!has_created || comparable(run.created_time(entry)) == created_time)
+                && (!has_created || same_times.contains(&comparable(run.created_time(entry))))
         })
     }
 
@@ -307,6 +310,14 @@ impl Reader {
                 created if to.known_after().is_some() => {
                     self.created_times.of_rows(&column(from.event_time.as_str())?, created.as_ref())
                 }
+                Some(created) if self.dates_undated_rows() => {
+                    let committed = self.committed(&column(COMMIT_TIME_COLUMN)?);
+                    let committed = committed.as_primitive::<TimestampMicrosecondType>();
+                    let both = created.as_primitive::<TimestampMicrosecondType>().iter().zip(committed);
+                    let known: TimestampMicrosecondArray =
+                        both.map(|(created, committed)| created.or(committed)).collect();
+                    Arc::new(known.with_timezone("UTC")) as ArrayRef
+                }
                 Some(created) => created,
                 None => self.committed(&column(COMMIT_TIME_COLUMN)?),
             };
@@ -325,6 +336,12 @@ impl Reader {
         let columns = columns.into_iter().map(|(_, values)| values).collect();
         let options = RecordBatchOptions::new().with_row_count(Some(stored.num_rows()));
         Ok(RecordBatch::try_new_with_options(schema, columns, &options)?)
+    }
+
+    /// Whether a null created time becomes the commit time of the original. With that of the fill, a row would outrank its corrections.
+    fn dates_undated_rows(&self) -> bool {
+        let to = &self.versions.to;
+        to.identity.is_none() && RowOrder::of(to) == RowOrder::Events
     }
 
     /// Commit times as times of day.

@@ -113,7 +113,7 @@ fn advice(doubt: Doubt) -> &'static str {
         }
         Doubt::Revision => {
             "events without a created time stay held, because they could hide later corrections while their view is read in \
-             revision 1; if they pass the rules, write them again, or upgrade all nodes, run `lineate apply --upgrade`, retire the \
+             revision 1, or up to 5 without an identity; if they pass the rules, write them again, or upgrade all nodes, run `lineate apply --upgrade`, retire the \
              earlier versions of its services, and repeat this"
         }
     }

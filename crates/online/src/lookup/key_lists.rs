@@ -58,8 +58,9 @@ impl Online {
                 let lookup = lookup.clone();
                 self.on_blocking_thread(size, move |_, size| lookup.keys(size)).await?
             };
-        let table = &lookup.parts()?.0.rows;
-        let found = self.rows_in_views(&[(table, &elements)], moment, size).await?.pop().unwrap_or_default();
+        let planned = lookup.parts()?.0;
+        let found =
+            self.rows_in_views(&[(planned, &elements)], moment, size).await?.pop().unwrap_or_default();
         let mut rows = if bytes_of(&found) + found.len() * lookup.element_bytes()? <= ROW_BYTES_INLINE {
             lookup.results(&lists, &found, size)?
         } else {

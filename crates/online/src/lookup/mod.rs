@@ -10,6 +10,7 @@ mod hot_row;
 mod key_lists;
 mod low_priority;
 mod nodes;
+mod past;
 mod row_files;
 mod size;
 mod steps;
@@ -246,7 +247,9 @@ impl Online {
         // After the read point, so that all corrections up to it are included.
         let corrections = commands.clock_corrections();
         Ok(match at {
-            Some(PastTime { time: at, mode }) => Moment { at, as_of, is_now: false, mode, corrections },
+            Some(PastTime { time: at, mode }) => {
+                Moment { at, as_of, is_now: false, mode, corrections, late_changes: Default::default() }
+            }
             None => Moment::now(as_of, corrections),
         })
     }
@@ -506,7 +509,8 @@ impl Online {
         let table = &planned.rows;
         let keys: Vec<(&[u8], u64)> = keys.built(planned.keys).iter().collect();
         if !moment.is_now {
-            return self.read_unknown(table, &keys, KnownRows::nothing(keys.len()), moment, size);
+            let moment = self.with_late_changes(moment, &planned.definition, &keys)?;
+            return self.read_unknown(table, &keys, KnownRows::nothing(keys.len()), &moment, size);
         }
         if let Some(found) = found {
             return self.read_unknown(table, &keys, found, moment, size);
@@ -589,7 +593,12 @@ impl Online {
                 let mode = moment.mode.unwrap_or(served.default_mode);
                 let visibility = match moment.is_now {
                     true => served,
-                    false => Visibility { mode, snapshot: moment.as_of, ..served },
+                    false => Visibility {
+                        mode,
+                        snapshot: moment.as_of,
+                        late_changes: moment.late_changes.clone(),
+                        ..served
+                    },
                 };
                 self.read_rows(history, &wanted, &visibility, moment, size)?
             }

@@ -12,8 +12,11 @@ use lineate_replica::Result;
 
 use super::{Effort, KnownRows, Online, RowCopies, Size, is_computed_quickly, reply_of};
 use crate::{
-    found_rows::FoundRows, hashed_keys::HashedKeys, keys::LookupKeys, moment::Moment, plan::LookupPlan,
-    table::Table,
+    found_rows::FoundRows,
+    hashed_keys::HashedKeys,
+    keys::LookupKeys,
+    moment::Moment,
+    plan::{LookupPlan, PlannedView},
 };
 
 impl Online {
@@ -27,7 +30,7 @@ impl Online {
         reply: impl FnOnce(&FoundRows<'_>) -> T + Send + 'static,
     ) -> Result<T> {
         let sent = plan.views.iter().filter(|view| view.key_features.is_empty());
-        let sent: Vec<_> = sent.map(|view| (&view.rows, keys.built(view.keys))).collect();
+        let sent: Vec<_> = sent.map(|view| (view, keys.built(view.keys))).collect();
         let mut copies = self.rows_in_views(&sent, &moment, &size).await?;
         if sent.len() < plan.views.len() {
             // Boxed, so that the futures of other lookups stay small.
@@ -64,8 +67,7 @@ impl Online {
         }
         let built = dependent.iter().map(|(_, view)| plan.keys_from_features(view, keys, copies, moment));
         let built = built.collect::<Result<Vec<HashedKeys>>>()?;
-        let views: Vec<_> =
-            dependent.iter().zip(&built).map(|((_, view), keys)| (&view.rows, keys)).collect();
+        let views: Vec<_> = dependent.iter().zip(&built).map(|((_, view), keys)| (*view, keys)).collect();
         for ((position, _), rows) in dependent.iter().zip(self.rows_in_views(&views, moment, size).await?) {
             if let Some(place) = copies.get_mut(*position) {
                 *place = rows;
@@ -77,7 +79,7 @@ impl Online {
     /// Returns the row of each key in some tables. The row of a repeated key is only found once.
     pub(super) async fn rows_in_views(
         &self,
-        views: &[(&Table, &HashedKeys)],
+        views: &[(&PlannedView, &HashedKeys)],
         moment: &Moment,
         size: &Arc<Size>,
     ) -> Result<Vec<RowCopies>> {
@@ -87,7 +89,7 @@ impl Online {
         let single: Vec<_> = views.iter().map(|(_, keys)| keys.is_repeated().then(|| keys.first())).collect();
         let distinct = views.iter().zip(&single);
         let distinct: Vec<_> =
-            distinct.map(|((table, keys), single)| (*table, single.as_ref().unwrap_or(keys))).collect();
+            distinct.map(|((view, keys), single)| (*view, single.as_ref().unwrap_or(keys))).collect();
         let mut copies = self.find_or_read(&distinct, moment, size).await?;
         for (rows, (_, keys)) in copies.iter_mut().zip(views) {
             while rows.len() < keys.len() {
@@ -102,24 +104,31 @@ impl Online {
     /// Returns the row of each key in some tables: from memory, from other nodes, or from runs and segments.
     async fn find_or_read(
         &self,
-        views: &[(&Table, &HashedKeys)],
+        views: &[(&PlannedView, &HashedKeys)],
         moment: &Moment,
         size: &Arc<Size>,
     ) -> Result<Vec<RowCopies>> {
+        let tables: Vec<_> = views.iter().map(|(view, keys)| (&view.rows, *keys)).collect();
         let found = match moment.is_now {
-            true => self.find_on_nodes(views, moment, size).await?,
+            true => self.find_on_nodes(&tables, moment, size).await?,
             false => views.iter().map(|(_, keys)| KnownRows::nothing(keys.len())).collect(),
         };
         if found.iter().all(|view| view.unknown.is_empty()) {
             return Ok(found.into_iter().map(|view| view.rows).collect());
         }
-        let views: Vec<_> = views.iter().map(|(table, keys)| ((*table).clone(), (*keys).clone())).collect();
+        let views: Vec<_> = views
+            .iter()
+            .map(|(view, keys)| (view.rows.clone(), view.definition.clone(), (*keys).clone()))
+            .collect();
         let moment = moment.clone();
         self.on_blocking_thread(size, move |online, size| {
-            let read = |((table, keys), found): (&(Table, HashedKeys), KnownRows)| {
-                online.read_unknown(table, &keys.iter().collect::<Vec<_>>(), found, &moment, size)
-            };
-            views.iter().zip(found).map(read).collect()
+            let mut rows = Vec::with_capacity(views.len());
+            for ((table, definition, keys), found) in views.iter().zip(found) {
+                let keys: Vec<(&[u8], u64)> = keys.iter().collect();
+                let moment = online.with_late_changes(&moment, definition, &keys)?;
+                rows.push(online.read_unknown(table, &keys, found, &moment, size)?);
+            }
+            Ok(rows)
         })
         .await
     }

@@ -693,6 +693,7 @@ impl HotHistory {
             ttl: None,
             corrections,
             withdrawals: Withdrawals::default(),
+            late_changes: Default::default(),
         }
     }
 

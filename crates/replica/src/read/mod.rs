@@ -3,6 +3,7 @@
 mod events;
 mod history;
 mod history_reads;
+mod late_change_rule;
 mod on_demand;
 mod pending;
 mod recorded_rows;
@@ -18,6 +19,8 @@ pub use crate::key_lists::KeyLists;
 pub use events::EventPlan;
 pub use history::{history_schema, ranked_history_schema};
 pub use history_reads::HistoryReads;
+#[doc(hidden)]
+pub use late_change_rule::late_changes;
 pub use on_demand::{OnDemandColumn, OnDemandInput, OnDemandPlan};
 #[doc(hidden)]
 pub use pending::TiedRows;

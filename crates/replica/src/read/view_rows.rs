@@ -15,7 +15,7 @@ use lineate_segment::{
     Rank, ValueRange,
     matcher::{Spine, Visibility},
     merge::{Scan, ScannedKeys},
-    run::{OpenRun, RowSource, SortedRun, UnsortedRun},
+    run::{KeyRef, OpenRun, RowSource, SortedRun, UnsortedRun},
     schema::COMMIT_TIME_COLUMN,
     segment::{ReadCounts, Segment, SegmentInfo, TimeRange},
     versions::{RowOrder, id_fields},
@@ -23,7 +23,7 @@ use lineate_segment::{
 use lineate_state::rows::History;
 use lineate_types::{Bucket, EntityKey, MatchMode, TimestampUs, ViewDefinition, Withdrawals, limits};
 
-use super::{HistoryRuns, RowRange, history::ShownColumns};
+use super::{HistoryRuns, RowRange, history::ShownColumns, late_change_rule::late_changes};
 use crate::{Error, Result, replica::Replica};
 
 /// Rows whose keys and times are read at a time, roughly.
@@ -147,7 +147,9 @@ impl ViewRows {
     ) -> Result<Self> {
         let WantedRows { versions, keys, event_times } = wanted;
         let keys = keys.map(|keys| spine_of(&keys)).transpose()?;
+        let late_changes = late_changes(&replica.meta(), &view, view.revision);
         let visibility = Visibility {
+            late_changes,
             mode: view.default_mode(),
             default_mode: view.default_mode(),
             snapshot: up_to,
@@ -230,6 +232,24 @@ impl ViewRows {
     pub fn without(mut self, withdrawals: Withdrawals) -> Self {
         self.visibility.withdrawals = withdrawals;
         self
+    }
+
+    /// Returns a visibility that hides the late changes of some of the wanted keys until their commit. Blocks.
+    ///
+    /// # Errors
+    /// A segment is damaged.
+    #[doc(hidden)]
+    pub fn find_late_changes<'k>(
+        &self,
+        visibility: &Visibility,
+        keys: impl Iterator<Item = &'k [u8]>,
+    ) -> Result<Visibility> {
+        let mut keys: Vec<KeyRef<'_>> =
+            keys.map(|bytes| KeyRef { bucket: Bucket::of_key(bytes), bytes }).collect();
+        keys.sort_unstable();
+        keys.dedup();
+        let runs: Vec<&dyn RowSource> = self.runs.iter().map(AsRef::as_ref).collect();
+        Ok(visibility.with_late_changes(&runs, &keys)?)
     }
 
     /// The segments that may have wanted rows.
@@ -478,7 +498,14 @@ impl ViewRows {
     }
 
     fn scan(&self, scan: &Scan<'_>, take: &mut impl FnMut(&RecordBatch) -> Reading) -> Reading {
-        let Self { event_times, after, visibility, .. } = self;
+        let Self { event_times, after, .. } = self;
+        let seen_at = match self.versions {
+            WantedVersions::All => self.visible_at,
+            WantedVersions::LatestAt(at) => Some(at),
+        };
+        let may_hide_changes = seen_at.is_some_and(|at| self.visibility.may_hide_changes_at(at));
+        let dated = may_hide_changes.then(|| scan.find_late_changes(&self.visibility)).transpose()?;
+        let visibility = dated.as_ref().unwrap_or(&self.visibility);
         let is_in_time =
             |rank: &Rank| event_times.min <= rank.event_time && rank.event_time <= event_times.max;
         match self.versions {

@@ -13,6 +13,7 @@
 //! Runs with the latest event times are read first. A key is not looked up in a run whose rows are all later than its probes, or
 //! earlier than the rows that already answer them.
 
+mod late_search;
 mod spine;
 mod spine_keys;
 mod undated;
@@ -74,14 +75,22 @@ pub fn match_sources_in(
     let mut latest_first: Vec<(u32, &Arc<dyn RowSource>)> = (0..).zip(runs).collect();
     latest_first
         .sort_by_key(|(_, run)| Reverse(run.event_times().map_or(TimestampUs::MAX, |times| times.max)));
-    // In another order, even rows of one run must be compared by their ranks.
-    if order == RowOrder::Stored {
-        let winners = search(&latest_first, Winners::new(part, visibility), WantedTimes::ToSee(visibility))?;
-        if !winners.has_open_ties() {
-            return Ok(winners.finish());
-        }
+    // Event times usually decide.
+    let mut winners =
+        search(&latest_first, Winners::new(order, part, visibility), WantedTimes::ToSee(visibility))?;
+    if winners.has_open_ties() {
+        drop(winners);
+        winners = search(&latest_first, Winners::by_rank(order, part, visibility), WantedTimes::All)?;
     }
-    Ok(search(&latest_first, Winners::by_rank(order, part, visibility), WantedTimes::All)?.finish())
+    // A winner that was pushed after the time of its probe may be a late change. If there are any, match again without them.
+    let sources: Vec<&dyn RowSource> = runs.iter().map(AsRef::as_ref).collect();
+    let dated = visibility.with_late_changes(&sources, &winners.keys_that_may_be_late())?;
+    if dated.late_changes.found.is_none() {
+        return Ok(winners.finish());
+    }
+    drop(winners);
+    let winners = search(&latest_first, Winners::by_rank(order, part, &dated), WantedTimes::All)?;
+    Ok(winners.finish())
 }
 
 /// Searches some runs, given with their numbers. Reads a run only for keys for which it can have a better row than the runs before.

@@ -2,7 +2,10 @@
 
 use lineate_types::{ClockCorrections, DurationUs, MatchMode, TimestampUs, Withdrawals};
 
-use crate::Rank;
+use crate::{
+    Rank,
+    late_changes::{LateChangeRule, LateChanges},
+};
 
 /// Which rows of a view are visible to a request, and for how long they are valid.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,6 +22,8 @@ pub struct Visibility {
     pub corrections: ClockCorrections,
     /// Rows that are invisible although they are in the snapshot. In [`MatchMode::Served`], they are visible until their withdrawal.
     pub withdrawals: Withdrawals,
+    /// Corrections and deletions that [`MatchMode::Known`] does not see before their commit.
+    pub late_changes: LateChanges,
 }
 
 /// The times at which visible rows become invisible. Between two of them, rows only appear.
@@ -77,6 +82,18 @@ impl Visibility {
         self.mode == MatchMode::Served
     }
 
+    /// Returns the rule for late changes, if the view has one and it matters in this mode.
+    #[doc(hidden)]
+    pub fn late_change_rule(&self) -> Option<&LateChangeRule> {
+        self.late_changes.rule.as_deref().filter(|_| self.mode == MatchMode::Known)
+    }
+
+    /// Returns true if the snapshot can have late changes that are not visible yet at a time.
+    #[doc(hidden)]
+    pub fn may_hide_changes_at(&self, at: TimestampUs) -> bool {
+        self.late_change_rule().is_some() && at < self.corrections.time_of(self.snapshot)
+    }
+
     /// Returns the first time at which a row is visible, ignoring the snapshot.
     #[inline(always)]
     pub fn visible_at(&self, rank: &Rank) -> TimestampUs {
@@ -84,7 +101,7 @@ impl Visibility {
         if self.uses_created_time() {
             visible = visible.max(rank.created_time.unwrap_or_else(|| self.committed_at(rank)));
         }
-        if self.uses_commit_time() {
+        if self.uses_commit_time() || (self.late_changes.contains(rank) && self.uses_created_time()) {
             visible = visible.max(self.committed_at(rank));
         }
         visible

@@ -130,6 +130,15 @@ impl Scan<'_> {
         Ok(())
     }
 
+    /// Returns a visibility that hides the late changes of the scanned keys until their commit.
+    ///
+    /// # Errors
+    /// A run cannot be read.
+    #[doc(hidden)]
+    pub fn find_late_changes(&self, visibility: &Visibility) -> Result<Visibility> {
+        visibility.with_late_changes_among(self.runs, &self.read_keys()?, |key| self.keys.contains(key))
+    }
+
     pub(super) fn read_keys(&self) -> Result<Vec<Arc<RunKeys>>> {
         self.runs.iter().map(|run| self.keys.read(*run)).collect()
     }

@@ -6,7 +6,7 @@ use lineate_types::{Hash, ViewId};
 use super::{Answer, Parts, PreparedWrite, apply_once, link_write, load_all, prepare};
 use crate::{
     Error, Position, Result,
-    command::{Command, Reply, SourceStep},
+    command::{Command, Reply, SourceStep, ViewPosition},
 };
 
 /// The write of a source, whose rows were prepared before it is applied.
@@ -54,6 +54,7 @@ pub(super) fn execute(
 ) -> Result<Reply> {
     let has_rows = !matches!(&command, Command::WriteAll(writes) if writes.is_empty());
     let source = parts.meta().check_source_step(view, step, has_rows)?;
+    let position = || ViewPosition::Source(step.clone());
     // The rows come first, so that a view has the rows of its position.
     let reply = match (command, step.gap) {
         (_, Some(note)) if !has_rows => {
@@ -64,8 +65,8 @@ pub(super) fn execute(
             let erasures = parts.rows().erasures().begun();
             write_rows(parts, at, &PreparedWrite { agent, position: None, erasures, parts: prepared }, step)?
         }
-        (Command::Load(load), None) => load_all(parts, at, agent, vec![load], None, batch)?,
-        (Command::LoadAll(loads), None) => load_all(parts, at, agent, loads, None, batch)?,
+        (Command::Load(load), None) => load_all(parts, at, agent, vec![load], Some(&position()), batch)?,
+        (Command::LoadAll(loads), None) => load_all(parts, at, agent, loads, Some(&position()), batch)?,
         _ => {
             return Err(Error::Invalid(
                 "a step of a source writes rows, loads files or accepts a gap".into(),

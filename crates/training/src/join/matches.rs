@@ -11,6 +11,7 @@ use arrow::{
 };
 use lineate_node::{HistoryReads, Node, Snapshot, ViewPlan};
 use lineate_segment::{
+    late_changes::LateChanges,
     matcher::{Outcome, Spine, SpinePart, Visibility, match_sources_in},
     run::{RowSource, batch_bytes},
     versions::RowOrder,
@@ -55,16 +56,17 @@ pub(crate) struct Found {
 
 /// Returns which rows of a view are visible to a training set.
 pub(super) fn visibility(worker: &Worker, plan: &ViewPlan) -> Visibility {
-    visibility_in(
+    let visibility = visibility_in(
         plan,
         worker.mode,
         worker.snapshot.at(),
         &worker.corrections,
         worker.snapshot.withdrawn(&plan.view),
-    )
+    );
+    Visibility { late_changes: late_changes(&worker.node, plan), ..visibility }
 }
 
-/// Returns which rows of a view are visible in a mode, or else in its own, at a snapshot.
+/// Returns which rows of a view are visible in a mode, or else in its own, at a snapshot. It lacks the rule of [`late_changes`].
 pub(crate) fn visibility_in(
     plan: &ViewPlan,
     mode: Option<MatchMode>,
@@ -80,7 +82,13 @@ pub(crate) fn visibility_in(
         ttl: plan.view.ttl,
         corrections: corrections.clone(),
         withdrawals,
+        late_changes: Default::default(),
     }
+}
+
+/// Returns the rule for the late changes among the rows that a view reads.
+pub(crate) fn late_changes(node: &Node, plan: &ViewPlan) -> LateChanges {
+    lineate_node::late_changes(&node.meta().read(), &plan.view, plan.view.revision)
 }
 
 /// Returns the rows that a view reads and that are withdrawn by now.

@@ -64,7 +64,7 @@ pub use cost::ViewCost;
 pub use elsewhere::match_labels;
 pub use label_join::{LabelJoin, joined_schema, labels_at_once};
 pub(crate) use labels::{KeySets, SortedLabels, times_of};
-pub(crate) use matches::{Found, visibility_in, withdrawn};
+pub(crate) use matches::{Found, late_changes, visibility_in, withdrawn};
 pub(crate) use memory::label_bytes;
 pub(crate) use unanswered::Unanswered;
 

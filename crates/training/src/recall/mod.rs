@@ -29,7 +29,7 @@ use arrow::array::RecordBatch;
 use lineate_node::{Cancellation, Node, ServicePlan, ViewPlan, WantedRows, api::OnProgress};
 use lineate_segment::{
     matcher::{SpinePart, Winner, match_runs_in},
-    versions::RowOrder,
+    versions::{RowOrder, has_late_changes},
 };
 use lineate_state::meta::DatasetState;
 use lineate_types::{
@@ -233,9 +233,12 @@ async fn pin(
     };
     let concerned =
         plan.views.iter().filter(|plan| plan.with_key_sources().any(|read| corrected(read).is_some()));
-    let (views, others): (Vec<ViewPlan>, Vec<ViewPlan>) = concerned
-        .cloned()
-        .partition(|plan| plan.events.is_none() && plan.key_features.is_empty() && plan.hidden.is_empty());
+    let (views, others): (Vec<ViewPlan>, Vec<ViewPlan>) = concerned.cloned().partition(|plan| {
+        plan.events.is_none()
+            && plan.key_features.is_empty()
+            && plan.hidden.is_empty()
+            && !has_late_changes(&plan.view, plan.view.revision)
+    });
     let mut of_targets = TargetPlan::of_spine(node, &draft.spine)?;
     of_targets.retain(|target| target.plan.views.iter().any(|read| corrected(read).is_some()));
     if views.is_empty() && others.is_empty() && of_targets.is_empty() {

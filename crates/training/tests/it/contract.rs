@@ -153,8 +153,9 @@ fn answer(
         counts && begun + row.draft.event <= at && row.commit <= snapshot
     };
     let of_key = rows.iter().filter(|row| row.view == view && Some(row.draft.key) == key);
-    let winner =
-        of_key.filter(is_visible).max_by_key(|row| (row.draft.event, created(row), row.commit, row.ordinal));
+    let winner = of_key
+        .filter(is_visible)
+        .max_by_key(|row| (row.draft.event, created(row).unwrap_or(row.commit), row.commit, row.ordinal));
     let is_live = |row: &&Row| !row.draft.deleted && (view != 0 || begun + row.draft.event >= at - TTL.0);
     match winner.filter(is_live).and_then(|row| row.draft.value) {
         Some(value) if view == 0 => [Some(value.to_string()), Some(format!("text {value}"))],

@@ -119,7 +119,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 fn served(rows: &[Row], key: usize, at: i64, heeds_created: bool, ttl: Option<i64>) -> (Status, Option<i64>) {
     let candidates = rows.iter().filter(|row| row.key == key && row.event <= at && row.commit <= at);
     let candidates = candidates.filter(|row| !heeds_created || row.created.unwrap_or(row.commit) <= at);
-    let winner = candidates.max_by_key(|row| (row.event, row.created, row.commit, row.ordinal));
+    let winner =
+        candidates.max_by_key(|row| (row.event, row.created.unwrap_or(row.commit), row.commit, row.ordinal));
     match winner {
         None => (Status::Absent, None),
         Some(row) if row.deleted => (Status::Absent, None),

@@ -257,8 +257,10 @@ impl<'a> Converter<'a> {
             commit_time: old.commit_time,
             principal: old.principal,
             run: None,
+            is_of_source: None,
         });
         let state = LoadState {
+            is_of_source: None,
             contents: None,
             name: None,
             view: state.view,

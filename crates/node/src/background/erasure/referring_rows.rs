@@ -163,6 +163,12 @@ impl ReferringRows {
         self.referring.is_empty()
     }
 
+    /// The keys that have such rows.
+    #[doc(hidden)]
+    pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.referring.keys().map(Vec::as_slice)
+    }
+
     /// Whether the row that wins for a key at a time refers to a wanted entity.
     #[doc(hidden)]
     pub fn has_winner(&self, key: &[u8], at: TimestampUs, visibility: &Visibility, order: RowOrder) -> bool {

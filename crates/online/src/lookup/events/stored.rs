@@ -243,6 +243,7 @@ fn sweep(
         mode: moment.mode.unwrap_or(table.default_mode),
         snapshot: moment.as_of,
         withdrawals: table.withdrawn().until(moment.as_of),
+        late_changes: moment.late_changes.clone(),
         ..table.visibility(moment.corrections.clone())
     };
     let aggregates = table.plan.sweep(runs, &labels.whole(), &visibility)?;

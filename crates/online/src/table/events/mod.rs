@@ -144,6 +144,7 @@ impl EventTable {
             ttl: None,
             corrections,
             withdrawals: Withdrawals::default(),
+            late_changes: Default::default(),
         }
     }
 

@@ -13,8 +13,10 @@ use arrow::{
 use lineate_aggregate::{EventColumns, Slices, Sweep, Version};
 use lineate_segment::{
     Rank,
+    late_changes::TiedRow,
     matcher::{Visibility, WithdrawalTimes},
     run::{CommitTimes, RowSource, RowTimes, WantedTimes},
+    versions::EventIds,
 };
 use lineate_types::TimestampUs;
 
@@ -117,9 +119,12 @@ impl<'a> Group<'a> {
         }
         self.read_versions()?;
         let tied = self.number_tied_rows();
-        self.order_ties(&tied)?;
+        let ranks = self.order_ties(&tied)?;
         let ids =
             self.plan.id_columns().map(|ids| self.gather(tied.iter().map(Vec::as_slice), ids)).transpose()?;
+        if let Some(ids) = &ids {
+            self.hide_late_changes(&ranks, ids)?;
+        }
         let values = self.gather(self.runs.iter().map(|run| run.reached.as_slice()), self.plan.columns())?;
         let inputs = self.plan.inputs(&values)?;
         let columns =
@@ -197,10 +202,11 @@ impl<'a> Group<'a> {
         self.runs.iter().map(of_run).collect()
     }
 
-    /// Sorts versions with equal event times by their rank as events, which is not quite their order in a run.
-    fn order_ties(&mut self, tied: &[Vec<u32>]) -> Result<()> {
+    /// Sorts versions with equal event times by their rank as events, which is not quite their order in a run. Returns these ranks
+    /// by [`Version::id_row`].
+    fn order_ties(&mut self, tied: &[Vec<u32>]) -> Result<Vec<Rank>> {
         if tied.iter().all(Vec::is_empty) {
-            return Ok(());
+            return Ok(Vec::new());
         }
         let mut ranks: Vec<Rank> = Vec::new();
         for (run, rows) in self.runs.iter().zip(tied).filter(|(_, rows)| !rows.is_empty()) {
@@ -210,6 +216,33 @@ impl<'a> Group<'a> {
         for key in &self.keys {
             let ties = self.versions.get_mut(key.clone()).expect(READ).chunk_by_mut(|a, b| a.time == b.time);
             ties.for_each(|same_time| same_time.sort_by_key(|version| ranks.get(version.id_row as usize)));
+        }
+        Ok(ranks)
+    }
+
+    /// Hides late changes until their commit, given the ranks and ids of the tied rows. A tombstone without a tie deletes nothing.
+    fn hide_late_changes(&mut self, ranks: &[Rank], ids: &RecordBatch) -> Result<()> {
+        let visibility = self.visibility;
+        let rule = visibility.late_change_rule().filter(|rule| ranks.iter().any(|rank| rule.covers(rank)));
+        let Some(rule) = rule else { return Ok(()) };
+        let ids = EventIds::of(ids.columns())?;
+        let mut tied: Vec<TiedRow<&[u8]>> = Vec::new();
+        for key in &self.keys {
+            let ties = self.versions.get_mut(key.clone()).expect(READ).chunk_by_mut(|a, b| a.time == b.time);
+            for same_time in ties.filter(|same_time| same_time.len() > 1) {
+                tied.clear();
+                tied.extend(same_time.iter().map(|version| TiedRow {
+                    rank: *ranks.get(version.id_row as usize).expect(READ),
+                    id: ids.get(version.id_row as usize),
+                    deleted: version.deleted,
+                }));
+                for ((version, row), is_late) in same_time.iter_mut().zip(&tied).zip(rule.are_late(&tied)) {
+                    if is_late {
+                        version.visible =
+                            version.visible.max(visibility.corrections.time_of(row.rank.commit_time).0);
+                    }
+                }
+            }
         }
         Ok(())
     }

@@ -59,8 +59,15 @@ pub fn changed_values(
     let (committed, corrections) = (TimestampUs(up_to.0 + 1), replica.commands.clock_corrections());
     let (at, mode) = (corrections.time_of(committed), view.default_mode());
     let (ttl, withdrawals) = (view.ttl, stored.withdrawals().clone());
-    let visibility =
-        Visibility { mode, default_mode: mode, snapshot: committed, ttl, corrections, withdrawals };
+    let visibility = Visibility {
+        mode,
+        default_mode: mode,
+        snapshot: committed,
+        ttl,
+        corrections,
+        withdrawals,
+        late_changes: Default::default(),
+    };
     let features: SchemaRef = Arc::new(Schema::new(ViewSchema::of(view).feature_fields().to_vec()));
     let mut changes = ChangedValues { of_features: vec![0; view.features.len()], ..ChangedValues::default() };
     for buckets in BucketRange::all().map(|range| range.buckets()) {

@@ -69,7 +69,9 @@ impl ViewRows {
     /// The time at which the latest rows are wanted, if it is worth marking them.
     fn marked_at(&self) -> Option<TimestampUs> {
         let WantedVersions::LatestAt(at) = self.versions else { return None };
-        (self.keys.is_none() && self.rows >= UNMERGED_ROWS).then_some(at)
+        // Marks are kept for some of the runs, but only all of them tell which rows are late changes.
+        (self.keys.is_none() && self.rows >= UNMERGED_ROWS && !self.visibility.may_hide_changes_at(at))
+            .then_some(at)
     }
 
     /// The number of buckets in a step. It is a power of two, so that steps seldom change as rows are added, and end where the segments of

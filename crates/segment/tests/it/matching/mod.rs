@@ -120,6 +120,7 @@ impl Case {
             ttl: self.ttl.map(DurationUs),
             corrections: ClockCorrections::default(),
             withdrawals: lineate_types::Withdrawals::default(),
+            late_changes: Default::default(),
         }
     }
 
@@ -420,6 +421,7 @@ fn visibility(mode: MatchMode) -> Visibility {
         ttl: None,
         corrections: ClockCorrections::default(),
         withdrawals: lineate_types::Withdrawals::default(),
+        late_changes: Default::default(),
     }
 }
 

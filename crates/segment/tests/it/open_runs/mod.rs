@@ -130,6 +130,7 @@ fn check(run: &OpenRun, plain: &[PlainRow]) -> Result<(), TestCaseError> {
             ttl: None,
             corrections: ClockCorrections::default(),
             withdrawals: lineate_types::Withdrawals::default(),
+            late_changes: Default::default(),
         };
         for (flight, at) in (0..6).flat_map(|flight| [i64::MIN, 0, 3, 7, i64::MAX].map(|at| (flight, at))) {
             let (key, at) = (key("A", flight), TimestampUs(at));
@@ -237,6 +238,7 @@ proptest! {
         let visibility = Visibility {
             mode: MatchMode::Event, default_mode: MatchMode::Known, snapshot: TimestampUs::MAX, ttl: None,
             corrections: ClockCorrections::default(), withdrawals: lineate_types::Withdrawals::default(),
+            late_changes: Default::default(),
         };
         let mut ranked: Vec<usize> = (0..rows.len()).collect();
         ranked.sort_unstable_by_key(|row| (rows[*row].event_time, rows[*row].created_time, *row));

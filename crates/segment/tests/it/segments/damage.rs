@@ -32,6 +32,7 @@ fn read_all(blobs: &MemBlobs, info: &SegmentInfo) -> Result<String, Error> {
         ttl: None,
         corrections: ClockCorrections::default(),
         withdrawals: lineate_types::Withdrawals::default(),
+        late_changes: Default::default(),
     };
     let mut found = Vec::new();
     for key in keys.keys().iter().step_by(5) {

@@ -179,6 +179,7 @@ fn stored_segments_can_be_read() {
             ttl: None,
             corrections: ClockCorrections::default(),
             withdrawals: lineate_types::Withdrawals::default(),
+            late_changes: Default::default(),
         };
         let keys = run.run_keys();
         assert_eq!(kept.keys().expect("readable").keys(), keys.keys());

@@ -348,6 +348,7 @@ fn a_lookup_reads_a_small_part_of_a_segment() {
         ttl: None,
         corrections: ClockCorrections::default(),
         withdrawals: lineate_types::Withdrawals::default(),
+        late_changes: Default::default(),
     };
     blobs.read.store(0, Ordering::Relaxed);
     let found =

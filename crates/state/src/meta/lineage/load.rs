@@ -57,6 +57,9 @@ pub struct LoadState {
     /// The hash of its name. It says nothing about the files, so it stays when their hashes are erased. Since level 11.
     #[n(11)]
     pub name: Option<Hash>,
+    /// True if a source has loaded the rows into a view with a delay, and otherwise `None`. Since level 14.
+    #[n(12)]
+    pub is_of_source: Option<bool>,
 }
 
 impl LoadState {
@@ -104,13 +107,13 @@ impl Meta {
         at: Position,
         agent: Hash,
         loads: Vec<Load>,
-        refresh: Option<&ViewPosition>,
+        position: Option<&ViewPosition>,
         batch: &mut KvBatch,
     ) -> Result<Vec<Loaded>> {
         let next = self.loads.keys().next_back().map_or(1, |last| last.0 + 1);
         // Check everything before appending anything.
         let checked =
-            (next..).zip(loads).map(|(id, load)| self.check_load(at, agent, LoadId(id), load, refresh));
+            (next..).zip(loads).map(|(id, load)| self.check_load(at, agent, LoadId(id), load, position));
         let checked: Vec<CheckedLoad> = checked.collect::<Result<_>>()?;
         checked.into_iter().map(|load| self.record_load(at, load, batch)).collect()
     }
@@ -121,8 +124,12 @@ impl Meta {
         agent: Hash,
         id: LoadId,
         load: Load,
-        refresh: Option<&ViewPosition>,
+        position: Option<&ViewPosition>,
     ) -> Result<CheckedLoad> {
+        let is_source_step = matches!(position, Some(ViewPosition::Source(_)));
+        let refresh = position.filter(|_| !is_source_step);
+        let has_delay = self.catalog.view_by_id(load.view).is_some_and(|view| view.known_after().is_some());
+        let is_of_source = (is_source_step && has_delay && self.level() >= Level::SKEW).then_some(true);
         let (project, view_record) = self.project_and_record(load.view)?;
         let history = self
             .catalog
@@ -188,6 +195,7 @@ impl Meta {
             commit_time: at.commit_time,
             principal: erasable(agent),
             run,
+            is_of_source,
         });
         record.check()?;
         let contents = load.sources.iter().filter_map(|source| Some((source.identity?, source.physical)));
@@ -198,6 +206,7 @@ impl Meta {
             files: load.sources.iter().map(|source| Some(source.known_by())).collect(),
             contents: Some(contents).filter(|contents| !contents.is_empty()),
             name,
+            is_of_source,
             commit_time: at.commit_time,
             record: record.id(),
             rows,

@@ -1,0 +1,147 @@
+//! Which corrections and deletions count from their commit, although their view has a delay (`docs/time.md#corrections-with-a-delay`).
+//!
+//! A writer does not know whether a row is the first version of its event, so it gives each row the created time that follows from the
+//! delay. Readers in the mode `known` find the *late changes* among the rows of a key and event time, and hide them until their commit.
+//!
+//! Invariant: this changes no rank. So readers that never see a row before its commit, such as live lookups, need no rule of their own.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+};
+
+use arrow::datatypes::SchemaRef;
+use lineate_types::{TimestampUs, ViewId};
+
+use crate::Rank;
+
+/// What decides which rows of a view with a delay are late changes.
+pub struct LateChangeRule {
+    /// The view version, from which all other fields follow.
+    pub view: ViewId,
+    /// Returns the created times that the delay can give an event time, one for each calendar.
+    pub delayed: Box<dyn Fn(TimestampUs) -> [TimestampUs; 2] + Send + Sync>,
+    /// The commit times of the loads that may repair the past: all that no source has made.
+    pub repairs: BTreeSet<TimestampUs>,
+    /// The columns that tell apart the events of one key and time. There may be none.
+    pub ids: SchemaRef,
+}
+
+/// The rule of a view, and the late changes that were found by it. By default, no row is one.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LateChanges {
+    pub(crate) rule: Option<Arc<LateChangeRule>>,
+    /// `None` instead of an empty set.
+    pub(crate) found: Option<Arc<BTreeSet<Rank>>>,
+}
+
+/// One of the rows of a key and event time.
+#[derive(Debug, Clone, Copy)]
+pub struct TiedRow<Id> {
+    /// Its rank.
+    pub rank: Rank,
+    /// `None` if it is an event of its own.
+    pub id: Option<Id>,
+    /// Whether it is a tombstone.
+    pub deleted: bool,
+}
+
+impl LateChanges {
+    /// Has found nothing yet.
+    pub fn new(rule: LateChangeRule) -> Self {
+        Self { rule: Some(Arc::new(rule)), found: None }
+    }
+
+    /// Whether a row was found to be a late change. The rank must have its ordinal.
+    #[inline]
+    pub(crate) fn contains(&self, rank: &Rank) -> bool {
+        self.found.as_ref().is_some_and(|found| found.contains(rank))
+    }
+}
+
+impl LateChangeRule {
+    /// Whether a row was pushed or came from a source, and has the created time that follows from the delay.
+    pub fn covers(&self, rank: &Rank) -> bool {
+        !self.repairs.contains(&rank.commit_time)
+            && rank.created_time.is_some_and(|created| (self.delayed)(rank.event_time).contains(&created))
+    }
+
+    /// Takes all rows of one key and event time that are not withdrawn, and says of each whether it is a late change.
+    pub fn are_late<Id: Ord + Copy>(&self, rows: &[TiedRow<Id>]) -> Vec<bool> {
+        // Find the first commit of each event, and whether it has only tombstones of the event.
+        let mut first_writes: BTreeMap<Id, (TimestampUs, bool)> = BTreeMap::new();
+        for row in rows {
+            let Some(id) = row.id else { continue };
+            let write = (row.rank.commit_time, row.deleted);
+            let first = first_writes.entry(id).or_insert(write);
+            *first = write.min(*first);
+        }
+        // Only a first commit that brings values keeps the delay.
+        let is_change = |row: &TiedRow<Id>| {
+            let first = row.id.and_then(|id| first_writes.get(&id));
+            first.is_some_and(|(commit_time, only_deletes)| {
+                *only_deletes || *commit_time < row.rank.commit_time
+            })
+        };
+        rows.iter().map(|row| is_change(row) && self.covers(&row.rank)).collect()
+    }
+}
+
+impl fmt::Debug for LateChangeRule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("LateChangeRule").field(&self.view).finish()
+    }
+}
+
+impl PartialEq for LateChangeRule {
+    fn eq(&self, other: &Self) -> bool {
+        self.view == other.view
+    }
+}
+
+impl Eq for LateChangeRule {}
+
+#[cfg(test)]
+mod tests {
+    use arrow::datatypes::Schema;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const DELAY: i64 = 1;
+    const LOADED_AT: TimestampUs = TimestampUs(12);
+
+    fn tied_row() -> impl Strategy<Value = TiedRow<u8>> {
+        let parts = (0..3_i64, 10..14_i64, prop::option::of(0..2_u8), any::<bool>());
+        parts.prop_map(|(created, committed, id, deleted)| {
+            let rank = Rank {
+                event_time: TimestampUs(0),
+                created_time: Some(TimestampUs(created)),
+                commit_time: TimestampUs(committed),
+                ordinal: 0,
+            };
+            TiedRow { rank, id, deleted }
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn only_pushed_changes_without_a_time_of_their_own_are_late(rows in prop::collection::vec(tied_row(), 0..8)) {
+            let rule = LateChangeRule {
+                view: ViewId(1),
+                delayed: Box::new(|time: TimestampUs| [TimestampUs(time.0 + DELAY); 2]),
+                repairs: BTreeSet::from([LOADED_AT]),
+                ids: Arc::new(Schema::empty()),
+            };
+            for (row, is_late) in rows.iter().zip(rule.are_late(&rows)) {
+                let committed = row.rank.commit_time;
+                let versions: Vec<_> = rows.iter().filter(|other| other.id == row.id).collect();
+                let corrects = versions.iter().any(|other| other.rank.commit_time < committed);
+                let only_deletes = versions.iter().all(|other| other.deleted || other.rank.commit_time != committed);
+                let is_covered = committed != LOADED_AT && row.rank.created_time == Some(TimestampUs(DELAY));
+                prop_assert_eq!(is_late, row.id.is_some() && is_covered && (corrects || only_deletes));
+            }
+        }
+    }
+}
