@@ -181,7 +181,7 @@ def test_all_that_tools_ask_about_the_database_is_answered(jdbc):
     assert {name: value for name, value in thrown.items() if "implement this method" not in value} == {}
     assert [facts[name] for name in ("getDatabaseProductName", "supportsTransactions")] == ["Lineate", "false"]
     escape = facts["getSearchStringEscape"]
-    assert jdbc("tables", "shop", f"sales{escape}_{escape}_%") == ["sales__history"]
+    assert jdbc("tables", "shop", f"sales{escape}_{escape}_%") == ["sales__events", "sales__history"]
 
 
 @pytest.mark.parametrize(

@@ -92,7 +92,7 @@ fn editor(visit: &Visit, result: Option<Section>) -> Page {
     };
     let examples = EXAMPLES.map(|(question, statement)| vec![Cell::link(question, links::sql(statement))]);
     let tables = Cell::message(
-        "`VIEW` has the current row of each key, `VIEW__events` each event once, `VIEW__history` all rows, and `NAME__dataset` a training set",
+        "`VIEW` has the current row of each key, `VIEW__events` each row or event once, `VIEW__history` all rows, and `NAME__dataset` a training set",
     );
     let shown = if statement.is_empty() { "SHOW TABLES" } else { &statement };
     let option =

@@ -47,7 +47,7 @@ one that was written last wins.
 
 A file for --values has the keys, the event time and some features. Copies of the rows with equal keys and times are loaded with \
 these values; rows of the file without such a row are reported and left out. If the file lacks the created time, a value is for all \
-rows of its event time.";
+rows of its event time. For events, the file also has the columns of their identity, and all versions of an event get its values.";
 
 /// Fills a version of a view with rows of earlier versions or another view, or with values from files
 #[derive(Debug, Args)]

@@ -145,7 +145,8 @@ async fn tables_can_be_listed() {
     let tables = "SELECT table_schema, table_name FROM information_schema.tables
                   WHERE table_schema IN ('flights', 'hotels') ORDER BY 1, 2";
     let expected = "table_schema,table_name\n\
-                    flights,weather\nflights,weather__history\nhotels,prices\nhotels,prices__history\n";
+                    flights,weather\nflights,weather__events\nflights,weather__history\n\
+                    hotels,prices\nhotels,prices__events\nhotels,prices__history\n";
     assert_eq!(store.sql(tables).await, expected);
     assert!(store.sql("SHOW TABLES").await.contains("flights,weather__history"));
     let columns = store.sql("DESCRIBE hotels.prices").await;

@@ -152,10 +152,8 @@ pub(super) fn table_names(session: &Session, schema: &str) -> Vec<String> {
     let name = |name: &Name, shows: Shows| {
         TableName { of: VersionedName { name: name.clone(), version: None }, shows }.to_string()
     };
-    let of_views = newest.into_values().flat_map(|view| {
-        let tables = [Some(Shows::View), view.identity.as_ref().map(|_| Shows::Events), Some(Shows::History)];
-        tables.into_iter().flatten().map(|shows| name(&view.name, shows))
-    });
+    let tables = [Shows::View, Shows::Events, Shows::History];
+    let of_views = newest.into_values().flat_map(|view| tables.map(|shows| name(&view.name, shows)));
     let datasets = dataset::names(session, &project);
     of_views.chain(datasets.iter().map(|dataset| name(dataset, Shows::Dataset))).collect()
 }

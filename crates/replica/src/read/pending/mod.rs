@@ -1,6 +1,9 @@
 //! Compares segments that are written, but not committed, with the rows of their view.
 
 mod changed_values;
+mod copy_order;
+mod outranked_rows;
+mod stored_versions;
 mod tied_rows;
 mod value_files;
 
@@ -10,6 +13,7 @@ use lineate_segment::segment::{Segment, SegmentInfo};
 use lineate_types::TimestampUs;
 
 pub use changed_values::{ChangedValues, changed_values};
+pub use outranked_rows::outranked_rows;
 pub use tied_rows::TiedRows;
 pub use value_files::{MatchedValues, ValueFiles};
 

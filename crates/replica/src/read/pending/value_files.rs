@@ -1,25 +1,32 @@
-//! Sets features in the rows of a view, from files that have only keys, times and these features.
+//! Sets features in the rows of a view, from files that have only keys, times, ids and these features.
 //!
-//! Of stored rows with the same key and times, only the last one counts, and none if that is a tombstone. A row that has the values
-//! already is not copied, so the same files can be filled in again.
+//! Each version that counts at some time gets the values, unless it is a tombstone. Nothing is copied if all have the values already, so
+//! the same files can be filled in again.
 
-use std::{collections::HashMap, ops::Range};
+use std::{collections::HashMap, ops::Range, sync::Arc};
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, UInt64Array, make_comparator},
-    compute::{SortOptions, concat_batches, filter_record_batch, take, take_record_batch},
+    array::{
+        Array, AsArray, DynComparator, RecordBatch, TimestampMicrosecondArray, UInt64Array, make_comparator,
+    },
+    compute::{SortOptions, concat_batches, interleave, take_record_batch},
     datatypes::TimestampMicrosecondType,
 };
 use lineate_intake::values::text;
 use lineate_segment::{
+    Rank,
     merge::{Scan, ScannedKeys},
-    run::{EncodedKeys, RowSource},
+    run::{EncodedKeys, KeyRef, RowSource, batch_bytes},
     schema::ViewSchema,
     segment::SegmentInfo,
 };
-use lineate_types::{BucketRange, TimestampUs, ViewDefinition};
+use lineate_types::{BucketRange, Feature, TimestampUs, ViewDefinition};
 
-use super::{open, overlapping};
+use super::{
+    copy_order::{RowVersion, plan_copies},
+    open, overlapping,
+    stored_versions::{StoredVersions, VersionRules, created_time, event_ids, ranks_of},
+};
 use crate::{
     Error, Result,
     read::{HistoryRuns, ViewRows},
@@ -28,7 +35,9 @@ use crate::{
 
 /// The approximate memory for the values that are matched at a time, and what each row takes of it besides its columns.
 const STEP_BYTES: u64 = 128 * 1024 * 1024;
-const ROW_BYTES: u64 = 128;
+const ROW_BYTES: u64 = 256;
+/// The most memory for the stored rows of one key and event time.
+const TIED_BYTES: usize = 256 * 1024 * 1024;
 /// How many rows without a match are named, and the most characters of one of their values.
 const EXAMPLES: usize = 5;
 const EXAMPLE_CHARS: usize = 64;
@@ -38,6 +47,8 @@ pub struct ValueFiles {
     /// The view, without the columns that the files lack.
     schema: ViewSchema,
     segments: Vec<SegmentInfo>,
+    /// The features that are set.
+    features: Vec<Feature>,
 }
 
 /// How values were matched with the rows of a view.
@@ -52,27 +63,61 @@ pub struct MatchedValues {
     pub unmatched: u64,
     /// The keys and times of some of them.
     pub examples: Vec<String>,
+    /// The copies that state a later created time than their rows rank by.
+    pub dated: u64,
 }
+
+/// A created time, and a row of the values.
+type DatedValue = (Option<TimestampUs>, usize);
 
 /// The values of some buckets.
 struct Step<'a> {
-    schema: &'a ViewSchema,
+    files: &'a ValueFiles,
     view: &'a ViewSchema,
+    rules: &'a VersionRules,
+    stored: &'a ViewRows,
+    buckets: Range<u16>,
     values: RecordBatch,
-    /// The last row of each [`identities`], and whether a row of the view has matched it.
-    rows: HashMap<Vec<u8>, (u64, bool)>,
+    /// For each [`event_name`], the last row of the values with each created time, ascending.
+    rows: HashMap<Vec<u8>, Vec<DatedValue>>,
+    /// For each row of the values, whether it still lacks a row of the view.
+    is_unmatched: Vec<bool>,
+}
+
+/// A feature that is set in a batch of stored rows.
+struct FilledColumn<'a> {
+    feature: &'a Feature,
+    in_stored: usize,
+    in_values: usize,
+    stored_with_value: DynComparator,
+    stored_with_stored: DynComparator,
+}
+
+/// A stored row that is written again.
+struct RowCopy {
+    row: usize,
+    /// Its row of the values, if it has one.
+    value: Option<usize>,
+    created_time: Option<TimestampUs>,
 }
 
 impl ValueFiles {
     /// `view` has only the columns of the files, which were written to `segments`.
     pub fn new(view: &ViewDefinition, segments: Vec<SegmentInfo>) -> Self {
-        Self { schema: ViewSchema::of(view), segments }
+        Self { schema: ViewSchema::of(view), segments, features: view.features.clone() }
+    }
+
+    /// Sets only some of the features that the files have. Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn setting(self, features: Vec<Feature>) -> Self {
+        Self { features, ..self }
     }
 
     /// Passes canonical copies of the `stored` rows that get other values to `take`, and now and then no rows. Blocks.
     ///
     /// # Errors
-    /// A segment is missing or damaged, or `take` fails.
+    /// A segment is missing or damaged, the copies would change other values, or `take` fails.
     pub fn fill(
         &self,
         replica: &Replica,
@@ -80,6 +125,7 @@ impl ValueFiles {
         mut take: impl FnMut(RecordBatch) -> Result<()>,
     ) -> Result<MatchedValues> {
         let (view, mut matched) = (ViewSchema::of(stored.view()), MatchedValues::default());
+        let rules = VersionRules::of(replica, stored);
         for range in BucketRange::all().map(|range| range.buckets()) {
             let segments = overlapping(&self.segments, &range);
             let runs = open(replica, &segments, TimestampUs(0))?;
@@ -89,11 +135,11 @@ impl ValueFiles {
             let width = u16::try_from(range.len() as u64 / steps).unwrap_or(1).max(1);
             for start in range.clone().step_by(width.into()) {
                 let buckets = start..range.end.min(start + width);
-                let mut step = Step::read(&self.schema, &view, &runs, buckets.clone())?;
+                let mut step = Step::read(self, &view, &rules, stored, &runs, buckets)?;
                 if !step.rows.is_empty() {
-                    step.fill(stored, buckets, &mut matched, &mut take)?;
-                    step.count_unmatched(&mut matched);
+                    step.fill(&mut matched, &mut take)?;
                 }
+                step.count_unmatched(&mut matched);
             }
         }
         Ok(matched)
@@ -102,13 +148,16 @@ impl ValueFiles {
 
 impl<'a> Step<'a> {
     fn read(
-        schema: &'a ViewSchema,
+        files: &'a ValueFiles,
         view: &'a ViewSchema,
+        rules: &'a VersionRules,
+        stored: &'a ViewRows,
         runs: &HistoryRuns,
         buckets: Range<u16>,
     ) -> Result<Self> {
+        let schema = &files.schema;
         let runs: Vec<&dyn RowSource> = runs.iter().map(AsRef::as_ref).collect();
-        let keys = ScannedKeys::Buckets(buckets);
+        let keys = ScannedKeys::Buckets(buckets.clone());
         let mut batches = Vec::new();
         let keep = |batch: &RecordBatch| -> Result<()> {
             batches.push(batch.clone());
@@ -117,116 +166,243 @@ impl<'a> Step<'a> {
         Scan { runs: &runs, keys, schema: schema.arrow(), first_rows: usize::MAX }
             .versions(|_, _| true, keep)?;
         let values = concat_batches(schema.arrow(), &batches)?;
-        let rows = identities(&values, schema)?.into_iter().zip((0..).map(|row| (row, false))).collect();
-        Ok(Self { schema, view, values, rows })
+        let keys = EncodedKeys::of(&values, schema)?;
+        let ids = event_ids(&values, &rules.ids)?;
+        let event_times = values.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
+        let mut rows: HashMap<Vec<u8>, Vec<DatedValue>> = HashMap::new();
+        let mut is_unmatched = vec![true; values.num_rows()];
+        for (row, key) in keys.iter().enumerate() {
+            let Some(id) = ids.get(row) else { continue };
+            let created = created_time(&values, schema, row);
+            let of_event = rows.entry(event_name(key, TimestampUs(event_times.value(row)), id)).or_default();
+            if let Some((_, replaced)) = of_event.pop_if(|(time, _)| *time == created) {
+                is_unmatched[replaced] = false;
+            }
+            of_event.push((created, row));
+        }
+        Ok(Self { files, view, rules, stored, buckets, values, rows, is_unmatched })
     }
 
     fn fill(
         &mut self,
-        stored: &ViewRows,
-        buckets: Range<u16>,
         matched: &mut MatchedValues,
         take: &mut impl FnMut(RecordBatch) -> Result<()>,
     ) -> Result<()> {
-        let view = self.view;
-        // The last row of a batch waits for the next one, which may replace it.
-        let mut waiting: Option<RecordBatch> = None;
-        stored.read_stored(buckets, view.arrow(), None, |batch| {
-            let rows = concat_batches(view.arrow(), waiting.iter().chain([batch]))?;
-            let Some(last) = rows.num_rows().checked_sub(1) else { return take(rows) };
-            waiting = Some(rows.slice(last, 1));
-            take(self.copies(&rows, last, matched)?)
+        let stored = self.stored;
+        let columns = self.view.stored(true);
+        // The rows of the last key and event time of a batch wait for the next one, which may have more of them.
+        let mut waiting = RecordBatch::new_empty(columns.clone());
+        stored.read_stored(self.buckets.clone(), &columns, None, |batch| {
+            let rows = concat_batches(&columns, [&waiting, batch])?;
+            let (copies, done) = self.copies(&rows, false, matched)?;
+            if done == 0 && batch_bytes(&rows) > TIED_BYTES {
+                return Err(Error::Invalid(format!(
+                    "nothing was filled, because the rows with {} take more than {TIED_BYTES} bytes; {REPLACE_LOAD}",
+                    self.describe(&rows, self.view, 0)
+                )));
+            }
+            waiting = rows.slice(done, rows.num_rows() - done);
+            take(copies)
         })?;
-        waiting.map_or(Ok(()), |last| take(self.copies(&last, 1, matched)?))
+        take(self.copies(&waiting, true, matched)?.0)
     }
 
-    /// The copies of those among the first `count` rows that get other values.
+    /// Returns the copies for some stored rows, and how many of these rows are done.
     fn copies(
         &mut self,
         stored: &RecordBatch,
-        count: usize,
+        is_last: bool,
         matched: &mut MatchedValues,
-    ) -> Result<RecordBatch> {
-        let identities = identities(stored, self.view)?;
+    ) -> Result<(RecordBatch, usize)> {
+        let encoded = EncodedKeys::of(stored, self.view)?;
+        let ranks = ranks_of(stored, self.view);
+        let places: Vec<(KeyRef<'_>, TimestampUs)> =
+            encoded.iter().zip(ranks.iter().map(|rank| rank.event_time)).collect();
+        let mut groups: Vec<_> =
+            places.chunk_by(|left, right| left == right).map(|same| (same[0], same.len())).collect();
+        if !is_last {
+            groups.pop();
+        }
+        let mut rewritten: Vec<KeyRef<'_>> =
+            groups.iter().filter(|(_, rows)| *rows > 1).map(|((key, _), _)| *key).collect();
+        rewritten.dedup();
+        let rules = self.rules;
+        let all_versions = rules.read(&self.stored.runs_in(&self.buckets), stored, &ranks, &rewritten)?;
+        let columns = self.filled_columns(stored)?;
         let deleted = stored.column(self.view.deleted()).as_boolean();
-        // Without created times in the files, a value is for all rows of its event time.
-        let ignored = match (self.view.created_time(), self.schema.created_time()) {
-            (Some(_), None) => TIME_BYTES,
-            _ => 0,
-        };
-        let (mut of_view, mut of_values) = (Vec::new(), Vec::new());
-        for (row, identity) in identities.iter().enumerate().take(count) {
-            if deleted.value(row) || identities.get(row + 1) == Some(identity) {
-                continue;
+        let mut copies = Vec::new();
+        let mut done = 0;
+        for ((key, event_time), rows) in groups {
+            let mut versions = all_versions.that_count(done..done + rows, deleted);
+            // Find the values of each version.
+            let mut values = vec![None; versions.len()];
+            for (version, value) in versions.iter_mut().zip(&mut values) {
+                if version.is_deleted {
+                    continue;
+                }
+                *value = self.value_for(key, event_time, version, &ranks[done..done + rows], &all_versions);
+                let Some(value) = *value else { continue };
+                self.is_unmatched[value] = false;
+                version.gets_values =
+                    columns.iter().any(|column| (column.stored_with_value)(version.row, value).is_ne());
+                matched.unchanged += u64::from(!version.gets_values);
             }
-            if let Some((value, is_matched)) =
-                self.rows.get_mut(identity.split_at(identity.len() - ignored).0)
-            {
-                *is_matched = true;
-                of_view.push(row as u64);
-                of_values.push(*value);
+            done += rows;
+            let changed = versions.iter().filter(|version| version.gets_values).count();
+            let Some(first) = versions.iter().find(|version| version.gets_values) else { continue };
+            self.check_corrections(stored, &columns, &versions, &values)?;
+
+            // Copy the changed versions, and the rows that they would hide.
+            let planned = plan_copies(&versions).ok_or_else(|| {
+                Error::Invalid(format!(
+                    "nothing was filled, because a row with the key and time of {} lacks an id or a created time, so other features \
+                     would change; leave out the events of that key and time, or {REPLACE_LOAD}",
+                    self.describe(stored, self.view, first.row)
+                ))
+            })?;
+            matched.changed += changed as u64;
+            for (position, created_time) in planned {
+                matched.dated += u64::from(created_time > versions[position].ranks_at);
+                copies.push(RowCopy { row: versions[position].row, value: values[position], created_time });
             }
         }
-        let copies = take_record_batch(stored, &UInt64Array::from(of_view))?;
-        let (copies, changed) = self.with_values(copies, &UInt64Array::from(of_values))?;
-        matched.changed += changed.true_count() as u64;
-        matched.unchanged += changed.false_count() as u64;
-        Ok(filter_record_batch(&copies, &changed)?)
+        Ok((self.with_values(stored, &columns, &copies)?, done))
     }
 
-    /// Gives each stored row the features of a row of the values. Also returns which rows that changes.
-    fn with_values(&self, stored: RecordBatch, rows: &UInt64Array) -> Result<(RecordBatch, BooleanArray)> {
-        let mut changed = vec![false; stored.num_rows()];
-        let (schema, mut columns, _) = stored.into_parts();
-        for (position, field) in self.schema.features().zip(self.schema.feature_fields()) {
-            let values: ArrayRef = take(self.values.column(position), rows, None)?;
-            let column = columns.get_mut(schema.index_of(field.name())?);
-            let column =
-                column.ok_or_else(|| Error::Internal("a batch lacks a column of its schema".into()))?;
-            let compare = make_comparator(column.as_ref(), &values, SortOptions::default())?;
-            changed
-                .iter_mut()
-                .enumerate()
-                .for_each(|(row, is_changed)| *is_changed |= compare(row, row).is_ne());
-            *column = values;
+    /// The row of the values for a version. `tied` has the ranks of all stored rows with its key and event time.
+    fn value_for(
+        &self,
+        key: KeyRef<'_>,
+        event_time: TimestampUs,
+        version: &RowVersion<'_>,
+        tied: &[Rank],
+        all_versions: &StoredVersions<'_>,
+    ) -> Option<usize> {
+        let of_event = self.rows.get(&event_name(key, event_time, version.id?))?;
+        // Every version of an event gets a value: the last one that was known by then, or else the first.
+        let known = of_event.partition_point(|(created, _)| *created <= version.known_at);
+        let (created, row) = *of_event.get(known.saturating_sub(1))?;
+        if self.stored.view().identity.is_some()
+            || self.files.schema.created_time().is_none()
+            || created == version.known_at
+        {
+            return Some(row);
         }
-        Ok((RecordBatch::try_new(schema, columns)?, changed.into()))
+        // Other rows need an equal created time. That of the original still matches if a copy states another one.
+        let mut originals = tied.iter().filter(|rank| all_versions.known_at(rank) == version.known_at);
+        originals.find_map(|rank| {
+            let found = of_event.binary_search_by_key(&rank.created_time, |(created, _)| *created).ok()?;
+            Some(of_event[found].1)
+        })
+    }
+
+    /// Refuses one value for versions of an event that have different ones. It would move a correction into the past, or undo it.
+    fn check_corrections(
+        &self,
+        stored: &RecordBatch,
+        columns: &[FilledColumn<'_>],
+        versions: &[RowVersion<'_>],
+        values: &[Option<usize>],
+    ) -> Result<()> {
+        if versions.len() < 2 || self.stored.view().identity.is_none() {
+            return Ok(());
+        }
+        for column in columns {
+            let mut first_with_value: HashMap<usize, usize> = HashMap::new();
+            for (version, value) in versions.iter().zip(values) {
+                let Some(value) = *value else { continue };
+                if stored.column(column.in_stored).is_null(version.row) {
+                    continue;
+                }
+                let first = *first_with_value.entry(value).or_insert(version.row);
+                if (column.stored_with_stored)(first, version.row).is_ne() {
+                    return Err(Error::Invalid(format!(
+                        "nothing was filled, because `{}` was corrected in the event {}, and one value would replace all its versions; \
+                         leave out that column or event, or give each version a row with its created time",
+                        column.feature.name,
+                        self.describe(stored, self.view, first)
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn filled_columns(&self, stored: &RecordBatch) -> Result<Vec<FilledColumn<'a>>> {
+        let files = self.files;
+        let mut columns = Vec::with_capacity(files.features.len());
+        for feature in &files.features {
+            let in_stored = self.view.arrow().index_of(feature.column.as_str())?;
+            let in_values = files.schema.arrow().index_of(feature.column.as_str())?;
+            let old = stored.column(in_stored).as_ref();
+            let new = self.values.column(in_values).as_ref();
+            columns.push(FilledColumn {
+                feature,
+                in_stored,
+                in_values,
+                stored_with_value: make_comparator(old, new, SortOptions::default())?,
+                stored_with_stored: make_comparator(old, old, SortOptions::default())?,
+            });
+        }
+        Ok(columns)
+    }
+
+    /// Makes the canonical rows of some copies.
+    fn with_values(
+        &self,
+        stored: &RecordBatch,
+        filled: &[FilledColumn<'_>],
+        copies: &[RowCopy],
+    ) -> Result<RecordBatch> {
+        let schema = self.view.arrow().clone();
+        if copies.is_empty() {
+            return Ok(RecordBatch::new_empty(schema));
+        }
+        let rows = UInt64Array::from_iter_values(copies.iter().map(|copy| copy.row as u64));
+        let (_, mut columns, _) = take_record_batch(stored, &rows)?.into_parts();
+        columns.truncate(schema.fields().len());
+        let origins: Vec<(usize, usize)> =
+            copies.iter().map(|copy| copy.value.map_or((0, copy.row), |value| (1, value))).collect();
+        for column in filled {
+            let old = stored.column(column.in_stored).as_ref();
+            let new = self.values.column(column.in_values).as_ref();
+            columns[column.in_stored] = interleave(&[old, new], &origins)?;
+        }
+        if let Some(position) = self.view.created_time() {
+            let times: TimestampMicrosecondArray =
+                copies.iter().map(|copy| copy.created_time.map(|time| time.0)).collect();
+            columns[position] = Arc::new(times.with_timezone("UTC"));
+        }
+        Ok(RecordBatch::try_new(schema, columns)?)
     }
 
     fn count_unmatched(&self, matched: &mut MatchedValues) {
-        let unmatched = self.rows.values().filter(|(_, is_matched)| !is_matched);
-        let mut rows: Vec<u64> = unmatched.map(|(row, _)| *row).collect();
-        rows.sort_unstable();
-        matched.unmatched += rows.len() as u64;
-        for row in rows.into_iter().take(EXAMPLES - matched.examples.len()) {
-            let columns = self.schema.arrow().fields().iter().zip(self.values.columns());
-            let shown = columns.take(self.schema.features().start).map(|(field, column)| {
-                let value: String = text(field, column, row as usize).chars().take(EXAMPLE_CHARS).collect();
-                format!("{}={value}", field.name())
-            });
-            matched.examples.push(shown.collect::<Vec<_>>().join(" "));
+        for (row, _) in self.is_unmatched.iter().enumerate().filter(|(_, is_unmatched)| **is_unmatched) {
+            matched.unmatched += 1;
+            if matched.examples.len() < EXAMPLES {
+                matched.examples.push(self.describe(&self.values, &self.files.schema, row));
+            }
         }
+    }
+
+    /// The keys, times and ids of a row.
+    fn describe(&self, rows: &RecordBatch, schema: &ViewSchema, row: usize) -> String {
+        let mut shown = Vec::new();
+        for (position, (field, column)) in schema.arrow().fields().iter().zip(rows.columns()).enumerate() {
+            if position < schema.features().start || self.rules.ids.iter().any(|id| id.name() == field.name())
+            {
+                let value: String = text(field, column, row).chars().take(EXAMPLE_CHARS).collect();
+                shown.push(format!("{}={value}", field.name()));
+            }
+        }
+        shown.join(" ")
     }
 }
 
-/// The size of a time in [`identities`]: whether it is null, and its value.
-const TIME_BYTES: usize = 1 + size_of::<i64>();
+const REPLACE_LOAD: &str = "replace their load by a file with all columns (`lineate ingest --replace LOAD`)";
 
-/// For each canonical row: its key, its event time, and its created time if the schema has one.
-fn identities(rows: &RecordBatch, schema: &ViewSchema) -> Result<Vec<Vec<u8>>> {
-    let positions = [schema.event_time()].into_iter().chain(schema.created_time());
-    let times: Vec<_> =
-        positions.map(|at| rows.column(at).as_primitive::<TimestampMicrosecondType>()).collect();
-    let keys = EncodedKeys::of(rows, schema)?;
-    let identities = keys.iter().enumerate().map(|(row, key)| {
-        let mut identity = Vec::with_capacity(key.bytes.len() + times.len() * TIME_BYTES);
-        identity.extend_from_slice(key.bytes);
-        for column in &times {
-            let time = column.is_valid(row).then(|| column.value(row));
-            identity.push(time.is_some().into());
-            identity.extend_from_slice(&time.unwrap_or(0).to_le_bytes());
-        }
-        identity
-    });
-    Ok(identities.collect())
+/// Bytes that are equal for the versions of one event.
+pub(super) fn event_name(key: KeyRef<'_>, event_time: TimestampUs, id: &[u8]) -> Vec<u8> {
+    let parts: [&[u8]; 4] = [&key.bytes.len().to_le_bytes(), key.bytes, &event_time.0.to_le_bytes(), id];
+    parts.concat()
 }

@@ -1,0 +1,77 @@
+//! Notices about writes that undo a backfill, or that have no effect as one.
+
+use arrow::{
+    array::{AsArray, RecordBatch},
+    compute::min,
+    datatypes::TimestampMicrosecondType,
+};
+use lineate_intake::{Notice, NoticeKind};
+use lineate_replica::Replica;
+use lineate_types::{TimestampUs, ViewDefinition};
+
+/// Returns the notice for rows that are written to a version without the features of a backfill. It reads no stored row: only rows from
+/// before the backfill can replace its copies. `earliest` returns the least event time of the written rows.
+pub(super) fn notice_of_lost_values(
+    replica: &Replica,
+    view: &ViewDefinition,
+    earliest: impl FnOnce() -> Option<TimestampUs>,
+) -> Option<Notice> {
+    let meta = replica.meta();
+    let fill = meta.last_value_fill(view.history)?;
+    let filled = meta.catalog().view_by_id(fill.view).filter(|filled| filled.id != view.id)?;
+    let lacking = filled
+        .features
+        .iter()
+        .rfind(|feature| view.features.iter().all(|own| own.column != feature.column))?;
+    if earliest()? > fill.commit_time {
+        return None;
+    }
+    Some(replaced(format!(
+        "{view} lacks features of {filled}, such as `{}`, so a row that is written again loses its backfilled values; write to {filled} \
+         with all features, or run `lineate fill {} --values FILE` again afterwards",
+        lacking.name, filled.name
+    )))
+}
+
+/// Returns the notices for pushed rows, which have their stored columns.
+pub(super) fn notices_of_push(replica: &Replica, view: &ViewDefinition, rows: &RecordBatch) -> Vec<Notice> {
+    let Some(filled_at) = replica.meta().last_value_fill(view.history).map(|fill| fill.commit_time) else {
+        return Vec::new();
+    };
+    let least = |column: &str| -> Option<TimestampUs> {
+        min(rows.column_by_name(column)?.as_primitive_opt::<TimestampMicrosecondType>()?).map(TimestampUs)
+    };
+    let mut notices = Vec::new();
+    notices.extend(notice_of_lost_values(replica, view, || least(view.event_time.as_str())));
+    if let Some(column) = &view.created_time
+        && view.known_after().is_some()
+        && least(column.as_str()).is_some_and(|created| created < filled_at)
+    {
+        notices.push(replaced(format!(
+            "{view} was backfilled, so a row that had been corrected before keeps its values, unless the new correction or deletion \
+             states its time in `{column}`"
+        )));
+    }
+    notices
+}
+
+/// Returns the notice about pushed corrections whose copies state their created time.
+pub(super) fn notice_of_dated_corrections(rows: u64) -> Option<Notice> {
+    let message = "pushed corrections and deletions now state in `known_at` when they were made, also for definitions of earlier \
+                   revisions; to change these rows again, state a later `known_at`";
+    (rows > 0).then(|| Notice { rows, ..replaced(message.to_owned()) })
+}
+
+/// Returns the notice about loaded rows that lose to stored ones.
+pub(super) fn notice_of_outranked(view: &ViewDefinition, rows: u64) -> Option<Notice> {
+    let message = format!(
+        "loaded rows lose to stored versions that were created or pushed later; to add a feature to all versions, run `lineate fill {} \
+         --values FILE`; to correct them, give the rows a later created time",
+        view.name
+    );
+    (rows > 0).then(|| Notice { rows, ..replaced(message) })
+}
+
+fn replaced(message: String) -> Notice {
+    Notice { kind: NoticeKind::Replaced, file: String::new(), column: String::new(), message, rows: 0 }
+}
