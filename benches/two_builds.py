@@ -4,6 +4,8 @@
 
 Both serve the same rows, and take short turns, so that changes in the speed of the machine affect them alike. It needs
 Linux, `redis-benchmark`, `redis-cli` and `h2load`.
+
+With `--pushes`, it compares pushes of fresh events to a view with a second key, and needs the Python package instead.
 """
 
 from __future__ import annotations
@@ -104,7 +106,6 @@ def serving(program: Path, directory: Path, store: str) -> Iterator[Server]:
                 if time.monotonic() > deadline:
                     raise SystemExit(f"{program} does not get all keys into memory")
                 time.sleep(0.1)
-            check_values(server)
             yield server
         finally:
             process.terminate()
@@ -147,6 +148,44 @@ def get_features(lookups: int, keys: int, directory: Path) -> Callable[[Server],
     return ask
 
 
+def add_events(directory: Path) -> None:
+    """Adds payments of cards to the definitions, and their aggregates by merchant."""
+    file = directory / "definitions.yaml"
+    definitions = json.loads(file.read_text())
+    features = [{"name": name, "type": "int64"} for name in ("payment", "merchant_id", "amount")]
+    taken = {"name": "taken", "sum": "amount", "over": ["1d"]}
+    definitions["entities"].append({"name": "merchant", "keys": [{"name": "merchant_id", "type": "int64"}]})
+    definitions["views"] += [
+        {"name": "payments", "entity": "card", "event_time": "at", "identity": ["payment"], "features": features},
+        {"name": "stats", "entity": "merchant", "events": "payments", "aggregates": [taken]},
+    ]
+    definitions["services"].append({"name": "risk", "features": ["stats.*"]})
+    file.write_text(json.dumps(definitions))
+
+
+def push_events(batches: int, rows: int) -> Callable[[Server], int]:
+    """Pushes payments that have just happened."""
+    import lineate
+    import pyarrow as pa
+
+    def ask(server: Server) -> int:
+        with lineate.connect(f"127.0.0.1:{server.port}") as store:
+            for _ in range(batches):
+                now = time.time_ns() // 1000
+                numbers = range(now - rows, now)
+                columns = {
+                    "id": [key(number % KEYS) for number in numbers],
+                    "at": pa.array(numbers, pa.timestamp("us", "UTC")),
+                    "payment": numbers,
+                    "merchant_id": [number % 997 for number in numbers],
+                    "amount": [1] * rows,
+                }
+                store.push("payments", pa.table(columns))
+        return batches * rows
+
+    return ask
+
+
 def compare(name: str, ask: Callable[[Server], int], servers: list[Server], pairs: int) -> None:
     """Prints a row of the table. The first pair warms up, and the builds take turns in going first."""
     micros: dict[Server, list[float]] = {server: [] for server in servers}
@@ -166,12 +205,22 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("programs", type=Path, nargs=2, metavar="LINEATE", help="the old build, and the new one")
     parser.add_argument("--pairs", type=int, default=31, help="the turns of each build")
+    parser.add_argument("--pushes", action="store_true", help="compare pushes instead of lookups")
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as name, contextlib.ExitStack() as running:
         directory = Path(name)
         write_data(directory)
+        if arguments.pushes:
+            add_events(directory)
         stores = zip(arguments.programs, ("old", "new"), strict=True)
         servers = [running.enter_context(serving(program, directory, store)) for program, store in stores]
+        if arguments.pushes:
+            print("| pushed event | old, us | new, us | ratio (quartiles) |\n|---|---:|---:|---:|")
+            for batches, rows in ((200, 1), (100, 100), (10, 5_000)):
+                compare(f"in batches of {rows}", push_events(batches, rows), servers, arguments.pairs)
+            return
+        for server in servers:
+            check_values(server)
         print("| lookup | old, us | new, us | ratio (quartiles) |\n|---|---:|---:|---:|")
         for title, ask in {
             "`HMGET`": hmget(16_000, 1),

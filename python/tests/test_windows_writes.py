@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 DEFINITIONS = """
 project: bank
 entities:
@@ -29,13 +31,19 @@ def rows(place, row):
     return "rows.ndjson"
 
 
-def test_a_deletion_without_its_second_key_gets_a_notice(place):
-    define(place, "identity: [id]", STATS)
-    deletion = ROW | {"__deleted": True}
-    assert "null in a deletion" not in str(place.json("ingest", "payments", rows(place, deletion)))
-    blank = deletion | {"merchant_id": None}
-    assert "null in a deletion" in str(place.json("ingest", "payments", rows(place, blank))["notices"])
-    assert "null in a deletion" in str(place.json("push", "payments", stdin=json.dumps(blank) + "\n"))
+@pytest.mark.parametrize("route", ["push", "ingest"])
+def test_an_event_counts_under_the_second_key_of_its_latest_version(place, route):
+    define(place, "identity: [id]", STATS + "services: [{name: s, features: [stats.paid_1d]}]")
+
+    def counts_after(change):
+        assert "null in a deletion" not in str(place.json(route, "payments", rows(place, ROW | change)))
+        merchants = ["--entity", "merchant_id=7", "--entity", "merchant_id=8"]
+        found = place.json("get", "s", *merchants, "--at", "2020-01-01T01:00:00Z")
+        return [entity["features"]["stats__paid_1d"]["value"] for entity in found["entities"]]
+
+    assert counts_after({}) == [1, 0]
+    assert counts_after({"merchant_id": 8}) == [0, 1]
+    assert counts_after({"merchant_id": None, "__deleted": True}) == [0, 0]
 
 
 def test_every_version_of_events_follows_the_identity_that_aggregates_read(place):

@@ -19,6 +19,8 @@ pub mod api;
 pub mod blobs;
 mod cancellation;
 mod error;
+#[doc(hidden)]
+pub mod event_turns;
 pub mod expressions;
 pub mod fair_queue;
 mod foreign_keys;

@@ -15,3 +15,9 @@ pub struct Rank {
     /// The row's position in its commit, from 0: file order, then row order.
     pub ordinal: i64,
 }
+
+impl Rank {
+    /// In a copy of events, a tombstone with at least this ordinal deletes nothing: its version has another second key. Internal.
+    #[doc(hidden)]
+    pub const MOVED_ORDINAL: i64 = 1 << 62;
+}

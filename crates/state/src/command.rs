@@ -271,6 +271,9 @@ pub enum Command {
     /// Records that the agent approves of a model version for an alias. Since level 12.
     #[n(42)]
     ApproveFor(#[n(0)] ApproveFor),
+    /// Adds tombstones for committed versions of events to a copy with an identity. Since level 14.
+    #[n(43)]
+    AddTombstones(#[n(0)] CopiedRows),
 }
 
 impl Command {

@@ -131,7 +131,7 @@ impl Command {
             Self::Seal(seal) => vec![&seal.segment],
             Self::Load(load) => load.all_segments().collect(),
             Self::LoadAll(loads) => loads.iter().flat_map(Load::all_segments).collect(),
-            Self::CompleteCopy(rows) => rows.segments.iter().collect(),
+            Self::CompleteCopy(rows) | Self::AddTombstones(rows) => rows.segments.iter().collect(),
             Self::Compact(compact) => vec![&compact.output],
             Self::RemoveOldRows(old) => old.outputs.iter().collect(),
             Self::EraseRows(RowErasureStep::History(step)) => step.outputs.iter().collect(),
@@ -190,6 +190,7 @@ impl Command {
                 | Self::Load(_)
                 | Self::LoadAll(_)
                 | Self::CompleteCopy(_)
+                | Self::AddTombstones(_)
                 | Self::Advance(_)
                 | Self::Withdraw(_)
                 | Self::CreateDataset(_)

@@ -200,6 +200,12 @@ impl ViewDefinition {
         }
     }
 
+    /// See [`EventCopy::identity`]. Internal.
+    #[doc(hidden)]
+    pub fn copy_identity(&self) -> Option<&[Name]> {
+        self.copy()?.identity.as_deref()
+    }
+
     /// Its original, if it is a copy of events.
     pub fn copy(&self) -> Option<&EventCopy> {
         match &self.computation {

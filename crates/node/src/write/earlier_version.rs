@@ -69,6 +69,8 @@ fn second_keys(catalog: &Catalog, view: &ViewDefinition) -> Vec<Name> {
     catalog
         .copies_of(view.history)
         .into_iter()
+        // In a copy with an identity, a deletion finds its event without the key.
+        .filter(|copy| copy.copy_identity().is_none())
         .flat_map(|copy| &copy.keys)
         .map(|key| key.name.clone())
         .collect()

@@ -41,6 +41,7 @@ use super::{
     earlier_version::{EarlierVersion, Receiver, receivers},
     known_files::{self, has_all_columns, loaded_without_features, replaces_its_rows},
     load_report::{RequestedFile, report, report_already_loaded, report_if_repeated},
+    moves::{PendingLoad, complete_loads},
     recent_notices::RecentNotices,
     uploads::Uploads,
     withdraw::WithdrawRequest,
@@ -298,7 +299,7 @@ impl Loading<'_> {
     /// a part of another one.
     async fn commit(
         &self,
-        written: Vec<Written<'_>>,
+        mut written: Vec<Written<'_>>,
         position: Option<SessionPosition>,
         wrap: impl FnOnce(Command) -> Command,
     ) -> Result<Option<Answered>> {
@@ -307,6 +308,8 @@ impl Loading<'_> {
         for Written { lease, segments, copies, .. } in &written {
             commands.copy_files(lease, &all_segments(segments, copies)).await?;
         }
+        let pending = written.iter_mut().map(Written::pending).collect();
+        let turns = complete_loads(self.replica, &self.requester.principal, pending).await?;
         let note = self.replaced.map(|load| load.note(self.replica));
         let of_versions: Vec<Vec<u8>> =
             written.iter().flat_map(|written| written.texts()).chain(note).collect();
@@ -327,6 +330,7 @@ impl Loading<'_> {
             Some(load) => load.command(commitments.next(), Some(command))?,
             None => command,
         };
+        turns.check(self.replica)?;
         match commands.propose_with_texts(texts, position, wrap(command)).await {
             Err(Error::Refused(Refusal::FileAlreadyLoaded | Refusal::RowsErased)) => Ok(None),
             answered => answered.map(Some),
@@ -427,6 +431,10 @@ impl Loading<'_> {
 }
 
 impl Written<'_> {
+    fn pending(&mut self) -> PendingLoad<'_> {
+        PendingLoad { lease: &self.lease, segments: &self.segments, copies: &mut self.copies }
+    }
+
     /// The load of the held rows of the same files.
     fn held(&self, held: SideRows) -> Self {
         let files = self.read.iter().zip(&self.rows.held_rows).zip(&self.rows.read_as);

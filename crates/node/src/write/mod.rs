@@ -4,11 +4,13 @@
 //! state.
 
 mod copy_guard;
+pub(crate) mod copy_writer;
 mod earlier_version;
 mod fill;
 mod ingest;
 mod known_files;
 mod load_report;
+pub(crate) mod moves;
 mod pauses;
 mod push;
 mod recent_notices;

@@ -39,6 +39,7 @@ pub use self::first_rows::LATER_ROW;
 use super::{
     FairQueue,
     earlier_version::{EarlierVersion, Receiver, calendar_of},
+    moves::complete_push,
     pauses::{MAX_PAUSE, Pauses},
 };
 use crate::{Error, Result, api::Answered, work::low_priority::spawn_computation};
@@ -240,6 +241,15 @@ impl Pusher {
             targets.iter().map(|target| erased.of_view(replica, &target.view)).collect();
         let erased_in_rejected = erased.of_view(replica, &of_rejected);
         let bytes = rows.iter().chain([&rejected]).map(batch_bytes).sum();
+        // Each row may need a tombstone in each copy, and a step cannot be divided once it is prepared.
+        let copies = replica
+            .meta()
+            .catalog()
+            .copies_of(self.history)
+            .into_iter()
+            .filter_map(ViewDefinition::copy_identity)
+            .count();
+        let most_bytes = limits::COMMAND_BYTES / (1 + 2 * copies);
         let prepare = move || {
             let (batch, mut rows) = (Batch { first_row: 0, breaches: Arc::default() }, rows.into_iter());
             let rows_of =
@@ -254,7 +264,7 @@ impl Pusher {
             let known = Some(erasures).filter(|known| *known > 0);
             let command =
                 codec::encode(&Request { agent, position: None, command, texts: None, erasures: known });
-            Ok((command.len() <= limits::COMMAND_BYTES).then(|| Push {
+            Ok((command.len() <= most_bytes).then(|| Push {
                 memory: Some(RequestMemory::in_use(2 * command.len())),
                 command: command.into(),
                 write: PreparedWrite { agent, position: None, erasures, parts },
@@ -308,7 +318,7 @@ impl Pusher {
         } else {
             self.wait_for_sealing().await?;
             self.wait_while_paused(Instant::now()).await;
-            self.submit(command, write, step, claim)?.left_future()
+            self.submit(command, write, step, claim).await?.left_future()
         };
         Ok(async move {
             let answered = answered.await?;
@@ -339,10 +349,23 @@ impl Pusher {
                 break permit;
             }
         };
-        Ok(tokio::spawn(self.submit(command, write, step, claim)?.inspect(move |_| drop(permit))))
+        Ok(tokio::spawn(self.submit(command, write, step, claim).await?.inspect(move |_| drop(permit))))
     }
 
-    fn submit(
+    /// Queues a command with the tombstones of the events that it moves to other second keys.
+    async fn submit(
+        &self,
+        mut command: Bytes,
+        mut write: PreparedWrite,
+        step: Option<(ViewId, SourceStep)>,
+        claim: Option<Claim>,
+    ) -> Result<impl Future<Output = Result<Answered>> + Send + use<>> {
+        self.replica.commands.check_space()?;
+        let _turns = complete_push(&self.replica, &self.principal, &mut command, &mut write).await?;
+        self.submit_complete(command, write, step, claim)
+    }
+
+    fn submit_complete(
         &self,
         command: Bytes,
         write: PreparedWrite,
@@ -350,7 +373,6 @@ impl Pusher {
         claim: Option<Claim>,
     ) -> Result<impl Future<Output = Result<Answered>> + Send + use<>> {
         let commands = &self.replica.commands;
-        commands.check_space()?;
         Ok(match (step, claim) {
             (None, None) => Either::Left(commands.submit_write(command, write)?.left_future()),
             (None, Some(claim)) => {

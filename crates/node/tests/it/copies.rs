@@ -205,6 +205,25 @@ async fn pushes_and_loads_reach_the_copy_until_it_is_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn concurrent_writers_give_each_second_key_all_versions_of_an_event() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = open(directory.path()).await;
+    apply(&node, with_copy()).await.expect("applies");
+    let version = |shop: i64| payments(1..2, shop).replace("shop-1", &format!("shop-{shop}"));
+    let pushes = futures::future::join_all((1..4).map(|shop| write(&node, version(shop))));
+    let (_, loaded) = tokio::join!(pushes, load(&node, version(4), false));
+    loaded.expect("loads");
+    let copied = rows(&node, copy(&node).history).await;
+    for shop in 1..5 {
+        for amount in 1..5 {
+            let expected = format!("card-1 shop-{shop} 1 {amount} {}", shop != amount);
+            assert!(copied.iter().any(|row| row.starts_with(&expected)), "{expected}: {copied:?}");
+        }
+    }
+    verify_and_stop(node).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_late_copy_gets_the_earlier_events_before_its_service() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;

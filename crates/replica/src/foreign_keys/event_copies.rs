@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use lineate_segment::schema::arrow_field;
 use lineate_state::catalog::Catalog;
-use lineate_types::{KeyColumn, ViewDefinition};
+use lineate_types::{EventCopy, KeyColumn, ViewDefinition};
 
 use super::{ForeignKey, SecondKey};
 
@@ -27,6 +27,10 @@ pub(super) fn foreign_keys(
         if key != own && !key.columns.is_empty() && !keys.contains(&key) {
             keys.push(key);
         }
+    }
+    if view.copy_identity().is_some() {
+        // A tombstone is erased with the version that it stands for.
+        keys.push(key_of(&ViewDefinition { keys: EventCopy::named_keys(&view.keys), ..view.clone() }));
     }
     keys
 }

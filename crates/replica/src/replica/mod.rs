@@ -55,6 +55,7 @@ pub(crate) use propose::commands::Commands;
 use crate::{
     Error, Result,
     blobs::{Blobs, KeptFiles},
+    event_turns::EventTurns,
     expressions::CompileExpression,
     foreign_keys::ForeignKeyCache,
     peers::Peers,
@@ -93,6 +94,9 @@ pub struct Replica {
     pub(crate) kept: Arc<KeptFiles>,
     /// The snapshots that are being read.
     pub long_reads: LongReads,
+    /// Orders the writers of events with second keys. Internal.
+    #[doc(hidden)]
+    pub event_turns: Arc<EventTurns>,
     /// How many bytes of segments this node has written.
     pub written: WrittenSegments,
     /// The other nodes, if it is a cluster.

@@ -236,6 +236,7 @@ impl Replica {
             removal: Removal::default(),
             kept,
             long_reads: LongReads::default(),
+            event_turns: Arc::default(),
             written: WrittenSegments::default(),
             peers,
             foreign_key_cache: Default::default(),

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use lineate_types::{
-    Computation, EventCopy, Feature, HistoryId, KeyColumn, Name, ServiceDefinition, TimestampUs,
-    ViewDefinition,
+    Computation, EventCopy, EventIdentity, Feature, HistoryId, KeyColumn, Name, ServiceDefinition,
+    TimestampUs, ViewDefinition,
 };
 
 use super::{
@@ -67,8 +67,11 @@ impl Catalog {
         original: &ViewDefinition,
         entity: &Name,
         keys: &[KeyColumn],
+        identity: Option<Vec<Name>>,
     ) -> ViewDefinition {
-        let former_keys = original.keys.iter().map(|key| (&key.name, key.key_type.data_type()));
+        let named_keys = if identity.is_some() { EventCopy::named_keys(keys) } else { Vec::new() };
+        let former_keys =
+            original.keys.iter().chain(&named_keys).map(|key| (&key.name, key.key_type.data_type()));
         let features = original.features.iter().map(|feature| (&feature.column, feature.data_type.clone()));
         let features =
             former_keys.chain(features).filter(|(column, _)| keys.iter().all(|key| key.name != **column));
@@ -80,10 +83,26 @@ impl Catalog {
             features: features.map(|(column, data_type)| Feature::new(column.clone(), data_type)).collect(),
             sources: None,
             identity: None,
-            computation: Some(Computation::Copy(EventCopy { of: original.history })),
+            computation: Some(Computation::Copy(EventCopy { of: original.history, identity })),
             files: None,
             ..original.clone()
         }
+    }
+
+    /// Whether a view has aggregates that count an event under each second key that one of its versions names.
+    pub(super) fn counts_moved_events_twice(&self, view: &ViewDefinition) -> bool {
+        let events = view.aggregates().and_then(|aggregates| self.view_by_id(aggregates.events));
+        events.zip(self.copy_in(view.read_history())).is_some_and(|(events, copy)| {
+            copy.copy_identity().is_none() && Self::identity_if_movable(events, &copy.keys).is_some()
+        })
+    }
+
+    /// The stored columns of the identity of some events, if two versions of one can differ in a second key.
+    pub(super) fn identity_if_movable(events: &ViewDefinition, keys: &[KeyColumn]) -> Option<Vec<Name>> {
+        let Some(EventIdentity::Columns(ids)) = &events.identity else { return None };
+        let is_fixed =
+            |key: &KeyColumn| ids.contains(&key.name) || events.keys.iter().any(|own| own.name == key.name);
+        if keys.iter().all(is_fixed) { None } else { Some(ids.clone()) }
     }
 
     /// The newest version of the copy with a history.

@@ -130,6 +130,9 @@ impl Reviewer<'_> {
                     view.inputs().into_iter().filter_map(|input| self.catalog.view_by_id(input)),
                 );
             }
+            _ if self.catalog.counts_moved_events_twice(view) => {
+                format!("in which an event that is corrected to another {} counts for both", view.entity)
+            }
             (Some(_), _) => {
                 let mut expressions = self.event_expressions(view);
                 expressions.retain(|text, columns| self.is_corrected(view.revision, text, columns));
@@ -185,6 +188,9 @@ impl Reviewer<'_> {
             };
             return names.filter(|_| is_corrected).collect();
         };
+        if self.catalog.counts_moved_events_twice(view) {
+            return names.collect();
+        }
         let mut corrected = self.event_expressions(view);
         corrected.retain(|text, columns| self.is_corrected(view.revision, text, columns));
         let is_list = |aggregate: &Aggregate| aggregate.function.is_last_k();

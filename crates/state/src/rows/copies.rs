@@ -5,17 +5,19 @@
 
 use arrow::{
     array::{ArrayRef, BooleanArray, RecordBatch, new_null_array},
-    compute::filter,
+    compute::{concat_batches, filter},
     datatypes::FieldRef,
 };
 use lineate_segment::{
     run::PreparedRows,
     schema::{EntityKeys, ViewSchema},
+    segment::{SegmentCommit, SegmentInfo},
 };
+use lineate_storage::kv::KvBatch;
 use lineate_types::KeyType;
 
 use super::{KnownView, Rows};
-use crate::{PreparedPart, Result};
+use crate::{Error, LoadId, Position, PreparedPart, Result, command::CopiedRows};
 
 /// Converts canonical rows of any version of a view to those of a copy, in the same order. Leaves out rows without a key of the copy: it is
 /// null, or too long to be one.
@@ -45,25 +47,79 @@ pub fn copy_rows(rows: &RecordBatch, copy: &ViewSchema) -> lineate_segment::Resu
     Ok(RecordBatch::try_new(copy.arrow().clone(), columns)?)
 }
 
-/// Returns the rows of a write for a copy. `None` if none of them has its key.
+/// Returns the rows of a write for a copy, followed by the tombstones that the write has for it. `None` if there are neither.
 ///
 /// # Errors
 /// The rows are not of the original of the copy.
-pub(crate) fn copy_part(part: &PreparedPart, copy: &KnownView) -> Result<Option<PreparedPart>> {
-    let rows = copy_rows(part.rows.batch(), &copy.schema)?;
+pub(crate) fn copy_part<'p>(
+    part: &PreparedPart,
+    tombstones: impl Iterator<Item = &'p PreparedPart>,
+    copy: &KnownView,
+) -> Result<Option<PreparedPart>> {
+    let mut rows = copy_rows(part.rows.batch(), &copy.schema)?;
+    let mut bytes = part.bytes;
+    let mut appended = Vec::new();
+    for more in tombstones {
+        appended.push(copy_rows(more.rows.batch(), &copy.schema)?);
+        bytes += more.bytes;
+    }
+    if !appended.is_empty() {
+        appended.insert(0, rows);
+        rows = concat_batches(copy.schema.arrow(), &appended).map_err(lineate_segment::Error::from)?;
+    }
     if rows.num_rows() == 0 {
         return Ok(None);
     }
-    Ok(Some(PreparedPart {
-        view: copy.definition.id,
-        bytes: part.bytes,
-        rows: PreparedRows::of(rows, &copy.schema)?,
-    }))
+    Ok(Some(PreparedPart { view: copy.definition.id, bytes, rows: PreparedRows::of(rows, &copy.schema)? }))
 }
 
 impl Rows {
-    /// The newest version of each copy that gets the rows of a write.
-    pub(crate) fn copies_for(&self, part: &PreparedPart) -> Vec<KnownView> {
+    /// Splits the parts of a write into those for views, and the tombstones of moved events, which are last.
+    pub(crate) fn split_tombstones<'p>(
+        &self,
+        parts: &'p [PreparedPart],
+    ) -> (&'p [PreparedPart], &'p [PreparedPart]) {
+        let has_tombstones = |part: &PreparedPart| {
+            self.views.get(&part.view).is_some_and(|view| view.definition.copy_identity().is_some())
+        };
+        parts.split_at(parts.iter().position(has_tombstones).unwrap_or(parts.len()))
+    }
+
+    /// Whether some rows are for any version of a copy.
+    pub(crate) fn is_for(&self, part: &PreparedPart, copy: &KnownView) -> bool {
+        self.views.get(&part.view).is_some_and(|view| view.definition.history == copy.definition.history)
+    }
+
+    /// Adds tombstones with the commit times of earlier rows to a copy with an identity.
+    ///
+    /// # Errors
+    /// There is no such copy, or the segments have other rows.
+    pub(crate) fn add_tombstones(
+        &mut self,
+        at: Position,
+        rows: CopiedRows,
+        batch: &mut KvBatch,
+    ) -> Result<()> {
+        let copy = self.views.get(&rows.view).filter(|view| view.definition.copy_identity().is_some());
+        let history = copy.ok_or_else(|| Error::no_view(rows.view))?.definition.history;
+        let fits = |info: &SegmentInfo| {
+            info.history == history
+                && info.tombstones == info.rows
+                && matches!(info.commit, SegmentCommit::Column(times) if times.max < at.commit_time)
+        };
+        if !rows.segments.iter().all(fits) {
+            return Err(Error::Invalid(format!(
+                "history {history} only takes tombstones for committed rows"
+            )));
+        }
+        // Hot tables only merge the new segments of loads. No recorded load has this id.
+        self.load(at, history, LoadId(0), rows.segments, batch);
+        Ok(())
+    }
+
+    /// The newest version of each copy that gets the rows of a write. Internal.
+    #[doc(hidden)]
+    pub fn copies_for(&self, part: &PreparedPart) -> Vec<KnownView> {
         let history = self.views.get(&part.view).map(|view| view.definition.history);
         let copies = self.copies.values().filter(|copy| Some(copy.definition.recorded_history()) == history);
         copies.cloned().collect()

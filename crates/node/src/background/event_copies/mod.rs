@@ -8,7 +8,6 @@
 //! - the command is refused if an erasure has begun since the erased keys were read, or if the copy was removed.
 
 mod temporary;
-mod writer;
 
 use std::{sync::Arc, time::Duration};
 
@@ -30,7 +29,6 @@ use lineate_types::{BucketRange, ErrorKind, HasKind, HistoryId, TimestampUs, Vie
 use tokio_util::sync::CancellationToken;
 
 pub use self::temporary::TemporaryCopy;
-use self::writer::CopyWriter;
 use super::Sealer;
 use crate::{
     Error, Result,
@@ -39,6 +37,7 @@ use crate::{
         copy_fills::CopyFills,
         running::{RunningWork, WorkList},
     },
+    write::{copy_writer::CopyWriter, moves},
 };
 
 /// How often to look for incomplete copies without a request, since this node may have become the leader.
@@ -205,6 +204,11 @@ impl Attempt {
             }
         }
         (self.progress)(Progress { phase: "sorting and storing", ..Progress::default() });
+        let Self { replica, original, copy, erased, snapshot, .. } = self;
+        let check = || self.check_useful();
+        moves::add_to_new_copy(replica, original, copy, erased, snapshot.at(), &check, |rows| {
+            writer.push(rows)
+        })?;
         writer.finish()
     }
 

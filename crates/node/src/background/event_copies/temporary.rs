@@ -21,10 +21,10 @@ use lineate_state::Refusal;
 use lineate_storage::blob::Lease;
 use lineate_types::{BucketRange, HistoryId, TimestampUs, ViewDefinition};
 
-use super::writer::CopyWriter;
 use crate::{
     Error, Result,
     api::{OnProgress, Progress},
+    write::{copy_writer::CopyWriter, moves},
 };
 
 /// The events of a history by another key, with their commit times and ordinals. Internal.
@@ -91,6 +91,8 @@ impl TemporaryCopy {
                 })?;
             }
         }
+        let check = || cancellation.check();
+        moves::add_to_new_copy(&replica, original, copy, &erased, up_to, &check, |rows| writer.push(rows))?;
         // Not through the cache of open segments, which would keep them.
         let mut segments = Vec::new();
         for info in writer.finish()? {

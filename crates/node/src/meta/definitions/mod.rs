@@ -151,6 +151,7 @@ impl Applying {
     async fn define(&self, mut plan: Plan, updates: &[AnnotationUpdate]) -> Result<Answered> {
         let (commands, Requester { principal, position }) = (&self.replica.commands, &self.requester);
         approvers::register(&self.replica, &self.file, &mut plan.resolved).await?;
+        let _held = crate::write::moves::hold_pushes(&self.replica, &plan.resolved.views).await;
         let notes: Vec<String> =
             plan.resolved.watches.iter().flatten().map(WatchChange::description).collect();
         let texts = updates.iter().filter_map(|change| change.text.as_deref());
@@ -178,6 +179,7 @@ impl Applying {
         // They come with the services.
         resolved.watches = None;
         if !has_only_services(&resolved) {
+            let _held = crate::write::moves::hold_pushes(&self.replica, &resolved.views).await;
             let define = Define { catalog_version, resolved, assertions: Vec::new() };
             self.replica.commands.propose(&self.requester.principal, None, Command::Define(define)).await?;
         }

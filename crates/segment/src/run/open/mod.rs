@@ -40,6 +40,7 @@ pub struct OpenRun {
     ranked: RankedRows,
     tombstones: u64,
     earliest_event_time: Option<TimestampUs>,
+    latest_event_time: Option<TimestampUs>,
     /// The size of the values of all columns.
     batch_bytes: usize,
 }
@@ -62,6 +63,7 @@ impl OpenRun {
             ranked: RankedRows::default(),
             tombstones: 0,
             earliest_event_time: None,
+            latest_event_time: None,
             batch_bytes: 0,
         }
     }
@@ -244,6 +246,12 @@ impl OpenRun {
         self.tombstones
     }
 
+    /// Returns the greatest event time; `None` if there are no rows. Internal.
+    #[doc(hidden)]
+    pub fn latest_event_time(&self) -> Option<TimestampUs> {
+        self.latest_event_time
+    }
+
     /// Returns the least event time; `None` if there are no rows.
     pub fn earliest_event_time(&self) -> Option<TimestampUs> {
         self.earliest_event_time
@@ -313,6 +321,7 @@ impl OpenRun {
             self.tombstones += u64::from(row.deleted);
             let earliest = self.earliest_event_time.map_or(row.event_time, |time| time.min(row.event_time));
             self.earliest_event_time = Some(earliest);
+            self.latest_event_time = self.latest_event_time.max(Some(row.event_time));
         }
     }
 }

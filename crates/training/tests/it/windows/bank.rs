@@ -301,7 +301,13 @@ impl Bank {
     ) -> BTreeMap<String, Option<Cell>> {
         let mut expected = BTreeMap::new();
         let mut add = |view: &str, has_key: bool, is_own: &dyn Fn(&Row) -> bool| {
+            // All versions of an event compete. One with another key acts as a deletion.
             let own = self.payments.iter().filter(|row| has_key && is_own(row));
+            let events: std::collections::BTreeSet<_> = own.map(|row| (row.card, row.time)).collect();
+            let versions = self.payments.iter().filter(|row| events.contains(&(row.card, row.time)));
+            let versions: Vec<Row> =
+                versions.map(|row| Row { deleted: row.deleted || !is_own(row), ..row.clone() }).collect();
+            let own = versions.iter();
             let values = brute::aggregates(self.features, self.setup.identity, own, moment).into_iter();
             expected
                 .extend(values.map(|(name, value)| (format!("{view}__{name}"), has_key.then_some(value))));

@@ -207,7 +207,7 @@ impl Random {
                     ..new
                 }),
                 3 => rows.push(Row { card: old.card, time: old.time, id: old.id, ..new }),
-                4 if may_delete => rows.push(deletion),
+                4 if may_delete => rows.push(Row { merchant: new.merchant, ..deletion }),
                 5 if may_delete => {
                     rows.extend([deletion, Row { card: old.card, time: old.time, id: old.id, ..new }])
                 }

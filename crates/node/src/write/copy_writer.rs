@@ -34,11 +34,12 @@ const SORTING_BYTES_PER_ROW: usize = size_of::<(KeyRef<'_>, Rank, u32)>();
 /// The number of sorted rows that are written at a time.
 const ROWS_AT_ONCE: usize = 8_192;
 
-/// Writes the earlier events of a copy.
-pub(super) struct CopyWriter<'a> {
+/// Writes the earlier events of a copy, or its tombstones.
+pub(crate) struct CopyWriter<'a> {
     target: Target<'a>,
     /// The columns of the copy, with commit times and ordinals.
     stored: SchemaRef,
+    commit: CommitSource,
     cancellation: &'a Cancellation,
     waiting: BTreeMap<BucketRange, WaitingRows>,
     segments: Vec<SegmentInfo>,
@@ -51,16 +52,28 @@ struct WaitingRows {
 }
 
 impl<'a> CopyWriter<'a> {
-    pub(super) fn new(target: Target<'a>, cancellation: &'a Cancellation) -> Self {
+    pub(crate) fn new(target: Target<'a>, cancellation: &'a Cancellation) -> Self {
         let stored = target.schema.stored(true);
-        Self { target, stored, cancellation, waiting: BTreeMap::new(), segments: Vec::new() }
+        Self {
+            target,
+            stored,
+            commit: CommitSource::Column,
+            cancellation,
+            waiting: BTreeMap::new(),
+            segments: Vec::new(),
+        }
+    }
+
+    /// Writes segments of a load instead, whose rows get its commit time.
+    pub(crate) fn without_commit_times(self) -> Self {
+        Self { commit: CommitSource::Manifest, ..self }
     }
 
     /// Adds stored rows of the original, which have their commit times. Leaves out those without a key of the copy.
     ///
     /// # Errors
     /// A segment cannot be written, or the node stops.
-    pub(super) fn push(&mut self, events: &RecordBatch) -> Result<()> {
+    pub(crate) fn push(&mut self, events: &RecordBatch) -> Result<()> {
         let column = |field: &FieldRef| {
             let found = events.column_by_name(field.name()).cloned();
             found.unwrap_or_else(|| new_null_array(field.data_type(), events.num_rows()))
@@ -84,7 +97,7 @@ impl<'a> CopyWriter<'a> {
     ///
     /// # Errors
     /// A segment cannot be written, or the node stops.
-    pub(super) fn finish(mut self) -> Result<Vec<SegmentInfo>> {
+    pub(crate) fn finish(mut self) -> Result<Vec<SegmentInfo>> {
         let is_small = self.segments.is_empty() && (1..=SMALL_BYTES).contains(&self.waiting_bytes());
         let mut ranges = std::mem::take(&mut self.waiting).into_values().map(|rows| rows.batches);
         match is_small {
@@ -129,13 +142,17 @@ impl<'a> CopyWriter<'a> {
         let mut order: Vec<(KeyRef<'_>, Rank, u32)> =
             order.map(|((key, rank), row)| (key, rank, row)).collect();
         order.sort_unstable();
-        let mut writer = SegmentWriter::new(*blobs, *history, schema.clone(), CommitSource::Column)?;
+        let mut writer = SegmentWriter::new(*blobs, *history, schema.clone(), self.commit)?;
         for part in order.chunks(ROWS_AT_ONCE) {
             self.cancellation.check()?;
             let numbers = UInt32Array::from_iter_values(part.iter().map(|(_, _, row)| *row));
             let of_keys = part.chunk_by(|(key, ..), (next, ..)| key == next);
             let of_keys = of_keys.filter_map(|rows| Some((rows.first()?.0, rows.len() as u32)));
-            writer.push(of_keys, &take_record_batch(&rows, &numbers)?)?;
+            let mut sorted = take_record_batch(&rows, &numbers)?;
+            if self.commit == CommitSource::Manifest {
+                sorted.remove_column(schema.arrow().fields().len());
+            }
+            writer.push(of_keys, &sorted)?;
         }
         self.segments.push(writer.finish()?);
         Ok(())

@@ -1,0 +1,147 @@
+//! Adds the tombstones of moved events to the segments that a load has for its copies.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use lineate_bulk::Target;
+use lineate_replica::{
+    Cancellation, Replica,
+    read::{HistoryRuns, ViewRows, WantedRows},
+};
+use lineate_segment::{
+    schema::ViewSchema,
+    segment::{Segment, SegmentInfo, TimeRange},
+};
+use lineate_state::command::CopiedRows;
+use lineate_storage::blob::Lease;
+use lineate_types::{HistoryId, Principal, TimestampUs, ViewDefinition};
+use tokio::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+
+use super::{PENDING, WriteTurns, search::VersionSearch};
+use crate::{Result, write::copy_writer::CopyWriter};
+
+/// The rows of a load for one history. They are written, but not committed.
+pub(crate) struct PendingLoad<'a> {
+    pub(crate) lease: &'a Lease,
+    pub(crate) segments: &'a [SegmentInfo],
+    pub(crate) copies: &'a mut Vec<CopiedRows>,
+}
+
+/// A load and one of its copies.
+#[derive(Clone)]
+struct LoadedCopy {
+    replica: Replica,
+    lease: Lease,
+    loaded: Vec<SegmentInfo>,
+    copy: ViewDefinition,
+}
+
+/// Adds the tombstones that some loads need, and copies their files to other nodes. Texts must be stored afterwards, since this waits
+/// for other writers.
+///
+/// # Errors
+/// A segment is missing or damaged, the disk is full, or this node does not lead.
+pub(crate) async fn complete_loads(
+    replica: &Replica,
+    principal: &Principal,
+    loads: Vec<PendingLoad<'_>>,
+) -> Result<WriteTurns> {
+    let mut searches: Vec<(LoadedCopy, &mut Vec<SegmentInfo>)> = Vec::new();
+    let mut histories: BTreeSet<HistoryId> = BTreeSet::new();
+    for PendingLoad { lease, segments, copies } in loads {
+        for rows in copies {
+            let copy = replica.meta().catalog().view_by_id(rows.view).cloned();
+            let Some(copy) = copy.filter(|copy| copy.copy_identity().is_some()) else { continue };
+            histories.insert(copy.recorded_history());
+            let search = LoadedCopy {
+                replica: replica.clone(),
+                lease: lease.clone(),
+                loaded: segments.to_vec(),
+                copy,
+            };
+            searches.push((search, &mut rows.segments));
+        }
+    }
+    let mut turns = WriteTurns { term: replica.commands.status().term, held: Vec::new() };
+    if searches.is_empty() {
+        return Ok(turns);
+    }
+    // Most of the work is done while others write.
+    let snapshot = replica.commands.read().await?;
+    for (search, segments) in &mut searches {
+        segments.extend(search.tombstones(None, snapshot).await?);
+    }
+    // Then they wait, and the keys that they have written meanwhile are searched again.
+    for history in histories {
+        let mut turn = replica.event_turns.take(history).await;
+        *turn = None;
+        turns.held.push(turn);
+    }
+    turns.settle(replica, principal).await?;
+    for (search, segments) in &mut searches {
+        segments.extend(search.tombstones(Some(snapshot), TimestampUs::MAX).await?);
+    }
+    Ok(turns)
+}
+
+impl LoadedCopy {
+    /// Returns segments with the tombstones for the loaded keys. After an earlier search, only for the keys that got rows since.
+    async fn tombstones(
+        &self,
+        searched: Option<TimestampUs>,
+        up_to: TimestampUs,
+    ) -> Result<Vec<SegmentInfo>> {
+        let search = self.clone();
+        // Not with low priority, because it locks the rows.
+        let segments = spawn_blocking(move || search.write(searched, up_to)).await??;
+        if !segments.is_empty() {
+            self.replica.written.add_new(&segments);
+            self.replica.commands.copy_files(&self.lease, &segments).await?;
+        }
+        Ok(segments)
+    }
+
+    fn write(&self, searched: Option<TimestampUs>, up_to: TimestampUs) -> Result<Vec<SegmentInfo>> {
+        let Self { replica, lease, loaded, copy } = self;
+        let original =
+            replica.rows().newest_view(copy.recorded_history()).map(|view| view.definition.clone());
+        let times = loaded.iter().map(|info| info.event_times);
+        let times =
+            times.reduce(|all, next| TimeRange { min: all.min.min(next.min), max: all.max.max(next.max) });
+        let Some((original, event_times)) = original.zip(times) else { return Ok(Vec::new()) };
+        let wanted = WantedRows { event_times, ..WantedRows::EVERYTHING };
+        let stored = ViewRows::open(replica, original.clone(), up_to, wanted, &Arc::default())?;
+        let mut pending = HistoryRuns::new();
+        for info in loaded {
+            // Not through the cache, because no other reader may find them.
+            let info = info.clone().committed_at(PENDING);
+            pending.push(Arc::new(Segment::open(replica.blobs.store().as_ref(), &info)?));
+        }
+        let runs = [stored.runs().as_slice(), pending.as_slice()].concat();
+        let rows = stored.statistics(&[])?.rows + loaded.iter().map(|info| info.rows).sum::<u64>();
+        let erased = replica.read_erased_keys()?.of_view(replica, &original);
+        let after = searched.unwrap_or(TimestampUs::MIN);
+        let search = VersionSearch {
+            original: &original,
+            copy,
+            erased: &erased,
+            runs: &runs,
+            up_to,
+            after,
+            is_new_copy: false,
+        };
+
+        let blobs = replica.blobs.new_blobs(lease);
+        let cancellation = Cancellation::from(CancellationToken::new());
+        let target = || Target { blobs: &blobs, history: copy.history, schema: ViewSchema::of(copy) };
+        let mut of_committed = CopyWriter::new(target(), &cancellation);
+        let mut of_pending = CopyWriter::new(target(), &cancellation).without_commit_times();
+        let with_keys = searched.map_or(pending, |time| stored.runs_after(time));
+        search.in_keys_of(&with_keys, rows, &|| Ok(()), &mut |tombstones, is_pending| {
+            if is_pending { of_pending.push(tombstones) } else { of_committed.push(tombstones) }
+        })?;
+        let mut segments = of_committed.finish()?;
+        segments.extend(of_pending.finish()?);
+        Ok(segments)
+    }
+}
