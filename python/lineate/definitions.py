@@ -603,9 +603,11 @@ class Monitor:
     limits: Mapping[str, float] = field(default_factory=dict)
     """Drift thresholds from 0 to 1, instead of the learned ones: `{"sales__items": 0.3}`."""
     ignore: str | Sequence[str] = ()
-    """Columns or views whose drift is not watched."""
+    """Columns or views whose drift and skew are not watched."""
     gate: Gate | None = None
     """What a version must achieve to get the alias. Applying the monitor without it removes the gate of the alias."""
+    max_skew: float | None = None
+    """The monitor fails if a feature differs from training in a greater share of the predictions, such as 0.05."""
 
     def __post_init__(self) -> None:
         if not isinstance(self.model, str):
@@ -628,6 +630,7 @@ class Monitor:
             "model": self.model,
             "window": duration_text(self.window),
             "max_age": duration_text(self.max_age),
+            "max_skew": self.max_skew,
             "labels": self.labels,
             "labels_after": duration_text(self.labels_after),
             "expect": _texts(self.expect),

@@ -453,7 +453,8 @@ class Store:
 
         `values` sets features in the rows that the view has instead, such as a new feature for the past. It is data as
         for `ingest`, with `columns`, `strict`, `name` and `files`, but has only keys, event time and these features.
-        Rows with equal keys and times get its values, and a warning reports those without a match.
+        Rows with equal keys and times get its values, and a warning reports those without a match. For events, it
+        also has the columns of their identity, and all versions of an event get its values.
         """
         self._edits.warn_if_edited(view)
         if values is not None:

@@ -51,12 +51,21 @@ class Windows:
             return (self._event_us[row], commit if created is None else created, commit, ordinals[row])
 
         own_keys = [key_column(self._columns[key.name], key.type, key.name).to_pylist() for key in view.keys]
+        named = [tuple(column[row] for column in own_keys) for row in range(len(ordinals))]
+        # All versions of an event compete under each key that one of them names.
+        keys_of_event = defaultdict(set)
+        for identity, named_key in zip(self._identities, named, strict=True):
+            keys_of_event[identity].add(named_key)
         rows_of_key = defaultdict(list)
         for row in sorted(range(len(ordinals)), key=rank, reverse=True):
             if snapshot_us is None or self._commit_us[row] <= snapshot_us:
-                rows_of_key[tuple(column[row] for column in own_keys)].append(row)
+                for named_key in keys_of_event[self._identities[row]]:
+                    rows_of_key[named_key].append(row)
         asked = zip(times_us, zip(*(key.to_pylist() for key in keys), strict=True), strict=True)
-        self._seen = [None if None in key else self._standing(rows_of_key[key], time, mode) for time, key in asked]
+        self._seen = [
+            None if None in key else [row for row in self._standing(rows_of_key[key], time, mode) if named[row] == key]
+            for time, key in asked
+        ]
 
     def feature(self, name: str) -> pa.Array:
         """The values of a feature for all labels."""

@@ -65,8 +65,6 @@ class View:
     """The features that identify an event. None if every row is one, or if the rows are not events."""
     events: "View | None" = None
     """The view that it aggregates, if it does."""
-    has_identity: bool = False
-    """Whether its rows are events. A null created time then ranks as the commit time."""
 
     @property
     def default_mode(self) -> str:
@@ -155,7 +153,6 @@ def _view(raw: dict, entities: dict) -> View:
         naive_utc=raw.get("naive_times") == "utc",
         features=tuple(_column(feature) for feature in raw["features"]),
         identity=tuple(raw["identity"]) if isinstance(raw.get("identity"), list) else None,
-        has_identity=raw.get("identity") is not None,
     )
 
 

@@ -161,9 +161,8 @@ def test_the_table_of_events_never_shows_a_replaced_version(opened):
         opened.refresh("life", at=at)
         assert pairs(opened, "SELECT id, spent FROM life") == {1: spent, 2: 1}
     names = opened.sql("SHOW TABLES").to_arrow()["table_name"].to_pylist()
-    assert [name for name in names if name.endswith("__events")] == ["pay__events"]
-    with pytest.raises(lineate.NotFoundError, match="life@v1 has no `identity`"):
-        opened.sql("SELECT * FROM life__events").to_arrow()
+    assert sorted(name for name in names if name.endswith("__events")) == ["life__events", "pay__events"]
+    assert pairs(opened, "SELECT id, sum(spent) FROM life__events WHERE id = 1 GROUP BY id") == {1: 950 + 59 + 9}
 
 
 def test_versions_are_found_across_batches_of_a_scan(opened):

@@ -100,9 +100,8 @@ def test_feast_can_neither_write_nor_materialize(routes, rows):
 def test_sql_lists_their_features_but_no_table(bank):
     tables = bank.store.sql("SHOW TABLES").to_arrow().to_pylist()
     names = {table["table_name"] for table in tables if table["table_schema"] == "bank"}
-    assert names == {view + rows for view in ("payments", "cards", "merchants") for rows in ("", "__history")} | {
-        "payments__events"
-    }
+    endings = ("", "__events", "__history")
+    assert names == {view + ending for view in ("payments", "cards", "merchants") for ending in endings}
     features = bank.store.sql("SELECT name, aggregate FROM system.features").to_arrow().to_pylist()
     how = {feature["name"]: feature["aggregate"] for feature in features}
     assert (how["spent_3h"], how["amount"]) == ("sum(amount) over 3h where amount > 0", None)

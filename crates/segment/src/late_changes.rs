@@ -73,7 +73,7 @@ impl LateChangeRule {
         let mut first_writes: BTreeMap<Id, (TimestampUs, bool)> = BTreeMap::new();
         for row in rows {
             let Some(id) = row.id else { continue };
-            let write = (row.rank.commit_time, row.deleted);
+            let write = (row.rank.commit_time, row.deleted && row.rank.ordinal < Rank::MOVED_ORDINAL);
             let first = first_writes.entry(id).or_insert(write);
             *first = write.min(*first);
         }

@@ -180,7 +180,7 @@ fn imported(parts: &mut impl Parts, command: &Command) -> Option<Hash> {
 /// Checks that a command with rows that were not prepared as a [`PreparedWrite`] has no erased ones.
 fn check_erasures(parts: &mut impl Parts, command: &Command, known: u64) -> Result<()> {
     match command.carried_out() {
-        Command::Load(_) | Command::LoadAll(_) | Command::CompleteCopy(_) => {
+        Command::Load(_) | Command::LoadAll(_) | Command::CompleteCopy(_) | Command::AddTombstones(_) => {
             parts.rows().erasures().check_begun(known)
         }
         // Those of a source.
@@ -224,8 +224,9 @@ fn link_write(
 ) -> Result<Reply> {
     // Before the first row is linked: all parts are written, or none.
     parts.rows().check_write(write)?;
-    let copied = copied_parts(parts, write)?;
-    for part in write.parts.iter().chain(&copied) {
+    let (written, tombstones) = parts.rows().split_tombstones(&write.parts);
+    let copied = copied_parts(parts, written, tombstones)?;
+    for part in written.iter().chain(&copied) {
         let rows = part.rows.rows();
         for start in (0..rows).step_by(SLICE_ROWS) {
             let slice = start..rows.min(start + SLICE_ROWS);
@@ -238,12 +239,17 @@ fn link_write(
 }
 
 /// Returns the rows of a write for the copies of its events.
-fn copied_parts(parts: &mut impl Parts, write: &PreparedWrite) -> Result<Vec<PreparedPart>> {
+fn copied_parts(
+    parts: &mut impl Parts,
+    written: &[PreparedPart],
+    tombstones: &[PreparedPart],
+) -> Result<Vec<PreparedPart>> {
     let mut copied = Vec::new();
-    for part in &write.parts {
+    for part in written {
         let copies = parts.rows().copies_for(part);
         for copy in &copies {
-            copied.extend(copy_part(part, copy)?);
+            let of_copy = tombstones.iter().filter(|more| parts.rows().is_for(more, copy));
+            copied.extend(copy_part(part, of_copy, copy)?);
         }
     }
     Ok(copied)
@@ -411,6 +417,10 @@ fn execute(
             parts.rows().add_earlier(copy, rows.segments, batch);
             parts.meta().end_copy(copy, batch);
             Ok(Reply::Done)
+        }
+        Command::AddTombstones(rows) => {
+            parts.meta().check_level(Level::SKEW, "moving an event to another second key")?;
+            parts.rows().add_tombstones(at, rows, batch).map(|()| Reply::Done)
         }
         Command::RaiseLevel(raise) => parts.meta().raise_level(at, raise, batch),
         Command::EraseRows(step) => erase_rows(parts, at, agent, step, batch),

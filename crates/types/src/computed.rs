@@ -191,6 +191,22 @@ pub struct EventCopy {
     /// The history of the original.
     #[n(0)]
     pub of: HistoryId,
+    /// The stored columns that identify an event beside the key and the time of the original. If they are set, an event only counts under
+    /// the key of its latest version (`docs/design/windows.md#events-that-move`). Since level 14.
+    #[n(1)]
+    pub identity: Option<Vec<Name>>,
+}
+
+impl EventCopy {
+    /// The further columns of a copy with an identity, given its keys. In a tombstone, they have the key that its version names. Internal.
+    #[doc(hidden)]
+    pub fn named_keys(keys: &[crate::KeyColumn]) -> Vec<crate::KeyColumn> {
+        let named = keys.iter().enumerate().map(|(position, key)| crate::KeyColumn {
+            name: Name::new(format!("lineate_named_key_{position}")).expect("invariant: this is a name"),
+            key_type: key.key_type,
+        });
+        named.collect()
+    }
 }
 
 impl Aggregates {

@@ -16,12 +16,14 @@ It does not pass: if nothing else is wrong, the exit code is 2.
 VKEY is the public key that you trust, as for verify.py.
 """
 
+import calendar
 import contextlib
 import copy
 import datetime
 import pathlib
 import re
 import sys
+import zoneinfo
 
 import added_sql
 import blake3
@@ -41,13 +43,15 @@ HERE = pathlib.Path(__file__).parent
 # From when on a row is known. `greatest` ignores nulls.
 KNOWN_SINCE = {
     "event": "event",
-    "known": "greatest(event, coalesce(created, committed))",
+    "known": "greatest(event, coalesce(created, committed), CASE WHEN __is_late THEN committed END)",
     "served": "greatest(event, created, committed)",
 }
 # The newest rules for training sets that this script knows, and how many fields of a view.
 CONTRACT, VIEW_FIELDS = 2, 18
 # The newest revision of definitions that it knows.
-REVISION = 5
+REVISION = 6
+# The units of a delay, in microseconds.
+UNITS = {"d": 86_400_000_000, "h": 3_600_000_000, "m": 60_000_000, "s": 1_000_000, "ms": 1000, "us": 1}
 # Later than all times, and earlier.
 NEVER, ALWAYS = 2**63 - 1, -(2**63)
 # Types of expressions that Arrow does not know by their names.
@@ -237,6 +241,59 @@ def with_one_key(table: pa.Table, name: str) -> pa.Table:
     return table.append_column(name, pa.repeat(0, len(table)))
 
 
+def time_zone(view: list) -> datetime.tzinfo:
+    """The zone in which a view counts days and months."""
+    name = (optional(view, 16) or {}).get(5) or "UTC"
+    if "/" in name:
+        return zoneinfo.ZoneInfo(name)
+    offset = re.search(r"([+-])(\d\d?):?(\d\d)?", name)
+    minutes = int(offset[1] + "1") * (int(offset[2]) * 60 + int(offset[3] or 0)) if offset else 0
+    return datetime.timezone(datetime.timedelta(minutes=minutes))
+
+
+def delayed(event: int, delay: str, zone: datetime.tzinfo) -> int:
+    """The created time that a delay gives an event time. A day or more is counted on the clocks of the zone."""
+    counts = {unit: int(count) for count, unit in re.findall(r"(\d+)([a-z]+)", delay)}
+    months = counts.pop("mo", 0) + 12 * counts.pop("y", 0)
+    length = sum(count * UNITS[unit] for unit, count in counts.items())
+    if not months and length < UNITS["d"]:
+        return event + length
+    epoch, microsecond = datetime.datetime.fromtimestamp(0, datetime.timezone.utc), datetime.timedelta(microseconds=1)
+    start = (epoch + event * microsecond).astimezone(zone)
+    year, month = divmod(start.year * 12 + start.month - 1 + months, 12)
+    last_day = calendar.monthrange(year, month + 1)[1]
+    day = last_day if start.day == calendar.monthrange(start.year, start.month)[1] else min(start.day, last_day)
+    end = start.replace(year=year, month=month + 1, day=day) + length * microsecond
+    # If the clocks show this time twice or never, the later instant counts.
+    return max((end.replace(fold=fold) - epoch) // microsecond for fold in (0, 1))
+
+
+def with_late_changes(evidence: Evidence, view: list, rows: pa.Table, revision: int) -> pa.Table:
+    """Adds `__is_late`: whether a row is a correction or deletion that counts from its commit, although its view has a delay."""
+    is_late = np.zeros(len(rows), bool)
+    source = (optional(view, 11) or {}).get(view[6], "")
+    delay = re.fullmatch(rf"{view[5]} \+ ((\d+[a-z]+)+)", source)
+    kind, details = optional(view, 13) or (0, [[]])
+    if revision >= 6 and delay and kind == 0 and not optional(view, 15):
+        identifying = [*(key for key, _ in view[4]), *details[0]]
+        ids = {f"id{place}": windows.comparable(windows.plain(rows[name])) for place, name in enumerate(identifying)}
+        times = {name: rows[column].cast(pa.int64()) for name, column in [("event", view[5]), ("created", view[6]), ("committed", "__commit_time")]}
+        same_event = ", ".join([*ids, "event"])
+        has_id = " AND ".join(f"{name} IS NOT NULL" for name in [*ids, "event"])
+        with duckdb.connect() as db:
+            db.register("history", numbered(pa.table(ids | times | {"deleted": rows["__deleted"]}), "number"))
+            changes = db.sql(f"""
+                SELECT number, event, created, committed FROM history WHERE {has_id}
+                QUALIFY committed > min(committed) OVER (PARTITION BY {same_event})
+                    OR bool_and(deleted IS TRUE) OVER (PARTITION BY {same_event}, committed)""").fetchall()
+        # Loads may repair the past, unless a source has made them.
+        repairs = {fields[7] for _, record_kind, fields in evidence.inputs(view) if record_kind == "load" and not fields.get(10)}
+        zones = {datetime.timezone.utc, time_zone(view)}
+        for number, event, created, committed in changes:
+            is_late[number] = committed not in repairs and any(created == delayed(event, delay[1], zone) for zone in zones)
+    return rows.append_column("__is_late", pa.array(is_late))
+
+
 def known_rows(dataset: dict, labels: pa.Table, view: list, keys: list, rows: pa.Table) -> pa.Array:
     """For each label, the number of the row that was known at its time. Null if none was, or if it was deleted or too old."""
     created, time = quoted(view[6]) if view[6] else "NULL::TIMESTAMPTZ", quoted(dataset[5][2])
@@ -245,7 +302,8 @@ def known_rows(dataset: dict, labels: pa.Table, view: list, keys: list, rows: pa
     names = ", ".join(quoted(key) for key, _ in keys)
     is_expired = f"event < {time} - to_microseconds({view[7]})" if view[7] is not None else "false"
     same = " AND ".join(f"labels.{quoted(column)} = newest.{quoted(key)}" for key, column in keys)
-    order = "coalesce(created, committed)" if revision(view) > 1 and optional(view, 13) else "created NULLS FIRST"
+    ranks_by_commit = revision(view) > 1 if optional(view, 13) else revision(view) >= 6 and not optional(view, 15)
+    order = "coalesce(created, committed)" if ranks_by_commit else "created NULLS FIRST"
     with duckdb.connect() as db:
         db.register("labels", numbered(labels, "__label"))
         db.register("history", numbered(rows, "__row"))
@@ -327,10 +385,13 @@ class Events:
         kind, details = view[13]
         expect(kind in (0, 1), f"the identity of {view[1]} is newer than this script")
         identifying = [*(key for key, _ in view[4]), *details[0]] if kind == 0 else ["__row"]
+        if self.revision < 6:
+            # Versions with different second keys are different events.
+            identifying += [self.stored[key] for key, _ in keys]
         rows = numbered(rows, "__row")
         created = rows[view[6]] if view[6] else pa.nulls(len(rows), rows[view[5]].type)
         events = {"number": rows["__row"], "event": rows[view[5]], "created": created, "committed": rows["__commit_time"]}
-        events |= {"ordinal": rows["__ordinal"], "deleted": rows["__deleted"]}
+        events |= {"ordinal": rows["__ordinal"], "deleted": rows["__deleted"], "__is_late": rows["__is_late"]}
         events |= {f"id{place}": windows.comparable(windows.plain(rows[name])) for place, name in enumerate(identifying)}
         events |= {f"key{place}": rows[self.stored[key]] for place, (key, _) in enumerate(keys)}
         events |= {f"tie{place}": windows.comparable(values) for place, values in enumerate(ties)}
@@ -458,13 +519,14 @@ class Expected:
         if aggregates := optional(view, 14):
             name, version, forms = aggregates
             if (alias, period) not in self.matched:
+                rows = with_late_changes(self.evidence, self.views[name, version], rows, revision(view))
                 events = Events(self.views[name, version], rows, revision(view))
                 self.matched[alias, period] = events, events.timelines(dataset, *self.with_keys(keys), events.ties(view))
             events, timelines = self.matched[alias, period]
             return events.aggregate(forms[place], timelines, len(self.labels))
         if (alias, period) not in self.matched:
             labels, keys = self.with_keys(keys)
-            self.matched[alias, period] = known_rows(dataset, labels, view, keys, rows)
+            self.matched[alias, period] = known_rows(dataset, labels, view, keys, with_late_changes(self.evidence, view, rows, revision(view)))
         return rows[view[9][place][2]].take(self.matched[alias, period])
 
 

@@ -69,7 +69,7 @@ def timelines(events: pa.Table, labels: pa.Table, known_since: str, snapshot: in
     ids = [name for name in events.column_names if name.startswith("id")]
     names, has_key = ", ".join(keys), " AND ".join(f"{key} IS NOT NULL" for key in keys)
     is_alone = " OR ".join(["false", *(f"{name} IS NULL" for name in ids)])
-    same_event = ", ".join([*keys, *ids, "event", f"CASE WHEN {is_alone} THEN number END"])
+    same_event = ", ".join([*ids, "event", f"CASE WHEN {is_alone} THEN number END"])
     ties = "".join(f"{name} NULLS FIRST, " for name in events.column_names if name.startswith("tie"))
     with duckdb.connect() as db:
         db.register("events", events)

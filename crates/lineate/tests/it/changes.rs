@@ -263,12 +263,19 @@ fn a_filled_version_has_renamed_features_and_rows_without_a_created_time() {
     place.json("apply w.yaml --yes");
     let filled = place.json("fill v");
     assert_eq!(filled["rows"], 2);
-    assert!(filled["notices"].to_string().contains("null in 1 of 2 rows of v@v1"), "{filled}");
+    assert!(!filled["notices"].to_string().contains("null in"), "{filled}");
+    place.json("export v@v1 --output original.ndjson");
+    let originals = place.read("original.ndjson");
+    let undated = originals.lines().last().expect("has two rows");
+    let undated: Value = serde_json::from_str(undated).expect("JSON");
     place.json("export v --output v.ndjson");
     let rows = place.read("v.ndjson");
     let rows: Vec<Value> = rows.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
     let values: Vec<(&Value, &Value)> = rows.iter().map(|row| (&row["z"], &row["told"])).collect();
-    assert_eq!(values, [(&json!(1.0), &json!("2024-01-01T06:00:00.000000Z")), (&json!(2.0), &Value::Null)]);
+    assert_eq!(
+        values,
+        [(&json!(1.0), &json!("2024-01-01T06:00:00.000000Z")), (&json!(2.0), &undated["__commit_time"])]
+    );
 
     // A correction without a created time still wins.
     let corrected = told(2, "null").replace("\"x\":2", "\"z\":7");

@@ -103,7 +103,7 @@ impl CopyGuard {
         &mut self,
         lease: &Lease,
         erased: &ErasedKeys,
-        load: CopiedLoad,
+        mut load: CopiedLoad,
     ) -> Result<(TimestampUs, Hash, Option<Notice>)> {
         let of_side = load.side.iter().flat_map(|side| &side.segments);
         let copies: Vec<SegmentInfo> = load.segments.iter().chain(of_side).cloned().collect();
@@ -111,7 +111,10 @@ impl CopyGuard {
         let all: Vec<SegmentInfo> = copies.iter().chain(by_other_keys).cloned().collect();
         // Copying to other nodes can take long, so pushes do not wait for it.
         self.replica.commands.copy_files(lease, &all).await?;
+        let pending = super::moves::PendingLoad { lease, segments: &load.segments, copies: &mut load.copies };
+        let turns = super::moves::complete_loads(&self.replica, &self.principal, vec![pending]).await?;
         self.catch_up(copies, load.from.up_to).await?;
+        turns.check(&self.replica)?;
         let guarded = |command| self.guarded(command);
         let (commit_time, record) =
             copied::commit_as(&self.replica, &self.principal, lease, erased, load, guarded).await?;

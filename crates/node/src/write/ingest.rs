@@ -2,6 +2,7 @@
 //! commits and records all of them, so a load becomes visible atomically, in all versions or in none. The copies of events get
 //! their segments from the same reading of the files.
 
+mod collisions;
 mod files;
 mod of_source;
 mod plan;
@@ -424,7 +425,11 @@ impl Loading<'_> {
                 copies.iter().zip(copied).map(|(copy, segments)| CopiedRows { view: copy.id, segments });
             Ok::<_, Error>(Segments { own, copies: copied.collect(), held, rows })
         });
-        let segments = writing.await??;
+        let mut segments = writing.await??;
+        if receiver.earlier.is_none() {
+            let collisions = self.collisions(&receiver.view, &segments.own).await?;
+            segments.rows.notices.extend(collisions);
+        }
         stopped.get_or_insert_with(|| Stopped { files: identities, rows: segments.rows.stopped.clone() });
         Ok(segments)
     }

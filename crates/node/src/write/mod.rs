@@ -3,6 +3,7 @@
 //! All expensive work happens before a command is proposed. Applying the command only adds the prepared rows to the
 //! state.
 
+mod backfills;
 mod copy_guard;
 pub(crate) mod copy_writer;
 mod earlier_version;

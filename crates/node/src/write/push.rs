@@ -38,6 +38,7 @@ pub(crate) use self::first_rows::KeyClaims;
 pub use self::first_rows::LATER_ROW;
 use super::{
     FairQueue,
+    backfills::notices_of_push,
     earlier_version::{EarlierVersion, Receiver, calendar_of},
     moves::complete_push,
     pauses::{MAX_PAUSE, Pauses},
@@ -218,7 +219,14 @@ impl Pusher {
                 notices,
             })
         };
-        if is_small { prepare() } else { spawn_computation(bytes, prepare).await? }
+        let prepared: Result<Push> =
+            if is_small { prepare() } else { spawn_computation(bytes, prepare).await? };
+        let mut push = prepared?;
+        if let Some((view, rows)) = self.view().zip(push.rows()) {
+            let of_backfills = notices_of_push(&self.replica, view, rows);
+            push.notices.extend(of_backfills);
+        }
+        Ok(push)
     }
 
     /// Encodes the step of a source, with the canonical rows for each version, and those for the view with its rejected messages. Returns

@@ -24,6 +24,8 @@ pub use late_change_rule::late_changes;
 pub use on_demand::{OnDemandColumn, OnDemandInput, OnDemandPlan};
 #[doc(hidden)]
 pub use pending::TiedRows;
+#[doc(hidden)]
+pub use pending::outranked_rows;
 pub use pending::{ChangedValues, MatchedValues, ValueFiles, changed_values};
 pub use recorded_rows::recorded_schema;
 pub use removed_rows::removed_rows;

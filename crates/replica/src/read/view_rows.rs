@@ -516,7 +516,10 @@ impl ViewRows {
                 let is_wanted = |rank: &Rank| is_committed(rank) && is_in_time(rank) && is_visible(rank);
                 if self.has_events_once {
                     // All versions of an event have the same event time, so a range of times has all of them or none.
-                    let ids = id_fields(&self.view).map(|fields| Arc::new(Schema::new(fields)));
+                    // Without an identity, the key and the event time identify a row.
+                    let ids =
+                        if self.view.identity.is_some() { id_fields(&self.view) } else { Some(Vec::new()) };
+                    let ids = ids.map(|fields| Arc::new(Schema::new(fields)));
                     return scan.events(ids.as_ref(), &visibility.corrections, is_wanted, take);
                 }
                 scan.versions(|_, rank| is_wanted(rank), take)

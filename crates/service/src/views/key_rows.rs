@@ -222,8 +222,19 @@ pub fn window_end(view: &ViewDefinition, feature: &str, at: TimestampUs) -> Time
 fn stored_view(app: &App, view: &ViewDefinition) -> Result<ViewDefinition> {
     app.catalog()
         .view_with_rows(view)
-        .cloned()
+        // Aggregates read events by their own revision.
+        .map(|stored| ViewDefinition { revision: view.revision, ..stored.clone() })
+        .map(without_named_keys)
         .ok_or_else(|| Error::Stopped(format!("the events of {view} are not defined")))
+}
+
+/// Leaves out the columns that a copy of events only has for erasures.
+fn without_named_keys(mut view: ViewDefinition) -> ViewDefinition {
+    if view.copy_identity().is_some() {
+        let named = lineate_types::EventCopy::named_keys(&view.keys);
+        view.features.retain(|feature| named.iter().all(|key| key.name != feature.column));
+    }
+    view
 }
 
 /// Reads the texts of a key as a lookup does.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use lineate_segment::versions::{RowOrder, has_late_changes};
 use lineate_types::{
     Aggregate, DataType, EventExpression, EventIdentity, Name, Revision, ServiceDefinition, ViewDefinition,
 };
@@ -61,6 +62,11 @@ pub trait ExpressionEngine {
         None
     }
 
+    /// Whether the caller can make definitions of a later revision. If not, it is not told how the sixth dates corrections.
+    fn knows_revisions(&self) -> bool {
+        true
+    }
+
     /// What is probably not meant as it is written.
     fn warnings(&self, text: &str, columns: &[(String, DataType)]) -> Vec<String>;
 }
@@ -69,6 +75,10 @@ pub trait ExpressionEngine {
 pub(super) struct OnlyCheck<'a>(pub(super) &'a CheckExpression<'a>);
 
 impl ExpressionEngine for OnlyCheck<'_> {
+    fn knows_revisions(&self) -> bool {
+        false
+    }
+
     fn check(
         &self,
         _: Revision,
@@ -133,6 +143,9 @@ impl Reviewer<'_> {
             _ if self.catalog.counts_moved_events_twice(view) => {
                 format!("in which an event that is corrected to another {} counts for both", view.entity)
             }
+            _ if self.leaks_late_changes(view) => {
+                "in which a pushed correction or deletion counts from the delay of its event, and so reaches earlier labels".to_owned()
+            }
             (Some(_), _) => {
                 let mut expressions = self.event_expressions(view);
                 expressions.retain(|text, columns| self.is_corrected(view.revision, text, columns));
@@ -178,13 +191,16 @@ impl Reviewer<'_> {
         if view.revision == Revision::LATEST {
             return BTreeSet::new();
         }
+        if self.leaks_late_changes(view) {
+            return names.collect();
+        }
         let Some(aggregates) = view.aggregates() else {
             let is_corrected = match view.derived() {
                 Some(derived) => {
                     view.revision.is_first()
                         || revised_queries::difference(self.catalog, view.revision, derived).is_some()
                 }
-                None => view.revision.is_first() && has_timed_events(view),
+                None => RowOrder::of(view) != RowOrder::in_revision(view, self.compared_revision()),
             };
             return names.filter(|_| is_corrected).collect();
         };
@@ -253,8 +269,8 @@ impl Reviewer<'_> {
             }
             if input.identity.is_none() && adds_up_all_rows && histories.contains(name.as_str()) {
                 doubts.push(format!(
-                    "a sum or count over `{name}__history` takes a row twice if it was corrected, backfilled or written again; if \
-                     that can happen, keep only the last copy of each row, by `__commit_time`"
+                    "a sum or count over `{name}__history` takes a row twice if it was corrected, backfilled or written again; \
+                     `{name}__events` has one row for each key and event time"
                 ));
             }
         }
@@ -271,6 +287,17 @@ impl Reviewer<'_> {
             doubts.extend(warnings.iter().map(|warning| format!("{}: {warning}", feature.name)));
         }
         doubts
+    }
+
+    /// Whether the latest revision would hide some of the rows that a view reads until their commit, and its own does not.
+    fn leaks_late_changes(self, view: &ViewDefinition) -> bool {
+        let events = view.aggregates().and_then(|aggregates| self.catalog.view_by_id(aggregates.events));
+        view.revision < Revision::SIXTH && has_late_changes(events.unwrap_or(view), self.compared_revision())
+    }
+
+    /// The revision whose rules for corrections a view is compared with.
+    fn compared_revision(self) -> Revision {
+        if self.engine.knows_revisions() { Revision::LATEST } else { Revision::FIFTH }
     }
 
     /// Whether the latest revision could compute other values than an earlier one.
@@ -335,19 +362,16 @@ impl Reviewer<'_> {
 
 /// Whether two versions with one history put its rows in the same order. A query reads them by its own revision, if that is later.
 pub(super) fn ranks_alike(old: &ViewDefinition, new: &ViewDefinition, query: Option<Revision>) -> bool {
-    let ranks_as_events = |view: &ViewDefinition| {
-        !(view.revision.is_first() && query.is_none_or(Revision::is_first)) && has_timed_events(view)
+    let rules = |view: &ViewDefinition| {
+        let revision = view.revision.max(query.unwrap_or(Revision::FIRST));
+        (RowOrder::in_revision(view, revision), has_late_changes(view, revision))
     };
-    ranks_as_events(old) == ranks_as_events(new)
+    rules(old) == rules(new)
 }
 
 /// The line of a plan for a revision that changes.
 pub(super) fn difference(old: Revision, new: Revision) -> Option<String> {
     (old != new).then(|| format!("revision: {old} -> {new}"))
-}
-
-fn has_timed_events(view: &ViewDefinition) -> bool {
-    view.identity.is_some() && view.created_time.is_some()
 }
 
 /// The value and the filter of an aggregate, unless they are plain columns.

@@ -211,6 +211,13 @@ impl Watch {
             || gate.as_ref().is_some_and(|gate| gate.group.is_some() || gate.split.is_some())
     }
 
+    /// Whether it expects a metric that nodes below level 14 cannot read.
+    pub(crate) fn has_metric_of_level_14(&self) -> bool {
+        let Self::Monitor(Monitor { expect, gate, .. }) = self else { return false };
+        let all = expect.iter().chain(gate.iter().flat_map(|gate| &gate.expect));
+        all.flat_map(Expectation::metrics).any(|metric| Metric::OF_LEVEL_14.contains(&metric))
+    }
+
     /// The alias and the approvers of a monitor whose gate has some.
     pub(crate) fn approvers(&self) -> Option<(&Name, &[Hash])> {
         let Self::Monitor(Monitor { alias, gate: Some(gate), .. }) = self else { return None };

@@ -212,6 +212,14 @@ impl Meta {
         })
     }
 
+    /// The last load that has filled values into a history, and is not withdrawn. Internal.
+    #[doc(hidden)]
+    pub fn last_value_fill(&self, history: HistoryId) -> Option<&LoadState> {
+        let fills = self.fills.range((history, LoadId(0))..=(history, LoadId(u64::MAX)));
+        let mut loads = fills.rev().filter_map(|(_, id)| self.loads.get(id));
+        loads.find(|load| load.fills_values() && self.withdrawn_at(load).is_none())
+    }
+
     /// The loads that copied rows of earlier versions into a history, oldest first.
     fn fills_of(&self, history: HistoryId) -> impl Iterator<Item = (&LoadState, FilledFrom)> {
         let fills = self.fills.range((history, LoadId(0))..).take_while(move |(of, _)| *of == history);

@@ -153,6 +153,7 @@ impl LabelJoin {
             ttl: view.view.ttl,
             corrections: node.time().clock_corrections(),
             withdrawals: withdrawn(node, view).until(up_to),
+            late_changes: super::matches::late_changes(node, view),
         });
         Ok(Self {
             intake: spine_intake(&plan, time_column)?,
@@ -172,13 +173,18 @@ impl LabelJoin {
 
     /// The same join, with other rows visible. They must have been committed when it was opened.
     pub(crate) fn seeing(&self, visibility: impl Fn(&ViewPlan) -> Visibility) -> Result<Self> {
+        // The rule for late changes depends on neither the mode nor the snapshot.
+        let of_views = self.plan.views.iter().zip(self.visibility.iter()).map(|(view, before)| Visibility {
+            late_changes: before.late_changes.clone(),
+            ..visibility(view)
+        });
         Ok(Self {
             plan: self.plan.clone(),
             intake: spine_intake(&self.plan, &self.time_column)?,
             time_column: self.time_column.clone(),
             features: self.features.clone(),
             rows: self.rows.clone(),
-            visibility: self.plan.views.iter().map(visibility).collect(),
+            visibility: of_views.collect(),
         })
     }
 

@@ -218,6 +218,7 @@ impl RepeatedLookups {
                     ttl: view.view.ttl,
                     corrections: node.time().clock_corrections(),
                     withdrawals: crate::join::withdrawn(&node, view).until(up_to),
+                    late_changes: crate::join::late_changes(&node, view),
                 };
                 let refreshes = Refreshes::of(&node.meta().read(), &view.view);
                 Ok(OpenView { rows, visibility, refreshes, losses: Losses::of(&node, &view.view)? })

@@ -36,6 +36,7 @@ struct Version {
     row: u32,
     /// `None` if it is an event of its own.
     id: Option<Hash>,
+    deleted: bool,
 }
 
 /// Reads the times of the wanted rows of one run.
@@ -138,10 +139,24 @@ impl ProbedKey<'_> {
     ) {
         let Some(first_commit) = event.iter().map(|version| version.rank.commit_time).min() else { return };
         let before = |time: TimestampUs| self.times.partition_point(|at| *at < time.0);
+        let are_late = visibility.late_change_rule().filter(|_| event.len() > 1).map(|rule| {
+            let tied = event.iter().map(|one| lineate_segment::late_changes::TiedRow {
+                rank: one.rank,
+                // A withdrawn row is no version of the event.
+                id: one.id.filter(|_| visibility.includes(one.rank.commit_time)),
+                deleted: one.deleted,
+            });
+            rule.are_late(&tied.collect::<Vec<_>>())
+        });
+        let mut are_late = are_late.into_iter().flatten();
         let mut open: Vec<Range<usize>> = std::iter::once(0..self.times.len()).collect();
         for Version { rank, .. } in event {
             let end = visibility.withdrawn_from(rank.commit_time).map_or(self.times.len(), before);
-            let seen = before(visibility.visible_at(rank))..end;
+            let mut visible_at = visibility.visible_at(rank);
+            if are_late.next() == Some(true) {
+                visible_at = visible_at.max(visibility.corrections.time_of(rank.commit_time));
+            }
+            let seen = before(visible_at)..end;
             if seen.is_empty() {
                 continue;
             }
@@ -153,7 +168,9 @@ impl ProbedKey<'_> {
                         commit_time: rank.commit_time,
                         event_time: rank.event_time,
                         first_commit,
-                        ordinal: Some(rank.ordinal.unsigned_abs()),
+                        // The tombstone of a moved event does not have the position of its version.
+                        ordinal: (rank.ordinal < lineate_segment::Rank::MOVED_ORDINAL / 2)
+                            .then_some(rank.ordinal.unsigned_abs()),
                         probes: self.first_probe + part.start..self.first_probe + part.end,
                     });
                 }
@@ -214,7 +231,14 @@ impl<'a> Cursor<'a> {
         }
         let times = self.run.row_times(&ranges, WantedTimes::All)?;
         for (entry, (key, row)) in rows.into_iter().enumerate() {
-            let version = Version { key, rank: times.rank(entry), run: self.number, row, id: None };
+            let version = Version {
+                key,
+                rank: times.rank(entry),
+                run: self.number,
+                row,
+                id: None,
+                deleted: times.is_deleted(entry),
+            };
             self.last = version.place();
             self.read.push_back(version);
         }

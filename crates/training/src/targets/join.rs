@@ -4,7 +4,7 @@ use std::{slice, sync::Arc};
 
 use arrow::{
     array::{Array, ArrayRef, RecordBatch},
-    compute::{concat_batches, nullif},
+    compute::{concat_batches, filter_record_batch, not, nullif},
     datatypes::{FieldRef, Schema},
 };
 use lineate_node::{
@@ -14,13 +14,14 @@ use lineate_node::{
 };
 use lineate_segment::logical_hash::ColumnHasher;
 use lineate_state::command::TargetDraft;
-use lineate_types::{ClockCorrections, Hash, MatchMode, TimestampUs};
+use lineate_types::{ClockCorrections, DurationUs, Hash, MatchMode, TimestampUs};
 
 use super::{LATER_TIME_COLUMN, TargetPlan};
 use crate::{
     Result,
     join::{Copies, LabelJoin, MissingCopies, labels_at_once, times_of, visibility_in, withdrawn},
     spine::StoredSpine,
+    split::Split,
 };
 
 /// The targets of some labels at a snapshot. There may be none.
@@ -41,6 +42,13 @@ struct OpenTarget {
     incomplete: u64,
     /// The number of other labels whose value is for a time after the last row.
     after_rows: u64,
+    /// The number of labels whose value is for a time in a later part of the split.
+    in_next_part: u64,
+    /// The number of labels whose value is from a row that is not later than they are, without those in `unmatched`.
+    from_earlier_rows: u64,
+    /// Keys and later times that wait to be counted together, up to [`labels_at_once`].
+    unmatched: Vec<RecordBatch>,
+    unmatched_rows: usize,
 }
 
 impl TargetJoin {
@@ -82,7 +90,17 @@ impl TargetJoin {
                 visibility_in(view, Some(MatchMode::Event), snapshot, corrections, withdrawals)
             })?;
             let last_event_time = join.last_event_time()?;
-            opened.push(OpenTarget { target, join, last_event_time, incomplete: 0, after_rows: 0 });
+            opened.push(OpenTarget {
+                target,
+                join,
+                last_event_time,
+                incomplete: 0,
+                after_rows: 0,
+                in_next_part: 0,
+                from_earlier_rows: 0,
+                unmatched: Vec::new(),
+                unmatched_rows: 0,
+            });
         }
         Ok(Self {
             time_column: time_column.to_owned(),
@@ -138,14 +156,19 @@ impl TargetJoin {
     /// Counts some labels for [`Self::notices`].
     ///
     /// # Errors
-    /// They have no times.
-    pub(crate) fn count(&mut self, labels: &RecordBatch) -> Result<()> {
+    /// They have no times, or a segment is damaged.
+    pub(crate) fn count(&mut self, labels: &RecordBatch, split: Option<&Split>) -> Result<()> {
         let times = times_of(slice::from_ref(labels), &self.time_column)?;
         self.labels += times.len() as u64;
         self.earliest = times.iter().copied().fold(self.earliest, Ord::min);
         for open in &mut self.targets {
             let (after, complete_until) = (open.target.draft.after, open.target.draft.complete_until);
-            for later in times.iter().map(|time| time.saturating_add(after)) {
+            open.count_earlier_rows(labels, &self.time_column)?;
+            for time in &times {
+                let later = time.saturating_add(after);
+                let next_part = split.and_then(|split| split.next_part_from(*time));
+                open.in_next_part +=
+                    u64::from(later <= complete_until && next_part.is_some_and(|start| later > start));
                 open.incomplete += u64::from(later > complete_until);
                 open.after_rows += u64::from(later <= complete_until && later > open.last_event_time);
             }
@@ -153,12 +176,15 @@ impl TargetJoin {
         Ok(())
     }
 
-    /// Says which values of the counted labels are null, which may lack rows, and which windows start before their labels.
-    pub(crate) fn notices(&self, node: &Node) -> Vec<Notice> {
+    /// Says which values of the counted labels are null, which may lack rows, and which reach before their labels or into the next part.
+    ///
+    /// # Errors
+    /// A segment is damaged.
+    pub(crate) fn notices(&self, node: &Node) -> Result<Vec<Notice>> {
         let mut notices = Vec::new();
         for open in &self.targets {
             let TargetPlan { draft, plan, .. } = &open.target;
-            notices.extend(open.messages(self.labels).into_iter().map(|message| Notice {
+            notices.extend(open.messages(self.labels)?.into_iter().map(|message| Notice {
                 kind: NoticeKind::Empty,
                 file: String::new(),
                 column: draft.name.to_string(),
@@ -172,7 +198,7 @@ impl TargetJoin {
             ));
             notices.extend(plan.failure_notices());
         }
-        notices
+        Ok(notices)
     }
 
     /// Computes the targets of stored labels again, without reading their stored values. Returns the logical hash of each, by its name.
@@ -207,8 +233,32 @@ impl TargetJoin {
 }
 
 impl OpenTarget {
-    fn messages(&self, labels: u64) -> Vec<String> {
-        let Self { target, last_event_time, incomplete, after_rows, .. } = self;
+    /// Counts the labels that no row follows in time. Matching reads the keys of the view, so it waits for many labels.
+    fn count_earlier_rows(&mut self, labels: &RecordBatch, time_column: &str) -> Result<()> {
+        if self.target.plan.views.iter().any(|plan| plan.view.aggregates().is_some()) {
+            return Ok(());
+        }
+        let (later, is_incomplete) = self.target.later(labels, time_column)?;
+        let complete = filter_record_batch(&later, &not(&is_incomplete)?)?;
+        if complete.num_rows() > 0 {
+            self.unmatched_rows += complete.num_rows();
+            self.unmatched.push(complete);
+        }
+        if self.unmatched_rows >= labels_at_once(&self.target.plan) {
+            self.from_earlier_rows += self.unmatched_from_earlier_rows()?;
+            self.unmatched.clear();
+            self.unmatched_rows = 0;
+        }
+        Ok(())
+    }
+
+    fn unmatched_from_earlier_rows(&self) -> Result<u64> {
+        // A row at exactly the label's time counts, because features see it.
+        self.join.count_older_answers(&self.unmatched, DurationUs(self.target.draft.after.0 - 1))
+    }
+
+    fn messages(&self, labels: u64) -> Result<Vec<String>> {
+        let Self { target, last_event_time, incomplete, after_rows, in_next_part, .. } = self;
         let TargetDraft { feature, after, complete_until, .. } = &target.draft;
         let mut messages = Vec::new();
         for aggregate in target.plan.views.iter().filter_map(|plan| plan.view.aggregate(feature.as_str())) {
@@ -223,6 +273,20 @@ impl OpenTarget {
             };
             messages.push(format!(
                 "the window of `{feature}` starts before the label's time, so features can leak the target; {advice}"
+            ));
+        }
+        let from_earlier_rows = self.from_earlier_rows + self.unmatched_from_earlier_rows()?;
+        if from_earlier_rows > 0 {
+            messages.push(format!(
+                "for {from_earlier_rows} of {labels} labels, the value is from a row at or before the label's time, because none \
+                 followed within {after}; to get only later rows, use the aggregate `last_k` over {after}, or a view whose `ttl` \
+                 is shorter than {after}"
+            ));
+        }
+        if *in_next_part > 0 {
+            messages.push(format!(
+                "for {in_next_part} of {labels} labels, the target reaches into the next part of the split, so a model learns from \
+                 the period that it is tested on; end the split with `,gap={after}`"
             ));
         }
         if *incomplete > 0 {
@@ -240,10 +304,11 @@ impl OpenTarget {
             } else if !target.has_stated_end {
                 messages.push(format!(
                     "for {after_rows} of {labels} labels, {after} after their times is later than the last row for view \
-                     {view}, of {last_event_time}; if later rows are missing, set `--complete-until`"
+                     {view}, of {last_event_time}; if later rows are missing, counts and sums are too low, so set \
+                     `--complete-until` to the time at which your data ends"
                 ));
             }
         }
-        messages
+        Ok(messages)
     }
 }

@@ -225,25 +225,16 @@ fn services_of(meta: &Meta, sets: &[&DatasetState]) -> Vec<ServiceDefinition> {
     meta.catalog().every_service().filter(is_trained).cloned().collect()
 }
 
-/// Whether a set was made with a service that a model was trained on.
-pub(crate) fn has_service_of(meta: &Meta, set: &DatasetState, model: &ModelState) -> bool {
-    let trained = services_of(meta, &training_sets(meta, model));
-    services_of(meta, &[set]).iter().any(|service| trained.contains(service))
-}
-
-/// If a set defines features as no training set of a model does, returns the model's service and a list of those features. Blocks.
+/// If a set defines features as none of a model's services does, returns such a service and a list of those features. Blocks.
 pub(crate) fn redefined_in(
     node: &Node,
     set: &DatasetState,
-    model: &ModelState,
+    trained: &[ServiceDefinition],
 ) -> Option<(ServiceDefinition, String)> {
-    let meta = node.meta().read();
-    let trained = services_of(&meta, &training_sets(&meta, model));
-    let of_set = services_of(&meta, &[set]).pop()?;
-    drop(meta);
+    let of_set = services_of(&node.meta().read(), &[set]).pop()?;
     let catalog = node.catalog();
     let engine = node.definitions().expression_engine();
-    let mut definitions = Definitions::new(Reviewer { catalog: &catalog, engine: &engine }, &trained, &[]);
+    let mut definitions = Definitions::new(Reviewer { catalog: &catalog, engine: &engine }, trained, &[]);
     let (service, features) = definitions.changed_in(&of_set)?;
     Some((service.clone(), features))
 }

@@ -181,7 +181,7 @@ impl<'a> WritesHandle<'a> {
     /// no effect.
     ///
     /// # Errors
-    /// The rows of the view are events or computed, a file does not fit it, rows are being erased, or the disk is full.
+    /// The rows of the view are computed or have `identity: row`, a file does not fit it, rows are being erased, or the disk is full.
     pub async fn fill_values(
         self,
         principal: &Principal,

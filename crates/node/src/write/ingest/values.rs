@@ -357,7 +357,7 @@ impl Loading<'_> {
     async fn commit_copies(
         &self,
         guard: &mut CopyGuard,
-        written: Written<'_>,
+        mut written: Written<'_>,
         held: Option<SideRows>,
         up_to: TimestampUs,
     ) -> Result<(LoadId, TimestampUs, Hash)> {
@@ -366,7 +366,10 @@ impl Loading<'_> {
         let of_held = held.iter().flat_map(|held| &held.segments);
         let copies: Vec<SegmentInfo> = written.segments.iter().chain(of_held).cloned().collect();
         commands.copy_files(&written.lease, &all_segments(&copies, &written.copies)).await?;
+        let turns =
+            super::complete_loads(self.replica, &self.requester.principal, vec![written.pending()]).await?;
         guard.catch_up(copies, up_to).await?;
+        turns.check(self.replica)?;
         let mut texts = written.texts();
         texts.extend(held.iter().map(|held| ContentHashes::new([held.logical]).encode()));
         let texts: Vec<&[u8]> = texts.iter().map(Vec::as_slice).collect();

@@ -7,7 +7,6 @@ use arrow::{
     datatypes::{Schema, SchemaRef},
 };
 use lineate_node::{WantedRows, WantedVersions, history_schema, sql::QueryInput};
-use lineate_state::catalog::{sources::rejects_of, watches::holds_rows_of};
 use lineate_types::{EntityKey, Revision, TimestampUs, ViewDefinition};
 
 use super::{Shows, Source, Table, TableName, Take, inputs, versioned, view_source::ViewSource};
@@ -57,16 +56,6 @@ impl ViewTable {
         let view = Arc::new(ViewDefinition { revision: view.revision.max(of_query), ..view.clone() });
         session.catalog.check_has_rows(&view)?;
         let events_at = (name.shows == Shows::Events).then(|| session.present());
-        if events_at.is_some() && view.identity.is_none() {
-            let is_written_by_users =
-                holds_rows_of(&view).or(rejects_of(&view)).is_none() && view.derived().is_none();
-            let give_one = if is_written_by_users { "give it one, or " } else { "" };
-            return Err(Error::NotFound(format!(
-                "there is no table `{name}`, because {view} has no `identity`; {give_one}read all its rows from `{}__history`, which \
-                 also has replaced rows and deletions",
-                name.of
-            )));
-        }
         let schema = match name.shows {
             Shows::History => history_schema(&view),
             _ => {

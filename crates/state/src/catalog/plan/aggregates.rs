@@ -49,7 +49,7 @@ impl Planner<'_> {
         );
 
         let copies_before = self.resolved.views.len();
-        let read_history = self.history_by(&entity, &events)?;
+        let read_history = self.history_by(&entity, &events, revision)?;
         let has_new_copy = self.resolved.views.len() > copies_before;
         let aggregates = Aggregates {
             events: events.id,
@@ -86,7 +86,8 @@ impl Planner<'_> {
         let copies: Vec<ViewDefinition> =
             self.catalog.copies_of(events.history).into_iter().cloned().collect();
         for copy in copies {
-            let extended = self.catalog.new_copy(copy.history, events, &copy.entity, &copy.keys);
+            let identity = copy.copy_identity().map(<[_]>::to_vec);
+            let extended = self.catalog.new_copy(copy.history, events, &copy.entity, &copy.keys, identity);
             if extended.features.len() > copy.features.len() {
                 self.insert_view(extended);
             }
@@ -205,16 +206,33 @@ impl Planner<'_> {
     }
 
     /// Returns the history that has some events by the key of an entity. Adds a copy if there is none.
-    fn history_by(&mut self, entity: &EntityDefinition, events: &ViewDefinition) -> Result<HistoryId, Error> {
+    fn history_by(
+        &mut self,
+        entity: &EntityDefinition,
+        events: &ViewDefinition,
+        revision: lineate_types::Revision,
+    ) -> Result<HistoryId, Error> {
         if entity.name == events.entity {
             return Ok(events.history);
         }
         let keys = entity.keys.iter().map(|key| stored_key(entity, key, events));
         let keys = keys.collect::<Result<Vec<KeyColumn>, Error>>()?;
-        let copies = self.catalog.copies_of(events.history);
-        if let Some(copy) = copies.iter().find(|copy| copy.entity == entity.name && copy.keys == keys) {
+        let identity = if revision >= lineate_types::Revision::SIXTH {
+            crate::catalog::Catalog::identity_if_movable(events, &keys)
+        } else {
+            None
+        };
+        let mut copies = self.catalog.copies_of(events.history);
+        let has_key = |copy: &ViewDefinition| copy.entity == entity.name && copy.keys == keys;
+        if let Some(copy) =
+            copies.iter().find(|copy| has_key(copy) && copy.copy_identity() == identity.as_deref())
+        {
             return Ok(copy.history);
         }
+        // The limit counts keys, so that aggregates can get another revision or identity while their earlier versions are in use.
+        copies.retain(|copy| !has_key(copy));
+        let mut seen = std::collections::HashSet::new();
+        copies.retain(|copy| seen.insert((copy.entity.clone(), copy.keys.clone())));
         if copies.len() >= limits::EVENT_COPIES {
             let entities: Vec<&str> = copies.iter().map(|copy| copy.entity.as_str()).collect();
             return Err(Error::Invalid(format!(
@@ -226,7 +244,13 @@ impl Planner<'_> {
             )));
         }
         let history = self.catalog.next_history();
-        self.insert_view(self.catalog.new_copy(history, self.newest_of(events), &entity.name, &keys));
+        self.insert_view(self.catalog.new_copy(
+            history,
+            self.newest_of(events),
+            &entity.name,
+            &keys,
+            identity,
+        ));
         Ok(history)
     }
 

@@ -87,6 +87,9 @@ impl Resolved {
             return Level::SKEW;
         }
         let mut watches = self.watches.iter().flatten().filter_map(|change| change.watch.as_ref());
+        if watches.clone().any(Watch::has_metric_of_level_14) {
+            return Level::SKEW;
+        }
         if watches.any(|watch| watch.approvers().is_some()) {
             return Level::GOVERNANCE;
         }

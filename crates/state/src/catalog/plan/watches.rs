@@ -376,7 +376,13 @@ fn metric_of_groups(all: &[Expectation]) -> Option<Metric> {
 
 fn check_expectations(all: &[Expectation]) -> Result<(), Error> {
     check_limit("expectations", all.len(), EXPECTATIONS)?;
-    let is_share = |one: &&Expectation| !matches!(one.metric, Metric::Mae | Metric::Rmse);
+    let is_beyond_r2 =
+        |one: &&Expectation| one.metric == Metric::R2 && one.current.is_none() && one.number > 1.0;
+    if let Some(one) = all.iter().find(is_beyond_r2) {
+        return Err(Error::Invalid(format!("`{one}`: this metric is at most 1")));
+    }
+    let is_share =
+        |one: &&Expectation| !matches!(one.metric, Metric::Mae | Metric::Rmse | Metric::LogLoss | Metric::R2);
     match all.iter().filter(is_share).find(|one| one.number.abs() > 1.0) {
         Some(one) => Err(Error::Invalid(format!("`{one}`: this metric lies between 0 and 1"))),
         None => Ok(()),

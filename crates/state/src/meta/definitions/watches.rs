@@ -24,6 +24,9 @@ impl Meta {
             if matches!(watch, Some(Watch::Source(_))) {
                 self.check_level(Level::SOURCES, "a source")?;
             }
+            if watch.as_ref().is_some_and(Watch::has_metric_of_level_14) {
+                self.check_level(Level::SKEW, "a condition on `average_precision`, `log_loss` or `r2`")?;
+            }
             if watch.as_ref().is_some_and(Watch::needs_level_11) {
                 self.check_level(Level::RANKING_FEATURES, "a monitor with these metrics or this gate")?;
             }
