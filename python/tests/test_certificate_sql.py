@@ -68,6 +68,7 @@ EXPRESSIONS = [
     "array_transform(array_filter(v__l, x -> x > v__n), lambda x: sign(x) + x)[1]",
     "any_match([v__doc], item -> item ->> 'f' = '1.50')",
     "v__doc ->> 'f' BETWEEN v__n AND 2 AND coalesce(v__doc ->> 'f', 0) NOT IN (1, 2) AND v__t < as_of()",
+    """v__doc ->> 'f' BETWEEN '["1"]' ->> 0 AND '[1e1]' ->> 0 AND nvl(v__doc ->> 'f', 0) <> 'none'""",
     "CASE v__doc -> 2 WHEN 0 THEN true ELSE v__doc ->> '$.a.b[0]' > '[9]' ->> 0 END",
 ]
 ROWS = 9

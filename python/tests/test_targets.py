@@ -111,6 +111,23 @@ def test_a_window_that_starts_before_its_label_gets_a_notice(shop):
     assert "`ever`" in ever and "a window of 7d instead of `all`" in ever
 
 
+def test_a_window_of_whole_days_only_starts_before_labels_during_a_day(shop):
+    trips = {"trips": lineate.Count(over="7d", step="1d")}
+    shop.apply(lineate.Aggregates("days", "customer", "purchases", trips), quiet=True)
+    noon = LABELS[0] | {"event_timestamp": "2024-03-01T12:00:00Z"}
+    for labels, affected in [(LABELS, []), ([*LABELS, noon], ["1 of 5"])]:
+        with pytest.warns(lineate.DataWarning) as said:
+            shop.training_set(labels, "churn", targets={"trips": Target("days.trips_7d", after="7d")})
+        notices = "\n".join(str(one.message) for one in said)
+        assert re.findall(r"can leak the target(?:; this affects the (\d of \d))?", notices) == affected
+
+
+def test_a_preview_notices_where_pushed_rows_end(shop):
+    shop.push("purchases", purchases((7, 10, 1)))
+    with pytest.warns(lineate.DataWarning, match="for 2 of 4 labels, 7d after their times is later than the last row"):
+        shop.preview(LABELS, service="churn", targets=TRIPS)
+
+
 def test_a_gap_keeps_targets_out_of_the_next_part(shop):
     labels = [{"customer_id": 7, "event_timestamp": day(at)} for at in (2, 3, 9, 10, 14, 20)]
     for gap, reaching, parts in [

@@ -9,6 +9,7 @@ and `age` read the clocks of a zone; and from revision 6 on, numbers in texts ar
 """
 
 import calendar
+import contextlib
 import datetime
 import functools
 import itertools
@@ -250,6 +251,17 @@ def field_key(text: str) -> str:
         return f"3{text}"
 
 
+def field_order(left: str, right: str) -> int | None:
+    """The order of two values of JSON, as -1, 0 or 1. Two strings are texts, even if they look like numbers."""
+    if "null" in (left, right):
+        return None
+    keys = [json_text(value) or "" for value in (left, right)]
+    if not (left.startswith('"') and right.startswith('"')):
+        with contextlib.suppress(ValueError):
+            keys = [number_key(text) for text in keys]
+    return (keys[0] > keys[1]) - (keys[0] < keys[1])
+
+
 # The functions that DataFusion gets
 
 TEXT, INTEGER, FLOAT, BOOLEAN = pa.string(), pa.int64(), pa.float64(), pa.bool_()
@@ -275,6 +287,7 @@ FUNCTIONS: dict[str, tuple[Callable[..., Any], list[pa.DataType], pa.DataType]] 
     "json_valid": (json_valid, [TEXT], BOOLEAN),
     "number_key": (number_key, [TEXT], TEXT),
     "field_key": (field_key, [TEXT], TEXT),
+    "field_order": (field_order, [TEXT, TEXT], INTEGER),
 }
 ENGINE_TYPES = {TEXT: "Utf8", INTEGER: "Int64", FLOAT: "Float64", INTERVAL: "Interval(MonthDayNano)"}
 
@@ -380,7 +393,7 @@ def holding(kind: str, value: str) -> str:
 # Numbers in texts. These functions read SQL whose added forms are already translated.
 
 SIGNS = {"<", ">", "=", "!"}
-CHOICES = {"coalesce", "ifnull", "nvl", "nullif", "greatest", "least"}
+CHOICES = {"coalesce", "nullif", "greatest", "least"}
 # These match a level of brackets in which each operand is replaced by its position.
 ORDERING = re.compile(r"\d+ (?:[<>]=?|(?:not )?between \d+ and) \d+")
 EQUALITY = re.compile(r"\d+ (?:==?|<>|!=|<=>|is (?:not )?distinct from) \d+")
@@ -463,12 +476,25 @@ def convert(operand: list[Token], columns: pa.Schema, template: str) -> None:
         operand[-1].closing += after
 
 
+def compare_with_first(fields: list[list[Token]]) -> None:
+    """Turns `a < b` into `0 < field_order(b, a)`, and likewise both bounds of `BETWEEN`."""
+    first, *others = (text_of(called(one)[1][0] if called(one)[0] == "json_text" else one) for one in fields)
+    for operand, sql in zip(fields, [" 0 ", *(call("field_order", other, first) for other in others)], strict=True):
+        for token in operand:
+            token.text = token.closing = ""
+            token.inner = []
+        operand[0].text = sql
+
+
 def compare_as_numbers(sql: str, columns: pa.Schema) -> str:
     """Converts the operands of the comparisons outside of brackets, if they can have numbers in texts."""
     tokens = tokens_of(sql)
     for operands, is_ordering in comparisons(tokens):
-        fields = {"json_field", "json_item", "json_extract"} | ({"json_text"} if is_ordering else set())
-        are_fields = all(called(operand)[0] in fields for operand in operands)
+        other_calls = {called(operand)[0] for operand in operands} - {"json_field", "json_item", "json_extract"}
+        if is_ordering and other_calls == {"json_text"}:
+            compare_with_first(operands)
+            continue
+        are_fields = not other_calls
         kinds = [kind_of(operand, columns) for operand in operands]
         for operand, kind in zip(operands, kinds, strict=True):
             if are_fields or mixes_text_and_exact(set(kinds)):

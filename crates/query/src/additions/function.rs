@@ -22,15 +22,15 @@ static SIGNATURE: LazyLock<Signature> = LazyLock::new(|| Signature::user_defined
 
 /// A scalar function. Its value for a row, and whether it fails, depend on that row alone.
 #[derive(Debug)]
-pub(super) struct Function {
-    pub(super) name: &'static str,
+pub(crate) struct Function {
+    pub(crate) name: &'static str,
     /// The error for arguments that do not fit.
-    pub(super) usage: &'static str,
-    pub(super) parameters: &'static [Parameter],
+    pub(crate) usage: &'static str,
+    pub(crate) parameters: &'static [Parameter],
     /// Gets the types of the parameters.
-    pub(super) result: fn(&[DataType]) -> DataType,
+    pub(crate) result: fn(&[DataType]) -> DataType,
     /// Gets columns of these types, all of one length.
-    pub(super) compute: fn(&[ArrayRef]) -> EngineResult<ArrayRef>,
+    pub(crate) compute: fn(&[ArrayRef]) -> EngineResult<ArrayRef>,
 }
 
 /// Refuses a constant when the function is planned. Otherwise a feature with a misspelt one would always be null.
@@ -38,7 +38,7 @@ type CheckConstant = fn(&str) -> EngineResult<()>;
 
 /// What an argument can be.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Parameter {
+pub(crate) enum Parameter {
     /// Any text, as `Utf8`.
     Text,
     /// A text with a meaning, such as a unit.
@@ -64,7 +64,7 @@ pub(super) enum Parameter {
 }
 
 impl Function {
-    pub(super) fn registered(&'static self) -> Arc<ScalarUDF> {
+    pub(crate) fn registered(&'static self) -> Arc<ScalarUDF> {
         Arc::new(ScalarUDF::new_from_impl(Registered(self)))
     }
 }

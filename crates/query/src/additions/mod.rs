@@ -10,7 +10,7 @@
 //!   its results with [`Revision::CHECKER`].
 
 pub(crate) mod as_of;
-mod function;
+pub(crate) mod function;
 mod json;
 mod numbers;
 mod rewrites;

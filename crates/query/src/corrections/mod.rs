@@ -39,7 +39,8 @@ use optional_seconds::{OptionalSeconds, complete_times};
 use relational::NullSubqueries;
 use scalar::decimals::is_rounded_call;
 pub(crate) use scalar::{
-    has_float, has_long_number, is_far, keep_digits, with_compared_numbers, with_written_names,
+    has_float, has_long_number, is_far, keep_digits, with_compared_numbers, with_numbers_of_checker,
+    with_written_names,
 };
 use separate_lists::{SeparateLists, separate_lists};
 

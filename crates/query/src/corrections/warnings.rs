@@ -17,7 +17,7 @@ use lineate_node::sql::WRONG_VALUES;
 
 use super::{
     relational::{confused_names, has_merged_keys},
-    scalar::{chain_of, is_comparison},
+    scalar::{chain_of, is_comparison, is_json_field},
 };
 
 const DIVISION: &str =
@@ -26,12 +26,18 @@ const CARET: &str = "`^` of two integers is their exclusive or, so 3 ^ 2 is 1; w
 const MERGED_KEYS: &str = "if a subquery compares two values that differ only in an operator, such as `a + b` and `a - b`, with the outer query, this revision computes only one of them; run `lineate apply --upgrade`, or write `b + a` for the first";
 const MONTHS: &str = "in a comparison of lengths, a month has 30 days and a year 360; for the calendar, compare times, as in `born + INTERVAL '18 years' <= asked`";
 const TEXT_AS_INTEGER: &str = "text beside an integer is read as an integer, which fails for a text such as '7.5'; cast the text, as in `coalesce(CAST(doc ->> 'a' AS DOUBLE), 0)`";
+const ORDER_OF_TEXTS: &str = "a field of JSON is ordered as a text here, so 12 is less than 7; write `CAST(doc ->> 'a' AS DOUBLE)` for numbers, or `AS VARCHAR` if it has texts";
 const FIRST_ITEM: &str = "lists start at 1, so `list[0]` is always null; write `list[1]` for the first item";
 
 /// The warnings about the expression of a feature or a rule, before its types are coerced.
 pub(crate) fn of_written(written: Expr, schema: &DFSchema) -> EngineResult<BTreeSet<String>> {
     let coerced = |expression: Expr| expression.rewrite(&mut TypeCoercionRewriter::new(schema));
     let mut found = of_expression(&coerced(written.clone())?.data, schema)?;
+    if written
+        .exists(|part| Ok(ordered_values(part).into_iter().any(is_json_field) && is_text(part, schema)))?
+    {
+        found.insert(ORDER_OF_TEXTS.to_owned());
+    }
     // A query needs no such warning, because it fails as a whole.
     let marked = without_casts(written).and_then(coerced);
     if marked.and_then(|marked| casts_text_to_integer(&marked.data, schema)).unwrap_or(false) {
@@ -105,6 +111,78 @@ pub(crate) fn of_plan(plan: &LogicalPlan) -> EngineResult<BTreeSet<String>> {
         })
     })?;
     Ok(found)
+}
+
+/// The warning if a plan orders fields of JSON as texts. It takes the plan before its analysis, which adds casts.
+pub(crate) fn of_ordered_fields(written: &LogicalPlan) -> EngineResult<Option<String>> {
+    // A field is often ordered under the name that a `SELECT` has given it.
+    let mut names = BTreeSet::new();
+    written.apply_with_subqueries(|operator| {
+        let values = match operator {
+            LogicalPlan::Projection(list) => &list.expr,
+            LogicalPlan::Aggregate(groups) => &groups.group_expr,
+            _ => return Ok(TreeNodeRecursion::Continue),
+        };
+        let columns = values.iter().zip(operator.schema().fields());
+        let fields = columns.filter(|(value, _)| is_json_field(without_alias(value)));
+        names.extend(fields.map(|(_, column)| column.name().clone()));
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+
+    let mut is_found = false;
+    written.apply_with_subqueries(|operator| {
+        let schema = merge_schema(&operator.inputs());
+        let is_named = |value: &Expr| {
+            matches!(value, Expr::Column(column) if names.contains(&column.name)) && is_text(value, &schema)
+        };
+        let is_field = |value: &Expr| is_json_field(value) || is_named(value);
+        let orders_fields = |part: &Expr| match part {
+            // Without a name in between, two fields are compared as numbers.
+            Expr::BinaryExpr(BinaryExpr {
+                left,
+                op: Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq,
+                right,
+            }) => {
+                let both: [&Expr; 2] = [left, right];
+                both.into_iter().all(is_field) && both.into_iter().any(is_named)
+            }
+            Expr::ScalarFunction(_) => {
+                ordered_values(part).into_iter().any(is_field) && is_text(part, &schema)
+            }
+            _ => ordered_values(part).into_iter().any(is_field),
+        };
+        if let LogicalPlan::Sort(sort) = operator {
+            is_found |= sort.expr.iter().any(|key| is_field(&key.expr));
+        }
+        operator.apply_expressions(|expression| {
+            is_found |= expression.exists(|part| Ok(orders_fields(part)))?;
+            Ok(TreeNodeRecursion::Continue)
+        })
+    })?;
+    Ok(is_found.then(|| ORDER_OF_TEXTS.to_owned()))
+}
+
+/// The values that a call sorts by, or of which it takes the least or the greatest.
+fn ordered_values(part: &Expr) -> Vec<&Expr> {
+    let (name, arguments, keys) = match part {
+        Expr::ScalarFunction(call) => (call.name(), &call.args, None),
+        Expr::AggregateFunction(call) => (call.func.name(), &call.params.args, Some(&call.params.order_by)),
+        Expr::WindowFunction(call) => (call.fun.name(), &call.params.args, Some(&call.params.order_by)),
+        _ => return Vec::new(),
+    };
+    let mut values: Vec<&Expr> = keys.into_iter().flatten().map(|key| &key.expr).collect();
+    if ["min", "max", "least", "greatest"].contains(&name) {
+        values.extend(arguments);
+    }
+    values
+}
+
+fn without_alias(value: &Expr) -> &Expr {
+    if let Expr::Alias(alias) = value { alias.expr.as_ref() } else { value }
+}
+
+fn is_text(value: &Expr, schema: &DFSchema) -> bool {
+    value.get_type(schema).is_ok_and(|found| found.is_string())
 }
 
 fn compares_months(part: &Expr) -> bool {

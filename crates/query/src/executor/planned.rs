@@ -165,7 +165,9 @@ impl Planned {
             self.state.config_options(),
             |_, _| {},
         )?;
-        Ok(warnings::of_plan(&analyzed)?)
+        let mut found = warnings::of_plan(&analyzed)?;
+        found.extend(warnings::of_ordered_fields(&self.plan)?);
+        Ok(found)
     }
 
     /// See [`separate_keys::passed_keys`].

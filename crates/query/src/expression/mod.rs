@@ -85,7 +85,7 @@ fn simplified(rules: Rules, text: &str, columns: &SchemaRef) -> Result<Simplifie
     let all = DFSchema::try_from(columns.clone())?;
     let mut planned = planned(rules, text, &all)?;
     if rules.revision == Revision::CHECKER && text.starts_with(Revision::SINCE_SIXTH) {
-        planned = corrections::with_compared_numbers(planned, &all)?;
+        planned = corrections::with_numbers_of_checker(planned, &all)?;
     }
     let used = planned.column_refs().into_iter();
     let mut inputs: Vec<usize> = used.filter_map(|column| all.maybe_index_of_column(column)).collect();

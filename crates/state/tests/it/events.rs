@@ -273,6 +273,15 @@ fn service_that_reads_the_latest_event_is_warned_of_deletions() {
 }
 
 #[test]
+fn later_versions_of_a_service_are_not_warned_of_deletions_again() {
+    let with = |feature: Value| file(json!([payments()]), json!([{"name": "latest", "features": [feature]}]));
+    let mut host = upgraded();
+    assert_eq!(define(&mut host, with(json!("payments.amount"))), Reply::Done);
+    let warnings = warnings_of(host.store.meta.catalog(), with(json!({"view": "payments", "as": "last"})));
+    assert!(!warnings.contains("`absent`"), "{warnings}");
+}
+
+#[test]
 fn store_refuses_events_until_all_nodes_know_them() {
     let refused = refusal(define(&mut Host::default(), file(json!([payments()]), json!([]))));
     assert!(refused.to_string().contains("upgrade all nodes first"), "{refused}");

@@ -287,12 +287,16 @@ impl LabelJoin {
         Ok(older)
     }
 
-    /// A time after which no view has an event time: [`TimestampUs::MIN`] if they have no rows, and the greatest one if it is not known.
+    /// A time after which no view has an event time: [`TimestampUs::MIN`] if they have no rows.
     pub(crate) fn last_event_time(&self) -> Result<TimestampUs> {
         let mut last = TimestampUs::MIN;
         for rows in &self.rows {
             for run in rows.runs_in(&(0..limits::BUCKETS))? {
-                last = last.max(run.event_times().map_or(TimestampUs::MAX, |times| times.max));
+                last = match run.event_times() {
+                    Some(times) => last.max(times.max),
+                    // A preview also reads the rows in memory, whose range is not stored.
+                    None => run.keys()?.times().event.iter().copied().map(TimestampUs).fold(last, Ord::max),
+                };
             }
         }
         Ok(last)

@@ -16,7 +16,7 @@ use lineate_segment::logical_hash::ColumnHasher;
 use lineate_state::command::TargetDraft;
 use lineate_types::{ClockCorrections, DurationUs, Hash, MatchMode, TimestampUs};
 
-use super::{LATER_TIME_COLUMN, TargetPlan};
+use super::{LATER_TIME_COLUMN, TargetPlan, label_sample::LabelSample};
 use crate::{
     Result,
     join::{Copies, LabelJoin, MissingCopies, labels_at_once, times_of, visibility_in, withdrawn},
@@ -44,11 +44,10 @@ struct OpenTarget {
     after_rows: u64,
     /// The number of labels whose value is for a time in a later part of the split.
     in_next_part: u64,
-    /// The number of labels whose value is from a row that is not later than they are, without those in `unmatched`.
-    from_earlier_rows: u64,
-    /// Keys and later times that wait to be counted together, up to [`labels_at_once`].
-    unmatched: Vec<RecordBatch>,
-    unmatched_rows: usize,
+    /// The number of labels whose window has a step, and starts before them.
+    between_steps: u64,
+    /// For a view of rows, the keys and later times of some complete labels. They are matched again to find the ages of their rows.
+    sample: LabelSample,
 }
 
 impl TargetJoin {
@@ -97,9 +96,8 @@ impl TargetJoin {
                 incomplete: 0,
                 after_rows: 0,
                 in_next_part: 0,
-                from_earlier_rows: 0,
-                unmatched: Vec::new(),
-                unmatched_rows: 0,
+                between_steps: 0,
+                sample: LabelSample::default(),
             });
         }
         Ok(Self {
@@ -156,14 +154,22 @@ impl TargetJoin {
     /// Counts some labels for [`Self::notices`].
     ///
     /// # Errors
-    /// They have no times, or a segment is damaged.
+    /// They have no times.
     pub(crate) fn count(&mut self, labels: &RecordBatch, split: Option<&Split>) -> Result<()> {
         let times = times_of(slice::from_ref(labels), &self.time_column)?;
         self.labels += times.len() as u64;
         self.earliest = times.iter().copied().fold(self.earliest, Ord::min);
         for open in &mut self.targets {
             let (after, complete_until) = (open.target.draft.after, open.target.draft.complete_until);
-            open.count_earlier_rows(labels, &self.time_column)?;
+            open.add_to_sample(labels, &self.time_column)?;
+            let feature = open.target.draft.feature.as_str();
+            let aggregate = open.target.plan.views.iter().find_map(|plan| plan.view.aggregate(feature));
+            if let Some(stepped) = aggregate.filter(|aggregate| aggregate.step.is_some()) {
+                let start = |time: TimestampUs| {
+                    stepped.end(time.saturating_add(after)).saturating_sub(stepped.window)
+                };
+                open.between_steps += times.iter().filter(|time| start(**time) < **time).count() as u64;
+            }
             for time in &times {
                 let later = time.saturating_add(after);
                 let next_part = split.and_then(|split| split.next_part_from(*time));
@@ -233,28 +239,12 @@ impl TargetJoin {
 }
 
 impl OpenTarget {
-    /// Counts the labels that no row follows in time. Matching reads the keys of the view, so it waits for many labels.
-    fn count_earlier_rows(&mut self, labels: &RecordBatch, time_column: &str) -> Result<()> {
+    fn add_to_sample(&mut self, labels: &RecordBatch, time_column: &str) -> Result<()> {
         if self.target.plan.views.iter().any(|plan| plan.view.aggregates().is_some()) {
             return Ok(());
         }
         let (later, is_incomplete) = self.target.later(labels, time_column)?;
-        let complete = filter_record_batch(&later, &not(&is_incomplete)?)?;
-        if complete.num_rows() > 0 {
-            self.unmatched_rows += complete.num_rows();
-            self.unmatched.push(complete);
-        }
-        if self.unmatched_rows >= labels_at_once(&self.target.plan) {
-            self.from_earlier_rows += self.unmatched_from_earlier_rows()?;
-            self.unmatched.clear();
-            self.unmatched_rows = 0;
-        }
-        Ok(())
-    }
-
-    fn unmatched_from_earlier_rows(&self) -> Result<u64> {
-        // A row at exactly the label's time counts, because features see it.
-        self.join.count_older_answers(&self.unmatched, DurationUs(self.target.draft.after.0 - 1))
+        self.sample.offer(&filter_record_batch(&later, &not(&is_incomplete)?)?)
     }
 
     fn messages(&self, labels: u64) -> Result<Vec<String>> {
@@ -265,8 +255,13 @@ impl OpenTarget {
             let advice = match aggregate.reach() {
                 Some(reach) if reach <= *after => continue,
                 Some(reach) if aggregate.step.is_some_and(|step| reach.0 - step.0 <= after.0) => {
-                    "this only affects labels between two steps; for those, use a window without `step`"
-                        .to_owned()
+                    if self.between_steps == 0 {
+                        continue;
+                    }
+                    format!(
+                        "this affects the {} of {labels} labels that are between two steps, so use a window without `step`",
+                        self.between_steps
+                    )
                 }
                 Some(reach) => format!("take it {reach} after the label, or use a shorter window"),
                 None => format!("use a window of {after} instead of `all`"),
@@ -275,8 +270,10 @@ impl OpenTarget {
                 "the window of `{feature}` starts before the label's time, so features can leak the target; {advice}"
             ));
         }
-        let from_earlier_rows = self.from_earlier_rows + self.unmatched_from_earlier_rows()?;
-        if from_earlier_rows > 0 {
+        // A row at exactly the label's time counts, because features see it.
+        let in_sample = self.join.count_older_answers(self.sample.batches(), DurationUs(after.0 - 1))?;
+        if in_sample > 0 {
+            let from_earlier_rows = self.sample.estimate(in_sample);
             messages.push(format!(
                 "for {from_earlier_rows} of {labels} labels, the value is from a row at or before the label's time, because none \
                  followed within {after}; to get only later rows, use the aggregate `last_k` over {after}, or a view whose `ttl` \

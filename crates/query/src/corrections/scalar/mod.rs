@@ -57,7 +57,8 @@ pub(super) use names::without_added_calls;
 pub(super) use ordering::LateKeys;
 pub(super) use overloads::overloaded;
 pub(super) use simplifier::{LateLists, late_lists};
-pub(crate) use text_numbers::with_compared_numbers;
+pub(super) use text_numbers::is_json_field;
+pub(crate) use text_numbers::{with_compared_numbers, with_numbers_of_checker};
 pub(super) use times::{UTC, as_in_checker};
 
 use super::Rules;

@@ -110,6 +110,8 @@ async fn text_that_is_read_as_an_integer_and_the_index_0_get_a_warning() {
         ("make_array(n, id)[0]", index),
         ("make_array(n, id)[1]", None),
         ("doc ->> 0", None),
+        ("greatest(doc ->> 'f', doc ->> 'long') > 5", Some("ordered as a text")),
+        ("greatest(doc ->> 'f', 0.5)", None),
     ] {
         let warnings = compile(sql, &columns).expect(sql).expression.review().warnings;
         assert_eq!(warnings.len(), usize::from(expected.is_some()), "{sql}: {warnings:?}");
@@ -153,6 +155,42 @@ async fn only_comparisons_of_numbers_in_texts_change_after_the_fifth_revision() 
         let review = compile(sql, &columns).expect(sql).expression.review();
         assert_eq!(review.difference_since(Revision::FIFTH).is_some(), is_revised, "{sql}");
         assert_eq!(review.warnings.len(), warnings, "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn a_query_that_orders_fields_as_texts_gets_a_warning() {
+    let engine = SessionContext::new();
+    engine.register_batch("v", row().await).expect("a table");
+    for function in crate::additions::functions() {
+        engine.register_udf(function.as_ref().clone());
+    }
+    for (sql, is_warned) in [
+        ("SELECT max(FIELD) FROM v", true),
+        ("SELECT FIELD AS f FROM v ORDER BY f LIMIT 1", true),
+        ("SELECT row_number() OVER (ORDER BY FIELD) FROM v", true),
+        ("SELECT first_value(id ORDER BY FIELD) FROM v", true),
+        ("SELECT a < b FROM (SELECT FIELD AS a, FIELD AS b FROM v)", true),
+        ("SELECT max(CAST(FIELD AS VARCHAR)), count(FIELD) FROM v WHERE FIELD < FIELD", false),
+        ("SELECT max(f) FROM (SELECT CAST(f AS DOUBLE) AS f FROM (SELECT FIELD AS f FROM v))", false),
+    ] {
+        let sql = sql.replace("FIELD", "json_field_string(doc, 'f')");
+        let plan = engine.state().create_logical_plan(&sql).await.expect(&sql);
+        let warning = crate::corrections::warnings::of_ordered_fields(&plan).expect(&sql);
+        assert_eq!(warning.is_some(), is_warned, "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn the_checker_is_not_expected_to_compare_fractions_with_lists() {
+    let row = row().await;
+    let columns = with_revision(&row.schema(), Revision::CHECKER);
+    for (sql, has_value) in
+        [("doc ->> 'f' > 1", true), ("doc ->> 'f' > ALL([0, 1])", false), ("doc ->> 'k.k' > ANY([1])", true)]
+    {
+        let compiled = compile(&Revision::SIXTH.for_checker(sql), &columns).expect(sql);
+        let inputs = row.project(&compiled.inputs).expect(sql);
+        assert_eq!(compiled.expression.evaluate(&inputs).is_ok(), has_value, "{sql}");
     }
 }
 

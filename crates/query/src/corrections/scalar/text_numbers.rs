@@ -6,29 +6,43 @@
 //!
 //! `added_sql.py` in `lineate-evidence` repeats [`compare_as_numbers`].
 
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
 use arrow::{
-    array::{ArrayRef, AsArray, StringArray},
+    array::{ArrayRef, AsArray, Int64Array, StringArray},
     compute,
     datatypes::DataType,
 };
 use datafusion::{
     common::{
-        DFSchema, exec_err,
+        DFSchema, exec_datafusion_err, exec_err,
         tree_node::{Transformed, TreeNode},
+        utils::take_function_args,
     },
     error::Result as EngineResult,
-    logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, Projection, cast},
+    logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, Projection, cast, lit},
 };
 
 use super::{alternatives, compared, kernel::Kernel, replace};
+use crate::additions::{
+    self,
+    function::{Function, Parameter},
+};
 
 /// The functions behind `->`, which leave a string in its quotes, and those behind `->>`.
 const JSON_VALUES: [&str; 2] = ["json_field", "json_extract"];
 const JSON_TEXTS: [&str; 2] = ["json_field_string", "json_extract_string"];
 /// Makes the power of ten of any number positive, with at most 11 digits.
 const POWER_OFFSET: i64 = 50_000_000_000;
+
+/// Whether a value of JSON precedes another one (-1), equals it (0) or follows it (1). Statements cannot call it.
+static FIELD_ORDER: Function = Function {
+    name: "field_order",
+    usage: "`field_order` takes two values of JSON",
+    parameters: &[Parameter::Text, Parameter::Text],
+    result: |_| DataType::Int64,
+    compute: order_fields,
+};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OperandKind {
@@ -63,6 +77,21 @@ pub(crate) fn with_compared_numbers(planned: Expr, schema: &DFSchema) -> EngineR
     Ok(planned.transform_down(|part| Ok(Transformed::yes(compare_as_numbers(part, schema))))?.data)
 }
 
+/// Corrects only those comparisons that the checker of certificates is sure to find. It misses `ANY` and `ALL`, which the engine plans as
+/// comparisons with the least or the greatest item.
+pub(crate) fn with_numbers_of_checker(planned: Expr, schema: &DFSchema) -> EngineResult<Expr> {
+    let corrected = planned.transform_down(|mut part| {
+        let is_missed = compared(&mut part).iter().any(|operand| calls(operand, &["array_min", "array_max"]));
+        Ok(Transformed::yes(if is_missed { part } else { compare_as_numbers(part, schema) }))
+    });
+    Ok(corrected?.data)
+}
+
+/// Whether a part is a call of `->` or `->>`, or of their functions.
+pub(in crate::corrections) fn is_json_field(part: &Expr) -> bool {
+    calls(part, &JSON_VALUES) || calls(part, &JSON_TEXTS)
+}
+
 /// Corrects a comparison with a [choice](OperandKind::Choice). That must precede the coercion of its operands, which casts the text.
 pub(super) fn compare_choices(mut part: Expr, schema: &DFSchema) -> Expr {
     let has_choice = compared(&mut part).iter().any(|operand| is_choice(operand, schema));
@@ -78,10 +107,12 @@ pub(super) fn compare_as_numbers(mut part: Expr, schema: &DFSchema) -> Expr {
         other => matches!(other, Expr::Between(_)),
     };
     let operands = compared(&mut part);
+    let are_fields = operands.iter().all(|operand| calls(operand, &JSON_VALUES));
     // After `->>`, equality stays that of texts: the strings "007" and "7" are different ids.
-    let are_fields = operands
-        .iter()
-        .all(|operand| calls(operand, &JSON_VALUES) || (is_ordering && calls(operand, &JSON_TEXTS)));
+    if is_ordering && !are_fields && operands.iter().all(|operand| is_json_field(operand)) {
+        compare_with_first(operands);
+        return part;
+    }
     let kinds: Vec<OperandKind> = operands.iter().map(|operand| OperandKind::of(operand, schema)).collect();
     let needs_keys = are_fields || mixes_text_and_exact(&kinds);
     for (operand, kind) in operands.into_iter().zip(&kinds) {
@@ -92,6 +123,56 @@ pub(super) fn compare_as_numbers(mut part: Expr, schema: &DFSchema) -> Expr {
         }
     }
     part
+}
+
+/// Turns `a < b` into `0 < field_order(b, a)`, and likewise both bounds of `BETWEEN`. Keys would not do, because the order depends on both.
+fn compare_with_first(fields: Vec<&mut Expr>) {
+    let mut fields = fields.into_iter();
+    let Some(first) = fields.next() else { return };
+    let first = with_quotes(std::mem::replace(first, lit(0_i64)));
+    for field in fields {
+        replace(field, |other| FIELD_ORDER.registered().call(vec![with_quotes(other), first.clone()]));
+    }
+}
+
+/// Turns `->>` into `->`, whose result tells a string from a number.
+fn with_quotes(mut field: Expr) -> Expr {
+    if let Expr::ScalarFunction(call) = &mut field {
+        let name = call.name().trim_end_matches("_string").to_owned();
+        if let Some(quoting) = additions::functions().find(|function| function.name() == name) {
+            call.func = quoting;
+        }
+    }
+    field
+}
+
+fn order_fields(arguments: &[ArrayRef]) -> EngineResult<ArrayRef> {
+    let [lefts, rights] = take_function_args("field_order", arguments)?;
+    let pairs = lefts.as_string::<i32>().iter().zip(rights.as_string::<i32>().iter());
+    let orders = pairs.map(|pair| match pair {
+        (None | Some("null"), _) | (_, None | Some("null")) => Ok(None),
+        (Some(left), Some(right)) => order_of(left, right).map(Some),
+    });
+    Ok(Arc::new(orders.collect::<EngineResult<Int64Array>>()?))
+}
+
+/// Two strings have the order of texts even if they look like numbers, as a postcode or a year can.
+fn order_of(left: &str, right: &str) -> EngineResult<i64> {
+    let are_strings = left.starts_with('"') && right.starts_with('"');
+    let left = without_quotes(left)?;
+    let right = without_quotes(right)?;
+    let keys = if are_strings { None } else { key_of(&left).zip(key_of(&right)) };
+    let order = keys.map_or_else(|| left.cmp(&right), |(left_key, right_key)| left_key.cmp(&right_key));
+    Ok(order as i64)
+}
+
+fn without_quotes(value: &str) -> EngineResult<Cow<'_, str>> {
+    if !value.starts_with('"') {
+        return Ok(Cow::Borrowed(value));
+    }
+    let text = serde_json::from_str::<String>(value)
+        .map_err(|cause| exec_datafusion_err!("a text is not JSON: {cause}"))?;
+    Ok(Cow::Owned(text))
 }
 
 /// Corrects `IN (SELECT …)` with a text on one side and an exact number on the other.
@@ -118,8 +199,8 @@ fn mixes_text_and_exact(kinds: &[OperandKind]) -> bool {
 }
 
 fn is_choice(operand: &Expr, schema: &DFSchema) -> bool {
-    // A `CASE` with a text in one branch already returns texts.
-    if !matches!(operand, Expr::ScalarFunction(_)) {
+    // `CASE` and `nvl` already return texts if one of their values is a text.
+    if !calls(operand, &["coalesce", "nullif", "greatest", "least"]) {
         return false;
     }
     let kinds: Vec<OperandKind> =

@@ -22,19 +22,28 @@ struct EventList<'a> {
     can_skip_events: bool,
 }
 
-/// Returns a warning for each view of events whose own features a service reads.
-pub(super) fn hidden_by_deletions(catalog: &Catalog, service: &ServiceDefinition) -> Vec<String> {
-    let views = service.features.iter().filter_map(|feature| catalog.view_by_id(feature.view));
-    // With `identity: row`, deletions are refused.
-    let deletable = views.filter(|view| matches!(view.identity, Some(EventIdentity::Columns(_))));
-    let names: BTreeSet<&str> = deletable.map(|view| view.name.as_str()).collect();
+/// Returns a warning for each view of events whose own features a service begins to read. `present` is its previous version.
+pub(super) fn hidden_by_deletions(
+    catalog: &Catalog,
+    service: &ServiceDefinition,
+    present: Option<&ServiceDefinition>,
+) -> Vec<String> {
+    let known = present.map(|present| deletable_events(catalog, present)).unwrap_or_default();
     let warning = |name: &str| {
         format!(
             "it reads the latest event of `{name}`. If that one is deleted, its key is `absent`, even if it has other events; for the \
              latest event that remains, aggregate `last_k` with `k: 1` and `nulls: keep`"
         )
     };
-    names.into_iter().map(warning).collect()
+    deletable_events(catalog, service).difference(&known).copied().map(warning).collect()
+}
+
+/// The names of the views of events that a service reads without aggregating them.
+fn deletable_events<'a>(catalog: &'a Catalog, service: &ServiceDefinition) -> BTreeSet<&'a str> {
+    let views = service.features.iter().filter_map(|feature| catalog.view_by_id(feature.view));
+    // With `identity: row`, deletions are refused.
+    let deletable = views.filter(|view| matches!(view.identity, Some(EventIdentity::Columns(_))));
+    deletable.map(|view| view.name.as_str()).collect()
 }
 
 /// Returns a warning for each on-demand feature that combines lists of the same events, which skip different ones.

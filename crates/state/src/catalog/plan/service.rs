@@ -77,7 +77,7 @@ impl Planner<'_> {
         self.warn(reviewer.doubts_about_service(&service), reviewer.outdated_service(&service));
         self.warn(event_warnings::misaligned_lists(&self.catalog, &service), None);
         if kind != ChangeKind::Unchanged {
-            self.warn(event_warnings::hidden_by_deletions(&self.catalog, &service), None);
+            self.warn(event_warnings::hidden_by_deletions(&self.catalog, &service, present.as_ref()), None);
             self.catalog.insert_service(service.clone());
             self.resolved.services.push(service);
         }
