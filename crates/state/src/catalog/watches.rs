@@ -198,6 +198,11 @@ impl Watch {
         }
     }
 
+    /// Whether it is a monitor with `max_skew`, which came with level 14.
+    pub(crate) fn limits_skew(&self) -> bool {
+        matches!(self, Self::Monitor(Monitor { max_skew: Some(_), .. }))
+    }
+
     /// Whether it has results. Rules alone have none.
     pub fn has_results(&self) -> bool {
         !matches!(self, Self::View(ViewWatch { fresh: None, .. }))

@@ -16,6 +16,7 @@ mod keyed_sessions;
 mod ledger_files;
 mod levels;
 mod loads;
+mod monitors;
 mod new_log;
 mod objects;
 mod on_demand;

@@ -87,7 +87,7 @@ impl Resolved {
             return Level::SKEW;
         }
         let mut watches = self.watches.iter().flatten().filter_map(|change| change.watch.as_ref());
-        if watches.clone().any(Watch::has_metric_of_level_14) {
+        if watches.clone().any(|watch| watch.has_metric_of_level_14() || watch.limits_skew()) {
             return Level::SKEW;
         }
         if watches.any(|watch| watch.approvers().is_some()) {

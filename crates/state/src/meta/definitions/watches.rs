@@ -30,7 +30,7 @@ impl Meta {
             if watch.as_ref().is_some_and(Watch::needs_level_11) {
                 self.check_level(Level::RANKING_FEATURES, "a monitor with these metrics or this gate")?;
             }
-            if matches!(watch, Some(Watch::Monitor(monitor)) if monitor.max_skew.is_some()) {
+            if watch.as_ref().is_some_and(Watch::limits_skew) {
                 self.check_level(Level::SKEW, "a monitor with `max_skew`")?;
             }
             if let Some((_, approvers)) = watch.as_ref().and_then(Watch::approvers) {
