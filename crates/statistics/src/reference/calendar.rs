@@ -9,8 +9,10 @@ const EVEN_UNITS: [(f64, f64); 4] = [(1.0 / 1440.0, 1440.0), (1.0 / 24.0, 168.0)
 const MONTHLY_UNITS: [(i64, i64, f64); 4] = [(1, 0, 12.0), (3, 0, 4.0), (3, 1, 4.0), (3, 2, 4.0)];
 /// The rows of a window cannot share a count that advances more often in it.
 const MOST_UNITS_PER_WINDOW: f64 = 31.0;
-/// A month may begin so many days off, because of time zones and daily pipelines.
-const SLACK_DAYS: f64 = 2.0;
+/// A month may begin so many days early, because of time zones.
+const EARLY_DAYS: f64 = 2.0;
+/// It may begin so many days late, if a weekly pipeline writes it.
+const LATE_DAYS: f64 = 9.0;
 /// What parts of dates are divided by, or multiples of that. Four years have 1,461 days.
 const CYCLES: [f64; 13] =
     [11.0, 23.0, 29.0, 31.0, 52.0, 53.0, 59.0, 168.0, 364.0, 365.0, 366.0, 1440.0, 1461.0];
@@ -90,8 +92,8 @@ fn counts_time(windows: &[DatedNumber]) -> bool {
     let counts_months = MONTHLY_UNITS.into_iter().any(|(months, shift, greatest)| {
         let unit = |day: f64| (month_of(day.floor() as i64) + shift).div_euclid(months) as f64;
         let in_units = |one: &DatedNumber| DatedNumber {
-            start: unit(one.start - SLACK_DAYS),
-            end: unit(one.end + SLACK_DAYS),
+            start: unit(one.start - LATE_DAYS),
+            end: unit(one.end + EARLY_DAYS),
             ..*one
         };
         is_counter(windows.iter().map(in_units), greatest)

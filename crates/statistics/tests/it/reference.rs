@@ -160,6 +160,14 @@ fn whole_and_unrounded_rates_are_no_parts_of_dates() {
 }
 
 #[test]
+fn a_month_that_is_written_a_week_late_may_begin_again() {
+    // Training is from October to December.
+    let column = |day: u32| floats([f64::from(month(day - 7)); 100]);
+    let reference = learned_from(285, 75, |day| column(285 + day));
+    assert!(above(&reference, 380, &column(380)).is_empty());
+}
+
+#[test]
 fn parts_of_dates_pass_however_much_of_their_cycle_was_seen() {
     let parts: [fn(u32) -> u32; 3] = [|day| day % 7, |day| day % 30, month];
     for (part, days) in parts.into_iter().flat_map(|part| [10, 45, 400, 1_100].map(|days| (part, days))) {
