@@ -307,6 +307,7 @@ fn the_demo_does_the_whole_job() {
     let [fault] = open.as_slice() else { panic!("one fault, not {open:?}") };
     assert_eq!(fault["column"], "driver_stats__recent_delay_min");
     assert_eq!(monitor["state"], "failed");
+    assert!(monitor["detail"].as_str().expect("text").contains("no skew in a sample"), "{monitor}");
     assert_eq!(monitor["models"][0], "late@v1");
     assert_eq!(place.json("dataset list")["datasets"].as_array().map_or(0, Vec::len), 2);
     let again = place.json("demo");

@@ -18,8 +18,8 @@ use parquet::arrow::ArrowWriter;
 use crate::error::Error;
 
 /// 2025-06-02T00:00:00Z, a Monday.
-const START_US: i64 = 1_748_822_400_000_000;
-const MINUTE_US: i64 = 60_000_000;
+pub(super) const START_US: i64 = 1_748_822_400_000_000;
+pub(super) const MINUTE_US: i64 = 60_000_000;
 pub(super) const DAY_US: i64 = 24 * 60 * MINUTE_US;
 const DAYS: i64 = 7;
 const DRIVERS: i64 = 120;
@@ -66,6 +66,23 @@ pub(crate) fn write(directory: &Path) -> Result<Files, Error> {
     parquet(&files.bookings, bookings(&rides))?;
     parquet(&files.rides, Ok(rides))?;
     Ok(files)
+}
+
+/// Writes the rows of each view again, with a change, beside the other files. Returns the views with their files.
+pub(super) fn write_changed(
+    files: &Files,
+    change: impl Fn(RecordBatch) -> Result<RecordBatch, ArrowError>,
+) -> Result<Vec<(&'static str, PathBuf)>, Error> {
+    let booked = rides().and_then(|rides| bookings(&rides));
+    let mut written = Vec::new();
+    for (view, rows) in
+        [("driver_stats", driver_stats()), ("bookings", booked), ("zone_traffic", zone_traffic())]
+    {
+        let path = files.rides.with_file_name(format!("{view}_recent.parquet"));
+        parquet(&path, rows.and_then(&change))?;
+        written.push((view, path));
+    }
+    Ok(written)
 }
 
 /// The live rows of the demo: what the drivers report now, as NDJSON.

@@ -366,8 +366,14 @@ async fn watch(client: &Client, files: &Files, model: &Deployed, stage: &mut Sta
     )?;
     stage.command(&["apply", &shown(&files.watch)])?;
     stage.report("apply", &client.apply(vec![file(shown(&files.watch), WATCH)]).await?)?;
-    stage.note("For two days, the drivers' app has sent delays in seconds instead of minutes. The model still answers:")?;
-    let log = predictions::with_fault(model, now_us())
+    stage.note("For three days, the drivers' app has sent delays in seconds instead of minutes. The model still answers:")?;
+    let now = now_us();
+    let recent = data::write_changed(files, |week| predictions::recent_rows(&week, now))?;
+    for (view, file) in recent {
+        stage.command(&["ingest", view, &shown(&file)])?;
+        load(client, IngestRequest { view: view.to_owned(), ..IngestRequest::default() }, vec![file]).await?;
+    }
+    let log = predictions::with_fault(model, now)
         .map_err(|cause| Error::Rows { path: PathBuf::from("late_predictions"), why: cause.to_string() })?;
     push_rows(client, "late_predictions", log, stage).await?;
     let node = "model:late@production";
