@@ -16,6 +16,7 @@ from .errors import GateError, LineateError, in_python
 
 PASSED = "passed"
 _STATES = ("failed", "unknown", PASSED)
+_SHOWN_SKEW = 10
 _COLUMNS = ("about", "state", "statistic", "value", "limit", "detail")
 
 
@@ -88,6 +89,9 @@ class CheckReport:
                 more = _text.table(_COLUMNS, bad).splitlines() if bad else []
                 more += [_text.line(f"{name}: {value}") for name, value in _advice(result)]
                 lines += [f"  {line}" for line in more]
+            # Without `max_skew`, these pass.
+            skewed = [one for one in result.findings if one.statistic == "skew" and one.state == PASSED and one.value]
+            lines += [f"  {_text.line(f'{one.column}: {one.detail}')}" for one in skewed[:_SHOWN_SKEW]]
         return "\n".join([*lines, self._counts()])
 
     def _repr_html_(self) -> str:

@@ -8,14 +8,21 @@ import pandas as pd
 import pytest
 from program import serving
 from shop import ask
+from test_derived_views import eventually
 
 USER = lineate.Entity("user", {"id": "int64"})
 HOUR, DAY = datetime.timedelta(hours=1), datetime.timedelta(days=1)
 
 
 @pytest.fixture(scope="module")
-def store(tmp_path_factory):
-    with serving(tmp_path_factory.mktemp("skew")) as server, lineate.connect(server.address) as store:
+def server(tmp_path_factory):
+    with serving(tmp_path_factory.mktemp("skew")) as server:
+        yield server
+
+
+@pytest.fixture(scope="module")
+def store(server):
+    with lineate.connect(server.address) as store:
         yield store
 
 
@@ -67,6 +74,7 @@ def test_late_rows_are_reported_with_their_delay_and_fail_only_above_a_limit(sto
     result, found = model.check()
     assert shares(found) == model.true_shares() == dict.fromkeys(["tardy__x", "tardy_sums__x_7d", "twice"], 0.4)
     assert result.state == "passed" and "no skew" not in result.detail
+    assert "late rows of `tardy`" in repr(lineate.CheckReport([result]))
     for one in found.values():
         assert "late rows of `tardy`" in one.detail and "created_time: ts + 2h" in one.detail
         assert "corrections" not in one.detail
@@ -114,6 +122,133 @@ def test_skew_is_recorded_beside_drift_and_without_the_id_of_a_prediction(store)
     assert not any(prediction in str(rows) for prediction in model.predictions)
     page = re.sub("<[^>]*>", "", ask(store.address, "/check?project=main&name=model:kept@production").text)
     assert "training differs from 50 of 200" in page and "kept__x (skew)" not in page
+    assert any(prediction in page for prediction in model.predictions[:50])
     model.load(50, 30 * HOUR, 1.0)
     model.check(after=None)
     assert "kept__x (skew)" not in recorded()
+
+
+def monitored(store, name, request, between=lambda: None, **when):
+    """Logs a lookup of a service for a new model with its name. Returns its check, with `max_skew: 0`."""
+    served = store.get(name, request, **when)
+    between()
+    training = store.training_set(pd.DataFrame(request | {"event_timestamp": served.at}), name)
+    store.promote(store.register_model(name, datasets=[training]), "production")
+    log = store.log_predictions(f"{name}@production")
+    log.add(served, [0.5] * len(served))
+    log.close()
+    store.apply(lineate.Monitor(f"{name}@production", max_skew=0), quiet=True)
+
+    def check():
+        (result,) = store.check(f"model:{name}@production", at=served.at + DAY).results
+        return result, {one.column: one for one in result.findings if one.statistic == "skew"}
+
+    return check
+
+
+def ago(age):
+    return datetime.datetime.now(datetime.UTC) - age
+
+
+@pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+def test_awkward_values_and_a_push_before_the_log_are_no_skew(store):
+    types = {"small": "float32", "odd": "float64", "many": "list<float32>", "doc": "json", "seen": "timestamp"}
+    view = lineate.View("exotic", USER, types, event_time="ts", identity=[])
+    windows = {"mean": lineate.Avg("small", over="7d"), "n": lineate.Count(over="1d")}
+    computed = {
+        "filled": "coalesce(exotic__small, 0.1) * tip",
+        "micros": "date_part('microsecond', as_of())",
+    }
+    views = [view, lineate.Aggregates("exotics", USER, view, windows)]
+    store.apply(lineate.Service("exotic", views, request={"tip": "float32"}, on_demand=computed), quiet=True)
+    odd = [float("nan"), float("inf"), -0.0, None]
+    same = {"ts": ago(HOUR), "doc": '{"b": 1.10,  "a": 2}', "seen": ago(DAY)}
+    rows = [same | {"id": n, "small": n / 7, "odd": odd[n % 4], "many": [0.1, *odd][: n % 6]} for n in range(150)]
+    store.push(view, rows)
+
+    def push():
+        store.push(view, [row | {"ts": datetime.datetime.now(datetime.UTC), "small": 9.0} for row in rows])
+
+    result, found = monitored(store, "exotic", {"id": list(range(200)), "tip": [0.3] * 200}, push)()
+    assert found == {} and "no skew in a sample of 200" in result.detail
+
+
+def test_keys_from_features_name_the_late_view(store):
+    homes = lineate.View("homes", USER, {"nearest": "int64"}, event_time="ts")
+    towns = lineate.View("towns", lineate.Entity("town", {"town": "int64"}), {"size": "int64"}, event_time="ts")
+    store.apply(lineate.Service("moved", [homes, towns.use("size", keys={"town": "homes.nearest"})]), quiet=True)
+    store.push(homes, [{"id": n, "ts": ago(DAY), "nearest": n // 50} for n in range(200)])
+    store.push(towns, [{"town": n, "ts": ago(DAY), "size": n} for n in range(4)])
+    check = monitored(store, "moved", {"id": list(range(200))})
+    store.push(homes, [{"id": n, "ts": ago(HOUR), "nearest": 1} for n in range(30)])
+    size = check()[1]["towns__size"]
+    assert size.value == 30 / 200 and "late rows of `homes`" in size.detail and "`towns`" not in size.detail
+
+
+def test_erased_events_are_counted_apart(server, store):
+    """The predictions are about users, so they stay when a payer is erased."""
+    payer = lineate.Entity("payer", {"payer": "int64"})
+    paid = lineate.View("paid", payer, {"id": "int64"}, event_time="ts", identity=["id"])
+    got = lineate.Aggregates("got", USER, paid, {"n": lineate.Count(over="7d")})
+    store.apply(lineate.Service("got", [got]), quiet=True)
+    store.push(paid, [{"payer": n // 50, "ts": ago(DAY), "id": n} for n in range(200)])
+    check = monitored(store, "got", {"id": list(range(200))})
+    server.client.json("erase", "--entity", "payer=3", "--order", "request 1", "--yes")
+    result, found = check()
+    assert result.state == "passed" and result.detail.startswith("200 predictions")
+    assert shares(found) == {"got__n_7d": 0} and "50 with erased rows" in found["got__n_7d"].detail
+
+
+@pytest.mark.long
+@pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+def test_rows_that_a_retention_has_removed_are_counted_apart(store):
+    def view(**more):
+        return lineate.View("aged", USER, {"x": "int64"}, event_time="ts", ttl="2d", **more)
+
+    store.apply(lineate.Service("aged", [view()]), quiet=True)
+    store.ingest("aged", [{"id": n, "ts": ago(31 * DAY), "x": n} for n in range(50)])
+    check = monitored(store, "aged", {"id": list(range(200))}, at=ago(30 * DAY))
+    store.apply(view(retention="5d"), yes=True, quiet=True)
+    eventually(lambda: store.sql("SELECT * FROM aged__history").to_arrow().num_rows, lambda rows: rows == 0)
+    result, found = check()
+    assert (result.state, shares(found)) == ("passed", {"aged__x": 0})
+    assert "50 with expired rows" in found["aged__x"].detail
+
+
+def test_a_recorded_finding_names_its_prediction_until_that_is_erased(tmp_path):
+    with serving(tmp_path) as server, lineate.connect(server.address) as store:
+        model = ServedModel(store, "gone", age=DAY)
+        model.load(1, 30 * HOUR, 5.0)
+        model.check(after=None)
+
+        def shown():
+            page = ask(store.address, "/check?project=main&name=model:gone@production").text
+            last = server.client.run("check", "--last", "--format", "json").stdout
+            return [model.predictions[0] in text for text in (page, last)]
+
+        before = shown()
+        server.client.json("erase", "--entity", "user=0", "--order", "request 1", "--yes")
+        assert (before, shown()) == ([True, True], [False, False])
+
+
+def test_rows_of_another_project_are_not_compared_once_the_store_has_grants(tmp_path):
+    with serving(tmp_path) as server:
+        with lineate.connect(server.address, project="main") as store:
+            model = ServedModel(store, "theirs")
+            training = model.training(model.served.at)
+            model.load(80, 2 * HOUR, 5.0)
+        with lineate.connect(server.address, project="ours") as store:
+            store.apply(lineate.Monitor("m@production", max_skew=0), quiet=True)
+            with store.run("train") as run:
+                run.inputs(f"dataset:{training.name}", role="training")
+                run.model("m", {"weights": b"1"})
+            store.promote("m@v1", "production")
+            log = store.log_predictions("m@production")
+            log.add(model.served, [0.5] * 200)
+            log.close()
+            (before,) = store.check("model:ours/m@production", at=model.served.at + DAY).results
+        token = server.client.json("access", "grant", "admin", "--role", "operate")["token"]
+        with lineate.connect(server.address, token=token) as store:
+            (after,) = store.check("model:ours/m@production", at=model.served.at + DAY).results
+    assert (before.state, after.state) == ("failed", "unknown") and "only a model in project main" in after.detail
+    assert all(one.statistic != "skew" for one in after.findings)

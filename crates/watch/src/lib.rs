@@ -14,6 +14,7 @@
 pub mod alerts;
 mod freshness;
 pub mod gate;
+mod log_position;
 pub mod models;
 mod monitor;
 mod pairs;
@@ -30,6 +31,8 @@ use lineate_node::{Node, api::Freshness, sql::SqlEngine};
 use lineate_types::TimestampUs;
 
 pub use lineate_training::{Error, Result};
+#[doc(hidden)]
+pub use log_position::LogPosition;
 pub use monitor::Distributions;
 pub use query::{plan_without_tables, views_read};
 pub use result::{CheckResult, Finding, State};

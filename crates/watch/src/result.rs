@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use lineate_types::{Name, TimestampUs};
 use serde::{Deserialize, Serialize};
 
+use crate::LogPosition;
+
 /// How many columns a summary names.
 const NAMED: usize = 10;
 /// Follows the column of a recorded finding of skew. The column is a key, and the same feature has a finding of drift.
@@ -89,18 +91,13 @@ impl State {
 impl Finding {
     /// The statistic of the share of predictions that differ from training.
     pub(crate) const SKEW: &str = "skew";
-    /// What a detail says in the place of its example.
-    pub(crate) const WITHOUT_EXAMPLE: &str = "`lineate check` names a prediction to explain";
 
     /// Puts its example into the detail, for a caller who may read the rows. Internal.
     #[doc(hidden)]
     #[must_use]
     pub fn with_example(mut self) -> Self {
-        if let Some(id) = self.example.take() {
-            let is_plain = id.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.:".contains(letter));
-            let word = if is_plain { id } else { format!("'{}'", id.replace('\'', r"'\''")) };
-            let example = format!("a prediction shows it: `lineate explain {word}`");
-            self.detail = self.detail.map(|detail| detail.replace(Self::WITHOUT_EXAMPLE, &example));
+        if let Some((detail, id)) = self.detail.as_mut().zip(self.example.take()) {
+            LogPosition::replace_by_id(detail, &id);
         }
         self
     }

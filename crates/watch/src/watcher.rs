@@ -17,7 +17,7 @@ use lineate_state::{
 use lineate_types::{Hash, Name, TimestampUs, ViewDefinition};
 
 use crate::{
-    CheckResult, Finding, Present, Result, State, Store, alerts, freshness,
+    CheckResult, Finding, LogPosition, Present, Result, State, Store, alerts, freshness,
     monitor::{self, Baselines, Distributions, Redefinitions},
     query,
     results::{self, Row},
@@ -114,6 +114,22 @@ impl Watcher {
     ) -> Result<Option<Distributions>> {
         let Watch::Monitor(watch) = &defined.watch else { return Ok(None) };
         monitor::distributions(node, &self.baselines, &defined.project, watch, column, at).await
+    }
+
+    /// The ids of the predictions that a monitor's findings for a window refer to, if the log still has them. Internal.
+    ///
+    /// # Errors
+    /// The cluster has no leader, or the log cannot be read.
+    #[doc(hidden)]
+    pub async fn prediction_ids(
+        &self,
+        node: &Node,
+        defined: &DefinedWatch,
+        window: TimestampUs,
+        wanted: BTreeSet<LogPosition>,
+    ) -> Result<BTreeMap<LogPosition, String>> {
+        let Watch::Monitor(watch) = &defined.watch else { return Ok(BTreeMap::new()) };
+        monitor::prediction_ids(node, &defined.project, watch, window, wanted).await
     }
 
     /// Warnings for rows that are written to a view, if it is a log of predictions and a model is served other definitions than it

@@ -175,7 +175,7 @@ grpc_service! {
         type RunStream = Events<RunChecksEvent>;
 
         fn run(RunChecksRequest) -> Events<RunChecksEvent> = checks::run(app, request.into_inner())?;
-        fn list(ListChecksRequest) -> CheckReport = checks::list(app, request.get_ref()).await?;
+        fn list(ListChecksRequest) -> CheckReport = checks::list_with_examples(app, request.get_ref()).await?;
     }
 }
 

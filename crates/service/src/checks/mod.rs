@@ -1,6 +1,7 @@
 //! Checks and monitors: running them for a caller or on their schedules, and their results.
 
 pub(crate) mod definitions;
+mod examples;
 pub mod gates;
 
 use lineate_node::api::{OnProgress, Progress};
@@ -12,6 +13,8 @@ use lineate_state::catalog::watches::{DefinedWatch, Watch};
 use lineate_types::{Name, NodeKind, NodeRef, TimestampUs};
 use lineate_watch::{CheckResult, Distributions, Finding, State, Store, views_read};
 
+#[doc(hidden)]
+pub use self::examples::{list_with_examples, name_examples};
 use crate::{
     App, Error, Result, catalog,
     messages::parse,

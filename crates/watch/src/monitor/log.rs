@@ -14,7 +14,9 @@ use arrow::{
     compute::filter_record_batch,
     datatypes::TimestampMicrosecondType,
 };
-use lineate_node::{Node, PredictionLog, ServicePlan, ViewRows, WantedRows, history_schema};
+use lineate_node::{
+    Node, PredictionLog, ServicePlan, ViewRows, WantedRows, history_schema, ranked_history_schema,
+};
 use lineate_segment::{schema::DELETED_COLUMN, segment::TimeRange};
 use lineate_state::{catalog::Catalog, meta::ModelState};
 use lineate_types::{DurationUs, Name, ServiceDefinition, TimestampUs, ViewDefinition, limits};
@@ -139,14 +141,14 @@ impl Predictions {
         )
     }
 
-    /// Reads those among the first `most` rows of some buckets, with their commit times. Returns how many rows it has read. Blocks.
+    /// Reads those among the first `most` rows of some buckets, with their positions. Returns how many rows it has read. Blocks.
     pub(super) fn read_buckets(
         &self,
         buckets: Range<u16>,
         most: usize,
         take: impl FnMut(Logged<'_>) -> lineate_node::Result<()>,
     ) -> Result<usize> {
-        let columns: Vec<usize> = (0..history_schema(&self.log.view).fields().len()).collect();
+        let columns: Vec<usize> = (0..ranked_history_schema(&self.log.view).fields().len()).collect();
         let mut read = 0;
         self.select(
             |batches| {
@@ -158,6 +160,13 @@ impl Predictions {
             take,
         )?;
         Ok(read)
+    }
+
+    /// Reads only the id, the commit time and the ordinal of the first `most` rows of some buckets, whichever version has logged them.
+    /// Blocks.
+    pub(super) fn read_ids(&self, buckets: Range<u16>, most: usize, take: TakeBatch<'_>) -> Result<()> {
+        let ordinal = history_schema(&self.log.view).fields().len();
+        Ok(self.rows.read(buckets, &[0, ordinal - 1, ordinal], Some(most), take)?)
     }
 
     /// The plan of the service with a title, if it exists. Blocks.

@@ -10,7 +10,10 @@ mod select_list;
 mod served;
 mod skew;
 
-use std::{cmp::Reverse, collections::BTreeSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use lineate_ledger::{
     Record,
@@ -33,7 +36,7 @@ use self::{
     served::ServedColumn,
     skew::{SkewReport, TrainingJoin},
 };
-use crate::{CheckResult, Finding, Present, Result, State, Store, blocking, models};
+use crate::{CheckResult, Finding, LogPosition, Present, Result, State, Store, blocking, models};
 
 /// How many columns a detail names.
 const NAMED: usize = 10;
@@ -164,6 +167,22 @@ pub(crate) async fn distributions(
         aspect: aspect.as_str(),
         bars,
     }))
+}
+
+/// The ids of the predictions that the findings for the window from `start` refer to.
+pub(crate) async fn prediction_ids(
+    node: &Node,
+    project: &Name,
+    monitor: &Monitor,
+    start: TimestampUs,
+    wanted: BTreeSet<LogPosition>,
+) -> Result<BTreeMap<LogPosition, String>> {
+    let present = Present::of(node).await?;
+    // All versions of a model share a log.
+    let watched = Watched::read(node, project, monitor, (present, present.now)).await?;
+    let Some(Watched { log: Some(log), .. }) = watched else { return Ok(BTreeMap::new()) };
+    let window = Window { start, end: TimestampUs(start.0.saturating_add(monitor.window.0)) };
+    skew::find_ids(node, &log, present, window, wanted).await
 }
 
 impl Watched {

@@ -1,5 +1,7 @@
 //! What a monitor has found: each column in each of the last windows, against its limit, and the distributions of those that fail.
 
+use std::collections::BTreeMap;
+
 use lineate_proto::v1::{CheckFinding, CheckResult};
 use lineate_service::{App, checks};
 use lineate_types::TimestampUs;
@@ -8,6 +10,7 @@ use super::{in_time, results};
 use crate::{
     failure::Result,
     html::{Block, Cell, Deferred, Gauge, PairedChart, Table, links, words},
+    pages::explain,
 };
 
 const WINDOWS: u32 = 10;
@@ -22,10 +25,13 @@ pub(in crate::pages) struct Monitor {
     pub(in crate::pages) last: CheckResult,
     /// The start of each window with its findings, oldest first.
     windows: Vec<(TimestampUs, Vec<CheckFinding>)>,
+    /// The id of a prediction with skew, by feature.
+    examples: BTreeMap<String, String>,
 }
 
 impl Monitor {
-    pub(in crate::pages) async fn read(app: &App, last: CheckResult) -> Result<Self> {
+    pub(in crate::pages) async fn read(app: &App, mut last: CheckResult) -> Result<Self> {
+        let examples = checks::name_examples(app, &mut last).await;
         let earlier = in_time(checks::by_window(app, &last.project, &last.check, WINDOWS)).await?;
         let start = |result: &CheckResult| result.summary.as_ref()?.window_us.map(TimestampUs);
         // The last result can be older than all of those windows, or a newer one was just recorded.
@@ -33,7 +39,7 @@ impl Monitor {
         let all = earlier.chain([last.clone()]).filter_map(|result| Some((start(&result)?, result.findings)));
         let mut windows: Vec<_> = all.collect();
         windows.drain(..windows.len().saturating_sub(WINDOWS as usize));
-        Ok(Self { last, windows })
+        Ok(Self { last, windows, examples })
     }
 
     /// The picture of the columns, the distributions of the first failed ones, and tables of skew and of the other findings.
@@ -50,7 +56,24 @@ impl Monitor {
                 text: "Show the distributions of a failed column",
             })
         });
-        self.picture().into_iter().flatten().chain(charts).chain(skew).chain(others).collect()
+        self.picture()
+            .into_iter()
+            .flatten()
+            .chain(charts)
+            .chain(skew)
+            .chain(self.buttons())
+            .chain(others)
+            .collect()
+    }
+
+    /// A table that leads to the explanations of predictions with skew. None if there are none.
+    fn buttons(&self) -> Option<Block> {
+        let model = format!("{}/{}", self.last.project, self.last.models.first()?);
+        let row = |(feature, id): (&String, &String)| {
+            vec![Cell::from(words::cut(feature, 200)), explain::button(&words::cut(id, 40), &model, id)]
+        };
+        let table = Table::new(&["Feature with skew", "Explain a prediction"]).at_most(LISTED_COLUMNS);
+        (!self.examples.is_empty()).then(|| table.rows(self.examples.iter().map(row)).into())
     }
 
     /// The page with the distributions of a column.

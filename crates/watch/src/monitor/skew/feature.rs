@@ -7,7 +7,7 @@ use lineate_training::{RowLoss, SkewCause};
 use lineate_types::{DurationUs, MatchMode, ViewDefinition};
 
 use super::{TrainedService, sample::ServiceSample};
-use crate::{Finding, State};
+use crate::{Finding, LogPosition, State};
 
 const SECOND_US: i64 = 1_000_000;
 const MINUTE_US: i64 = 60 * SECOND_US;
@@ -26,8 +26,8 @@ pub(super) struct FeatureSkew {
     /// The positions of the views with corrections.
     corrected: BTreeSet<usize>,
     other_causes: BTreeSet<String>,
-    /// The id of the first prediction that differs.
-    example: Option<String>,
+    /// The id and the position of the first prediction that differs.
+    example: Option<(String, LogPosition)>,
 }
 
 impl FeatureSkew {
@@ -65,7 +65,7 @@ impl FeatureSkew {
             }
         }
         self.differing += 1;
-        self.example.get_or_insert_with(|| sample.id(row));
+        self.example.get_or_insert_with(|| (sample.id(row), sample.position(row)));
     }
 
     fn set_apart(&mut self, fate: &'static str) {
@@ -98,9 +98,8 @@ impl FeatureSkew {
         parts.extend(
             self.apart.iter().map(|(fate, count)| format!("{count} with {fate} rows are counted apart")),
         );
-        if self.example.is_some() {
-            parts.push(Finding::WITHOUT_EXAMPLE.to_owned());
-        }
+        let (example, position) = self.example.clone().unzip();
+        parts.extend(position.map(LogPosition::words));
         let state = match (share, limit) {
             (_, None) => State::Passed,
             (None, Some(_)) => State::Unknown,
@@ -110,7 +109,7 @@ impl FeatureSkew {
             statistic: Some(Finding::SKEW.to_owned()),
             value: share,
             limit,
-            example: self.example.clone(),
+            example,
             ..Finding::new(name, state, parts.join("; "))
         })
     }

@@ -1,6 +1,7 @@
 //! Measures skew: the share of a `sample` of predictions for which the model's training set would have another value of a `feature`
 //! today (`docs/design/checks.md#skew`).
 
+mod example;
 mod feature;
 mod sample;
 
@@ -8,8 +9,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use lineate_node::{Node, ServicePlan};
 use lineate_training::RepeatedLookups;
-use lineate_types::{DurationUs, MatchMode, ServiceDefinition};
+use lineate_types::{DurationUs, MatchMode, Name, ServiceDefinition};
 
+pub(super) use self::example::find_ids;
 use self::{feature::FeatureSkew, sample::ServiceSample};
 use super::{drift::Compared, is_ignored, listed, log::Window};
 use crate::{Finding, LEAST_ROWS, Result, State, blocking};
@@ -30,6 +32,8 @@ pub(super) struct SkewReport {
     pub(super) remarks: Vec<String>,
     /// The error that made it unknown.
     pub(super) cause: Option<String>,
+    /// Whether something was not measured.
+    has_gap: bool,
 }
 
 /// How a training set computes its features.
@@ -47,7 +51,7 @@ pub(super) async fn report(compared: &Compared<'_>, joins: &[TrainingJoin]) -> S
         if limit.is_some() {
             report.cause = Some(error.to_string());
             let why = "they cannot be compared; `lineate check` says why";
-            report.findings.push(Finding::new(ALL_FEATURES, State::Unknown, why));
+            report.add_gap(limit, why.to_owned());
         } else {
             report.remarks.push("skew cannot be measured, and a monitor with `max_skew` says why".to_owned());
         }
@@ -69,6 +73,16 @@ async fn measure(
         report.add_gap(limit, "skew is not measured without a training set".to_owned());
         return Ok(());
     }
+    let (joins, closed): (Vec<&TrainingJoin>, Vec<&TrainingJoin>) =
+        joins.iter().partition(|(service, _)| may_read(compared, &service.project));
+    if let Some((service, _)) = closed.first() {
+        let project = &service.project;
+        let why = format!("only a model in project {project} can be checked for the skew of {service}");
+        report.add_gap(limit, why);
+    }
+    if joins.is_empty() {
+        return Ok(());
+    }
     let samples = Arc::new(draw_samples(compared).await?);
     let sampled: usize = samples.iter().map(ServiceSample::predictions).sum();
     if sampled == 0 && limit.is_none() {
@@ -83,13 +97,6 @@ async fn measure(
             .map(|name| (name, FeatureSkew::default()))
             .collect();
         if features.is_empty() {
-            continue;
-        }
-        // A check is recorded as a read of its own project only.
-        let project = &trained.plan.service.project;
-        if project != compared.log.project() && node.access().governed().contains_key(project) {
-            report.remarks.push(format!("skew is not measured in the governed project {project}"));
-            all.extend(features);
             continue;
         }
         let repeated = RepeatedLookups::open(node, trained.plan.clone(), compared.present.up_to).await?;
@@ -110,13 +117,23 @@ async fn measure(
     Ok(())
 }
 
+/// Whether a monitor may compare with the rows of a project. Everyone who reads its own project sees its results, which tell whether a
+/// logged value is right. And a check is recorded as a read of that project only.
+fn may_read(compared: &Compared<'_>, project: &Name) -> bool {
+    let node = compared.node;
+    project == compared.log.project()
+        || (node.access().callers().is_empty() && !node.access().governed().contains_key(project))
+}
+
 /// The last window has a sample of its own, so that a long past does not hide a new fault.
+fn sampled_windows(last: Window) -> [Window; 2] {
+    let reach = DurationUs(EARLIER.0.max(last.end.0.saturating_sub(last.start.0)));
+    [last, Window { start: last.start.saturating_sub(reach), end: last.start }]
+}
+
 async fn draw_samples(compared: &Compared<'_>) -> Result<Vec<ServiceSample>> {
-    let last = compared.window;
-    let reach = DurationUs(EARLIER.0.max(compared.monitor.window.0));
-    let earlier = Window { start: last.start.saturating_sub(reach), end: last.start };
     let mut samples = Vec::new();
-    for window in [last, earlier] {
+    for window in sampled_windows(compared.window) {
         let predictions = compared.log.open(compared.node, compared.present, window).await?;
         let node = compared.node.clone();
         samples.extend(blocking(move || sample::draw(&node, &predictions)).await?);
@@ -180,14 +197,18 @@ impl SkewReport {
             );
         } else if !partial.is_empty() {
             self.remarks.push(format!("only a part of the sample can be compared for the skew of {partial}"));
-        } else if skewed.is_empty() && !features.is_empty() && sampled >= LEAST_ROWS as usize {
+        } else if skewed.is_empty() && !self.has_gap && !features.is_empty() && sampled >= LEAST_ROWS as usize
+        {
             self.remarks.push(format!("no skew in a sample of {sampled}"));
         }
     }
 
     /// Says what was not measured. That changes the state only of a monitor with a limit.
     fn add_gap(&mut self, limit: Option<f64>, why: String) {
+        self.has_gap = true;
         if limit.is_some() {
+            // The column is the key of a recorded finding, so only the last gap is named.
+            self.findings.retain(|finding| finding.column != ALL_FEATURES);
             self.findings.push(Finding::new(ALL_FEATURES, State::Unknown, why));
         } else {
             self.remarks.push(why);

@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use arrow::{
     array::{ArrayRef, AsArray, RecordBatch, UInt32Array},
     compute::{concat_batches, take_record_batch},
-    datatypes::TimestampMicrosecondType,
+    datatypes::{Int64Type, TimestampMicrosecondType},
 };
 use lineate_intake::values;
 use lineate_node::{Node, ServicePlan};
-use lineate_segment::schema::COMMIT_TIME_COLUMN;
+use lineate_segment::schema::{COMMIT_TIME_COLUMN, ORDINAL_COLUMN};
 use lineate_training::LoggedLookups;
 use lineate_types::{Hash, Name, TimestampUs, limits};
 use serde_json::Value;
 
 use crate::{
-    Result,
+    LogPosition, Result,
     monitor::log::{Logged, Predictions},
     unreadable,
 };
@@ -25,7 +25,7 @@ const SAMPLED_ROWS: usize = 1_000;
 /// A sample of wide rows is smaller.
 const SAMPLED_BYTES: usize = 128 << 20;
 /// The most rows of a log that are read for a sample, including those of other versions of the model.
-const READ_ROWS: usize = 250_000;
+pub(super) const READ_ROWS: usize = 250_000;
 
 /// The predictions of a sample that have asked the same service.
 pub(super) struct ServiceSample {
@@ -102,6 +102,10 @@ impl ServiceSample {
         id_of(&self.rows, row)
     }
 
+    pub(super) fn position(&self, row: usize) -> LogPosition {
+        position_of(&self.rows, row)
+    }
+
     /// The predictions as lookups of the service of a training set, with the values of the wanted features. `None` if they have not
     /// sent all that this service needs.
     pub(super) fn lookups(
@@ -144,8 +148,15 @@ impl ServiceSample {
     }
 }
 
+pub(super) fn position_of(rows: &RecordBatch, row: usize) -> LogPosition {
+    let column = |name: &str| rows.column_by_name(name).expect("invariant: these columns were read");
+    let commit_time = column(COMMIT_TIME_COLUMN).as_primitive::<TimestampMicrosecondType>().value(row);
+    let ordinal = column(ORDINAL_COLUMN).as_primitive::<Int64Type>().value(row);
+    LogPosition { commit_time: TimestampUs(commit_time), ordinal }
+}
+
 /// The id of a prediction is the only key of a log.
-fn id_of(rows: &RecordBatch, row: usize) -> String {
+pub(super) fn id_of(rows: &RecordBatch, row: usize) -> String {
     match values::json(rows.schema_ref().field(0), rows.column(0), row) {
         Value::String(id) => id,
         other => other.to_string(),
