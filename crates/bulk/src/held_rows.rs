@@ -12,6 +12,7 @@
 
 mod columns;
 mod copies;
+mod late_changes;
 mod legacy;
 mod rivals;
 mod row;
@@ -29,11 +30,15 @@ use arrow::{
     array::{Array, ArrayRef, AsArray, RecordBatch},
     compute::filter_record_batch,
 };
-use lineate_replica::{Replica, Result, read::ViewRows};
+use lineate_replica::{
+    Replica, Result,
+    read::{CorrectionDates, ViewRows},
+};
 use lineate_segment::{Rank, matcher::Spine, run::KeyRef, versions::RowOrder};
 use lineate_state::catalog::{Catalog, watches::BROKEN_RULES};
 use lineate_types::{
-    ClockCorrections, EntityKey, EventIdentity, Feature, Name, Revision, TimestampUs, ViewDefinition, limits,
+    ClockCorrections, EntityKey, EventIdentity, Feature, HistoryId, Name, Revision, TimestampUs,
+    ViewDefinition, limits,
 };
 
 pub(crate) use self::write_order::{MARKER, WriteOrder};
@@ -72,6 +77,8 @@ pub struct HeldRows {
     of_view: Vec<History>,
     copies: Copies,
     legacy: Legacy,
+    /// The commit times of the loads of each history of held rows. Empty unless pushed corrections count from their commit.
+    repairs: BTreeMap<HistoryId, Arc<BTreeSet<TimestampUs>>>,
     /// For held rows and their copies. A write to an earlier version is held with the delay of that version.
     created_times: CreatedTimes,
     corrections: ClockCorrections,
@@ -161,6 +168,11 @@ impl HeldRows {
         let copies =
             Copies::of(&meta, &of_held.iter().chain(&of_view).map(|(view, _)| view).collect::<Vec<_>>());
         let legacy = Legacy::of(&meta, to.history);
+        let mut repairs = BTreeMap::new();
+        if CorrectionDates::of(&meta, to).is_some() {
+            repairs
+                .extend(of_held.iter().map(|(view, _)| (view.history, meta.repairing_loads(view.history))));
+        }
         drop(meta);
         let open = |views: Vec<_>| -> Result<Vec<History>> {
             let open = |(view, sources)| History::open(replica, view, to, sources, up_to);
@@ -176,6 +188,7 @@ impl HeldRows {
             of_view,
             copies,
             legacy,
+            repairs,
             created_times,
             corrections: replica.commands.clock_corrections(),
         })
@@ -288,7 +301,8 @@ impl HeldRows {
             Kind::Held => Decision::of(row, past, rivals.last_of(row)),
             _ => Decision { fate: Fate::Tombstone, created_time: None, doubt: None },
         };
-        let mut decisions: Vec<Decision> = rows.iter().zip(pasts).map(decide).collect();
+        let mut decisions: Vec<Decision> = rows.iter().zip(pasts.iter().copied()).map(decide).collect();
+        late_changes::date_corrections(rows, &pasts, rivals, &mut decisions);
         self.legacy.keep_undated(rows, rivals, &mut decisions);
         decisions
     }
@@ -348,6 +362,7 @@ impl HeldRows {
                 rank,
                 created,
                 implied_created,
+                pushed_at: self.pushed_at(history, &rank),
                 released_created: self
                     .created_times
                     .of_row(rank.event_time, rank.created_time)
@@ -404,6 +419,15 @@ impl HeldRows {
         }
         let of_copy = times.of_row(rank.event_time, rank.created_time);
         times.comparable(rank.event_time, of_copy).map_or(Created::Null, Created::At)
+    }
+
+    /// When a row was pushed or came from a source, if it states no time and its delay had passed.
+    fn pushed_at(&self, history: &History, rank: &Rank) -> Option<TimestampUs> {
+        let is_pushed = !self.repairs.get(&history.view.history)?.contains(&rank.commit_time);
+        let delayed = self.created_times.of_row(rank.event_time, None)?;
+        let has_delay = self.created_times.of_row(rank.event_time, rank.created_time) == Some(delayed);
+        let committed = self.corrections.time_of(rank.commit_time);
+        (is_pushed && has_delay && delayed < committed).then_some(committed)
     }
 
     /// The created time by which a row without one ranks. If its version had none, that is its commit time, as in a fill.

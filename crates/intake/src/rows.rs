@@ -44,6 +44,7 @@ pub struct Intake {
     may_round: bool,
     /// How long after its event time a row is known that has no created time.
     known_after: Option<CreatedTimeRule>,
+    notes_stated_delays: bool,
     identity: Option<EventIdentity>,
     /// The stored columns that are keys in copies of the events.
     second_keys: Arc<[Name]>,
@@ -69,6 +70,11 @@ pub(crate) struct Column {
 }
 
 impl Intake {
+    /// The notice of [`Self::noting_stated_delays`]. Internal.
+    #[doc(hidden)]
+    pub const STATED_DELAY: &str = "a `known_at` that equals the delay counts as left out, so pushed corrections count from now on; \
+                                    to repair the past, load them with `lineate ingest`";
+
     /// Creates an intake for a view version.
     pub fn new(view: &ViewDefinition) -> Self {
         let known_after = CreatedTimeRule::of(view, Calendar::Local);
@@ -96,6 +102,7 @@ impl Intake {
             naive_times_are_utc: view.naive_times_are_utc,
             may_round: true,
             known_after,
+            notes_stated_delays: false,
             identity: view.identity.clone(),
             second_keys: Arc::default(),
             dialect: Arc::default(),
@@ -136,6 +143,13 @@ impl Intake {
     #[must_use]
     pub fn with_calendar(self, calendar: Calendar) -> Self {
         Self { known_after: self.known_after.map(|rule| rule.with_calendar(calendar)), ..self }
+    }
+
+    /// Returns the same intake, with a notice if a row states the created time that follows from its event time. Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn noting_stated_delays(self) -> Self {
+        Self { notes_stated_delays: true, ..self }
     }
 
     /// Returns the same intake for a client. It leaves missing created times to the server, which knows their calendar.
@@ -442,6 +456,14 @@ impl Intake {
         let (Some(events), Some(created)) = (times(self.schema.event_time()), times(position)) else {
             return;
         };
+        let is_delay = |(event, created): (i64, i64)| {
+            after.in_each_calendar(TimestampUs(event)).contains(&TimestampUs(created))
+        };
+        if self.notes_stated_delays
+            && events.iter().zip(created).filter_map(|(event, created)| event.zip(created)).any(is_delay)
+        {
+            self.notices.add(crate::NoticeKind::Converted, "", Self::STATED_DELAY);
+        }
         let (mut is_delayed, in_stated_zone) =
             (false, self.dialect.zone.map(|zone| after.with_zone(Some(zone))));
         let mut follows = |event: i64| {

@@ -6,13 +6,14 @@
 //! Invariant: this changes no rank. So readers that never see a row before its commit, such as live lookups, need no rule of their own.
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     fmt,
     sync::Arc,
 };
 
 use arrow::datatypes::SchemaRef;
-use lineate_types::{TimestampUs, ViewId};
+use lineate_types::{ClockCorrections, TimestampUs, ViewId};
 
 use crate::Rank;
 
@@ -23,7 +24,7 @@ pub struct LateChangeRule {
     /// Returns the created times that the delay can give an event time, one for each calendar.
     pub delayed: Box<dyn Fn(TimestampUs) -> [TimestampUs; 2] + Send + Sync>,
     /// The commit times of the loads that may repair the past: all that no source has made.
-    pub repairs: BTreeSet<TimestampUs>,
+    pub repairs: Arc<BTreeSet<TimestampUs>>,
     /// The columns that tell apart the events of one key and time. There may be none.
     pub ids: SchemaRef,
 }
@@ -33,8 +34,11 @@ pub struct LateChangeRule {
 pub struct LateChanges {
     pub(crate) rule: Option<Arc<LateChangeRule>>,
     /// `None` instead of an empty set.
-    pub(crate) found: Option<Arc<BTreeSet<Rank>>>,
+    pub(crate) found: Option<Arc<FoundChanges>>,
 }
+
+/// Late changes, each with its [time for a copy](LateChanges::time_of_copy).
+pub(crate) type FoundChanges = BTreeMap<Rank, Option<TimestampUs>>;
 
 /// One of the rows of a key and event time.
 #[derive(Debug, Clone, Copy)]
@@ -56,15 +60,45 @@ impl LateChanges {
     /// Whether a row was found to be a late change. The rank must have its ordinal.
     #[inline]
     pub(crate) fn contains(&self, rank: &Rank) -> bool {
-        self.found.as_ref().is_some_and(|found| found.contains(rank))
+        self.found.as_ref().is_some_and(|found| found.contains_key(rank))
+    }
+
+    /// The least created time for a loaded copy of a late change. That is its commit, unless it would then overtake a greater version of its
+    /// event. Copies must be written in the order of their ranks.
+    pub fn time_of_copy(&self, rank: &Rank) -> Option<TimestampUs> {
+        *self.found.as_ref()?.get(rank)?
     }
 }
 
 impl LateChangeRule {
     /// Whether a row was pushed or came from a source, and has the created time that follows from the delay.
     pub fn covers(&self, rank: &Rank) -> bool {
-        !self.repairs.contains(&rank.commit_time)
-            && rank.created_time.is_some_and(|created| (self.delayed)(rank.event_time).contains(&created))
+        !self.repairs.contains(&rank.commit_time) && self.stated_time(rank).is_none()
+    }
+
+    fn stated_time(&self, rank: &Rank) -> Option<TimestampUs> {
+        rank.created_time.filter(|created| !(self.delayed)(rank.event_time).contains(created))
+    }
+
+    /// Takes rows as [`Self::are_late`] does, and adds the late changes to `found`.
+    pub(crate) fn find<Id: Ord + Copy>(
+        &self,
+        rows: &mut [TiedRow<Id>],
+        clock: &ClockCorrections,
+        found: &mut FoundChanges,
+    ) {
+        rows.sort_unstable_by_key(|row| Reverse(row.rank));
+        // The first time at which a greater version of each event counts. `None` stands for the delay.
+        let mut replaced_at: BTreeMap<Option<Id>, Option<TimestampUs>> = BTreeMap::new();
+        for (row, is_late) in rows.iter().zip(self.are_late(rows)) {
+            let own =
+                if is_late { Some(clock.time_of(row.rank.commit_time)) } else { self.stated_time(&row.rank) };
+            let time = replaced_at.entry(row.id).or_insert(own);
+            *time = own.min(*time);
+            if is_late {
+                found.insert(row.rank, *time);
+            }
+        }
     }
 
     /// Takes all rows of one key and event time that are not withdrawn, and says of each whether it is a late change.
@@ -125,15 +159,35 @@ mod tests {
         })
     }
 
+    fn delay_rule() -> LateChangeRule {
+        LateChangeRule {
+            view: ViewId(1),
+            delayed: Box::new(|time: TimestampUs| [TimestampUs(time.0 + DELAY); 2]),
+            repairs: Arc::new(BTreeSet::from([LOADED_AT])),
+            ids: Arc::new(Schema::empty()),
+        }
+    }
+
     proptest! {
         #[test]
+        fn loaded_copies_give_the_same_version_at_any_time(mut rows in prop::collection::vec(tied_row(), 0..8)) {
+            for (ordinal, row) in (0..).zip(&mut rows) {
+                row.rank.ordinal = ordinal;
+            }
+            let mut found = FoundChanges::new();
+            delay_rule().find(&mut rows, &ClockCorrections::default(), &mut found);
+            let versions = || rows.iter().filter(|row| row.id == Some(0)).map(|row| row.rank);
+            let known = |rank: &Rank| if found.contains_key(rank) { Some(rank.commit_time) } else { rank.created_time };
+            let copied = |rank: &Rank| rank.created_time.max(found.get(rank).copied().flatten());
+            for at in (0..15).map(|time| Some(TimestampUs(time))) {
+                let of_copies = versions().filter(|rank| copied(rank) <= at).max_by_key(|rank| (copied(rank), *rank));
+                prop_assert_eq!(of_copies, versions().filter(|rank| known(rank) <= at).max());
+            }
+        }
+
+        #[test]
         fn only_pushed_changes_without_a_time_of_their_own_are_late(rows in prop::collection::vec(tied_row(), 0..8)) {
-            let rule = LateChangeRule {
-                view: ViewId(1),
-                delayed: Box::new(|time: TimestampUs| [TimestampUs(time.0 + DELAY); 2]),
-                repairs: BTreeSet::from([LOADED_AT]),
-                ids: Arc::new(Schema::empty()),
-            };
+            let rule = delay_rule();
             for (row, is_late) in rows.iter().zip(rule.are_late(&rows)) {
                 let committed = row.rank.commit_time;
                 let versions: Vec<_> = rows.iter().filter(|other| other.id == row.id).collect();

@@ -84,6 +84,21 @@ impl Rivals {
         matches!(self.versions.get(event).and_then(BTreeMap::last_key_value), Some((Created::At(_), _)))
     }
 
+    /// Whether the view had a version of the event of a row before that was written.
+    pub(super) fn has_earlier(&self, row: &Row) -> bool {
+        let mut versions = self.versions.get(&row.event).into_iter().flat_map(BTreeMap::values);
+        versions.any(|version| version.commits.first().is_some_and(|first| *first < row.rank.commit_time))
+    }
+
+    /// Whether a row would overtake a version that was written later, if it got a later created time.
+    pub(super) fn has_later_up_to(&self, row: &Row, created: TimestampUs) -> bool {
+        let place = self.place(row);
+        let overtaken = row.created..=Created::At(created);
+        let mut versions = self.versions.get(&row.event).into_iter().flatten();
+        versions
+            .any(|(created, version)| overtaken.contains(created) && version.written(place) == Written::Later)
+    }
+
     /// Within one write, only markers tell the order.
     fn in_same_write(&self, row: &Row) -> Written {
         let commit = row.rank.commit_time;
@@ -112,7 +127,9 @@ impl Rivals {
         // An event of its own is only looked for to find its released copy. Missing that would count it twice.
         let ignores_created = row.created == Created::Undeclared || row.event.id.is_none();
         let all = versions.filter(|_| ignores_created).into_iter().flat_map(BTreeMap::values);
-        let tied = [Created::Undeclared, row.created].into_iter().chain(row.implied_created.map(Created::At));
+        let tied = [Created::Undeclared, row.created]
+            .into_iter()
+            .chain(row.implied_created.or(row.pushed_at).map(Created::At));
         tied.filter_map(move |created| versions?.get(&created)).chain(all)
     }
 

@@ -16,6 +16,8 @@ pub(super) struct Row {
     pub(super) created: Created,
     /// The created time that keeps its rank when it is released, if it has none.
     pub(super) implied_created: Option<TimestampUs>,
+    /// The created time that it gets instead of the delay, if it is a correction.
+    pub(super) pushed_at: Option<TimestampUs>,
     /// The created time that it is released with: its own, or the implied one.
     pub(super) released_created: Option<TimestampUs>,
     /// If a fill has held it: up to which commit time that has copied rows.

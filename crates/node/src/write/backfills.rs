@@ -33,33 +33,12 @@ pub(super) fn notice_of_lost_values(
     )))
 }
 
-/// Returns the notices for pushed rows, which have their stored columns.
-pub(super) fn notices_of_push(replica: &Replica, view: &ViewDefinition, rows: &RecordBatch) -> Vec<Notice> {
-    let Some(filled_at) = replica.meta().last_value_fill(view.history).map(|fill| fill.commit_time) else {
-        return Vec::new();
-    };
-    let least = |column: &str| -> Option<TimestampUs> {
-        min(rows.column_by_name(column)?.as_primitive_opt::<TimestampMicrosecondType>()?).map(TimestampUs)
-    };
-    let mut notices = Vec::new();
-    notices.extend(notice_of_lost_values(replica, view, || least(view.event_time.as_str())));
-    if let Some(column) = &view.created_time
-        && view.known_after().is_some()
-        && least(column.as_str()).is_some_and(|created| created < filled_at)
-    {
-        notices.push(replaced(format!(
-            "{view} was backfilled, so a row that had been corrected before keeps its values, unless the new correction or deletion \
-             states its time in `{column}`"
-        )));
-    }
-    notices
-}
-
-/// Returns the notice about pushed corrections whose copies state their created time.
-pub(super) fn notice_of_dated_corrections(rows: u64) -> Option<Notice> {
-    let message = "pushed corrections and deletions now state in `known_at` when they were made, also for definitions of earlier \
-                   revisions; to change these rows again, state a later `known_at`";
-    (rows > 0).then(|| Notice { rows, ..replaced(message.to_owned()) })
+/// Returns that notice for pushed rows, which have their stored columns.
+pub(super) fn notice_of_push(replica: &Replica, view: &ViewDefinition, rows: &RecordBatch) -> Option<Notice> {
+    notice_of_lost_values(replica, view, || {
+        min(rows.column_by_name(view.event_time.as_str())?.as_primitive_opt::<TimestampMicrosecondType>()?)
+            .map(TimestampUs)
+    })
 }
 
 /// Returns the notice about loaded rows that lose to stored ones.

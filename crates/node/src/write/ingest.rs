@@ -16,7 +16,7 @@ use arrow::buffer::BooleanBuffer;
 use lineate_bulk::{RangeWriter, Screen, SegmentPool, SideRows, Target, copied::command_of, with_side_rows};
 use lineate_intake::{Notice, NoticeKind};
 use lineate_ledger::document::ContentHashes;
-use lineate_replica::{Cancellation, ErasedKeys, Replica};
+use lineate_replica::{Cancellation, ErasedKeys, Replica, read::CorrectionDates};
 use lineate_segment::{schema::ViewSchema, segment::SegmentInfo};
 use lineate_state::{
     Refusal,
@@ -391,6 +391,9 @@ impl Loading<'_> {
         let copies: Vec<ViewDefinition> =
             self.replica.meta().catalog().copies_of(view.history).into_iter().cloned().collect();
         let erased = self.erased.of_view(self.replica, &view);
+        let replica = self.replica.clone();
+        let is_of_source = read.iter().any(|file| file.may_lack_created_times);
+        let dates = if is_of_source { CorrectionDates::of(&replica.meta(), &view) } else { None };
         let (sources, files) = (sources.clone(), read.iter().copied().cloned().collect::<Vec<_>>());
         let writing = tokio::task::spawn_blocking(move || {
             let intake = sources
@@ -408,6 +411,7 @@ impl Loading<'_> {
                 view: &view,
                 intake: &intake,
                 erased: &erased,
+                dates: dates.as_ref().map(|dates| (dates, &replica)),
                 files: &files,
                 progress,
                 cancellation,

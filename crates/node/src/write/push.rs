@@ -2,16 +2,22 @@
 //!
 //! Batches are prepared concurrently, and then queued in the log when the [fair queue](FairQueue) admits them.
 
+mod corrections;
 mod first_rows;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use arrow::array::{BooleanBufferBuilder, RecordBatch};
 use bytes::Bytes;
 use futures::{FutureExt, future::Either};
 use lineate_bulk::{Screen, Screened};
 use lineate_intake::{Intake, Notice, Reading};
-use lineate_replica::{ErasedEntities, Replica, RequestMemory, notice_of_erased, rules::Breaches};
+use lineate_replica::{
+    ErasedEntities, Replica, RequestMemory, notice_of_erased, read::CorrectionDates, rules::Breaches,
+};
 use lineate_segment::{
     ipc::encode_rows,
     row_bytes::least_row_bytes,
@@ -38,7 +44,7 @@ pub(crate) use self::first_rows::KeyClaims;
 pub use self::first_rows::LATER_ROW;
 use super::{
     FairQueue,
-    backfills::notices_of_push,
+    backfills::notice_of_push,
     earlier_version::{EarlierVersion, Receiver, calendar_of},
     moves::complete_push,
     pauses::{MAX_PAUSE, Pauses},
@@ -81,6 +87,10 @@ pub struct Pusher {
     history: HistoryId,
     /// The view version that was asked for, then those that get its rows, too.
     targets: Arc<[Target]>,
+    /// For those of them whose corrections count from their commit, in the same order.
+    dates: Arc<[CorrectionDates]>,
+    /// Whether a batch that states later times than the delay may not be applied yet.
+    has_queued_stated: Arc<AtomicBool>,
     /// The rules that its batches have broken so far.
     breaches: Arc<Mutex<Breaches>>,
 }
@@ -141,9 +151,27 @@ impl Pusher {
     ) -> Self {
         let history = receivers.first().map_or(HistoryId(0), |receiver| receiver.view.history);
         let options = receivers.first().and_then(|receiver| receiver.view.files.clone()).unwrap_or_default();
-        let targets =
-            receivers.into_iter().map(|receiver| Target::of(&replica, receiver, reading, &options)).collect();
-        Self { replica, fair_queue, pauses, principal, history, targets, breaches: Arc::default() }
+        let mut targets = Vec::with_capacity(receivers.len());
+        let mut dates = Vec::new();
+        for receiver in receivers {
+            let mut target = Target::of(&replica, receiver, reading, &options);
+            if let Some(of_target) = CorrectionDates::of(&replica.meta(), &target.view) {
+                target.intake = target.intake.noting_stated_delays();
+                dates.push(of_target);
+            }
+            targets.push(target);
+        }
+        Self {
+            replica,
+            fair_queue,
+            pauses,
+            principal,
+            history,
+            targets: targets.into(),
+            dates: dates.into(),
+            has_queued_stated: Arc::default(),
+            breaches: Arc::default(),
+        }
     }
 
     /// Says how values that are text are read, and whether features that rows lack are null. The options of the view count for what is
@@ -222,8 +250,9 @@ impl Pusher {
         let prepared: Result<Push> =
             if is_small { prepare() } else { spawn_computation(bytes, prepare).await? };
         let mut push = prepared?;
+        self.check_stated_delays(&mut push).await?;
         if let Some((view, rows)) = self.view().zip(push.rows()) {
-            let of_backfills = notices_of_push(&self.replica, view, rows);
+            let of_backfills = notice_of_push(&self.replica, view, rows);
             push.notices.extend(of_backfills);
         }
         Ok(push)
@@ -369,6 +398,10 @@ impl Pusher {
         claim: Option<Claim>,
     ) -> Result<impl Future<Output = Result<Answered>> + Send + use<>> {
         self.replica.commands.check_space()?;
+        if !self.dates.is_empty() {
+            // Boxed, so that the futures of other pushes stay small.
+            Box::pin(self.date_corrections(&mut command, &mut write)).await?;
+        }
         let _turns = complete_push(&self.replica, &self.principal, &mut command, &mut write).await?;
         self.submit_complete(command, write, step, claim)
     }

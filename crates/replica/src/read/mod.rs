@@ -20,16 +20,19 @@ pub use events::EventPlan;
 pub use history::{history_schema, ranked_history_schema};
 pub use history_reads::HistoryReads;
 #[doc(hidden)]
-pub use late_change_rule::late_changes;
+pub use late_change_rule::{late_changes, late_changes_of_migration};
 pub use on_demand::{OnDemandColumn, OnDemandInput, OnDemandPlan};
-#[doc(hidden)]
-pub use pending::TiedRows;
+pub(crate) use pending::StatedTimes;
 #[doc(hidden)]
 pub use pending::outranked_rows;
 pub use pending::{ChangedValues, MatchedValues, ValueFiles, changed_values};
+#[doc(hidden)]
+pub use pending::{CorrectionDates, TiedRows};
 pub use recorded_rows::recorded_schema;
 pub use removed_rows::removed_rows;
 pub use row_counts::{RowRange, count_rows, count_rows_without};
 pub use service_plan::{KeyFromFeature, ServicePlan, ViewPlan};
 pub use snapshot::{HistoryRuns, Snapshot};
+#[doc(hidden)]
+pub use view_rows::date_late_changes;
 pub use view_rows::{RowStatistics, ViewRows, WantedRows, WantedVersions};

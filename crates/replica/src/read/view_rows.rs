@@ -4,6 +4,7 @@
 //! take the rows as they are, which changes nothing and works on every node of a cluster.
 
 mod current;
+mod dated;
 
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
@@ -23,6 +24,7 @@ use lineate_segment::{
 use lineate_state::rows::History;
 use lineate_types::{Bucket, EntityKey, MatchMode, TimestampUs, ViewDefinition, Withdrawals, limits};
 
+pub use self::dated::date_late_changes;
 use super::{HistoryRuns, RowRange, history::ShownColumns, late_change_rule::late_changes};
 use crate::{Error, Result, replica::Replica};
 

@@ -97,6 +97,8 @@ pub struct Replica {
     /// Orders the writers of events with second keys. Internal.
     #[doc(hidden)]
     pub event_turns: Arc<EventTurns>,
+    /// Tells writers which segments they need not search.
+    pub(crate) stated_times: Arc<crate::read::StatedTimes>,
     /// How many bytes of segments this node has written.
     pub written: WrittenSegments,
     /// The other nodes, if it is a cluster.

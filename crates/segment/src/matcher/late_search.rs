@@ -2,14 +2,14 @@
 //!
 //! Ids are only read for tombstones, and for rows that share their key and event time with a row of another commit.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
-use lineate_types::Hash;
+use lineate_types::{ClockCorrections, Hash};
 
 use super::Visibility;
 use crate::{
-    Rank, Result,
-    late_changes::{LateChangeRule, TiedRow},
+    Result,
+    late_changes::{FoundChanges, LateChangeRule, TiedRow},
     run::{KeyRef, RowSource, RunKeys, WantedTimes},
     versions::EventIds,
 };
@@ -38,7 +38,7 @@ impl Visibility {
     #[doc(hidden)]
     pub fn with_late_changes(&self, runs: &[&dyn RowSource], keys: &[KeyRef<'_>]) -> Result<Self> {
         let Some(rule) = self.late_change_rule() else { return Ok(self.clone()) };
-        let mut found = BTreeSet::new();
+        let mut found = FoundChanges::new();
         for keys in keys.chunks(KEYS_AT_ONCE) {
             let times =
                 runs.iter().map(|run| run.keys_for(keys, WantedTimes::All)).collect::<Result<Vec<_>>>()?;
@@ -74,12 +74,12 @@ impl Visibility {
         }
         keys.sort_unstable();
         keys.dedup();
-        let mut found = BTreeSet::new();
+        let mut found = FoundChanges::new();
         self.find_late(rule, runs, times, &keys, &mut found)?;
         Ok(self.hiding(found))
     }
 
-    fn hiding(&self, found: BTreeSet<Rank>) -> Self {
+    fn hiding(&self, found: FoundChanges) -> Self {
         let mut visibility = self.clone();
         visibility.late_changes.found = (!found.is_empty()).then(|| Arc::new(found));
         visibility
@@ -91,7 +91,7 @@ impl Visibility {
         runs: &[&dyn RowSource],
         times: &[Arc<RunKeys>],
         keys: &[KeyRef<'_>],
-        found: &mut BTreeSet<Rank>,
+        found: &mut FoundChanges,
     ) -> Result<()> {
         let mut of_key: Vec<StoredRow> = Vec::new();
         let mut undecided: Vec<StoredRow> = Vec::new();
@@ -116,11 +116,11 @@ impl Visibility {
                 }
             }
             if undecided.len() >= ROWS_AT_ONCE {
-                decide(rule, runs, &mut undecided, found)?;
+                decide(rule, &self.corrections, runs, &mut undecided, found)?;
                 undecided.clear();
             }
         }
-        decide(rule, runs, &mut undecided, found)
+        decide(rule, &self.corrections, runs, &mut undecided, found)
     }
 }
 
@@ -131,9 +131,10 @@ fn are_tied(one: &StoredRow, other: &StoredRow) -> bool {
 /// Adds the late changes among some rows to `found`. The rows of each key and event time must be complete, and beside each other.
 fn decide(
     rule: &LateChangeRule,
+    clock: &ClockCorrections,
     runs: &[&dyn RowSource],
     rows: &mut [StoredRow],
-    found: &mut BTreeSet<Rank>,
+    found: &mut FoundChanges,
 ) -> Result<()> {
     for (number, run) in runs.iter().enumerate() {
         let mut of_run: Vec<&mut StoredRow> = rows.iter_mut().filter(|row| row.run == number).collect();
@@ -151,9 +152,8 @@ fn decide(
         }
     }
     for same_time in rows.chunk_by(are_tied) {
-        let tied: Vec<TiedRow<Hash>> = same_time.iter().map(|row| row.tied).collect();
-        let late = tied.iter().zip(rule.are_late(&tied)).filter(|(_, is_late)| *is_late);
-        found.extend(late.map(|(row, _)| row.rank));
+        let mut tied: Vec<TiedRow<Hash>> = same_time.iter().map(|row| row.tied).collect();
+        rule.find(&mut tied, clock, found);
     }
     Ok(())
 }

@@ -163,7 +163,9 @@ impl ViewPart {
         let rows = if columns == Columns::Ranked { rows.without(withdrawn) } else { rows };
         let all: Vec<usize> = (0..schema.fields().len()).collect();
         Ok(read_rows(app, permit, schema, move |send| match columns {
-            Columns::Shown | Columns::Ranked => Ok(rows.read(range.buckets, &all, None, send)?),
+            Columns::Shown => Ok(rows.read_dated(range.buckets, &all, send)?),
+            // A table only gets new rows. A repair would lose there to a correction that was exported with a later time.
+            Columns::Ranked => Ok(rows.read(range.buckets, &all, None, send)?),
             Columns::Recorded => {
                 Ok(rows.read_recorded_of_upgraded(range.buckets, &loads, upgraded_until, send)?)
             }

@@ -68,6 +68,8 @@ pub struct Meta {
     loaded_files: BTreeMap<(HistoryId, Hash), LoadId>,
     /// The loads that copied rows of an earlier version, by their history. Derived from `loads`.
     fills: BTreeSet<(HistoryId, LoadId)>,
+    /// See [`Self::repairing_loads`].
+    repairing_loads: BTreeMap<HistoryId, Arc<BTreeSet<TimestampUs>>>,
     /// The record and the first commit time of each sealed run.
     seals: BTreeMap<RunKey, (Hash, TimestampUs)>,
     refreshes: BTreeMap<HistoryId, Refreshes>,
@@ -218,6 +220,20 @@ impl Meta {
         let fills = self.fills.range((history, LoadId(0))..=(history, LoadId(u64::MAX)));
         let mut loads = fills.rev().filter_map(|(_, id)| self.loads.get(id));
         loads.find(|load| load.fills_values() && self.withdrawn_at(load).is_none())
+    }
+
+    /// The last fill or release into a history. Internal.
+    #[doc(hidden)]
+    pub fn last_fill(&self, history: HistoryId) -> Option<LoadId> {
+        self.fills.range((history, LoadId(0))..=(history, LoadId(u64::MAX))).next_back().map(|(_, id)| *id)
+    }
+
+    /// The commit times of the loads of a history that are not marked as those of a source. Internal.
+    ///
+    /// Invariant: no withdrawal, erasure or retention removes one, because stored training sets depend on them.
+    #[doc(hidden)]
+    pub fn repairing_loads(&self, history: HistoryId) -> Arc<BTreeSet<TimestampUs>> {
+        self.repairing_loads.get(&history).cloned().unwrap_or_default()
     }
 
     /// The loads that copied rows of earlier versions into a history, oldest first.

@@ -8,7 +8,9 @@ use arrow::{
 };
 use lineate_bulk::{RangeWriter, Screen, Screened, TakeRows};
 use lineate_intake::{Intake, Notice, NoticeKind, Read, read_ahead};
-use lineate_replica::{Cancellation, ErasedEntities, notice_of_erased, rules::Breaches};
+use lineate_replica::{
+    Cancellation, ErasedEntities, Replica, notice_of_erased, read::CorrectionDates, rules::Breaches,
+};
 use lineate_segment::{logical_hash::TableHasher, schema::ViewSchema, versions::id_fields};
 use lineate_state::command::SourceDraft;
 use lineate_types::{EventIdentity, Hash, ViewDefinition};
@@ -24,6 +26,8 @@ pub(super) struct Files<'a> {
     pub(super) view: &'a ViewDefinition,
     pub(super) intake: &'a Intake,
     pub(super) erased: &'a ErasedEntities,
+    /// Set if a source loads them into a view with a delay.
+    pub(super) dates: Option<(&'a CorrectionDates, &'a Replica)>,
     pub(super) files: &'a [Source],
     pub(super) progress: &'a OnProgress,
     pub(super) cancellation: &'a Cancellation,
@@ -64,7 +68,7 @@ impl Files<'_> {
         mut screen: Screen,
         hold: &mut TakeRows<'_>,
     ) -> Result<LoadedRows> {
-        let Self { view, intake, erased, files, progress, cancellation } = *self;
+        let Self { view, intake, erased, dates, files, progress, cancellation } = *self;
         let (schema, rules, may_hold) = (intake.schema(), screen.rules.clone(), screen.held.is_some());
         let event_ids = id_fields(view).unwrap_or_default();
         let has_event_ids = !event_ids.is_empty();
@@ -81,7 +85,10 @@ impl Files<'_> {
         let prepare = |batch: RecordBatch| -> Result<_> {
             let read = batch.num_rows() as u64;
             let Screened { kept, held, breaches } = screen.next(batch, &mut stopped)?;
-            let (rows, erased) = erased.leave_out(kept, schema)?;
+            let (mut rows, erased) = erased.leave_out(kept, schema)?;
+            if let Some((dates, replica)) = dates {
+                rows = dates.dated(replica, &rows, replica.commands.now())?.unwrap_or(rows);
+            }
             hasher.update(&rows)?;
             let counted =
                 Counted { read, held: 0, untimed: without_created_time(schema, &rows), erased, breaches };

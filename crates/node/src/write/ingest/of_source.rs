@@ -129,6 +129,7 @@ impl SourceLoad {
             progress,
             cancellation,
         };
+        let last_fill = replica.meta().last_fill(view.history);
         let (mut written, mut stopped) = (Vec::new(), None);
         for (receiver, sources) in receivers.iter().zip(&of_receivers) {
             written.extend(loading.write(receiver, sources, &mut stopped).await?);
@@ -140,6 +141,10 @@ impl SourceLoad {
             written.extend(loading.write(receiver, sources, &mut None).await?);
         }
         cancellation.check()?;
+        // Corrections were dated without the copies of a fill that has committed since.
+        if view.known_after().is_some() && replica.meta().last_fill(view.history) != last_fill {
+            return Err(Error::Refused(Refusal::PositionChanged));
+        }
         if written.is_empty() {
             replica.commands.propose(&system(), None, step.command(view.id, None)).await?;
         } else {

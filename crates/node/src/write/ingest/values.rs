@@ -39,7 +39,7 @@ use super::{
 use crate::{
     Error, Result,
     api::{FilledValues, LoadWithOptions, OnProgress, Progress},
-    write::{CopyGuard, RecentNotices, Uploads, backfills::notice_of_dated_corrections, receivers},
+    write::{CopyGuard, RecentNotices, Uploads, receivers},
 };
 
 /// The segments with the copied rows, those for second keys, and how the values were matched.
@@ -236,8 +236,15 @@ impl ValueFill {
             let writer = RangeWriter::new(pool, &target.schema);
             let (files, progress) = (&self.sources.files, &self.progress);
             // The rules judge the whole rows, later.
-            let files =
-                Files { view: &view, intake: &intake, erased: &erased, files, progress, cancellation };
+            let files = Files {
+                view: &view,
+                intake: &intake,
+                erased: &erased,
+                dates: None,
+                files,
+                progress,
+                cancellation,
+            };
             files.read(writer, Screen::default(), &mut |_| Ok(()))
         })?;
         if segments.iter().any(|segment| segment.tombstones > 0) {
@@ -337,7 +344,6 @@ impl ValueFill {
                 loaded.notices.extend(notice_of_untimed(&schema, "", untimed));
                 loaded.notices.extend(lineate_replica::notice_of_erased("", left_out));
                 loaded.notices.extend(screen.notices(&breaches));
-                loaded.notices.extend(notice_of_dated_corrections(matched.dated));
                 Ok(matched)
             })
         })?;

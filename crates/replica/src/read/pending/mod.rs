@@ -2,7 +2,9 @@
 
 mod changed_values;
 mod copy_order;
+mod correction_dates;
 mod outranked_rows;
+mod stated_times;
 mod stored_versions;
 mod tied_rows;
 mod value_files;
@@ -13,7 +15,10 @@ use lineate_segment::segment::{Segment, SegmentInfo};
 use lineate_types::TimestampUs;
 
 pub use changed_values::{ChangedValues, changed_values};
+pub use correction_dates::CorrectionDates;
 pub use outranked_rows::outranked_rows;
+pub(crate) use stated_times::StatedTimes;
+pub(super) use stored_versions::ranks_of;
 pub use tied_rows::TiedRows;
 pub use value_files::{MatchedValues, ValueFiles};
 

@@ -13,12 +13,12 @@ use lineate_segment::{
     schema::ViewSchema,
     versions::{EventIds, RowOrder, id_fields},
 };
-use lineate_types::{MatchMode, TimestampUs, ViewDefinition};
+use lineate_types::{MatchMode, Revision, TimestampUs, ViewDefinition};
 
 use super::copy_order::{RowVersion, remove_replaced};
 use crate::{
     Result,
-    read::{HistoryRuns, ViewRows, late_changes},
+    read::{HistoryRuns, ViewRows, late_change_rule::readers_in_use, late_changes},
     replica::Replica,
 };
 
@@ -32,6 +32,8 @@ pub(super) struct VersionRules {
     order: RowOrder,
     /// Whether some definitions rank undated rows lowest, and others by their commit.
     orders_differ: bool,
+    /// A definition in use for which pushed corrections count from the delay.
+    pub(super) earlier_reader: Option<String>,
     visibility: Visibility,
 }
 
@@ -51,16 +53,19 @@ impl VersionRules {
         let meta = replica.meta();
         let versions: Vec<&ViewDefinition> =
             meta.catalog().views().filter(|version| version.history == view.history).collect();
-        let readers = meta.catalog().views().filter(|reader| {
-            reader.inputs().iter().any(|input| versions.iter().any(|version| version.id == *input))
-        });
-        let revision = readers.map(|reader| reader.revision).fold(view.revision, Ord::max);
+        let readers = readers_in_use(&meta, view.history);
+        let revision = readers.iter().map(|(revision, _)| *revision).fold(view.revision, Ord::max);
+        let earlier_reader = readers
+            .iter()
+            .find(|(revision, _)| *revision < Revision::SIXTH)
+            .map(|(_, reader)| reader.to_string());
         let has_order = |order: RowOrder| versions.iter().any(|version| RowOrder::of(version) == order);
         let order = if has_order(RowOrder::Stored) { RowOrder::Stored } else { RowOrder::Events };
         Self {
             ids: id_fields(view).unwrap_or_default(),
             all_ids: versions.iter().copied().filter_map(id_fields).flatten().collect(),
             order,
+            earlier_reader,
             orders_differ: order == RowOrder::Stored
                 && (view.identity.is_some() || has_order(RowOrder::Events)),
             visibility: Visibility {
@@ -137,7 +142,7 @@ impl StoredVersions<'_> {
 }
 
 /// The ranks of rows with the columns of `schema.stored(true)`.
-pub(super) fn ranks_of(rows: &RecordBatch, schema: &ViewSchema) -> Vec<Rank> {
+pub(in crate::read) fn ranks_of(rows: &RecordBatch, schema: &ViewSchema) -> Vec<Rank> {
     let event_times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
     let commit_times = rows.column(schema.deleted() + 1).as_primitive::<TimestampMicrosecondType>();
     let ordinals = rows.column(schema.deleted() + 2).as_primitive::<Int64Type>();

@@ -63,8 +63,6 @@ pub struct MatchedValues {
     pub unmatched: u64,
     /// The keys and times of some of them.
     pub examples: Vec<String>,
-    /// The copies that state a later created time than their rows rank by.
-    pub dated: u64,
 }
 
 /// A created time, and a row of the values.
@@ -262,7 +260,16 @@ impl<'a> Step<'a> {
             })?;
             matched.changed += changed as u64;
             for (position, created_time) in planned {
-                matched.dated += u64::from(created_time > versions[position].ranks_at);
+                if let Some(reader) = &rules.earlier_reader
+                    && created_time > versions[position].ranks_at
+                {
+                    return Err(Error::Invalid(format!(
+                        "nothing was filled, because the pushed correction of {} counts from its commit in revision 6, but from the delay \
+                         for {reader}, and its copy cannot do both; run `lineate apply --upgrade` and retire the earlier versions of its \
+                         services, or leave out the corrected rows",
+                        self.describe(stored, self.view, versions[position].row)
+                    )));
+                }
                 copies.push(RowCopy { row: versions[position].row, value: values[position], created_time });
             }
         }

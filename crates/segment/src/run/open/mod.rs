@@ -41,6 +41,7 @@ pub struct OpenRun {
     tombstones: u64,
     earliest_event_time: Option<TimestampUs>,
     latest_event_time: Option<TimestampUs>,
+    longest_lag_us: Option<i64>,
     /// The size of the values of all columns.
     batch_bytes: usize,
 }
@@ -64,6 +65,7 @@ impl OpenRun {
             tombstones: 0,
             earliest_event_time: None,
             latest_event_time: None,
+            longest_lag_us: None,
             batch_bytes: 0,
         }
     }
@@ -252,6 +254,12 @@ impl OpenRun {
         self.latest_event_time
     }
 
+    /// Returns the longest time from the event time of a row to its created time. Internal.
+    #[doc(hidden)]
+    pub fn longest_lag_us(&self) -> Option<i64> {
+        self.longest_lag_us
+    }
+
     /// Returns the least event time; `None` if there are no rows.
     pub fn earliest_event_time(&self) -> Option<TimestampUs> {
         self.earliest_event_time
@@ -322,6 +330,8 @@ impl OpenRun {
             let earliest = self.earliest_event_time.map_or(row.event_time, |time| time.min(row.event_time));
             self.earliest_event_time = Some(earliest);
             self.latest_event_time = self.latest_event_time.max(Some(row.event_time));
+            let lag_us = row.created_time.map(|created| created.0.saturating_sub(row.event_time.0));
+            self.longest_lag_us = self.longest_lag_us.max(lag_us);
         }
     }
 }

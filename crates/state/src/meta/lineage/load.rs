@@ -1,6 +1,6 @@
 //! Records bulk loads and sealed runs.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use lineate_ledger::{Record, record};
 use lineate_storage::kv::KvBatch;
@@ -281,6 +281,9 @@ impl Meta {
         }
         if state.filled_from.is_some() {
             self.fills.insert((state.history, load));
+        }
+        if state.is_of_source.is_none() {
+            Arc::make_mut(self.repairing_loads.entry(state.history).or_default()).insert(state.commit_time);
         }
         self.loads.insert(load, state);
     }

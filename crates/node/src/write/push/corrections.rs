@@ -1,0 +1,110 @@
+//! Lets a pushed correction without a created time win over versions that have stated one, in a view with a delay.
+
+use std::sync::atomic::Ordering;
+
+use arrow::array::RecordBatch;
+use bytes::Bytes;
+use lineate_intake::Intake;
+use lineate_replica::read::CorrectionDates;
+use lineate_state::{
+    PreparedWrite, codec,
+    command::{Command, Request, Write},
+};
+use tokio::{task::spawn_blocking, time::Instant};
+
+use super::{Push, Pusher, part};
+use crate::{Error, Result};
+
+/// How often a batch is searched, if fills keep committing meanwhile.
+const SEARCHES: usize = 3;
+
+impl Pusher {
+    /// Gives the current time to the rows that would lose. Batches must come in the order in which they are queued.
+    pub(super) async fn date_corrections(
+        &self,
+        command: &mut Bytes,
+        write: &mut PreparedWrite,
+    ) -> Result<()> {
+        let mut has_stated = false;
+        for (position, prepared) in write.parts.iter_mut().enumerate() {
+            let Some(dates) = self.dates.iter().find(|dates| dates.view() == prepared.view) else { continue };
+            has_stated |= dates.has_stated(prepared.rows.batch(), self.replica.commands.now());
+            if let Some(rows) = self.dated(dates, prepared.rows.batch()).await? {
+                let (encoded, dated) = part(prepared.view, rows, dates.schema())?;
+                *command = with_write(command, position, encoded)?;
+                *prepared = dated;
+            }
+        }
+        self.has_queued_stated.fetch_or(has_stated, Ordering::Relaxed);
+        Ok(())
+    }
+
+    async fn dated(&self, dates: &CorrectionDates, rows: &RecordBatch) -> Result<Option<RecordBatch>> {
+        let commands = &self.replica.commands;
+        if !dates.has_overdue(rows, commands.now()) {
+            return Ok(None);
+        }
+        // The search must find the stated times of this writer's earlier batches, and those that an earlier leader has acknowledged.
+        let status = commands.status();
+        if self.has_queued_stated.swap(false, Ordering::Relaxed)
+            || (status.leads && status.applied_term != status.term)
+        {
+            commands.propose(&self.principal, None, Command::Freeze(Vec::new())).await?;
+        }
+        let mut dated = None;
+        for _ in 0..SEARCHES {
+            let last_fill = self.replica.meta().last_fill(self.history);
+            let now = commands.now();
+            if !dates.may_lose(&self.replica, rows, now) {
+                return Ok(None);
+            }
+            let search = dates.clone();
+            let replica = self.replica.clone();
+            let batch = rows.clone();
+            // Not with low priority, because it locks the rows.
+            dated = spawn_blocking(move || search.dated(&replica, &batch, now)).await??;
+            // The copies of a fill state times, too.
+            self.wait_while_paused(Instant::now()).await;
+            if self.replica.meta().last_fill(self.history) == last_fill {
+                break;
+            }
+        }
+        Ok(dated)
+    }
+
+    /// Removes the notice about stated times that equal the delay, unless the batch corrects stored rows.
+    pub(super) async fn check_stated_delays(&self, push: &mut Push) -> Result<()> {
+        let Some(position) = push.notices.iter().position(|notice| notice.message == Intake::STATED_DELAY)
+        else {
+            return Ok(());
+        };
+        let notice = push.notices.remove(position);
+        let Some((dates, rows)) = self.dates.first().cloned().zip(push.rows().cloned()) else {
+            return Ok(());
+        };
+        let replica = self.replica.clone();
+        let now = replica.commands.now();
+        if dates.has_overdue(&rows, now)
+            && spawn_blocking(move || dates.has_corrections(&replica, &rows, now)).await??
+        {
+            push.notices.push(notice);
+        }
+        Ok(())
+    }
+}
+
+/// Replaces one part of the encoded command of a push.
+fn with_write(command: &[u8], position: usize, write: Write) -> Result<Bytes> {
+    let mut request: Request = codec::decode("command", command)?;
+    let writing = match &mut request.command {
+        Command::Advance(step) => &mut *step.command,
+        other => other,
+    };
+    let replaced = match writing {
+        Command::Write(only) => Some(only),
+        Command::WriteAll(writes) => writes.get_mut(position),
+        _ => None,
+    };
+    *replaced.ok_or_else(|| Error::Internal("the command of a push lacks a part".into()))? = write;
+    Ok(codec::encode(&request).into())
+}

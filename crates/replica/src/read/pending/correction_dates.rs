@@ -1,0 +1,301 @@
+//! Gives the current time to the pushed or sourced corrections that would lose with the created time of their view's delay
+//! (`docs/design/definitions.md#created-times-that-follow-from-event-times`).
+
+use std::{
+    collections::{BTreeSet, HashMap, HashSet},
+    sync::Arc,
+};
+
+use arrow::{
+    array::{AsArray, RecordBatch, TimestampMicrosecondArray},
+    datatypes::TimestampMicrosecondType,
+};
+use lineate_intake::{Calendar, CreatedTimeRule};
+use lineate_segment::{
+    Rank,
+    matcher::Spine,
+    merge::{Scan, ScannedKeys},
+    run::{EncodedKeys, KeyRef, RowSource},
+    schema::ViewSchema,
+    segment::{SegmentInfo, TimeRange},
+    versions::{has_late_changes, id_fields},
+};
+use lineate_state::{catalog::watches::holds_rows_of, meta::Meta};
+use lineate_types::{EntityKey, Revision, TimestampUs, ViewDefinition, ViewId};
+
+use super::{
+    stated_times::is_beyond,
+    stored_versions::{event_ids, ranks_of},
+    value_files::event_name,
+};
+use crate::{
+    Result,
+    read::{ViewRows, WantedRows, late_change_rule::readers_in_use},
+    replica::Replica,
+};
+
+/// The rows whose stored versions are searched at once.
+const SEARCHED_ROWS: usize = 16_384;
+/// After so many rows, a batch leaves further unknown segments to later ones, and only searches its keys in them.
+const LISTED_ROWS: u64 = 1 << 20;
+/// The rows that are searched for a notice.
+const SAMPLED_ROWS: usize = 64;
+
+/// Dates the corrections of one view version with a delay. All batches are its canonical rows. Internal.
+#[derive(Clone)]
+pub struct CorrectionDates {
+    view: Arc<ViewDefinition>,
+    schema: ViewSchema,
+    delay: CreatedTimeRule,
+}
+
+/// A row of a batch whose created time has passed.
+#[derive(Clone, Copy)]
+struct PastRow {
+    row: usize,
+    event_time: TimestampUs,
+    created: TimestampUs,
+}
+
+impl CorrectionDates {
+    /// Returns `None` if no definition lets the corrections of this view count from their commit.
+    pub fn of(meta: &Meta, view: &ViewDefinition) -> Option<Self> {
+        let delay = CreatedTimeRule::of(view, Calendar::Local)?;
+        let is_dated = has_late_changes(view, Revision::SIXTH)
+            && holds_rows_of(view).is_none()
+            && (view.revision >= Revision::SIXTH
+                || meta.catalog().views_in(view.history).any(|version| version.revision >= Revision::SIXTH)
+                || readers_in_use(meta, view.history)
+                    .iter()
+                    .any(|(revision, _)| *revision >= Revision::SIXTH));
+        is_dated.then(|| Self { view: Arc::new(view.clone()), schema: ViewSchema::of(view), delay })
+    }
+
+    /// The view version.
+    pub fn view(&self) -> ViewId {
+        self.view.id
+    }
+
+    /// Its columns.
+    pub fn schema(&self) -> &ViewSchema {
+        &self.schema
+    }
+
+    /// Whether a row has the created time of the delay, and that has passed. No other row is ever dated.
+    pub fn has_overdue(&self, rows: &RecordBatch, now: TimestampUs) -> bool {
+        self.past_rows(rows, now).any(|row| self.has_delay(&row))
+    }
+
+    /// Whether a row states a later time than the delay, and that has passed.
+    pub fn has_stated(&self, rows: &RecordBatch, now: TimestampUs) -> bool {
+        self.past_rows(rows, now).any(|row| is_beyond(self.delay, row.event_time, row.created))
+    }
+
+    /// Whether [`Self::dated`] can change a row. Reads no run.
+    pub fn may_lose(&self, replica: &Replica, rows: &RecordBatch, now: TimestampUs) -> bool {
+        self.has_stated(rows, now) || !self.contested_times(replica, &self.overdue(rows, now)).0.is_empty()
+    }
+
+    /// Returns the rows with the created time `now` for those that would lose, or `None` if none would. Blocks.
+    ///
+    /// # Errors
+    /// A segment is missing or damaged.
+    pub fn dated(
+        &self,
+        replica: &Replica,
+        rows: &RecordBatch,
+        now: TimestampUs,
+    ) -> Result<Option<RecordBatch>> {
+        let Some(column) = self.schema.created_time() else { return Ok(None) };
+        let mut overdue = self.overdue(rows, now);
+        self.list_unknown_segments(replica, &overdue)?;
+        let (contested, _) = self.contested_times(replica, &overdue);
+        if overdue.is_empty() || (contested.is_empty() && !self.has_stated(rows, now)) {
+            return Ok(None);
+        }
+
+        // Find the last row of each event that states a time in the batch itself.
+        let encoded = EncodedKeys::of(rows, &self.schema)?;
+        let keys: Vec<KeyRef<'_>> = encoded.iter().collect();
+        let ids = event_ids(rows, &id_fields(&self.view).unwrap_or_default())?;
+        let event = |row: &PastRow| ids.get(row.row).map(|id| event_name(keys[row.row], row.event_time, id));
+        let stated =
+            self.past_rows(rows, now).filter(|row| is_beyond(self.delay, row.event_time, row.created));
+        let last_stated: HashMap<Vec<u8>, usize> =
+            stated.filter_map(|row| Some((event(&row)?, row.row))).collect();
+
+        // A row before that one is meant to lose, as in a history that is pushed again.
+        overdue.retain(|row| {
+            let last = event(row).and_then(|event| last_stated.get(&event).copied());
+            last.map_or_else(|| contested.contains(&row.event_time), |last| last < row.row)
+        });
+
+        // First versions keep the delay.
+        let stored = self.stored_events(replica, &keys, &overdue, now)?;
+        overdue.retain(|row| {
+            let Some(event) = event(row) else { return false };
+            stored.get(&event).is_some_and(|latest| *latest > row.created || last_stated.contains_key(&event))
+        });
+        if overdue.is_empty() {
+            return Ok(None);
+        }
+        let mut times = rows.column(column).as_primitive::<TimestampMicrosecondType>().values().to_vec();
+        for row in overdue {
+            times[row.row] = now.0;
+        }
+        let mut columns = rows.columns().to_vec();
+        columns[column] = Arc::new(TimestampMicrosecondArray::from(times).with_timezone("UTC"));
+        Ok(Some(RecordBatch::try_new(rows.schema(), columns)?))
+    }
+
+    /// Whether a sample of the rows whose delay has passed has a further version of a stored event. Blocks.
+    ///
+    /// # Errors
+    /// A segment is missing or damaged.
+    pub fn has_corrections(&self, replica: &Replica, rows: &RecordBatch, now: TimestampUs) -> Result<bool> {
+        let overdue = self.overdue(rows, now);
+        let step = overdue.len().div_ceil(SAMPLED_ROWS).max(1);
+        let sample: Vec<PastRow> = overdue.into_iter().step_by(step).collect();
+        let encoded = EncodedKeys::of(rows, &self.schema)?;
+        let keys: Vec<KeyRef<'_>> = encoded.iter().collect();
+        let ids = event_ids(rows, &id_fields(&self.view).unwrap_or_default())?;
+        let stored = self.stored_events(replica, &keys, &sample, now)?;
+        Ok(sample.iter().any(|row| {
+            ids.get(row.row)
+                .is_some_and(|id| stored.contains_key(&event_name(keys[row.row], row.event_time, id)))
+        }))
+    }
+
+    fn past_rows(&self, rows: &RecordBatch, now: TimestampUs) -> impl Iterator<Item = PastRow> {
+        let times =
+            |column: usize| rows.column(column).as_primitive::<TimestampMicrosecondType>().values().clone();
+        let event_times = times(self.schema.event_time());
+        // With a delay, no created time is null.
+        let created_times = self.schema.created_time().map(times);
+        (0..rows.num_rows()).filter_map(move |row| {
+            let created = TimestampUs(created_times.as_ref()?[row]);
+            (created <= now).then_some(PastRow { row, event_time: TimestampUs(event_times[row]), created })
+        })
+    }
+
+    fn has_delay(&self, row: &PastRow) -> bool {
+        self.delay.in_each_calendar(row.event_time).contains(&row.created)
+    }
+
+    fn overdue(&self, rows: &RecordBatch, now: TimestampUs) -> Vec<PastRow> {
+        self.past_rows(rows, now).filter(|row| self.has_delay(row)).collect()
+    }
+
+    /// Returns those event times of some rows at which a run may state a later time, and the segments of which that is only assumed.
+    fn contested_times(
+        &self,
+        replica: &Replica,
+        rows: &[PastRow],
+    ) -> (BTreeSet<TimestampUs>, Vec<SegmentInfo>) {
+        let Some(period) = period_of(rows) else { return Default::default() };
+        let shortest_lag = rows.iter().map(|row| row.created.0.saturating_sub(row.event_time.0)).min();
+        let mut ranges: Vec<TimeRange> = Vec::new();
+        let mut lists: Vec<Arc<[TimestampUs]>> = Vec::new();
+        let mut unknown = Vec::new();
+        if let Some(history) = replica.rows().history(self.view.history) {
+            for (_, run) in history.unsealed().filter(|(_, run)| run.rows.longest_lag_us() > shortest_lag) {
+                let times = run.rows.earliest_event_time().zip(run.rows.latest_event_time());
+                ranges.extend(times.map(|(min, max)| TimeRange { min, max }));
+            }
+            for info in history.sealed.values().map(|run| &run.segment) {
+                if info.event_times.max < period.min || period.max < info.event_times.min {
+                    continue;
+                }
+                match replica.stated_times.get(self.view.id, info.segment) {
+                    Some(Some(times)) if times.is_empty() => {}
+                    Some(Some(times)) => lists.push(times),
+                    Some(None) => ranges.push(info.event_times),
+                    None => {
+                        ranges.push(info.event_times);
+                        unknown.push(info.clone());
+                    }
+                }
+            }
+        }
+        let is_contested = |time: &TimestampUs| {
+            ranges.iter().any(|range| (range.min..=range.max).contains(time))
+                || lists.iter().any(|times| times.binary_search(time).is_ok())
+        };
+        (rows.iter().map(|row| row.event_time).filter(is_contested).collect(), unknown)
+    }
+
+    /// Reads the times of some segments in the period of some rows, so that later batches need not search them.
+    fn list_unknown_segments(&self, replica: &Replica, rows: &[PastRow]) -> Result<()> {
+        let _opening = replica.blobs.pin();
+        let mut listed = 0;
+        for info in self.contested_times(replica, rows).1 {
+            let segment = replica.blobs.open_segment(&info)?;
+            replica.stated_times.add(self.view.id, self.delay, &segment)?;
+            listed += info.rows;
+            if listed >= LISTED_ROWS {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the stored events with the keys and event times of some rows, each with its last created time up to `now`. `keys` are
+    /// those of the whole batch.
+    fn stored_events(
+        &self,
+        replica: &Replica,
+        keys: &[KeyRef<'_>],
+        rows: &[PastRow],
+        now: TimestampUs,
+    ) -> Result<HashMap<Vec<u8>, TimestampUs>> {
+        let mut narrow = self.view.as_ref().clone();
+        let id_columns = id_fields(&narrow).unwrap_or_default();
+        narrow.features.retain(|feature| id_columns.iter().any(|id| id.name() == feature.column.as_str()));
+        let schema = ViewSchema::of(&narrow);
+        let columns = schema.stored(true);
+        let mut events: HashMap<Vec<u8>, TimestampUs> = HashMap::new();
+        for rows in rows.chunks(SEARCHED_ROWS) {
+            let Some(event_times) = period_of(rows) else { continue };
+            let mut places: HashMap<&[u8], HashSet<TimestampUs>> = HashMap::new();
+            for row in rows {
+                places.entry(keys[row.row].bytes).or_default().insert(row.event_time);
+            }
+            let listed: Vec<Option<EntityKey>> =
+                places.keys().map(|key| EntityKey::from_bytes(key.to_vec()).ok()).collect();
+            let spine = Spine::new(&listed, &vec![TimestampUs::MAX; listed.len()])?;
+            let wanted = WantedRows {
+                keys: Some(listed.into_iter().flatten().collect()),
+                event_times,
+                ..WantedRows::EVERYTHING
+            };
+            let stored =
+                ViewRows::open(replica, self.view.clone(), TimestampUs::MAX, wanted, &Arc::default())?;
+            let runs: Vec<&dyn RowSource> = stored.runs().iter().map(AsRef::as_ref).collect();
+            let is_wanted = |key: KeyRef<'_>, rank: &Rank| {
+                places.get(key.bytes).is_some_and(|times| times.contains(&rank.event_time))
+                    && !stored.withdrawals().has(rank.commit_time)
+            };
+            let note = |batch: &RecordBatch| -> Result<()> {
+                let found = EncodedKeys::of(batch, &schema)?;
+                let ids = event_ids(batch, &id_columns)?;
+                for (row, (key, rank)) in found.iter().zip(ranks_of(batch, &schema)).enumerate() {
+                    let Some(id) = ids.get(row) else { continue };
+                    let latest =
+                        events.entry(event_name(key, rank.event_time, id)).or_insert(TimestampUs::MIN);
+                    if let Some(created) = rank.created_time.filter(|created| *created <= now) {
+                        *latest = created.max(*latest);
+                    }
+                }
+                Ok(())
+            };
+            Scan { runs: &runs, keys: ScannedKeys::Listed(&spine), schema: &columns, first_rows: usize::MAX }
+                .versions(is_wanted, note)?;
+        }
+        Ok(events)
+    }
+}
+
+fn period_of(rows: &[PastRow]) -> Option<TimeRange> {
+    let times = || rows.iter().map(|row| row.event_time);
+    Some(TimeRange { min: times().min()?, max: times().max()? })
+}

@@ -1,0 +1,181 @@
+"""In a view with a delay, a pushed correction wins from its commit, and keeps that time wherever it is copied."""
+
+import re
+import tarfile
+import time
+import warnings
+
+import lineate as ln
+import loaded_before
+import pandas as pd
+import pytest
+from program import DEADLINE_S, serving
+from shop import ask
+
+pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+
+USER = ln.Entity("user", {"id": "int64"})
+PAID = pd.Timestamp("2024-03-01", tz="UTC")
+STATED = PAID + pd.Timedelta(days=1)
+LABELLED = PAID + pd.Timedelta(days=2)
+
+
+@pytest.fixture(scope="module")
+def inbox(tmp_path_factory):
+    return tmp_path_factory.mktemp("inbox")
+
+
+@pytest.fixture(scope="module")
+def store(tmp_path_factory, inbox):
+    connections = [{"name": "inbox", "projects": ["main"], "url": inbox.as_uri()}]
+    with ln.open(tmp_path_factory.mktemp("order") / "store", connections=connections) as opened:
+        yield opened
+
+
+def define(store, name, columns=("amount",), created_time="ts + 1m", **options):
+    view = ln.View(name, USER, dict.fromkeys(columns, "int64"), event_time="ts", created_time=created_time, **options)
+    store.apply(view, ln.Service(f"of_{name}", [f"{name}.amount"]), yes=True, quiet=True)
+
+
+def row(user, amount, **more):
+    return {"id": user, "ts": PAID, "amount": amount, **more}
+
+
+def then_and_now(store, name, user=1):
+    """The amount for an earlier label and the present one, on which training sets and lookups must agree."""
+    past = store.get(f"of_{name}", {"id": user}, at=LABELLED, mode="known")
+    live = store.get(f"of_{name}", {"id": user})
+    labels = [{"id": user, "event_timestamp": at} for at in (LABELLED, pd.Timestamp.now("UTC"))]
+    trained = store.training_set(labels, f"of_{name}").to_arrow().columns[-1].to_pylist()
+    assert [found[0][f"{name}__amount"] for found in (past, live)] == trained
+    return trained
+
+
+@pytest.mark.parametrize("write", ["push", "ingest"])
+def test_a_correction_replaces_a_version_that_states_its_time(store, write):
+    define(store, write)
+    history = [row(3, 5, known_at=None), row(3, 10, known_at=STATED)]
+    getattr(store, write)(write, [row(1, 10, known_at=STATED), row(2, 10, known_at=STATED), *history])
+    store.push(write, [row(1, 20), row(4, 20)])
+    store.push(write, row(2, None, __deleted=True))
+    store.push(write, history)
+    assert [then_and_now(store, write, user) for user in (1, 2, 3, 4)] == [[10, 20], [10, None], [10, 10], [20, 20]]
+
+
+def test_corrections_of_a_source_count_from_their_load(store, inbox):
+    define(store, "sourced", source={"connection": "inbox", "files": "*.parquet"})
+    store.push("sourced", [row(1, 10, known_at=STATED), row(2, 10, known_at=None)])
+    pd.DataFrame([row(user, 20) for user in (1, 2, 3)]).to_parquet(inbox / "written")
+    (inbox / "written").rename(inbox / "rows.parquet")
+    store.wait_for_source("sourced", timeout=60)
+    assert [then_and_now(store, "sourced", user) for user in (1, 2, 3)] == [[10, 20], [10, 20], [20, 20]]
+
+
+def test_a_backfilled_correction_can_be_corrected(store):
+    define(store, "filled")
+    store.push("filled", row(1, 10))
+    store.push("filled", row(1, 20))
+    define(store, "filled", ["amount", "tip"])
+    store.fill("filled", values=[{"id": 1, "ts": PAID, "tip": 1}])
+    store.push("filled", row(1, 30, tip=1))
+    assert then_and_now(store, "filled") == [10, 30]
+
+
+def correct_two_and_repair_one(store, name):
+    store.push(name, [row(1, 10), row(2, 10)])
+    store.push(name, [row(1, 20), row(2, 20)])
+    store.ingest(name, [row(2, 30)])
+
+
+@pytest.mark.parametrize(("name", "created_time"), [("delayed", "ts + 1m"), ("undated", None)])
+def test_a_migration_keeps_the_times_of_corrections(store, name, created_time):
+    define(store, name, created_time=created_time)
+    correct_two_and_repair_one(store, name)
+    define(store, name, created_time="ts + 2m")
+    store.fill(name)
+    assert store.fill(name) == 0
+    assert [then_and_now(store, name, user) for user in (1, 2)] == [[10, 20], [30, 30]]
+
+
+def test_an_export_can_be_loaded_again(store, tmp_path):
+    define(store, "exported")
+    define(store, "imported")
+    correct_two_and_repair_one(store, "exported")
+    store.export("exported", tmp_path / "rows.parquet")
+    store.ingest("imported", tmp_path / "rows.parquet")
+    assert [then_and_now(store, "imported", user) for user in (1, 2)] == [[10, 20], [30, 30]]
+
+
+def test_a_released_correction_counts_from_its_push(store):
+    define(store, "ruled", rules=[ln.Rule("small", "amount < 15", "hold")])
+    store.push("ruled", [row(1, 10), row(3, 10)])
+    store.push("ruled", [row(user, 20) for user in (1, 2, 3)])
+    store.push("ruled", row(3, 12, known_at=STATED))
+    define(store, "ruled", rules=[ln.Rule("small", "amount < 25", "hold")])
+    assert store.fill("ruled", from_view="ruled_held") == 2
+    assert store.fill("ruled", from_view="ruled_held") == 0
+    assert [then_and_now(store, "ruled", user) for user in (1, 2, 3)] == [[10, 20], [20, 20], [12, 12]]
+
+
+def test_a_refresh_for_an_earlier_time_lacks_the_correction(store):
+    define(store, "queried")
+    correct_two_and_repair_one(store, "queried")
+    total = ln.View("total", USER, sql="SELECT id, sum(amount) AS amount FROM queried__events GROUP BY id")
+    store.apply(total, yes=True, quiet=True)
+    store.refresh("total", at=LABELLED)
+    assert store.sql("SELECT amount FROM total ORDER BY id").to_arrow()["amount"].to_pylist() == [10, 30]
+
+
+def test_only_a_correction_that_states_the_delay_gets_a_warning(store):
+    define(store, "warned")
+    stated = row(1, 10, known_at=PAID + pd.Timedelta(minutes=1))
+    with warnings.catch_warnings(action="error", category=ln.DataWarning):
+        store.push("warned", stated)
+        store.push("warned", row(1, 20))
+    with pytest.warns(ln.DataWarning, match="to repair the past"):
+        store.push("warned", stated)
+
+
+def test_a_training_set_verifies_after_its_first_version_is_withdrawn(store):
+    define(store, "undone")
+    first = store.ingest("undone", [row(1, 10), row(2, 10)])
+    store.push("undone", row(1, 20))
+    repair = store.ingest("undone", [row(2, 30)])
+    labels = [{"id": user, "event_timestamp": LABELLED} for user in (1, 2)]
+    trained = store.training_set(labels, "of_undone", name="before_undoing")
+    for load in (first, repair):
+        store.withdraw(load, reason="wrong", yes=True)
+    assert store.verify(trained)
+
+
+def test_a_backfill_never_changes_the_past_of_an_earlier_revision(tmp_path):
+    with tarfile.open(loaded_before.ARCHIVE) as archive:
+        archive.extractall(tmp_path, filter="data")
+    with ln.open(tmp_path / "store") as old:
+        # The versions of this view keep its revision.
+        with_y = loaded_before.WITH_SHOP.replace("int64}]}\nservices", "int64}, {name: y, type: int64}]}\nservices")
+        old.apply(with_y, yes=True, quiet=True)
+        for user, x in [(8, 10), (8, 20), (9, 10), (9, 20)]:
+            old.push("days", {"id": user, "ts": PAID, "x": x, "y": None})
+        assert old.fill("days", values=[{"id": 8, "ts": PAID, "y": 1}]) == 1
+        assert old.get("daily", {"id": 8}, at=LABELLED, mode="known")[0]["days__x"] == 20
+
+        old.apply(with_y, upgrade=True, yes=True, quiet=True)
+        with pytest.raises(ln.InvalidError, match="retire the earlier versions"):
+            old.fill("days", values=[{"id": 9, "ts": PAID, "y": 1}])
+
+
+@pytest.mark.long
+def test_compaction_keeps_loads_and_pushes_apart(tmp_path):
+    with serving(tmp_path) as server, ln.connect(server.address) as served:
+        define(served, "merged")
+        served.push("merged", row(3, 10, known_at=STATED))
+        correct_two_and_repair_one(served, "merged")
+        # Each training set seals a segment.
+        deadline = time.monotonic() + DEADLINE_S
+        while not re.search(r"lineate_rewritten_segment_bytes_total [1-9]", ask(server.address, "/metrics").text):
+            assert time.monotonic() < deadline
+            served.push("merged", row(1, 20))
+            then_and_now(served, "merged")
+        served.push("merged", row(3, 20))
+        assert [then_and_now(served, "merged", user) for user in (1, 2, 3)] == [[10, 20], [30, 30], [10, 20]]
