@@ -1,8 +1,10 @@
 """Writes of events that would make windows wrong are refused, or get a notice."""
 
 import json
+import tarfile
 
 import pytest
+from program import ROOT
 
 DEFINITIONS = """
 project: bank
@@ -60,3 +62,34 @@ def test_a_file_is_not_loaded_again_while_aggregates_count_every_row(place):
     place.json("ingest", "payments", rows(place, ROW))
     define(place, "identity: [id]")
     assert "would count twice" in place.refused("ingest", "payments", "rows.ndjson", "--again")
+
+
+@pytest.mark.parametrize(("route", "in_the_past"), [("push", [1, 0]), ("ingest", [0, 1])])
+def test_with_a_delay_only_a_load_moves_an_event_in_the_past(place, route, in_the_past):
+    stats = STATS.replace("1d", "36500d") + "services: [{name: s, features: [stats.paid_36500d]}]"
+    define(place, "identity: [id]\n    created_time: paid_at + 1m", stats)
+    place.json("push", "payments", rows(place, ROW))
+    place.json(route, "payments", rows(place, ROW | {"merchant_id": 8}))
+
+    def counts(*when):
+        found = place.json("get", "s", "--entity", "merchant_id=7", "--entity", "merchant_id=8", *when)
+        return [entity["features"]["stats__paid_36500d"]["value"] for entity in found["entities"]]
+
+    assert counts("--at", "2020-01-01T01:00:00Z", "--mode", "known") == in_the_past
+    assert counts() == [0, 1]
+
+
+def test_an_earlier_revision_counts_a_moved_event_twice_and_says_so(place):
+    with tarfile.open(ROOT / "crates/lineate/tests/fixtures/level-2.tar.gz") as archive:
+        archive.extractall(place.directory, filter="data")
+    bank = ["--project", "bank"]
+    row = {"card_id": 99, "at": "2020-01-01T00:00:00Z", "known": None, "id": 99, "amount": 5.0}
+    versions = "".join(json.dumps(row | {"merchant_id": merchant}) + "\n" for merchant in ("wrong", "right"))
+    place.json("push", "payments", *bank, stdin=versions)
+    found = place.json("get", "fraud", *bank, "--entity", "card_id=99,merchant_id=wrong")
+    assert found["entities"][0]["features"]["by_merchant__spent_36500d"]["value"] == 5.0
+    deletion = rows(place, row | {"merchant_id": None, "__deleted": True})
+    for route in ("push", "ingest"):
+        assert "null in a deletion" in str(place.json(route, "payments", deletion, *bank))
+    shown = [str(place.json("show", view, *bank)) for view in ("view:by_card", "view:by_merchant")]
+    assert ["counts for both" in text for text in shown] == [False, True], shown

@@ -120,6 +120,9 @@ pub enum Error {
     /// A Delta table cannot be written.
     #[error(transparent)]
     Delta(#[from] lineate_delta::Error),
+    /// A batch does not fit into a command with the tombstones of its moved events. None of its rows was written.
+    #[error("a batch moves too many events to other second keys; split it, or load it as a file")]
+    TooManyMoves,
     /// A bug.
     #[error("internal: {0}")]
     Internal(String),
@@ -141,7 +144,7 @@ pub type Result<T> = std::result::Result<T, Error>;
 impl HasKind for Error {
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::Invalid(_) => ErrorKind::Invalid,
+            Self::Invalid(_) | Self::TooManyMoves => ErrorKind::Invalid,
             Self::NotFound(_) | Self::NoUpload { .. } => ErrorKind::NotFound,
             Self::ResourceExhausted(_) | Self::TooManyEntities { .. } => ErrorKind::ResourceExhausted,
             Self::Corrupt(_) => ErrorKind::Corrupt,

@@ -224,6 +224,42 @@ async fn concurrent_writers_give_each_second_key_all_versions_of_an_event() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn events_of_the_past_and_the_future_move_after_a_restart() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = open(directory.path()).await;
+    apply(&node, with_copy()).await.expect("applies");
+    let mut future = payment(4, 1);
+    future["paid_at"] = json!("2099-01-01T00:00:00Z");
+    let lines = format!("{}\n{future}\n", payment(1, 1));
+    load(&node, lines.clone(), false).await.expect("loads");
+    node.shutdown().await.expect("stops");
+    drop(node);
+
+    let node = open(directory.path()).await;
+    write(&node, lines.replace("shop-1", "shop-2")).await;
+    let copied = rows(&node, copy(&node).history).await;
+    for expected in ["card-1 shop-1 1 1 true", "card-4 shop-1 4 1 true"] {
+        assert!(copied.iter().any(|row| row.starts_with(expected)), "{expected}: {copied:?}");
+    }
+    verify_and_stop(node).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stalled_push_does_not_hold_up_other_writers() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = open(directory.path()).await;
+    apply(&node, with_copy()).await.expect("applies");
+    write(&node, payments(1..2, 1)).await;
+    // A correction waits while it has the turn. A client that reads no answers leaves it there.
+    let mut stalled = Box::pin(write(&node, payments(1..2, 2)));
+    futures::FutureExt::now_or_never(stalled.as_mut());
+    let other = tokio::time::timeout(std::time::Duration::from_secs(30), write(&node, payments(2..3, 1)));
+    other.await.expect("gets the turn");
+    drop(stalled);
+    verify_and_stop(node).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_late_copy_gets_the_earlier_events_before_its_service() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;

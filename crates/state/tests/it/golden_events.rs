@@ -10,7 +10,7 @@ use lineate_state::{
     command::{Command, CopiedRows, Define, Load, Reply},
     level::Level,
 };
-use lineate_types::{HistoryId, TimestampUs};
+use lineate_types::{EventCopy, HistoryId, TimestampUs, ViewId};
 use serde_json::{Value, json};
 
 use crate::{
@@ -59,6 +59,22 @@ fn define(host: &Host, file: Value) -> Command {
         resolved: plan.resolved,
         assertions: vec![],
     })
+}
+
+#[test]
+fn golden_bytes_of_moved_events() {
+    let copy = EventCopy { of: HistoryId(1), identity: None };
+    assert_eq!(line("copy", &copy), "copy 048101\n");
+    let identity = Some(vec!["id".parse().expect("a name")]);
+    assert_eq!(line("copy", &EventCopy { identity, ..copy }), "copy 04820181626964\n");
+
+    let commit = SegmentCommit::Column(TimeRange { min: TimestampUs(1), max: TimestampUs(2) });
+    let segments = vec![SegmentInfo { commit, tombstones: 10, ..segment(3, 9, 10) }];
+    let command = Command::AddTombstones(CopiedRows { view: ViewId(3), segments });
+    let files = format!("5820{}19012c5820{}1828", "09".repeat(32), "0a".repeat(32));
+    let expected = format!("command 0482182b818203818d{files}030a010a07190384822009f6820281820102\n");
+    assert_eq!(line("command", &command), expected);
+    assert!(matches!(upgraded().apply(command), Reply::Refused(_)));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Adds the tombstones of moved events to the segments that a load has for its copies.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use lineate_bulk::Target;
 use lineate_replica::{
@@ -17,7 +17,7 @@ use lineate_types::{HistoryId, Principal, TimestampUs, ViewDefinition};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
-use super::{PENDING, WriteTurns, search::VersionSearch};
+use super::{PENDING, WriteTurns, search::VersionSearch, stored_times::present};
 use crate::{Result, write::copy_writer::CopyWriter};
 
 /// The rows of a load for one history. They are written, but not committed.
@@ -47,12 +47,13 @@ pub(crate) async fn complete_loads(
     loads: Vec<PendingLoad<'_>>,
 ) -> Result<WriteTurns> {
     let mut searches: Vec<(LoadedCopy, &mut Vec<SegmentInfo>)> = Vec::new();
-    let mut histories: BTreeSet<HistoryId> = BTreeSet::new();
+    let mut latest_times: BTreeMap<HistoryId, TimestampUs> = BTreeMap::new();
     for PendingLoad { lease, segments, copies } in loads {
         for rows in copies {
             let copy = replica.meta().catalog().view_by_id(rows.view).cloned();
             let Some(copy) = copy.filter(|copy| copy.copy_identity().is_some()) else { continue };
-            histories.insert(copy.recorded_history());
+            let latest = latest_times.entry(copy.recorded_history()).or_insert(TimestampUs::MIN);
+            *latest = segments.iter().map(|info| info.event_times.max).fold(*latest, Ord::max);
             let search = LoadedCopy {
                 replica: replica.clone(),
                 lease: lease.clone(),
@@ -71,10 +72,15 @@ pub(crate) async fn complete_loads(
     for (search, segments) in &mut searches {
         segments.extend(search.tombstones(None, snapshot).await?);
     }
-    // Then they wait, and the keys that they have written meanwhile are searched again.
-    for history in histories {
+    // Then they wait, and the keys that they have written meanwhile within the loaded times are searched again.
+    for (history, latest) in latest_times {
         let mut turn = replica.event_turns.take(history).await;
-        *turn = None;
+        if latest > present(replica) {
+            // The next push reads which times are in the future.
+            *turn = None;
+        } else if let Some(recent) = &mut *turn {
+            recent.add_load(latest);
+        }
         turns.held.push(turn);
     }
     turns.settle(replica, principal).await?;
@@ -128,6 +134,7 @@ impl LoadedCopy {
             runs: &runs,
             up_to,
             after,
+            event_times,
             is_new_copy: false,
         };
 

@@ -6,6 +6,7 @@
 mod loads;
 mod pushes;
 mod search;
+mod stored_times;
 mod tombstones;
 
 use lineate_replica::{Replica, event_turns::EventTurn};

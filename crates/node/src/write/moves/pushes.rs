@@ -31,7 +31,11 @@ use lineate_types::{EntityKey, HistoryId, Principal, TimestampUs, limits};
 use tokio::{sync::RwLockReadGuard, task::spawn_blocking};
 use tokio_util::sync::CancellationToken;
 
-use super::{PENDING, WriteTurns, search::VersionSearch};
+use super::{
+    PENDING, WriteTurns,
+    search::VersionSearch,
+    stored_times::{present, stored_times},
+};
 use crate::{Error, Result, write::copy_writer::CopyWriter};
 
 /// It differs from process to process, so that clients cannot choose events that collide.
@@ -54,7 +58,7 @@ struct DoubtedEvents {
 }
 
 /// Adds the tombstones that a push needs to its command and its rows. The command must be queued at once, and before the result is
-/// dropped.
+/// dropped. Other writers wait for this future, so whether it is polled must not depend on a client.
 ///
 /// # Errors
 /// The command becomes too large, a segment is missing or damaged, or this node does not lead.
@@ -119,10 +123,13 @@ impl PushedEvents {
             Some(recent) if recent.term == turns.term && recent.copies == copies => recent,
             _ => {
                 turns.settle(replica, principal).await?;
-                RecentEvents::new(turns.term, copies, self.latest_stored(replica))
+                let reader = replica.clone();
+                let history = self.history;
+                let stored = spawn_blocking(move || stored_times(&reader, history)).await?;
+                RecentEvents::new(turns.term, copies, stored)
             }
         };
-        let doubted = self.remember(&mut recent)?;
+        let doubted = self.remember(&mut recent, present(replica))?;
         if doubted.has_recent || !(doubted.keys.is_empty() || recent.are_forgotten_applied) {
             turns.settle(replica, principal).await?;
             recent.are_forgotten_applied = true;
@@ -131,16 +138,8 @@ impl PushedEvents {
         Ok(doubted)
     }
 
-    /// The latest event time of the history.
-    fn latest_stored(&self, replica: &Replica) -> Option<TimestampUs> {
-        let rows = replica.rows();
-        let history = rows.history(self.history)?;
-        let sealed = history.sealed.values().map(|run| run.segment.event_times.max);
-        sealed.chain(history.unsealed().filter_map(|(_, run)| run.rows.latest_event_time())).max()
-    }
-
     /// Adds the events to the recent ones, and returns those that may not be new.
-    fn remember(&self, recent: &mut RecentEvents) -> Result<DoubtedEvents> {
+    fn remember(&self, recent: &mut RecentEvents, present: TimestampUs) -> Result<DoubtedEvents> {
         let mut doubted = DoubtedEvents::default();
         let Some(id_columns) = self.common_ids() else { return Ok(doubted) };
         let ids = EventIds::of(&id_columns)?;
@@ -149,7 +148,7 @@ impl PushedEvents {
         for (position, row) in self.rows.keyed_rows(0..self.rows.rows()).into_iter().flatten().enumerate() {
             let Some(id) = ids.get(position) else { continue };
             let time = row.event_time;
-            let earlier = recent.add(hashing.hash_one((row.key, time.0, id)), time);
+            let earlier = recent.add(hashing.hash_one((row.key, time.0, id)), time, present);
             if earlier != EarlierVersions::Nowhere {
                 doubted.has_recent |= earlier == EarlierVersions::Recent;
                 doubted.keys.insert(row.key.to_vec());
@@ -264,6 +263,7 @@ impl PushedCopy {
                 runs: &runs,
                 up_to,
                 after,
+                event_times,
                 is_new_copy: false,
             };
             let keys: Vec<KeyRef<'_>> = keys.iter().map(KeyRef::of).collect();
@@ -318,9 +318,7 @@ fn add_parts(
 
 fn check_size(bytes: usize) -> Result<()> {
     if bytes > limits::COMMAND_BYTES {
-        return Err(Error::ResourceExhausted(
-            "a batch moves too many events to other second keys; split it, or load it as a file".into(),
-        ));
+        return Err(Error::TooManyMoves);
     }
     Ok(())
 }

@@ -17,6 +17,7 @@ use lineate_segment::{
     Rank,
     run::{KeyRef, RowSource, WantedTimes},
     schema::{EntityKeys, ViewSchema},
+    segment::TimeRange,
     versions::EventIds,
 };
 use lineate_types::{Name, TimestampUs, ViewDefinition, limits};
@@ -52,6 +53,8 @@ pub(super) struct VersionSearch<'a> {
     pub(super) up_to: TimestampUs,
     /// [`Self::in_keys_of`] leaves out the keys that have no row with a later commit time.
     pub(super) after: TimestampUs,
+    /// Rows with other event times are ignored.
+    pub(super) event_times: TimeRange,
     pub(super) is_new_copy: bool,
 }
 
@@ -82,8 +85,16 @@ pub(crate) fn add_to_new_copy(
     let rows =
         ViewRows::open(replica, Arc::new(original.clone()), up_to, WantedRows::EVERYTHING, &Arc::default())?;
     let runs = rows.runs();
-    let search =
-        VersionSearch { original, copy, erased, runs, up_to, after: TimestampUs::MIN, is_new_copy: true };
+    let search = VersionSearch {
+        original,
+        copy,
+        erased,
+        runs,
+        up_to,
+        after: TimestampUs::MIN,
+        event_times: WantedRows::EVERYTHING.event_times,
+        is_new_copy: true,
+    };
     search.in_keys_of(runs, rows.statistics(&[])?.rows, check, &mut |tombstones, _| take(tombstones))
 }
 
@@ -109,7 +120,10 @@ impl VersionSearch<'_> {
                 // A run in memory returns the keys of all buckets.
                 let table = run.keys();
                 for position in table.first_of_bucket(buckets.start)..table.first_of_bucket(buckets.end) {
-                    if run.rows_of(position).any(|entry| run.commit_time(entry) > self.after) {
+                    let is_wanted = |entry: usize| {
+                        run.commit_time(entry) > self.after && self.is_in_time(run.event_time(entry))
+                    };
+                    if run.rows_of(position).any(is_wanted) {
                         keys.extend(table.get(position));
                     }
                 }
@@ -165,7 +179,7 @@ impl VersionSearch<'_> {
                 if found != *wanted {
                     continue;
                 }
-                for entry in held.rows_of(position) {
+                for entry in held.rows_of(position).filter(|entry| self.is_in_time(held.event_time(*entry))) {
                     let rank = held.rank(entry);
                     if rank.commit_time <= self.up_to || rank.commit_time == PENDING {
                         let row = held.row_number(position, entry);
@@ -176,6 +190,10 @@ impl VersionSearch<'_> {
         }
         rows.sort_unstable_by_key(|row| (row.key, row.rank.event_time));
         Ok(rows)
+    }
+
+    fn is_in_time(&self, event_time: TimestampUs) -> bool {
+        (self.event_times.min..=self.event_times.max).contains(&event_time)
     }
 
     /// Whether the rows of one key and event time must be compared.
@@ -195,6 +213,13 @@ impl VersionSearch<'_> {
             return Ok(());
         }
         let (batch, rows) = self.gather(rows, stored)?;
+        // A write that is repeated can add a tombstone again, and no two rows may have the same rank.
+        let mut next_ordinal = (uuid::Uuid::new_v4().as_u64_pair().1 % (1 << 60)).cast_signed();
+        let mut pass_on = |tombstones: &[Tombstone], is_pending: bool| -> Result<()> {
+            let made = tombstone_rows(&batch, tombstones, next_ordinal, self.copy)?;
+            next_ordinal += tombstones.len() as i64;
+            take(&made, is_pending)
+        };
         // Those of committed versions, and those of pending ones.
         let mut waiting: [Vec<Tombstone>; 2] = Default::default();
         for versions in self.events_in(&batch, &rows)? {
@@ -207,14 +232,15 @@ impl VersionSearch<'_> {
                 let tombstones = &mut waiting[usize::from(is_pending)];
                 tombstones.push(tombstone);
                 if tombstones.len() >= at_once {
-                    take(&tombstone_rows(&batch, &std::mem::take(tombstones), self.copy)?, is_pending)?;
+                    pass_on(tombstones.as_slice(), is_pending)?;
+                    tombstones.clear();
                 }
                 Ok(())
             })?;
         }
         for (tombstones, is_pending) in waiting.iter().zip([false, true]) {
             if !tombstones.is_empty() {
-                take(&tombstone_rows(&batch, tombstones, self.copy)?, is_pending)?;
+                pass_on(tombstones.as_slice(), is_pending)?;
             }
         }
         Ok(())

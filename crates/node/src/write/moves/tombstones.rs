@@ -35,8 +35,18 @@ pub(super) struct Tombstone {
     version: u32,
     /// A version that names the key under which it goes.
     under: u32,
-    /// Whether the version is a tombstone itself.
-    is_deletion: bool,
+    kind: TombstoneKind,
+}
+
+/// What a row says about its version.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum TombstoneKind {
+    /// It is a tombstone itself.
+    Deletion,
+    /// It does not count under this key, but its commit has values of the event.
+    Moved,
+    /// It moves the event back within one commit. This row deletes nothing: it repeats the version, to outrank the tombstone before it.
+    Returned,
 }
 
 /// Passes on the tombstones that a copy lacks for one event, each with whether its version is pending. The versions are in ascending
@@ -58,18 +68,31 @@ pub(super) fn missing_tombstones(
     }
     let times = |version: &EventVersion| (version.rank.created_time, version.rank.commit_time);
     for (key, under) in named {
-        // Versions with equal times are known together, and the last one wins. A tombstone has a greater ordinal than all copied
-        // rows, so only those after the last version with the key may have one.
+        let has_key = |version: &EventVersion| version.second_key.as_deref() == Some(key);
+        let counts = |version: &EventVersion| has_key(version) && !version.is_deleted;
+        let counting = versions.iter().filter(|version| counts(version)).count();
+        // Versions with equal times are known together, and the last one wins, or the one before if an erasure removes it.
         for tied in versions.chunk_by(|one, next| times(one) == times(next)) {
-            for version in tied.iter().rev().take_while(|version| version.second_key.as_deref() != Some(key))
-            {
-                let is_pending = version.rank.commit_time == PENDING;
-                if is_pending || !known.contains(key) {
-                    add(
-                        Tombstone { version: version.row, under, is_deletion: version.is_deleted },
-                        is_pending,
-                    )?;
-                }
+            let is_pending = tied[0].rank.commit_time == PENDING;
+            if !is_pending && known.contains(key) {
+                continue;
+            }
+            // The first tombstone is for the first version without the key that has something to hide. It outranks all copied
+            // rows, so each later version needs a row after it.
+            let only_counts_here = tied.iter().filter(|version| counts(version)).count() == counting;
+            let from_first = tied.iter().skip_while(|version| only_counts_here && !counts(version));
+            let needed = from_first.skip_while(|version| has_key(version));
+            let returns = needed.clone().any(counts);
+            for version in needed {
+                // The kind `Deletion` has lower ordinals, so it could not outrank a returned version.
+                let kind = if counts(version) {
+                    TombstoneKind::Returned
+                } else if version.is_deleted && !returns {
+                    TombstoneKind::Deletion
+                } else {
+                    TombstoneKind::Moved
+                };
+                add(Tombstone { version: version.row, under, kind }, is_pending)?;
             }
         }
     }
@@ -77,21 +100,26 @@ pub(super) fn missing_tombstones(
 }
 
 /// Makes stored rows of a copy from those of its original. A tombstone has all values of its version, including the key that this
-/// names, so that an erasure by any key removes both or neither.
+/// names, so that an erasure by any key removes both or neither. Ordinals ascend from `first_ordinal` above the least one of their kind.
 pub(super) fn tombstone_rows(
     events: &RecordBatch,
     tombstones: &[Tombstone],
+    first_ordinal: i64,
     copy: &ViewDefinition,
 ) -> Result<RecordBatch> {
     let count = tombstones.len();
     let versions = UInt32Array::from_iter_values(tombstones.iter().map(|tombstone| tombstone.version));
     let under = UInt32Array::from_iter_values(tombstones.iter().map(|tombstone| tombstone.under));
     let named_keys = EventCopy::named_keys(&copy.keys);
-    // A write that is repeated can add a tombstone again, and no two rows may have the same rank.
-    let random = (uuid::Uuid::new_v4().as_u64_pair().1 % (1 << 60)).cast_signed();
+    let deleted: Vec<bool> =
+        tombstones.iter().map(|tombstone| tombstone.kind != TombstoneKind::Returned).collect();
     let ordinal = |(position, tombstone): (usize, &Tombstone)| {
-        let least = if tombstone.is_deletion { Rank::MOVED_ORDINAL / 2 } else { Rank::MOVED_ORDINAL };
-        least + random + position as i64
+        let least = if tombstone.kind == TombstoneKind::Deletion {
+            Rank::MOVED_ORDINAL / 2
+        } else {
+            Rank::MOVED_ORDINAL
+        };
+        least + first_ordinal + position as i64
     };
     let stored = ViewSchema::of(copy).stored(true);
     let mut columns: Vec<ArrayRef> = Vec::new();
@@ -100,7 +128,7 @@ pub(super) fn tombstone_rows(
         let named = named_keys.iter().zip(&copy.keys).find(|(named, _)| named.name.as_str() == name);
         let source = events.column_by_name(named.map_or(name, |(_, key)| key.name.as_str()));
         let column: ArrayRef = match (name, source) {
-            (DELETED_COLUMN, _) => Arc::new(BooleanArray::from(vec![true; count])),
+            (DELETED_COLUMN, _) => Arc::new(BooleanArray::from(deleted.clone())),
             (ORDINAL_COLUMN, _) => {
                 Arc::new(Int64Array::from_iter_values(tombstones.iter().enumerate().map(ordinal)))
             }
@@ -154,6 +182,27 @@ mod tests {
 
     #[test]
     fn the_last_version_of_a_commit_wins() {
-        assert_eq!(missing(&[7, 8, 7].map(|key| (PENDING, Some(key))), false), [(8, 2)]);
+        assert_eq!(missing(&[7, 7, 8].map(|key| (PENDING, Some(key))), false), [(7, 2)]);
+        assert_eq!(missing(&[7, 8, 7].map(|key| (PENDING, Some(key))), false), [(7, 1), (7, 2), (8, 2)]);
+    }
+
+    #[test]
+    fn the_last_version_that_an_erasure_leaves_counts_under_its_key_alone() {
+        // All keys of four versions, all ways to divide them into two commits, and all erasures.
+        for case in 0..81 * 4 * 16_u32 {
+            let keys = [1, 3, 9, 27].map(|digit: u32| (case / digit % 3) as u8);
+            let commit = |row: u32| TimestampUs(i64::from(row > case / 81 % 4));
+            let stays = |row: u32| (case / (81 * 4)) & (1 << row) == 0;
+            let written: Vec<_> = (0..4).map(|row| (commit(row), Some(keys[row as usize]))).collect();
+            let added = missing(&written, true);
+            let last = (0..4).rfind(|row| stays(*row));
+            for key in 0..3 {
+                let has_key = |row: &u32| keys[*row as usize] == key;
+                let of_key = added.iter().filter(|(under, _)| *under == key).map(|(_, row)| *row);
+                let rows = (0..4).filter(has_key).chain(of_key);
+                let winner = rows.filter(|row| stays(*row)).max_by_key(|row| commit(*row));
+                assert_eq!(winner.filter(has_key), last.filter(has_key), "case {case}");
+            }
+        }
     }
 }
