@@ -7,7 +7,8 @@ use std::pin::Pin;
 use tokio::sync::oneshot;
 
 use super::{
-    Command, OPENING, PLANNING, access, cluster, confirm, dataset, ledger, model, run, signals, source,
+    Command, OPENING, PLANNING, access, backup, cluster, confirm, dataset, ledger, model, run, signals,
+    source,
 };
 use crate::{
     error::Error,
@@ -182,6 +183,7 @@ impl Unfinished {
     fn within(self, phase: &str) -> &'static str {
         match phase {
             OPENING | PLANNING => UNCHANGED,
+            backup::CHECKING_FOR_GAP => "the backup was made; see `lineate backup list`",
             // A training set is written to a file after it was recorded.
             "committing" | "recording" | "recovering" | "writing" | "uploading" => self.if_recording,
             _ => self.outcome,
@@ -251,6 +253,12 @@ mod tests {
             ("fill weather", "reading", "nothing was filled"),
             ("fill weather", "committing", "it may have been filled"),
             ("export weather --output weather.csv", "writing", "no file was written"),
+            (
+                "backup target",
+                "copying the log",
+                "there is no new backup; run it again, which continues with what was copied",
+            ),
+            ("backup target", backup::CHECKING_FOR_GAP, "the backup was made; see `lineate backup list`"),
             ("diff model:a model:b", "comparing", UNCHANGED),
             ("cluster replace 3", OPENING, UNCHANGED),
             (

@@ -58,6 +58,8 @@ const GAP_CAUSES: &str = "a gap is left by a backup to another target in between
 const LISTED: usize = 20;
 /// How often a copy is restarted if the server goes away or has removed something.
 const ATTEMPTS: u32 = 5;
+/// The phase after the new backup is complete in its directory.
+pub(super) const CHECKING_FOR_GAP: &str = "checking for a gap";
 
 /// Back up the whole store to a directory or a URL, while it is in use
 #[derive(Debug, Args)]
@@ -170,6 +172,7 @@ pub(crate) async fn run(
         }
     };
     drop(bar);
+    progress::advance_to(v1::Progress { phase: CHECKING_FOR_GAP.to_owned(), ..v1::Progress::default() });
     if let Err(error) = copy.finish().await {
         let text = format!("the store was not told of this backup, so the next one may have a gap: {error}");
         failure::warn(&text, output.format());
