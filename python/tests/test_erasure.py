@@ -283,13 +283,20 @@ def test_an_erasure_says_if_a_refresh_brings_the_key_back(place, views, returns)
     assert (8 in shops_in(place, "totals")) == returns
 
 
-@pytest.mark.parametrize(("identity", "returns"), [("[]", True), ("[m]", False), ("row", False)])
-def test_an_erasure_says_if_another_version_of_an_event_counts_again(place, identity, returns):
-    payments(place, identity, [BY_SHOP])
-    before = shops_in(place, "pay__events")
-    said = warnings_about_shop(place, "count again")
-    assert ["bank/pay@v1" in one for one in said] == [True] * returns
-    assert bool(shops_in(place, "pay__events") - before) == returns
+@pytest.mark.parametrize(("identity", "left"), [("[]", set()), ("[m]", {7}), ("row", {7})])
+def test_an_erasure_revives_no_replaced_version(place, identity, left):
+    payments(place, identity, [BY_SHOP.replace("30d", "all")])
+    place.json("apply", "-", stdin="project: bank\nservices: [{name: s, features: [by_shop.took_all]}]")
+
+    def answer():
+        return place.json("get", "s", "--entity", "m=7")["entities"][0]["features"]["by_shop__took_all"]["value"]
+
+    before = answer()
+    assert place.json("erase", "--entity", "shop=8", "--plan")["rows"] == 2 - len(left)
+    assert warnings_about_shop(place, "count again") == []
+    assert shops_in(place, "pay__history") == left
+    assert answer() == before
+    place.json("verify")
 
 
 @pytest.mark.long

@@ -36,6 +36,9 @@ pub(crate) fn warnings(
             );
             found.push((Some(project.clone()), message));
         }
+        if node.erasures().row_eraser().erases_replaced_versions(view) {
+            continue;
+        }
         for entity in changeable_second_keys(node, keys, view) {
             let message = format!(
                 "if an erased event of view {project}/{view} has a version with another {entity}, or none, that version stays and can \

@@ -93,6 +93,9 @@ pub(crate) async fn fill(
         .history(versions.from.history)
         .map(|history| history.sealed.values().map(|sealed| sealed.segment.rows).sum());
     let erased = replica.erased_keys().await?;
+    if erased.may_take_replaced_versions(replica, &versions.from) {
+        return Err(lineate_state::Refusal::RowsErased.into());
+    }
     let screen = Screen::of(replica, &versions.to, &erased)?;
     let reader = Reader::new(versions, replica, &erased, screen.held.as_ref().map(|held| held.view.clone()));
     let ((segments, written), side) =

@@ -10,7 +10,7 @@ use lineate_replica::{Replica, read::history_schema};
 use lineate_segment::{run::RowSource, schema::ViewSchema};
 use lineate_types::{ClockCorrections, TimestampUs, ViewDefinition, Withdrawals};
 
-use super::rows_of_keys::search;
+use super::rows_of_keys::{SearchScope, search};
 use crate::{
     Result,
     api::{CountedRows, EntityKeys},
@@ -41,7 +41,7 @@ impl LocatedInView {
     /// A segment is damaged.
     pub(crate) fn all(replica: &Replica, keys: &EntityKeys) -> Result<(CountedRows, Vec<Self>)> {
         let mut views: Vec<Self> = Vec::new();
-        let counted = search(replica, keys, |view, run, found| {
+        let counted = search(replica, keys, SearchScope::OwnRows, |view, run, found| {
             let numbers = found.numbers(run.as_ref())?;
             if let Some(last) = views.last_mut().filter(|last| last.view.id == view.id) {
                 last.runs.push((run, numbers));

@@ -2,6 +2,7 @@
 
 pub(super) mod located_rows;
 pub(super) mod referring_rows;
+mod replaced_versions;
 pub(super) mod row_eraser;
 mod row_hasher;
 pub(super) mod row_hashes;

@@ -7,7 +7,7 @@
 //! - after the last step, the log is truncated like after every erasure.
 //!
 //! A row is erased if it has one of the keys as the key of its view, or in a [`ForeignKey`]. A log of reads loses the rows with
-//! their tags.
+//! their tags. The versions of an event that an erased one has replaced go with it.
 //!
 //! If the work is interrupted, another task finds the erasure in the state, and continues.
 //!
@@ -42,6 +42,7 @@ use lineate_types::{Hash, HistoryId, Requester, TimestampUs, ViewDefinition, lim
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::{
+    replaced_versions::ReplacedVersions,
     row_hashes::RowHashes,
     rows_of_keys::{RowsOfKeys, WantedInView, count, title_of, views},
 };
@@ -187,6 +188,12 @@ impl RowEraser {
         self.replica.foreign_keys(view)
     }
 
+    /// Whether the versions of a view's events that an erased one has replaced go with it. Internal.
+    #[doc(hidden)]
+    pub fn erases_replaced_versions(&self, view: &ViewDefinition) -> bool {
+        self.replica.erases_replaced_versions(view)
+    }
+
     /// For a restore, before [`Self::begin_again`]: rows are also found by the second keys of the store that was backed up, although
     /// the restored state may be older than they are.
     pub fn inherit_second_keys(&self, keys: Vec<SecondKey>) {
@@ -272,7 +279,11 @@ impl RowEraser {
         let Some(unfinished) = unfinished else { return Ok(outcome) };
         progress(Progress { phase: "erasing rows", done: 0, total: None, unit: "", rows: 0 });
         let has_keys = unfinished.keys.keys().any(|tag| *tag != NO_KEY);
-        let to_search = if has_keys { views(&self.replica) } else { Vec::new() };
+        let mut to_search = if has_keys { views(&self.replica) } else { Vec::new() };
+        // Copies come before their original. After an interruption, only its erased rows tell which versions they have replaced.
+        to_search.sort_by_key(|view| (view.recorded_history(), view.copy().is_none()));
+        let mut searched_original = None;
+        let mut replaced = None;
         let keys = WantedKeys::of_erasure(erased.clone(), erasure, keys);
         let with_tags: BTreeSet<HistoryId> =
             self.replica.rows().read_logs().values().map(|log| log.keys.history).collect();
@@ -284,7 +295,13 @@ impl RowEraser {
                 }
                 true => None,
             };
-            let Some(wanted) = wanted else { continue };
+            let Some(mut wanted) = wanted else { continue };
+            let original = view.recorded_history();
+            if searched_original != Some(original) {
+                replaced = self.replaced_versions(original, keys.clone(), unfinished.began).await?;
+                searched_original = Some(original);
+            }
+            wanted.replaced = replaced.clone();
             let lost =
                 self.erase_from_history(erasure, view.history, &wanted, progress, cancellation).await?;
             outcome.lost.extend(lost.into_iter().map(|info| {
@@ -298,6 +315,20 @@ impl RowEraser {
         }
         self.step(RowErasureStep::HistoriesDone { erasure: outcome.ending }).await?;
         Ok(outcome)
+    }
+
+    /// Finds the versions that the wanted rows of a history had replaced at a commit time.
+    async fn replaced_versions(
+        &self,
+        history: HistoryId,
+        keys: WantedKeys,
+        up_to: TimestampUs,
+    ) -> Result<Option<Arc<ReplacedVersions>>> {
+        let view = self.replica.rows().newest_view(history).map(|view| view.definition.clone());
+        let Some(view) = view else { return Ok(None) };
+        let replica = self.replica.clone();
+        // Not with low priority, because it locks the rows.
+        tokio::task::spawn_blocking(move || ReplacedVersions::of(&replica, &view, &keys, up_to)).await?
     }
 
     /// Returns the lost segments that may have such rows.

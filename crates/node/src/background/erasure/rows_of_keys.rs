@@ -14,7 +14,10 @@ use lineate_segment::{
 use lineate_state::rows::{ErasedKey, ReadLog};
 use lineate_types::{Bucket, EntityKey, HistoryId, TimestampUs, ViewDefinition, limits};
 
-use super::referring_rows::{RanksByKey, WantedReferences};
+use super::{
+    referring_rows::{RanksByKey, WantedReferences},
+    replaced_versions::ReplacedVersions,
+};
 use crate::{
     Result,
     api::{CountedRows, EntityKeys, RowsOfView},
@@ -40,6 +43,17 @@ pub(super) struct WantedInView {
     own: Option<RowsToErase>,
     /// By its foreign keys.
     references: WantedReferences,
+    /// The versions that those rows have replaced, if they are wanted, too.
+    pub(super) replaced: Option<Arc<ReplacedVersions>>,
+}
+
+/// Which rows a search is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum SearchScope {
+    /// Those that have the keys. A report must not show the rows of others.
+    OwnRows,
+    /// All that an erasure takes.
+    WithReplacedVersions,
 }
 
 /// The rows that were found in a run.
@@ -47,7 +61,7 @@ pub(super) struct WantedInView {
 pub(super) struct RowsOfKeys {
     /// Their keys, and which rows of each key to erase or count.
     keys: BTreeMap<Vec<u8>, ErasedKey>,
-    /// Those that were found by a foreign key.
+    /// Those that were found by a foreign key, and the versions that they have replaced.
     referring: RanksByKey,
     /// The number of rows with each commit time.
     pub(super) commits: BTreeMap<TimestampUs, u64>,
@@ -96,7 +110,7 @@ impl WantedInView {
     pub(super) fn of(replica: &Replica, view: &ViewDefinition, wanted: &WantedKeys) -> Option<Self> {
         let own = wanted.of_entity(&view.project, &view.entity).map(|entity| entity.0);
         let references = WantedReferences::of(replica, view, wanted);
-        (own.is_some() || !references.is_empty()).then_some(Self { own, references })
+        (own.is_some() || !references.is_empty()).then_some(Self { own, references, replaced: None })
     }
 
     /// Whether a lost segment may have such rows.
@@ -116,7 +130,9 @@ impl WantedInView {
     /// Finds the rows in a run, which has `rows` of them. `keys` has at least those of its own keys that are wanted.
     fn find_in(&self, run: &dyn RowSource, rows: u64, keys: Option<&RunKeys>) -> Result<RowsOfKeys> {
         let mut found = self.own.as_ref().zip(keys).map(|(own, keys)| own.find(keys)).unwrap_or_default();
-        for (key, ranks) in self.references.find(run, rows)? {
+        let replaced =
+            self.replaced.as_ref().map(|versions| versions.find(run)).transpose()?.unwrap_or_default();
+        for (key, ranks) in self.references.find(run, rows)?.into_iter().chain(replaced) {
             for rank in ranks {
                 if !found.contains(&key, &rank) {
                     *found.commits.entry(rank.commit_time).or_default() += 1;
@@ -229,7 +245,7 @@ fn in_order<'k>(keys: impl Iterator<Item = &'k Vec<u8>>) -> Vec<KeyRef<'k>> {
 /// # Errors
 /// A segment is damaged.
 pub(super) fn count(replica: &Replica, keys: &EntityKeys) -> Result<CountedRows> {
-    search(replica, keys, |_, _, _| Ok(()))
+    search(replica, keys, SearchScope::WithReplacedVersions, |_, _, _| Ok(()))
 }
 
 /// Like [`count`], and passes each run that has such rows to `take`, view by view.
@@ -239,6 +255,7 @@ pub(super) fn count(replica: &Replica, keys: &EntityKeys) -> Result<CountedRows>
 pub(super) fn search(
     replica: &Replica,
     keys: &EntityKeys,
+    scope: SearchScope,
     mut take: impl FnMut(&Arc<ViewDefinition>, Arc<dyn RowSource>, &RowsOfKeys) -> Result<()>,
 ) -> Result<CountedRows> {
     let _opening = replica.blobs.pin();
@@ -246,7 +263,10 @@ pub(super) fn search(
     for view in
         views(replica).into_iter().filter(|view| view.copy().is_none() && !ReadLog::owns(view.history))
     {
-        let Some(wanted) = WantedInView::of(replica, &view, &keys) else { continue };
+        let Some(mut wanted) = WantedInView::of(replica, &view, &keys) else { continue };
+        if scope == SearchScope::WithReplacedVersions {
+            wanted.replaced = ReplacedVersions::of(replica, &view, &keys, TimestampUs::MAX)?;
+        }
         let (unsealed, segments) = wanted.runs(replica, view.history)?;
         let mut rows = 0;
         let mut add = |found: RowsOfKeys, run: Arc<dyn RowSource>| -> Result<()> {

@@ -126,6 +126,9 @@ impl CopyFiller {
         let original = replica.rows().newest_view(events).map(|view| ViewDefinition::clone(&view.definition));
         let original = original.ok_or(Refusal::SegmentsReplaced { history: events })?;
         let keys = replica.erased_keys().await?;
+        if keys.may_take_replaced_versions(replica, &original) {
+            return Err(Refusal::RowsErased.into());
+        }
         let (erased, erasures) = (keys.of_view(replica, &original), keys.erasures().begun());
         let (snapshot, lease) = (Snapshot::new(replica.clone(), up_to), replica.blobs.lease());
         let attempt = Attempt {

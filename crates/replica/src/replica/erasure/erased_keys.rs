@@ -18,9 +18,10 @@ use lineate_segment::{
 };
 use lineate_state::{
     catalog::Catalog,
+    level::Level,
     rows::{ErasedKey, KeyTags, RowErasure, RowErasures},
 };
-use lineate_types::{Name, TimestampUs, ViewDefinition};
+use lineate_types::{EventIdentity, Name, TimestampUs, ViewDefinition};
 
 use crate::{
     Result,
@@ -58,6 +59,25 @@ impl Replica {
     /// The foreign keys of a view's history. Locks the definitions.
     pub fn foreign_keys(&self, view: &ViewDefinition) -> Arc<[ForeignKey]> {
         self.foreign_key_cache.get(self.meta().catalog(), view)
+    }
+
+    /// Whether an erasure by a foreign key also takes the versions of a view's events that the erased ones have replaced. Locks the
+    /// definitions. Internal.
+    #[doc(hidden)]
+    pub fn erases_replaced_versions(&self, view: &ViewDefinition) -> bool {
+        let Some(EventIdentity::Columns(ids)) = &view.identity else { return false };
+        let fixed: Vec<&str> = view.keys.iter().map(|key| &key.name).chain(ids).map(Name::as_str).collect();
+        let foreign_keys = self.foreign_keys(view);
+        let can_change = foreign_keys
+            .iter()
+            .flat_map(|key| key.fields())
+            .any(|field| !fixed.contains(&field.name().as_str()));
+        // Under another identity, the same rows can be events of their own.
+        let disagrees = |other: &ViewDefinition| {
+            other.history == view.history && other.identity.is_some() && other.identity != view.identity
+        };
+        let meta = self.meta();
+        can_change && meta.level() >= Level::SKEW && !meta.catalog().views().any(disagrees)
     }
 
     /// Until this process ends, also finds rows by the second keys of the store from which this one is being restored.
@@ -108,6 +128,18 @@ impl ErasedKeys {
     /// The erasures.
     pub fn erasures(&self) -> &RowErasures {
         &self.erasures
+    }
+
+    /// Whether a running erasure may still take replaced versions from a view. They do not have the erased key, so whoever copies the
+    /// view now cannot leave them out. Internal.
+    #[doc(hidden)]
+    pub fn may_take_replaced_versions(&self, replica: &Replica, view: &ViewDefinition) -> bool {
+        // An erasure before a placeholder only waits for lost segments.
+        let placeholder = self.erasures.last_placeholder();
+        self.erasures
+            .unfinished()
+            .any(|(number, erasure)| number > placeholder && erasure.rows_gone.is_none())
+            && replica.erases_replaced_versions(view)
     }
 
     /// The erased keys of an entity.

@@ -217,6 +217,25 @@ impl Bank {
 
     pub(super) async fn erase_merchant(&mut self, merchant: i64) {
         self.erase("merchant", KeyValue::Int64(merchant)).await;
+        let identity = self.setup.identity;
+        let is_same_event = |one: &Row, other: &Row| {
+            let has_same_id = match identity {
+                Identity::Id => one.id.is_some() && one.id == other.id,
+                Identity::Time => true,
+                Identity::Row => false,
+            };
+            has_same_id && (one.card, one.time) == (other.card, other.time)
+        };
+        let order = |row: &Row| (row.created.unwrap_or(row.commit), row.commit);
+        // A version takes those that it has replaced with it, unless it does not count at any time.
+        let before = self.payments.clone();
+        for erased in before.iter().filter(|row| row.merchant == Some(merchant) && row.withdrawn.is_none()) {
+            let mut tied =
+                before.iter().filter(|row| is_same_event(row, erased) && order(row) == order(erased));
+            if tied.all(|row| row.ordinal <= erased.ordinal) {
+                self.payments.retain(|row| !is_same_event(row, erased) || order(row) > order(erased));
+            }
+        }
         self.payments.retain(|row| row.merchant != Some(merchant));
     }
 
