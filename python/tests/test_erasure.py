@@ -270,9 +270,10 @@ def shops_in(place, table):
 
 BY_SHOP = "{name: by_shop, entity: shop, events: pay, aggregates: [{name: took, sum: amount, over: [30d]}]}"
 TOTALS = "{name: totals, entity: shop, sql: 'SELECT m, sum(amount) AS took FROM pay__history GROUP BY m'}"
+COMPUTED = TOTALS.replace("SELECT m,", "SELECT abs(m) AS m,")
 
 
-@pytest.mark.parametrize(("views", "returns"), [([TOTALS], True), ([TOTALS, BY_SHOP], False)])
+@pytest.mark.parametrize(("views", "returns"), [([COMPUTED], True), ([TOTALS], False), ([COMPUTED, BY_SHOP], False)])
 def test_an_erasure_says_if_a_refresh_brings_the_key_back(place, views, returns):
     payments(place, "row", views)
     place.json("refresh", "totals")
@@ -281,6 +282,24 @@ def test_an_erasure_says_if_a_refresh_brings_the_key_back(place, views, returns)
     assert shops_in(place, "totals") == {7}
     place.json("refresh", "totals")
     assert (8 in shops_in(place, "totals")) == returns
+
+
+LATEST = "{name: latest, entity: card, sql: 'SELECT id, m AS shop, amount FROM pay'}"
+OF_LATEST = "{name: totals, entity: shop, sql: 'SELECT shop AS m, sum(amount) AS took FROM latest GROUP BY shop'}"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("views", [[TOTALS.replace("__history", "__events")], [LATEST, OF_LATEST]])
+def test_a_refresh_leaves_an_erased_key_out_until_a_new_row_has_it(place, views):
+    payments(place, "[]", views)
+    place.json("refresh", "totals")
+    assert len(warnings_about_shop(place, "leaves the erased keys out")) == 1
+    now = datetime.datetime.now(datetime.UTC).isoformat()
+    # Neither a late row of the shop nor the same number in other columns means that it is back.
+    for rows, expected in [(f"2,2024-01-02T00:00:00Z,8,5\n8,{now},7,8", {7}), (f"3,{now},8,5", {7, 8})]:
+        place.json("push", "pay", place.write("pay.csv", f"id,at,m,amount\n{rows}\n"))
+        place.json("refresh", "totals")
+        assert shops_in(place, "totals__history") == expected
 
 
 @pytest.mark.parametrize(("identity", "left"), [("[]", set()), ("[m]", {7}), ("row", {7})])

@@ -83,6 +83,7 @@ pub struct Derivation {
     found: Mutex<FoundInputs>,
     warnings: Mutex<BTreeSet<String>>,
     passed_keys: Mutex<Vec<Option<String>>>,
+    origins: Mutex<Vec<BTreeSet<(ViewId, String)>>>,
 }
 
 /// What the query engine has found out about the query of a derived view.
@@ -241,6 +242,7 @@ impl Derivation {
             found: Mutex::default(),
             warnings: Mutex::default(),
             passed_keys: Mutex::default(),
+            origins: Mutex::default(),
         })
     }
 
@@ -267,6 +269,13 @@ impl Derivation {
     #[doc(hidden)]
     pub fn passed_keys(&self) -> MutexGuard<'_, Vec<Option<String>>> {
         self.passed_keys.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// For each column of the result, the columns of views that it is copied from. There are none if it may be computed. Only
+    /// [`SqlEngine::plan`] finds that. Internal.
+    #[doc(hidden)]
+    pub fn origins(&self) -> MutexGuard<'_, Vec<BTreeSet<(ViewId, String)>>> {
+        self.origins.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// What is known about the query so far.

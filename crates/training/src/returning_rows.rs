@@ -2,18 +2,34 @@
 //!
 //! Both follow from definitions. No rows are read, so the messages only say what can happen.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use lineate_node::{Node, api::EntityKeys};
+use lineate_node::{Node, api::EntityKeys, refresh::views_leaving_out_erased_keys, sql::SqlEngine};
 use lineate_types::{DerivedInput, EventIdentity, HistoryId, Name, ViewDefinition, ViewId};
 
+/// The derived views whose refreshes leave out the erased keys. Without a query engine, none is known to.
+pub(crate) async fn filtered_views(
+    node: &Node,
+    engine: Option<&Arc<dyn SqlEngine>>,
+    keys: &EntityKeys,
+) -> BTreeSet<ViewId> {
+    match engine {
+        Some(engine) => views_leaving_out_erased_keys(node, engine, keys).await,
+        None => BTreeSet::new(),
+    }
+}
+
 /// Returns the warnings about the histories that lose rows, each with its project. `apart` are the derived views that only pass on the keys
-/// of their inputs.
+/// of their inputs, and `filtered` are the [`filtered_views`].
 pub(crate) fn warnings(
     node: &Node,
     keys: &EntityKeys,
     losing: &BTreeSet<HistoryId>,
     apart: &BTreeSet<ViewId>,
+    filtered: &BTreeSet<ViewId>,
 ) -> Vec<(Option<Name>, String)> {
     let catalog = node.catalog();
     let views = catalog.views().filter(|view| losing.contains(&view.history));
@@ -29,9 +45,14 @@ pub(crate) fn warnings(
             }
         }
         if !columns.is_empty() {
+            let effect = if filtered.contains(&view.id) {
+                "leaves the erased keys out, but"
+            } else {
+                "can bring the erased keys back, because"
+            };
             let message = format!(
-                "a refresh of view {project}/{view} can bring the erased keys back, because its keys depend on {}, which the erasure does \
-                 not search; if the keys are there, withdraw those rows, or add aggregates by that key and erase again",
+                "a refresh of view {project}/{view} {effect} its keys depend on {}, which the erasure does not search; if the keys are \
+                 there, withdraw those rows, or add aggregates by that key and erase again",
                 columns.join(", ")
             );
             found.push((Some(project.clone()), message));

@@ -176,9 +176,11 @@ async fn search(
             queries(&counter, wanted, losing, &progress, &cancellation).await?;
         let (queries, unsearched) = (titles(&counter, texts.into_keys()), titles(&counter, damaged));
         let report = ErasureReport { rows: found, queries, unsearched, ..ErasureReport::default() };
+        let filtered = returning_rows::filtered_views(&counter, engine.as_ref(), &keys).await;
         let apart = keeping_apart(&counter, engine, &keys).await;
         let plan =
-            tokio::task::spawn_blocking(move || with_impact(&counter, &keys, &apart, report)).await??;
+            tokio::task::spawn_blocking(move || with_impact(&counter, &keys, &apart, &filtered, report))
+                .await??;
         Ok::<_, Error>(LocatedRows { plan, views: in_views, datasets: in_datasets })
     };
     node.tasks().work(counting).await
@@ -234,6 +236,7 @@ pub async fn erase_entities_with_sql(
             true => complete(&eraser, erasure, Some(&keys), &progress, &cancellation).await?,
             false => BTreeSet::new(),
         };
+        let filtered = returning_rows::filtered_views(&eraser, engine.as_ref(), &keys).await;
         let apart = keeping_apart(&eraser, engine, &keys).await;
         let reporting = tokio::task::spawn_blocking(move || {
             let lost = eraser.erasures().row_eraser().lost_segments(erasure);
@@ -243,7 +246,7 @@ pub async fn erase_entities_with_sql(
                 unsearched: titles(&eraser, damaged),
                 ..ErasureReport::default()
             };
-            let mut report = with_impact(&eraser, &keys, &apart, report)?;
+            let mut report = with_impact(&eraser, &keys, &apart, &filtered, report)?;
             report.copies.extend(eraser.erasures().row_eraser().row_hashes().left_without_hash(erasure)?);
             Ok::<_, Error>(report)
         });
@@ -480,6 +483,7 @@ fn with_impact(
     node: &Node,
     keys: &EntityKeys,
     apart: &BTreeSet<ViewId>,
+    filtered: &BTreeSet<ViewId>,
     mut report: ErasureReport,
 ) -> Result<ErasureReport> {
     let mut rows = report.rows.clone();
@@ -565,7 +569,7 @@ fn with_impact(
     }));
     let with_rows = catalog.every_view().filter(|view| has_rows(format!("{}/{view}", view.project)));
     let shrinking: BTreeSet<HistoryId> = with_rows.map(|view| view.history).collect();
-    report.copies.extend(returning_rows::warnings(node, keys, &shrinking, apart));
+    report.copies.extend(returning_rows::warnings(node, keys, &shrinking, apart, filtered));
     report.copies.extend(unsearched_places::warnings(node, &catalog, keys));
     let has_other_keys = |view: &ViewDefinition| {
         let is_by_other_key = |other: &ViewDefinition| {

@@ -10,6 +10,7 @@ use tokio::{task::spawn_blocking, time::timeout};
 
 use super::{
     change::{HistoryChange, KeyCounts},
+    erased_keys::ErasedKeyFilter,
     foreign_tombstones,
     steps::{KnownFrom, Step, inputs, next_period},
     timeline::RefreshTimes,
@@ -67,6 +68,7 @@ struct RunningRefresh {
     step: Step,
     change: HistoryChange,
     result: QueryRows,
+    erased: Option<ErasedKeyFilter>,
     scanned: Arc<ScannedRows>,
     /// The period of the schedule that it completes.
     period: Option<TimestampUs>,
@@ -91,12 +93,13 @@ pub(super) async fn run(context: &RefreshContext, step: Step, now: TimestampUs) 
         return Ok(None);
     }
     let period = next_period(&node.meta().read(), view.history, now).filter(|period| *period == at);
+    let erased = ErasedKeyFilter::of(node, engine, view, at, change.snapshot.at()).await?;
     let inputs = inputs(&node.meta().read(), view);
     let query =
         Query::of_derived_view(&view.project, &derived.sql, Derivation::revised(inputs, at, view.revision));
     let scanned = query.scanned.clone();
     let result = engine.run(Query { up_to: Some(change.snapshot.at()), ..query }).await?;
-    let running = RunningRefresh { step, change, result, scanned, period };
+    let running = RunningRefresh { step, change, result, erased, scanned, period };
     let finishing =
         |cancellation| async move { spawn_blocking(move || running.finish(&cancellation)).await? };
     node.tasks().work(finishing).await.map(Some)
@@ -105,7 +108,8 @@ pub(super) async fn run(context: &RefreshContext, step: Step, now: TimestampUs) 
 impl RunningRefresh {
     /// Blocks until the rows are committed.
     fn finish(self, cancellation: &Cancellation) -> Result<Refreshed> {
-        let Self { step: Step { view, at, known }, mut change, mut result, scanned, period } = self;
+        let Self { step: Step { view, at, known }, mut change, mut result, mut erased, scanned, period } =
+            self;
         let timeline = change.timeline(cancellation)?;
         let now = change.replica.commands.clock_corrections().time_of(change.snapshot.at());
         let created = match known {
@@ -129,7 +133,10 @@ impl RunningRefresh {
                         .runtime
                         .block_on(async { timeout(REPORT_PAUSE, result.batches.next()).await })
                     {
-                        Ok(Some(batch)) => take(&batch?)?,
+                        Ok(Some(batch)) => match &mut erased {
+                            Some(filter) => take(&filter.apply(&batch?, cancellation)?)?,
+                            None => take(&batch?)?,
+                        },
                         Ok(None) => return Ok(()),
                         Err(_elapsed) => {}
                     }

@@ -8,6 +8,7 @@
 //! Deliberately absent: incremental maintenance, which would be a second query engine.
 
 mod change;
+mod erased_keys;
 mod foreign_tombstones;
 mod load;
 mod outdated;
@@ -31,6 +32,8 @@ use crate::{
     api::{Freshness, Notice, NoticeKind, OnProgress, Progress},
 };
 use change::HistoryChange;
+#[doc(hidden)]
+pub use erased_keys::views_leaving_out_erased_keys;
 pub use load::{RefreshContext, Refreshed};
 pub use queries::{plan_queries, plan_queries_revising};
 use steps::{KnownFrom, Step, is_refreshed, next_period};

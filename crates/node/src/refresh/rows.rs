@@ -143,7 +143,7 @@ fn time_columns(times: RowTimes, rows: usize) -> [ArrayRef; 2] {
 }
 
 /// A column of a result, with the type that it is stored as. Times without a zone are in UTC, as everywhere in SQL.
-fn column(result: &RecordBatch, name: &str, data_type: &DataType) -> Result<ArrayRef> {
+pub(super) fn column(result: &RecordBatch, name: &str, data_type: &DataType) -> Result<ArrayRef> {
     let values = result.column_by_name(name).ok_or_else(|| {
         Error::Invalid(format!("its query no longer returns `{name}`; apply its definition again"))
     })?;

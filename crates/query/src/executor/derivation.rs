@@ -126,7 +126,7 @@ fn of_operator(
 }
 
 /// The columns of a table. Those of a series of numbers have no sources.
-fn scanned(scan: &TableScan) -> EngineResult<Vec<Sources>> {
+pub(super) fn scanned(scan: &TableScan) -> EngineResult<Vec<Sources>> {
     if scan.table_name.schema() == Some(INFORMATION_SCHEMA) {
         return Err(refused(format!("a derived view reads only views, not `{}`", scan.table_name)));
     }

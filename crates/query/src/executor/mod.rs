@@ -4,6 +4,7 @@
 
 mod asof;
 mod catalog;
+mod copied_columns;
 mod derivation;
 mod functions;
 mod host;

@@ -26,6 +26,7 @@ pub(super) async fn describe(host: &Host, mut planned: Planned) -> Result<()> {
         host.send(&ToHost::Sources(sources), None)?;
         host.send(&ToHost::Warnings(planned.warnings()?), None)?;
         host.send(&ToHost::PassedKeys(planned.passed_keys()), None)?;
+        host.send(&ToHost::Origins(planned.origins()), None)?;
     }
     host.send(&ToHost::Inputs(planned.tables()?), None)?;
     let parameters = planned.parameter_types()?;

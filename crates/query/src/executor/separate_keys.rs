@@ -148,7 +148,7 @@ impl Separate {
 }
 
 /// `None` unless exactly one column has this table and name.
-fn place_of(schema: &DFSchema, column: &Column) -> Option<usize> {
+pub(super) fn place_of(schema: &DFSchema, column: &Column) -> Option<usize> {
     let mut same = schema
         .iter()
         .enumerate()

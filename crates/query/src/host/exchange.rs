@@ -98,6 +98,7 @@ impl Exchange<'_> {
                     }
                     ToHost::Warnings(warnings) => required(session.derivation.as_ref())?.warn(warnings),
                     ToHost::PassedKeys(keys) => *required(session.derivation.as_ref())?.passed_keys() = keys,
+                    ToHost::Origins(origins) => *required(session.derivation.as_ref())?.origins() = origins,
                     ToHost::Inputs(tables) => {
                         session.inputs().extend(tables.into_iter().filter_map(|(table, columns)| {
                             Some(lineate_node::sql::QueryInput {

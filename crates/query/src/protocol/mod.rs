@@ -101,6 +101,9 @@ pub(crate) enum ToHost {
     /// The key that each column of a derived view passes on, if its query keeps entities apart.
     #[n(11)]
     PassedKeys(#[n(0)] Vec<Option<String>>),
+    /// The columns of views that each column of a derived view is copied from.
+    #[n(12)]
+    Origins(#[n(0)] Vec<Sources>),
 }
 
 /// A statement.
