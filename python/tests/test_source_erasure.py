@@ -13,7 +13,7 @@ from program import Lineate, module_of, serving
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
 TIME = datetime.datetime(2024, 1, 1, tzinfo=datetime.UTC)
-ERASED = "its error and payload were erased"
+ERASED = "a placeholder, which replaces the message once that is erased"
 WAIT_S = 120
 
 

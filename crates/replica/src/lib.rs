@@ -33,7 +33,9 @@ pub mod rules;
 
 pub use cancellation::Cancellation;
 pub use error::{Error, Result};
-pub use foreign_keys::{ERASED_MESSAGE, ForeignKey, LogLayout, PredictionLog, SecondKey};
+pub use foreign_keys::{
+    ERASED_MESSAGE, ForeignKey, LogLayout, PLACEHOLDER_MESSAGE, PredictionLog, SecondKey,
+};
 pub use replica::{
     CommandTexts, CurrentCallers, ErasedEntities, ErasedKeys, HostClock, LogSpace, LongReads, Membership,
     Observers, OpenedReplica, Recovery, Replica, ReplicaOptions, Shared, StoreClock, StoreCopy, StoredFiles,

@@ -85,7 +85,9 @@ impl<'a> SourceWriter<'a> {
         for (spool, rows) in load.rows.iter_mut().zip(&rows) {
             spool.add(rows).await?;
         }
-        load.rejected.add(&rejected_rows(&self.targets.rejected, &self.additions(rejected))?).await
+        load.rejected
+            .add(&rejected_rows(&self.targets.rejected, &self.additions(rejected), self.level())?)
+            .await
     }
 
     /// Commits a load with a step. The lineage calls its rows `origin`. If they are a snapshot at some time, the keys that they lack are
@@ -176,6 +178,7 @@ impl<'a> SourceWriter<'a> {
 
     async fn delete_rejected(&self, spool: &mut Spool<'a>, up_to: TimestampUs) -> Result<()> {
         let view = self.targets.rejected.clone();
+        let level = self.level();
         let add = move |all: &mut Vec<RecordBatch>, rows: RecordBatch| {
             let (places, times) = (
                 rows.column(0).as_string::<i32>(),
@@ -186,6 +189,7 @@ impl<'a> SourceWriter<'a> {
             all.push(rejected_rows(
                 &view,
                 &places.iter().flatten().zip(times.values()).map(removal).collect::<Vec<_>>(),
+                level,
             )?);
             Ok(())
         };

@@ -106,6 +106,11 @@ impl<'a> SourceWriter<'a> {
         self.targets.receivers.iter().map(|receiver| &receiver.view)
     }
 
+    /// The present level of the cluster.
+    pub(super) fn level(&self) -> Level {
+        self.node.meta().read().level()
+    }
+
     /// How many messages a batch should have at most.
     pub fn most_messages(&self) -> usize {
         let row_bytes: u64 = self.views().map(|view| least_row_bytes(ViewSchema::of(view).arrow())).sum();
@@ -189,7 +194,7 @@ impl<'a> SourceWriter<'a> {
                 rejected_at,
             };
             // An erasure since the file was written counts.
-            let as_written = rejected_rows(view, &[RejectedChange::Add(rejected.clone())])?;
+            let as_written = rejected_rows(view, &[RejectedChange::Add(rejected.clone())], self.level())?;
             if erased.staying(&as_written, &schema)?.is_some() {
                 rejected.error = ERASED_MESSAGE.to_owned();
             }
@@ -197,7 +202,7 @@ impl<'a> SourceWriter<'a> {
         };
         let changes: Vec<RejectedChange> = outcomes.iter().map(change).collect::<Result<_>>()?;
         let mut rejected = Spool::new(self.node, view)?;
-        rejected.add(&rejected_rows(view, &changes)?).await?;
+        rejected.add(&rejected_rows(view, &changes, self.level())?).await?;
         let rejected = rejected.finish(format!("rejected {}", self.stored.source)).await?;
         self.load(SourceRows::Files(files), rejected, step).await
     }
@@ -274,7 +279,7 @@ impl<'a> SourceWriter<'a> {
             (count + rejected.len() > 0, rows.first().and_then(|rows| self.empty_rows_after(rows)));
         let step = SourceStep { empty_rows, ..step };
         let pusher = self.node.writes().pusher_of(&system(), receivers.clone());
-        let rejected = (view.clone(), rejected_rows(view, rejected)?);
+        let rejected = (view.clone(), rejected_rows(view, rejected, self.level())?);
         let Some(push) = pusher.prepare_step(rows, rejected, self.next(step)).await? else {
             return Ok(false);
         };

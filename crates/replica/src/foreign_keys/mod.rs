@@ -28,7 +28,7 @@ use parking_lot::Mutex;
 use self::rejected_messages::MessageSearch;
 pub use self::{
     prediction_logs::{LogLayout, PredictionLog},
-    rejected_messages::ERASED_MESSAGE,
+    rejected_messages::{ERASED_MESSAGE, PLACEHOLDER_MESSAGE},
     second_keys::SecondKey,
 };
 use crate::key_lists::KeyLists;

@@ -9,7 +9,7 @@ use arrow::{
 };
 use lineate_types::{EntityKey, KEY_FORMAT_VERSION, KeyType, KeyValue};
 
-use super::{ERASED_MESSAGE, pieces::pieces_of, values::visit_values};
+use super::{ERASED_MESSAGE, PLACEHOLDER_MESSAGE, pieces::pieces_of, values::visit_values};
 use crate::foreign_keys::ForeignKey;
 
 /// The most keys that are listed for one message.
@@ -77,11 +77,11 @@ impl MessageSearch {
                 columns.push(column.as_binary::<i64>().clone());
             }
         }
+        let fixed_errors = [ERASED_MESSAGE.as_bytes(), PLACEHOLDER_MESSAGE.as_bytes()];
         for row in 0..rows.num_rows() {
             let contents =
                 columns.iter().filter(|column| column.is_valid(row)).map(|column| column.value(row));
-            let contents: Vec<&[u8]> =
-                contents.filter(|content| *content != ERASED_MESSAGE.as_bytes()).collect();
+            let contents: Vec<&[u8]> = contents.filter(|content| !fixed_errors.contains(content)).collect();
             self.visit_message(&contents, &mut |key| visit(row, key));
         }
         Ok(())
@@ -272,10 +272,15 @@ mod tests {
 
     #[test]
     fn the_row_that_stands_for_an_erased_message_has_no_key() {
-        let errors: ArrayRef =
-            Arc::new(StringArray::from(vec![Some(ERASED_MESSAGE), Some("error"), None, None]));
+        let errors: ArrayRef = Arc::new(StringArray::from(vec![
+            Some(ERASED_MESSAGE),
+            Some("error"),
+            None,
+            None,
+            Some(PLACEHOLDER_MESSAGE),
+        ]));
         let keys: ArrayRef =
-            Arc::new(BinaryArray::from_opt_vec(vec![None, None, Some(b"error".as_slice()), None]));
+            Arc::new(BinaryArray::from_opt_vec(vec![None, None, Some(b"error".as_slice()), None, None]));
         let rows = RecordBatch::try_from_iter([("error", errors), ("message_key", keys)]).expect("fits");
         let search = MessageSearch::new(rows.schema().fields().to_vec(), vec![KeyType::String]);
         let mut with_keys = BTreeSet::new();
