@@ -180,6 +180,8 @@ def test_earlier_labels_keep_an_updated_event(lake):
         assert view.history("known", "n", "__deleted") == [(AT, 10, False), (days[2], 10, True), (days[2], 11, False)]
         lake.table("orders").restore(0)
         lake.table("orders").delete("id = 1")
+        assert "version 2 lowers the created time" in view.error("stopped")
+        view.accept_gap()
         assert view.values("n", [1]) == [None]
 
 
@@ -194,7 +196,27 @@ def test_changes_that_bring_back_an_earlier_created_time(lake):
         lake.write("undone", rows({2: 21}, known=[later]))
         lake.table("undone").delete("n = 21")
         lake.table("undone").delete("n = 20")
+        assert "version 2 lowers the created time" in view.error("stopped")
+        assert "lowered up to version 5" in view.accept_gap()
         assert view.values("n", [1, 2]) == [10, None]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("name", "definition"), [("lowered", {}), ("lowered_events", {"identity": ["event"]})])
+def test_the_advice_for_a_lowered_created_time_gives_the_rows_of_the_table(lake, name, definition):
+    features = N | {"event": "string"}
+    lake.write(name, rows({1: 10}, event=["a"], known=[AT]), configuration=FEED)
+    lake.write(name, rows({1: 11}, event=["a"], known=[AT + dt.timedelta(days=1)]))
+    with lake.follow(name, features, created_time="known", **definition) as view:
+        view.wait()
+        lake.table(name).delete("n = 11")
+        assert "`from: {known: __timestamp}`" in view.error("stopped")
+        view.view["from"] = {"known": "__timestamp"}
+        view.define(features)
+        lake.store.resume_source(name)
+        assert view.values("n", [1]) == [10]
+        lake.table(name).delete("n = 10")
+        assert view.values("n", [1]) == [None]
 
 
 @pytest.mark.long

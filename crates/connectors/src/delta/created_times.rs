@@ -58,10 +58,13 @@ impl<'a> CreatedTimes<'a> {
     /// Forgets the identities whose time is not certainly later than in `other`.
     pub(super) fn retain_later_than(&mut self, other: &CreatedTimes<'_>) {
         let is_comparable = self.data_type == other.data_type;
-        self.latest.retain(|identity, time| match (&*time, other.latest.get(identity)) {
-            (StatedTime::Number(own), Some(StatedTime::Number(others))) => is_comparable && own > others,
-            _ => false,
-        });
+        self.latest.retain(|identity, time| is_comparable && time.is_later_than(other.latest.get(identity)));
+    }
+
+    /// Whether the time of any identity is certainly later than in `other`.
+    pub(super) fn has_later_than(&self, other: &CreatedTimes<'_>) -> bool {
+        self.data_type == other.data_type
+            && self.latest.iter().any(|(identity, time)| time.is_later_than(other.latest.get(identity)))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -136,6 +139,10 @@ impl<'a> CreatedTimes<'a> {
 }
 
 impl StatedTime {
+    fn is_later_than(&self, other: Option<&Self>) -> bool {
+        matches!((self, other), (Self::Number(own), Some(Self::Number(others))) if own > others)
+    }
+
     fn number(&self) -> Option<i64> {
         if let Self::Number(number) = self { Some(*number) } else { None }
     }

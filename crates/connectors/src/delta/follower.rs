@@ -183,6 +183,7 @@ impl<'a> Round<'a> {
                 names: &self.names,
                 keys: &self.keys,
                 created_time: self.created_time.as_deref(),
+                stop_if_lowered: (position.lowered < Some(version)).then(|| pending.stop_at_lowered(version)),
             };
             let is_complete = old.read(&mut old_keys, &mut |batch| rows.send(&batch, &[], sink))?;
             // A snapshot brings back the duplicates that could not be found.

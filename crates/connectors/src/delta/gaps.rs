@@ -86,10 +86,27 @@ pub(crate) fn skip_gap(request: &Request) -> Result<Option<Gap>, Failure> {
     position.reread |= lost.last().is_some() && !has_no_identity;
     (position.lost, position.changed) =
         (position.lost.max(lost.last()), position.changed.max(changed.last()));
-    let description =
+    let mut description =
         [of_lost, of_changed].into_iter().flatten().reduce(|one, other| format!("{one}; {other}"));
+    // Finding a lowered created time can take a read of the whole table, so it is assumed if nothing else is in the way.
+    let newest = latest.version();
+    let is_unaccepted = last < newest && position.lowered < Some(newest);
+    if description.is_none() && is_unaccepted && !has_no_identity && states_created_times(request, &latest) {
+        position.lowered = Some(newest);
+        description = Some(format!(
+            "a row whose created time is lowered up to version {newest} can be missing, or miss later changes, until it has its former \
+             created time or a later one"
+        ));
+    }
     Ok(description
         .map(|what| Gap { position: position.to_position(), description: format!("{source}: {what}") }))
+}
+
+/// Whether the view takes its created time from a column of the table.
+fn states_created_times(request: &Request, latest: &Snapshot) -> bool {
+    let schema = latest.schema();
+    let in_table: Vec<&str> = schema.fields().map(|field| field.name.as_str()).collect();
+    !tables::selected(&request.columns.created_time, &in_table).is_empty()
 }
 
 /// What happened to the table, if it is not the one that a position is in.
@@ -214,6 +231,19 @@ impl<'a> Pending<'a> {
                  the rewritten files this once"
             ),
         })
+    }
+
+    /// The stop at a version after which a row has an earlier created time than before.
+    pub(super) fn stop_at_lowered(&self, version: u64) -> Failure {
+        let view = &self.request.source.view;
+        let column =
+            self.request.columns.created_time.iter().flatten().next_back().map_or("", String::as_str);
+        let accept_gap = tables::accept_gap(self.request);
+        Failure::Stop(format!(
+            "version {version} lowers the created time of a row, as a RESTORE or the deletion of a later copy does, but in the view the \
+             latest created time wins; add `from: {{{column}: __timestamp}}` to the view, and run \
+             `lineate source resume {view}`; or run {accept_gap} if such rows may be missing or outdated"
+        ))
     }
 
     fn obstacles(

@@ -40,6 +40,8 @@ pub(super) struct OldRows<'a> {
     /// Those with the keys, the event time and the id.
     pub(super) keys: &'a [String],
     pub(super) created_time: Option<&'a str>,
+    /// What to fail with if the version lowers the created time of an identity, unless that is accepted.
+    pub(super) stop_if_lowered: Option<Failure>,
 }
 
 /// What the table has of an old row's identity after the version.
@@ -94,6 +96,12 @@ impl OldRows<'_> {
             // Updates alone need no look at the rest of the table.
             if pass.remains.values().any(|remains| *remains == Remains::Nothing) {
                 is_complete &= pass.find_duplicates(take)?;
+            }
+            // The removed row would outrank the remaining one, and all later changes of that.
+            if let Some(stop) = &self.stop_if_lowered
+                && pass.old_times.has_later_than(&pass.remaining_times)
+            {
+                return Err(stop.clone());
             }
             pass.read_deletions(take)?;
             pass.read_duplicates(take)?;

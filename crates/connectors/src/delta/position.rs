@@ -25,6 +25,9 @@ pub(super) struct TablePosition {
     /// Up to this version, updates and deletions are accepted that would stop the source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) changed: Option<u64>,
+    /// Up to this version, it is accepted that created times are lowered. Earlier releases ignore it, and always accept that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) lowered: Option<u64>,
     /// Whether a snapshot is read once the source has caught up, to replace lost rows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) reread: bool,
@@ -69,6 +72,10 @@ mod tests {
             (
                 after_gap,
                 r#"{"table":"","pass":1,"version":null,"time":null,"checksum":5,"lost":9,"changed":8,"reread":true}"#,
+            ),
+            (
+                TablePosition { lowered: Some(3), ..TablePosition::default() },
+                r#"{"table":"","pass":0,"version":null,"time":null,"lowered":3}"#,
             ),
         ] {
             assert_eq!(position.to_position().state, golden);
