@@ -216,6 +216,21 @@ fn a_plan_warns_if_updates_of_a_table_would_give_wrong_values() {
 }
 
 #[test]
+fn a_plan_warns_of_an_added_feature_if_the_table_is_not_read_again() {
+    let mut host = with_source();
+    assert_eq!(define(&mut host, json!({"source": {"connection": "c", "delta": "d"}})), Ok(Reply::Done));
+    for (table, warnings) in [("d", 1), ("other", 0)] {
+        let mut view = json!({"name": "one", "entity": "thing", "event_time": "at"});
+        view["source"] = json!({"connection": "c", "delta": table});
+        view["features"] = json!([{"name": "x", "type": "int64"}, {"name": "y", "type": "int64"}]);
+        let plan =
+            host.store.meta.catalog().plan(&read(json!({"project": "p", "views": [view]}))).expect("plans");
+        let details = plan.changes.iter().flat_map(|change| &change.details);
+        assert_eq!(details.filter(|line| line.contains("is null in them")).count(), warnings, "{table}");
+    }
+}
+
+#[test]
 fn golden_bytes_of_sources() {
     let mut host = with_source();
     let file = KnownFile { version: Some(hash(2)), loaded: None, is_rejected: true };

@@ -22,6 +22,7 @@ impl Planner<'_> {
                 .map_err(|why| Error::Invalid(format!("source: {why}")))?;
             let (shown, consequences) = (format!("{} from {source}", view.name), consequences(view, &source));
             let warning = warning_about_updates(view, &source);
+            self.warn_of_unread_features(view, &source);
             let (kind, details) = self.set_watch(name, Some(Watch::Source(source)));
             let consequences = if kind == ChangeKind::Unchanged { Vec::new() } else { consequences };
             let details =
@@ -36,6 +37,37 @@ impl Planner<'_> {
         let rejected = self.catalog.rejected_versions(&self.project, &view.name);
         let has_rejected = rejected.last().is_some_and(|rejected| !self.in_file.contains_key(&rejected.name));
         if authored.source.is_some() || has_rejected { self.rejected_view(authored) } else { Ok(()) }
+    }
+
+    /// Warns if a view gains features that its table may have in rows that are not read again.
+    fn warn_of_unread_features(&mut self, view: &ViewDefinition, source: &Source) {
+        let reads_changes =
+            matches!(source.origin, Origin::Delta { .. } | Origin::Table { cursor: Some(_), .. });
+        let keeps_position = self
+            .before
+            .source(&self.project, &view.name)
+            .is_some_and(|earlier| earlier.shares_position(source));
+        let Some(previous) = self.before.view_versions(&self.project, &view.name).pop() else { return };
+        if !reads_changes || !keeps_position || previous.history != view.history {
+            return;
+        }
+        // A renamed feature keeps its stored column.
+        let stored: Vec<_> =
+            previous.features.iter().map(|feature| previous.stored_column(feature.name.as_str())).collect();
+        let added = view
+            .features
+            .iter()
+            .filter(|feature| !stored.contains(&view.stored_column(feature.name.as_str())));
+        let position = self.view_changes.get(&view.to_string());
+        if let Some(change) = position.and_then(|position| self.changes.get_mut(*position)) {
+            change.details.extend(added.map(|feature| {
+                format!(
+                    "warning: the source does not read earlier rows again, so `{}` is null in them; if the table has these values, \
+                     export them, and load them with `lineate fill`",
+                    feature.name
+                )
+            }));
+        }
     }
 
     fn rejected_view(&mut self, of: &authored::View) -> Result<(), Error> {
@@ -158,5 +190,15 @@ fn consequences(view: &ViewDefinition, source: &Source) -> Vec<String> {
     let has_cursor = matches!(source.origin, Origin::Table { cursor: Some(_), .. });
     let moved_events = (has_cursor && view.id_features().is_some())
         .then_some("an event counts twice if an update changes its keys or its event time");
-    arrival.into_iter().chain(corrections).chain(of_origin).chain(moved_events).map(str::to_owned).collect()
+    let growth = source.reads_snapshots().then_some(
+        "each period stores all rows again, even unchanged ones; for a large table, name a `cursor` or a longer `every`",
+    );
+    arrival
+        .into_iter()
+        .chain(corrections)
+        .chain(of_origin)
+        .chain(moved_events)
+        .chain(growth)
+        .map(str::to_owned)
+        .collect()
 }
