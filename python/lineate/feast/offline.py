@@ -37,7 +37,7 @@ from ..definitions import Service
 from ..errors import InvalidError, MissingColumnError, MissingKeyError, UnsupportedError, WrongTypeError
 from ..rows import to_pandas, without_extensions
 from ..store import Store
-from .sources import dataset, fitted_column, offline_copy, with_all_rows
+from .sources import dataset, fitted_column, has_pushed_rows, offline_copy, with_all_rows
 from .views import (
     NO_ENTITY,
     SOURCE,
@@ -343,7 +343,13 @@ def _source(config: Any, source: Any, columns: list[str] | None) -> pa.Table:
                         whole = offline_copy(store, config, source, whole)
                     except (MissingColumnError, WrongTypeError) as error:
                         # With another online store, `feast apply` does not tell this one of a changed feature view.
-                        _log.warning("%s is read without the rows pushed to %s: %s", source.name, view.name, error)
+                        if has_pushed_rows(store, whole):
+                            raise InvalidError(
+                                f"the files of `{source.name}` do not fit the view {view.name}, which has pushed rows "
+                                f"({error}); correct the files, or update the view: with `feast apply` in the "
+                                "repository that serves it, or if none does, by asking for its historical features"
+                            ) from error
+                        _log.warning("%s is read without the rows of %s: %s", source.name, view.name, error)
                         continue
                 rows = store.history(whole).to_arrow(columns=[in_source[column] for column in columns])
                 return without_extensions(rows).rename_columns(columns)

@@ -26,12 +26,14 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.dataset as ds
 
+from .. import _wire
 from .._client import DataWarning
 from .._names import name
 from .._paths import refuse_parts_of_tables
 from .._values import text
 from ..definitions import View
 from ..errors import InvalidError, MissingColumnError, NotFoundError, WrongTypeError
+from ..lineage import _DIRECTION_UP
 from ..store import Store
 from .views import (
     NO_ENTITY,
@@ -123,9 +125,9 @@ def _fill_below_files(store: Store, copy: View, stored: View, parts: list[_Part]
         store.fill(copy.name, from_view=stored.name)
     except InvalidError as error:
         lost = f"this definition cannot read the rows that were pushed to {stored.name}"
-        if is_streamed or not parts:
+        if is_streamed or not parts or has_pushed_rows(store, stored):
             raise InvalidError(f"{lost} ({error}); use the served definition, or another name for the view") from error
-        _log.warning("%s: %s", lost, error)
+        _log.warning("this definition reads only its files, and not the rows of %s: %s", stored.name, error)
         return
     if copy.features.items() <= stored.features.items() and copy.created_time == stored.created_time:
         return
@@ -194,6 +196,18 @@ def _is_streamed(feature_view: Any) -> bool:
 
 def _has_rows(store: Store, view: View) -> bool:
     return any(batch.num_rows for batch in store.history(view).batches(columns=[view.event_time]))
+
+
+def has_pushed_rows(store: Store, view: View) -> bool:
+    """Whether rows were pushed to a view, or to one that it was filled from. That needs no push source."""
+    request = _wire.TraceRequest(node=store._client.node(f"view:{view.name}"), direction=_DIRECTION_UP)
+    while True:
+        page = store._client.connection.read("Lineage.Trace", request)
+        if any(node.kind == "seal" or node.HasField("unsealed") for node in page.nodes):
+            return True
+        if page.complete:
+            return False
+        request = _wire.TraceRequest(cursor=page.cursor)
 
 
 def _load(store: Store, part: _Part, view: View, end: datetime | None) -> None:

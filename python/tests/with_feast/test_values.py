@@ -272,3 +272,21 @@ def test_training_refuses_a_definition_that_would_lose_pushed_rows(tmp_path, add
     notebook.apply([shop, sales("retyped", path, is_pushed=True, x=Int64)])
     with pytest.raises(lineate.InvalidError, match="cannot read the rows that were pushed"):
         historical(notebook, "retyped")
+    notebook.apply([sales("retyped", path, x=Int64)])
+    with pytest.raises(lineate.InvalidError, match="cannot read the rows that were pushed"):
+        historical(notebook, "retyped")
+
+
+def test_materializing_a_changed_type_does_not_lose_pushed_rows(tmp_path, address):
+    path = tmp_path / "rows.parquet"
+    pd.DataFrame({"shop_id": [2], "ts": NOW - HOUR, "x": 1}).to_parquet(path)
+    store = repository(tmp_path, address, {"type": "sqlite", "path": str(tmp_path / "online.db")})
+    store.apply([shop, sales("widened", path, x=Int64)])
+    store.write_to_offline_store("widened", pd.DataFrame({"shop_id": [1], "ts": NOW - HOUR, "x": 7}))
+    pd.DataFrame({"shop_id": [2], "ts": NOW - HOUR, "x": 1.5}).to_parquet(path)
+    store.apply([sales("widened", path)])
+    with pytest.raises(lineate.InvalidError, match="which has pushed rows"):
+        store.materialize(NOW - 2 * HOUR, NOW)
+    assert historical(store, "widened") == 7.0
+    store.materialize(NOW - 2 * HOUR, NOW)
+    assert served(store, "widened") == 7.0
