@@ -1,7 +1,8 @@
 """The whole store equals its model after any sequence of operations (`store_model`, and `docs/testing.md`).
 
 `LINEATE_MODEL_MINUTES` tries new seeds for that long, `LINEATE_MODEL_SEED` runs one seed, and `LINEATE_MODEL_REPLAY`
-runs the file that a failure has written.
+runs the file that a failure has written. `LINEATE_MODEL_SHRINK_S` limits the time for shrinking it. With
+`LINEATE_MODEL_FROM`, that program of release 0.13 runs each seed, and its store is then upgraded.
 """
 
 import os
@@ -327,6 +328,64 @@ def test_an_overwritten_file_of_events_equals_the_model():
     assert run.effects["WriteFile", "would count twice"] == run.effects["RetryFiles", "would count twice"] == 1
 
 
+@pytest.mark.long
+def test_corrections_with_a_delay_equal_the_model():
+    shape = {"has_created": True, "has_extra": False, "has_delay": True}
+    setup = runs.Setup(shape, shape | {"identity": "id"}, "pay__events", "256MiB", {"view": "pay", "known": None})
+    push = OPERATIONS["Push"]
+    compare = OPERATIONS["Compare"](0, ["previews", "lookups", "tables", "exports", "training_sets"])
+
+    def paid(card, amount, **more):
+        return {"card": card, "shop": 71, "time": -4, "pid": "a", "amount": amount} | more
+
+    first = [paid(card, 10 + card) for card in (1, 2, 3, 4)]
+    # Moved, deleted, with a stated time, and held.
+    changes = [paid(1, 21, shop=72), paid(2, None, deleted=True), paid(3, 23, created=-2), paid(4, 80)]
+    operations = [
+        push("pay", first),
+        push("limits", first),
+        OPERATIONS["Join"](0, "known", "both", gap_days=1),
+        OPERATIONS["Train"]("registered", 0),
+        compare,
+        WriteFile("a", changes, 0),
+        push("limits", changes),
+        push("pay", [paid(3, 33), paid(1, None, pid="b")]),
+        OPERATIONS["MeasureSkew"]("bank/model3@v1", 0),
+        compare,
+        OPERATIONS["Certify"](1),
+        OPERATIONS["Release"]("pay", 85),
+        OPERATIONS["FillEvents"]([paid(card, None, extra=8.0) for card in (1, 2, 3, 4)]),
+        push("pay", [paid(1, 41, shop=73)]),
+        OPERATIONS["ChangeSchema"]("limits", "widened"),
+        OPERATIONS["Fill"](None),
+        OPERATIONS["Promote"](3, True),
+        OPERATIONS["Restart"](True),
+        compare,
+        OPERATIONS["Withdraw"](0, "pay"),
+        OPERATIONS["MeasureSkew"]("bank/model3@v1", 0.5),
+        compare,
+        OPERATIONS["Verify"](),
+    ]
+
+    run = runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
+
+    assert run.error is None
+    wanted = [
+        (name, effect)
+        for name in ("Push", "WriteFile")
+        for effect in ("counted from its commit", "moved to another shop")
+    ]
+    wanted += [
+        ("Push", "won against a stated time"),
+        ("FillEvents", "filled"),
+        ("Fill", "filled"),
+        ("Release", "released"),
+    ]
+    wanted += [("Promote", "redefined"), ("Promote", "passed the gate with its own service")]
+    wanted += [("MeasureSkew", "found skew"), ("MeasureSkew", "counted apart")]
+    assert [effect for effect in wanted if not run.effects[effect]] == []
+
+
 def effects_of(kinds) -> list[tuple[str, str]]:
     return [(kind.__name__, effect) for kind in kinds for effect in kind.effects]
 
@@ -345,7 +404,7 @@ def passed(seed: int) -> runs.Run:
     """Runs a seed. If it fails, this fails with the shortest sequence that it finds."""
     run = runs.explore(seed, STEPS)
     if run.error:
-        shrunk = runs.shrink(run, SHRINK_S)
+        shrunk = runs.shrink(run, float(os.environ.get("LINEATE_MODEL_SHRINK_S", SHRINK_S)))
         with tempfile.NamedTemporaryFile("w", prefix=f"lineate-model-{seed}-", suffix=".ndjson", delete=False) as file:
             file.write(shrunk.text())
         pytest.fail(

@@ -6,8 +6,11 @@
 - `experiments`: what other rows would have changed. `claims`: what the server must name, refuse and certify.
 - `serving`: lookups by model, and the log of predictions. `watched_files`: the operations on a source.
 - `origins`: which writes a prediction depends on. `predictions`: the operations that log, explain and recall them.
-- `parts`: the operations that make a training set in parts.
+- `parts`: the operations that make a training set in parts. `backfills`: `fill` of events.
+- `delays`: the created times of corrections. `corrections`: what follows each write for them.
+- `gates`: evaluations and promotions. `skew`: what a monitor measures. `upgrades`: stores of the last release.
 - `runs`: drawing, replaying and shrinking sequences.
 
-The server tells the model only what cannot be predicted: commit times, and the names of versions and records.
+The server tells the model only what cannot be predicted: the times of its clock, the names of versions and records, and
+the copies that a backfill has chosen.
 """

@@ -6,6 +6,7 @@ from hashlib import md5
 from math import fmod, inf
 
 import pyarrow as pa
+from lineate._times import from_us
 from oracle.aggregates import value_at
 from oracle.definitions import _expanded
 from oracle.lists import pooled
@@ -17,11 +18,20 @@ ABSENT, EXPIRED = "absent", "expired"
 NEWEST = 2**63
 """A snapshot that sees every commit."""
 DERIVED_FEATURE = {"profile": "total", "grade": "excess"}
-HABITS = [feature for aggregate in definitions.habits("amount") for feature in _expanded(aggregate)]
+HABITS_BY_REVISION = {
+    revision: [
+        feature
+        for aggregate in definitions.habits(definitions.Shape(has_created=False, has_extra=False, revision=revision))
+        for feature in _expanded(aggregate)
+    ]
+    for revision in (5, 6)
+}
+HABITS = HABITS_BY_REVISION[definitions.LATEST_REVISION]
 SCORES = {
     pid: weight + int.from_bytes(md5(pid.encode()).digest()[8:], "little") % 100
     for pid, weight in definitions.WEIGHTS.items()
 }
+RATED_WELL = {pid for pid, rating in definitions.RATINGS.items() if rating > definitions.GOOD_RATING}
 Events = tuple[tuple[int, str, str | None, int | None], ...]
 """The time, the id that orders ties, the `pid` and the amount of each event."""
 _remembered = lru_cache(maxsize=2**15)
@@ -37,7 +47,7 @@ class Point:
     snapshot: int = NEWEST
 
     def sees(self, row) -> bool:
-        """Whether a row or a refresh is visible."""
+        """Whether a refresh is visible, or a row that is no late change."""
         horizon = min(self.snapshot, self.time) if self.mode == "served" else self.snapshot
         # Without a column of created times, only the explicit mode `known` waits for the commit.
         known = row.commit if self.mode == "known" and row.known == -inf else row.known
@@ -64,9 +74,27 @@ class Target:
         return windows(counted(self.pay, self.key, label[self.key], later), later.time)[f"sum_{TARGET_DAYS}d"]
 
 
+@dataclass(frozen=True)
+class TimeSplit:
+    """The times at which two parts of a training set begin. The labels of the days before each are in no part."""
+
+    validation: int
+    test: int
+    gap_days: int
+
+    def text(self) -> str:
+        gap = f",gap={self.gap_days}d" if self.gap_days else ""
+        return f"time:{from_us(self.validation).isoformat()},{from_us(self.test).isoformat()}{gap}"
+
+    def part_of(self, time: int) -> str:
+        if any(start - self.gap_days * DAY_US <= time < start for start in (self.validation, self.test)):
+            return "gap"
+        return "train" if time < self.validation else "validation" if time < self.test else "test"
+
+
 def rank(shape, row) -> tuple:
-    """The order of the rows of a key. A missing created time is the commit time in events, and else the lowest."""
-    created = row.known if shape.identity or row.created is not None else -inf
+    """The order of the rows of a key."""
+    created = row.known if shape.ranks_undated_by_commit or row.created is not None else -inf
     return row.time, created, row.commit, row.ordinal
 
 
@@ -82,10 +110,37 @@ def history(view, snapshot: int = NEWEST) -> list:
     return [row for row in view.history.rows if row.commit <= snapshot < row.withdrawn]
 
 
+def is_streamed_undated(view, row) -> bool:
+    """Whether a row was pushed or came from a source, and has the delay of its view. Revision 5 ignores that."""
+    return view.shape.has_delay and view.shape.revision >= 6 and row.is_streamed and row.created == row.delayed
+
+
+def is_late_change(view, row, point: Point) -> bool:
+    """Whether a row counts from its commit despite a delay: a correction or deletion that was streamed without a time.
+
+    The first write of an event keeps the delay, unless it only deletes.
+    """
+    if not is_streamed_undated(view, row):
+        return False
+    stored = replace(point, mode="event")
+    event = event_of(view.shape, row)
+    same = [one for one in view.history.rows if event_of(view.shape, one) == event and stored.sees(one)]
+    corrects = any(one.commit < row.commit for one in same)
+    return corrects or all(one.deleted for one in same if one.commit == row.commit)
+
+
+def visible(view, point: Point, rows: list) -> list:
+    """Those of some rows of a view that a point sees, the greatest last."""
+    seen = filter(point.sees, rows)
+    if view.shape.has_delay and point.mode != "event":
+        seen = [row for row in seen if row.commit <= point.time or not is_late_change(view, row, point)]
+    return sorted(seen, key=lambda row: rank(view.shape, row))
+
+
 def winner(view, card: int | None, point: Point):
     """The greatest row of a key, if it has any. It can be a deletion, or have expired."""
-    rows = [row for row in view.history.rows if row.card == card and point.sees(row)]
-    return max(rows, key=lambda row: rank(view.shape, row), default=None)
+    rows = visible(view, point, [row for row in view.history.rows if row.card == card])
+    return rows[-1] if rows else None
 
 
 def has_expired(view, row, point: Point) -> bool:
@@ -108,10 +163,13 @@ def current(view, point: Point) -> list:
 
 
 def versions(view, point: Point, key: str | None = None, value: int | None = None) -> list:
-    """The version of each event that counts. With a key, only rows with this value of it take part."""
-    rows = [row for row in view.history.rows if (not key or row.key(key) == value) and point.sees(row)]
-    last = {event_of(view.shape, row): row for row in sorted(rows, key=lambda row: rank(view.shape, row))}
-    return list(last.values())
+    """The version of each event that counts. With a key, those of them that name this value of it."""
+    rows = view.history.rows
+    # No event changes its card. Up to revision 5, each shop has its own latest version of an event, too.
+    if key == "card" or (key and view.shape.revision < 6):
+        rows = [row for row in rows if row.key(key) == value]
+    last = {event_of(view.shape, row): row for row in visible(view, point, rows)}
+    return [row for row in last.values() if not key or row.key(key) == value]
 
 
 def events(view, point: Point, key: str | None = None, value: int | None = None) -> list:
@@ -147,20 +205,31 @@ def windows(of_key: Events | None, time: int) -> dict:
 
 
 @_remembered
-def habits(of_key: Events | None, time: int) -> dict:
-    """The aggregates of `habits`. Only those of peers depend on the order of events."""
+def habits(
+    of_key: Events | None, time: int, revision: int = definitions.LATEST_REVISION, only: tuple[str, ...] = ()
+) -> dict:
+    """The aggregates of `habits`, or `only` some. Just those of peers depend on the order of events."""
+    aggregates = HABITS_BY_REVISION[revision]
     if of_key is None:
-        return dict.fromkeys((aggregate.name for aggregate in HABITS), ABSENT)
+        return dict.fromkeys((aggregate.name for aggregate in aggregates), ABSENT)
     paid = [(at, tie, amount) for at, tie, _, amount in of_key if amount is not None]
-    ordered = sorted(((at, tie, int(fmod(amount, PEER_MODULUS))) for at, tie, amount in paid), reverse=True)
-    of_peers = [(at, peer) for at, _, peer in ordered]
+    peers = [(at, tie, -inf if amount is None else int(fmod(amount, PEER_MODULUS))) for at, tie, _, amount in of_key]
+    with_nulls = [(at, None if peer == -inf else peer) for at, _, peer in sorted(peers, reverse=True)]
+    of_peers = [(at, peer) for at, peer in with_nulls if peer is not None]
     columns = {
         "amount": [(at, amount) for at, _, amount in paid],
         "pid": [(at, pid) for at, _, pid, _ in of_key if pid is not None],
         definitions.HOURS: [(at, at // (DAY_US // 24)) for at, *_ in of_key],
         definitions.SCORE: [(at, SCORES[pid]) for at, _, pid, _ in of_key if pid in SCORES],
     }
-    return {one.name: value_at(one, columns.get(one.value, of_peers), time, pa.int64()) for one in HABITS}
+
+    def inputs(aggregate) -> list[tuple]:
+        if aggregate.where:
+            return [(at, amount) for at, _, pid, amount in of_key if amount is not None and pid in RATED_WELL]
+        return with_nulls if aggregate.keeps_nulls else columns.get(aggregate.value, of_peers)
+
+    wanted = [one for one in aggregates if not only or one.name in only]
+    return {one.name: value_at(one, inputs(one), time, pa.int64()) for one in wanted}
 
 
 def lists(limits, cards: list[int] | str | None, point: Point) -> dict:
@@ -201,7 +270,7 @@ def query(view, point: Point, profile_table: str) -> dict:
     rows = {
         "pay": current(pay, point),
         "pay__events": events(pay, point),
-        "pay__history": [row for row in pay.history.rows if point.sees(row) and not row.deleted],
+        "pay__history": [row for row in visible(pay, point, pay.history.rows) if not row.deleted],
     }[profile_table]
     totals = {card: sum(row.values["amount"] or 0 for row in rows if row.card == card) for card in CARDS}
     return {card: total for card, total in totals.items() if total % 3}
@@ -229,7 +298,8 @@ def features(service, entity: dict, point: Point) -> dict:
         limit = answer[f"limits__{service.views['limits'].shape.amount_name}"]
         risk = entity["paid"] * limit + answer["by_card__sum_30d"] if isinstance(limit, int) else None
         answer["risk"] = risk if risk is not None and -(2**63) <= risk < 2**63 else None
-        found = habits(of_keys["card"], point.time)
+        only = ("spent_all", "peers_all") if service.name == "cards" else ()
+        found = habits(of_keys["card"], point.time, service.views["pay"].shape.revision, only)
         answer["stamp"] = None if entity["card"] is None else point.time + found["spent_all"] - entity["card"]
         if service.name == "cards":
             answer |= lists(service.views["limits"], found["peers_all"], point)

@@ -124,7 +124,9 @@ def diff(session: Session, stored: TrainingSet, *, has_same_name: bool) -> Itera
     name = stored.name.partition("@")[0] if has_same_name else "again"
     labels = pa.Table.from_pylist(stored.rows, schema)
     target = target_arguments(stored.target)
-    again = store.training_set(labels, service.reference, time="time", mode=stored.mode, name=name, **target)
+    again = store.training_set(
+        labels, service.reference, time="time", mode=stored.mode, name=name, split=stored.split, **target
+    )
     rows = rows_of(again.to_arrow())
     differing = {key for key in rows[0] if [row[key] for row in rows] != [row[key] for row in stored.rows]}
 
@@ -151,8 +153,13 @@ def diff(session: Session, stored: TrainingSet, *, has_same_name: bool) -> Itera
         yield "another name"
 
 
-def promotion(session: Session, source: Source, name: str, alias: str, *, has_gate: bool) -> Iterator[str]:
-    """Promotes a model that has learned from `source`, and whose metrics pass the gate, if there is one."""
+def promotion(
+    session: Session, source: Source, name: str, alias: str, *, has_gate: bool, is_redefined: bool = False
+) -> Iterator[str]:
+    """Promotes a model that has learned from `source`, and whose metrics pass the gate, if there is one.
+
+    `is_redefined` says that it was only evaluated on other definitions than its own.
+    """
     model = session.model
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always", lineate.DataWarning)
@@ -175,23 +182,24 @@ def promotion(session: Session, source: Source, name: str, alias: str, *, has_ga
         allowed = ["promoted", "warned", strictest]
     else:
         allowed = ["promoted"]
-    if has_gate and _has_learned_another_grade(session, source, name):
+    if is_redefined:
         allowed = ["refused" if one == "refused" else "redefined" for one in allowed]
     if outcome not in allowed:
         raise Difference("promotion", name, outcome, " or ".join(allowed))
-    if allowed == [outcome] and outcome != "redefined":
+    if allowed == [outcome]:
         yield "passed the gate" if has_gate and outcome == "promoted" else outcome
 
 
-def _has_learned_another_grade(session: Session, source: Source, name: str) -> bool:
+def has_learned_another_grade(session: Session, source: Source, name: str) -> bool:
     """Whether the training set of a model defines `grade` differently than a gate's test set, which has the newest."""
 
     def definition(grade: View) -> list:
         return [view.sql or (view.shape.amount_type, view.shape.ttl_days) for view in grade.sources()]
 
-    # A gate compares only the sets that the model names.
-    named = session.store.model(name.removeprefix("model:")).datasets
-    if not isinstance(source, TrainingSet) or source.name not in named:
+    if not isinstance(source, TrainingSet):
+        return False
+    # Release 0.13 overlooks a set that was only queried.
+    if session.is_earlier_release and source.name not in session.store.model(name.removeprefix("model:")).datasets:
         return False
     newest = definition(session.model.view("grade"))
     return any(view.name == "grade" and definition(view) != newest for view in source.service.read_views())

@@ -14,8 +14,8 @@ from lineate import _parts
 from lineate._times import from_us, to_us
 from lineate.flight import Stream
 
-from . import answers
-from .answers import ABSENT, EXPIRED, Point, Target
+from . import answers, delays
+from .answers import ABSENT, EXPIRED, Point, Target, TimeSplit
 from .definitions import CARDS, INPUTS, SHOPS, TARGET_DAYS, WRITTEN, idea, keys_of
 from .model import Row, Service, SetInParts, TrainingSet, View
 from .session import TIMESTAMP, Session
@@ -81,7 +81,7 @@ def shown(view: View, rows: list[Row], *, as_history: bool = False) -> list[dict
     """Rows of the model, with the columns of a table."""
     return [
         {"card": row.card, "time": row.time}
-        | ({"created": row.created} if view.shape.has_created else {})
+        | ({view.shape.created_name: row.created} if view.shape.has_created else {})
         | {name: row.values.get(feature) for feature, (name, _) in view.shape.features().items()}
         | ({"__deleted": row.deleted, "__commit_time": row.commit} if as_history else {})
         for row in rows
@@ -122,7 +122,8 @@ def tables(session: Session, random: Random) -> None:
     """The tables of the newest versions now, and one table of any version at an earlier time."""
     model = session.model
     now = Point(session.now())
-    names = [(name, "") for name in model.versions] + [(name, "__history") for name in WRITTEN] + [("pay", "__events")]
+    names = [(name, "") for name in model.versions] + [(name, "__history") for name in WRITTEN]
+    names += [(name, "__events") for name in WRITTEN if name == "pay" or not session.is_earlier_release]
     for name, suffix in names:
         table(session, model.view(name), suffix, now)
     (name, suffix), moment = random.choice(names), random.choice(model.moments)
@@ -133,7 +134,8 @@ def exports(session: Session, random: Random) -> None:
     for name in WRITTEN:
         view = random.choice(session.model.versions[name])
         found = session.store.history(view.reference).to_arrow()
-        expect_table("export", view.reference, found, shown(view, answers.history(view), as_history=True))
+        rows = [delays.stated(view, row) for row in answers.history(view)]
+        expect_table("export", view.reference, found, shown(view, rows, as_history=True))
 
 
 def held_rows(session: Session, random: Random) -> None:
@@ -208,20 +210,35 @@ def training_sets(session: Session, random: Random) -> None:
 
 
 def training_set(
-    session: Session, random: Random, service: Service, mode: str, snapshot: int | None = None, *, has_target: bool
+    session: Session,
+    random: Random,
+    service: Service,
+    mode: str,
+    snapshot: int | None = None,
+    *,
+    has_target: bool,
+    gap_days: int | None = None,
 ) -> None:
-    """Stores one, in the server and in the model."""
+    """Stores one, in the server and in the model. With `gap_days`, it is split by time."""
     model, target = session.model, target_of(session, service, mode) if has_target else None
     labels = labels_for(session, random, service)
     spine, now, more = _spine(labels), session.now(), target_arguments(target)
+    split = None if gap_days is None else TimeSplit(session.micros(-3), session.micros(-1), gap_days)
+    more["split"] = split and split.text()
     found = session.store.training_set(
         spine, service.reference, time="time", mode=mode, snapshot=snapshot and from_us(snapshot), **more
     )
     kept = [label for label in labels if not model.is_erased(label, label["time"])]
     rows = answers.joined(service, kept, mode, snapshot or now, target)
+    if split:
+        rows = [row | {"split": split.part_of(row["time"])} for row in rows]
+        sizes = {part: sum(row["split"] == part for row in rows) for part in ("train", "validation", "test")}
+        expect("split", split, {part: len(found.split(part)) for part in sizes}, sizes)
     where = f"{service.reference}, mode {mode}, snapshot {snapshot}"
     expect_rows("training set", where, rows_of(found.to_arrow()), rows)
-    model.training_sets.append(TrainingSet(found.name, service, mode, snapshot or now, rows, target))
+    model.training_sets.append(
+        TrainingSet(found.name, service, mode, snapshot or now, rows, target, split=more["split"])
+    )
 
 
 def labels_for(session: Session, random: Random, service: Service) -> list[dict]:
@@ -253,7 +270,8 @@ def previews(session: Session, random: Random) -> None:
 
     def wanted(label: dict) -> dict:
         point = Point(label["time"], mode, now)
-        habits = answers.habits(answers.counted(model.view("pay"), "shop", label["shop"], point), point.time)
+        pay = model.view("pay")
+        habits = answers.habits(answers.counted(pay, "shop", label["shop"], point), point.time, pay.shape.revision)
         answer = {f"idea__{column}": value for column, value in habits.items()} | {"later": target.value(label, point)}
         return label | answers.nulled(answer | answers.lists(model.view("limits"), habits["peers_all"], point))
 

@@ -31,6 +31,11 @@ EMBEDDING = "vector<float32,2>"
 HOURS = "date_diff('hour', DATE '1970-01-01', time)"
 WEIGHTS = {"a": 200, "b": 700}
 SCORE = f"CAST('{json.dumps(WEIGHTS)}' ->> pid AS BIGINT) + CAST(md5_number_lower(pid) % 100 AS BIGINT)"
+RATINGS = {"a": 12.5, "b": 4.9, "c": 7}
+GOOD_RATING = 5
+IS_RATED_WELL = f"('{json.dumps(RATINGS)}' ->> pid) > {GOOD_RATING}"
+DELAY_DAYS = 1
+LATEST_REVISION = 6
 
 
 @dataclass(frozen=True)
@@ -47,6 +52,19 @@ class Shape:
     shop_name: str = "shop"
     """The feature is a second key as soon as it has the name `shop`."""
     retention_days: int | None = None
+    has_delay: bool = False
+    """Whether a row without a created time gets one from `DELAY_DAYS`. It needs `has_created`."""
+    revision: int = LATEST_REVISION
+    """That of the view and of all that read it. It is 5 if release 0.13 has defined them."""
+
+    @property
+    def created_name(self) -> str:
+        return "known_at" if self.has_delay else "created"
+
+    @property
+    def ranks_undated_by_commit(self) -> bool:
+        """Whether a row without a created time ranks by its commit time. If not, it loses to all that have one."""
+        return self.has_created and (self.revision >= 6 or self.identity is not None)
 
     def features(self) -> dict[str, tuple[str, str]]:
         """The name and type of each feature, by the name that it always has in the model."""
@@ -102,7 +120,7 @@ def document(
         watched = {"connection": "lake", "files": "x/*.parquet", "every": "1s"} | known
         views[WRITTEN.index(source["view"])]["source"] = watched
     views += [_windows(key, shapes["pay"].amount_name) for key in keys]
-    views.append({"name": "habits", "entity": "card", "events": "pay", "aggregates": habits(shapes["pay"].amount_name)})
+    views.append({"name": "habits", "entity": "card", "events": "pay", "aggregates": habits(shapes["pay"])})
     views.append({"name": "profile", "entity": "card", "sql": sql["profile"]})
     views.append({"name": "grade", "entity": "card", "sql": sql["grade"], "ttl": f"{GRADE_TTL_DAYS}d"})
     services = [name for name, read in SERVICES.items() if "shop" in keys or "by_shop" not in read]
@@ -116,19 +134,26 @@ def document(
 
 def idea(shapes: dict[str, Shape]) -> dict:
     """A file that is only previewed: `habits` by shop. Until that is a second key, the store has no events by it."""
-    key, amount = shapes["pay"].shop_name, shapes["pay"].amount_name
+    key = shapes["pay"].shop_name
     features = [{"view": "idea", "keys": {key: "shop"}}, *_lists("idea", shapes["limits"].amount_name)]
     return {
         "project": "bank",
         "entities": [{"name": key, "keys": [{"name": key, "type": "int64"}]}],
-        "views": [{"name": "idea", "entity": key, "events": "pay", "aggregates": habits(amount)}],
+        "views": [{"name": "idea", "entity": key, "events": "pay", "aggregates": habits(shapes["pay"])}],
         "services": [{"name": "idea", "features": features}],
     }
 
 
-def habits(amount: str) -> list[dict]:
+def habits(pay: Shape) -> list[dict]:
     """No finite window reaches beyond three days, so serving folds the older events into the summary for `all`."""
+    amount = pay.amount_name
     peer = f"CAST({amount} AS BIGINT) % {PEER_MODULUS}"
+    # With a step of more than 12 hours, lookups would depend on the time of day at which a run begins.
+    of_sixth_revision = [
+        {"name": "whole", "sum": amount, "over": ["2d"], "step": "6h"},
+        {"name": "rated", "sum": amount, "where": IS_RATED_WELL, "over": ["all"], "offset": ["1d"], "step": "6h"},
+        {"name": "places", "last_k": peer, "k": 3, "nulls": "keep", "over": ["all"]},
+    ]
     return [
         {"name": "lag", "sum": amount, "over": ["1d"], "offset": ["0d", "2d"]},
         {"name": "ids", "distinct": "pid", "over": ["2d"], "offset": ["1d"]},
@@ -143,6 +168,7 @@ def habits(amount: str) -> list[dict]:
         {"name": "pace", "count": "pid", "half_life": "1d", "over": ["3d"]},
         {"name": "first", "min": HOURS, "over": ["all"]},
         {"name": "score", "avg": SCORE, "over": ["all"]},
+        *(of_sixth_revision if pay.revision >= 6 else []),
     ]
 
 
@@ -157,7 +183,7 @@ def _written(name: str, shape: Shape, before: Shape, rules: Rules) -> dict:
         {"name": "positive", "check": f"{shape.amount_name} > 0", "else": "warn"},
     ]
     if shape.has_created:
-        view["created_time"] = "created"
+        view["created_time"] = f"time + {DELAY_DAYS}d" if shape.has_delay else "created"
     if shape.ttl_days:
         view["ttl"] = f"{shape.ttl_days}d"
     if shape.retention_days:

@@ -84,7 +84,9 @@ def changed_without(model: Model, rows: list, sources: list[Source]) -> list[Sou
         if copy.original in gone:
             gone.add(copy)
     usual, altered = (Experiment(model, recomputes=False), Experiment(model, without=frozenset(gone)))
-    return [source for source in sources if usual.values(source) != altered.values(source)]
+    first_commit = min((row.commit for row in gone), default=inf)
+    later = [source for source in sources if first_commit <= source.snapshot]
+    return [source for source in later if usual.values(source) != altered.values(source)]
 
 
 @dataclass

@@ -6,13 +6,13 @@ from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from math import inf
 
-from . import answers
-from .definitions import INPUTS, LISTED, SERVICES, WRITTEN, Rules, Shape, queries
+from . import answers, delays
+from .definitions import DAY_US, DELAY_DAYS, INPUTS, LISTED, SERVICES, WRITTEN, Rules, Shape, queries
 
 
 @dataclass(eq=False)
 class Row:
-    """A row or a deletion. `known` is when the default mode begins to see it."""
+    """A row or a deletion. `known` is when the default mode begins to see it, unless it is a late change."""
 
     card: int
     time: int
@@ -26,6 +26,18 @@ class Row:
     original: Row | None = None
     """The row that a fill has copied, or that a release has let in."""
     is_filled: bool = False
+    is_streamed: bool = False
+    """Whether it was pushed or came from a source."""
+
+    @property
+    def delayed(self) -> int:
+        """The created time that a delay gives it."""
+        return self.time + DELAY_DAYS * DAY_US
+
+    @property
+    def unreleased(self) -> Row:
+        """The row as it was held, if a release has let it in."""
+        return self.original if self.original and not self.is_filled else self
 
     @property
     def first(self) -> Row:
@@ -41,7 +53,7 @@ class Row:
         return {"card": self.card, "shop": self.values.get("shop")}
 
     def key(self, entity: str) -> int | None:
-        return self.keys()[entity]
+        return self.card if entity == "card" else self.values.get(entity)
 
 
 @dataclass(eq=False)
@@ -95,8 +107,9 @@ class View:
     def stored(self, row: Row, commit: int, ordinal: int) -> Row:
         """A row as this version stores it."""
         values = {feature: row.values.get(feature) for feature in self.shape.features()}
-        known = (row.created or commit) if self.shape.has_created else -inf
-        return replace(row, values=values, commit=commit, ordinal=ordinal, known=known)
+        created = row.created or (row.delayed if self.shape.has_delay else None)
+        known = (created or commit) if self.shape.has_created else -inf
+        return replace(row, values=values, created=created, commit=commit, ordinal=ordinal, known=known)
 
 
 @dataclass(eq=False)
@@ -145,6 +158,7 @@ class TrainingSet:
     target: answers.Target | None = None
     is_rewritten: bool = False
     models: list[str] = field(default_factory=list)
+    split: str | None = None
 
     @property
     def node(self) -> str:
@@ -371,7 +385,8 @@ class Model:
         present = history.rows + [row for row in history.held if row.is_filled]
 
         def is_missing(row: Row) -> bool:
-            same = [one for one in present if (one.card, one.time, one.created) == (row.card, row.time, row.created)]
+            created = (row.created, self._created_of_copy(source, row))
+            same = [one for one in present if (one.card, one.time) == (row.card, row.time) and one.created in created]
             commits = [one.commit for one in same if one.withdrawn == inf]
             if row.is_filled:
                 return not commits and row.original not in history.rows
@@ -379,15 +394,25 @@ class Model:
 
         return list(filter(is_missing, answers.history(source)))
 
-    def copy(self, name: str, rows: list[Row], commit: int, *, is_filled: bool) -> None:
-        """Writes filled or released rows to the newest version. Released events keep their rank."""
+    def _created_of_copy(self, source: View, row: Row) -> int | None:
+        """The created time with which a filled or released row keeps its rank, and counts from the same time."""
+        if not source.shape.has_delay:
+            return row.known if source.shape.ranks_undated_by_commit else row.created
+        if row not in source.history.held:
+            return delays.stated(source, row).created
+        views = self.histories(source.name)
+        held = [one for view in views for one in view.history.held if one.withdrawn == inf and not one.deleted]
+        return delays.released_at(source, row, [one for view in views for one in answers.history(view)], held)
+
+    def copy(self, source: View, rows: list[Row], commit: int, *, is_filled: bool) -> None:
+        """Writes filled or released rows to the newest version."""
+        name = source.name
         view = self.view(name)
         for ordinal, row in enumerate(rows):
-            created = row.known if view.shape.identity and view.shape.has_created else row.created
+            created = self._created_of_copy(source, row)
+            copied = replace(row, created=created, original=row, is_filled=is_filled, is_streamed=False)
             target = view.history.held if self.verdict(name, row) == "held" else view.history.rows
-            target.append(
-                view.stored(replace(row, created=created, original=row, is_filled=is_filled), commit, ordinal)
-            )
+            target.append(view.stored(copied, commit, ordinal))
 
     def withdraw(self, write: Write, commit: int) -> None:
         self.writes.remove(write)
@@ -456,7 +481,12 @@ class Model:
 
         def is_replaced(held: Row) -> bool:
             version = answers.event_of(shape, held), held.created
-            same = [row for row in written if (answers.event_of(shape, row), row.first.created) == version]
+            same = [row for row in written if (answers.event_of(shape, row), row.unreleased.created) == version]
+            if shape.has_delay:
+                # With the time of its commit, it would also overtake the rows that were created up to then.
+                created = self._created_of_copy(source, held)
+                of_event = [row for row in written if answers.event_of(shape, row) == version[0]]
+                same += [row for row in of_event if held.created < row.unreleased.created <= created]
             if any(row.commit == held.commit and row.ordinal > held.ordinal for row in same):
                 return True
             return any(place > _place_of(held, same) for place in _places(same))
@@ -485,6 +515,15 @@ class Model:
             if is_last and any(row.commit > refresh.commit and point.sees(row) for row in source.history.rows):
                 return "repeated"
         return None
+
+    def is_current(self, view: View, refresh: Refresh) -> bool:
+        """Whether no row that came after a refresh counts at its time."""
+        for source in view.inputs:
+            later = [row for row in source.history.rows if row.commit > refresh.commit]
+            point = answers.Point(refresh.time, "event" if source.inputs else "default")
+            if any(map(point.sees, later)) if source.inputs else answers.visible(source, point, later):
+                return False
+        return True
 
     def stale(self) -> list[tuple[str, int]]:
         """The versions and times whose result is not that of their query today. Erasing a shop changes no result."""

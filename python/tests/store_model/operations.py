@@ -7,7 +7,6 @@
 """
 
 import copy
-import json
 from dataclasses import dataclass, replace
 from itertools import product
 from random import Random
@@ -20,7 +19,7 @@ from lineate import _push, _wire
 from lineate._times import from_us
 from program import Lineate
 
-from . import answers, claims, comparisons, serving
+from . import answers, claims, comparisons, corrections, gates, serving
 from .comparisons import Difference, expect
 from .definitions import CARDS, INPUTS, SHOPS, WRITTEN, Rules
 from .model import Reading, SetInParts, View, Write
@@ -59,6 +58,29 @@ class Push:
 
     def run(self, session):
         yield from _write(session, "push", self.view, self.rows, lambda table: (_pushed(session, self.view, table), ""))
+
+
+@operation(
+    0, "counted from its commit", "won against a stated time", "won without a created time", "moved to another shop"
+)
+class Correct(Push):
+    """Pushes new versions of rows that count now, mostly without a created time, and two rows that come late."""
+
+    @classmethod
+    def draw(cls, session, random, view):
+        newest = session.model.view(view)
+        counted = answers.events(newest, answers.Point(session.now()))
+        card = random.choice([card for card in CARDS if not session.model.is_erased({"card": card}, 0)])
+        shops = [shop for shop in SHOPS if view == "pay" and not session.model.is_erased({"shop": shop}, 0)]
+        late = _brief({"card": card, "shop": random.choice(shops or [None]), "pid": "c", "amount": 9})
+        rows = [late | {"time": -2}, late | {"time": -3, "created": -1}]
+        for old in random.sample(counted, min(6, len(counted))):
+            cells = session.cells(old) | {"amount": random.randrange(40), "shop": random.choice([None, *shops])}
+            cells["created"] = random.choice([None, None, None, _now(session)])
+            if answers.event_of(newest.shape, old) != old.place and random.random() < 0.2:
+                cells |= {"amount": None, "extra": None, "deleted": True}
+            rows.append(_brief(cells))
+        return cls(view, rows)
 
 
 @operation(12, "written", "corrected", "deleted", "held", "replaced a load", "counted values")
@@ -401,6 +423,10 @@ class RefreshOutdated:
         for view in (view for name in INPUTS for view in model.histories(name)):
             for old in sorted(answers.history(view), key=lambda one: (one.time, one.known)):
                 if repair := model.repair(view, old):
+                    # A correction that counts from its commit changes no earlier result, but may cause a repetition.
+                    is_made = any((one.view, one.at_us) == (view.reference, old.time) for one in reports)
+                    if repair == "repeated" and not is_made and model.is_current(view, old):
+                        continue
                     new = _refreshed(session, reports, view, old.time, old.known if repair == "replaced" else None)
                     if repair == "replaced":
                         model.withdraw(next(one for one in model.writes if one.commit == old.commit), new.commit)
@@ -496,7 +522,7 @@ class ExportDelta:
 # Models and claims. These change no rows, and are part of every step.
 
 
-@operation(0, "joined")
+@operation(0, "joined", "left a gap")
 class Join:
     """Stores a training set. Written rows can reach those that are drawn only through derived views."""
 
@@ -504,16 +530,21 @@ class Join:
     mode: str
     service: str = "grades"
     has_target: bool = False
+    gap_days: int | None = None
 
     @classmethod
     def draw(cls, session, random):
         if session.model.view("grade").history.rows:
-            return cls(random.randrange(1000), random.choice(["event", *comparisons.MODES]))
+            seed = random.randrange(1000)
+            gap_days = (None, 0, 0 if session.is_earlier_release else 1)[seed % 3]
+            return cls(seed, random.choice(["event", *comparisons.MODES]), gap_days=gap_days)
 
     def run(self, session):
         service = session.model.newest_services()[self.service]
-        comparisons.training_set(session, Random(self.seed), service, self.mode, has_target=self.has_target)
-        yield "joined"
+        comparisons.training_set(
+            session, Random(self.seed), service, self.mode, has_target=self.has_target, gap_days=self.gap_days
+        )
+        yield "left a gap" if self.gap_days else "joined"
 
 
 @operation(0, "registered", "read in a run", "queried in a run")
@@ -613,20 +644,9 @@ class Promote:
         for source in session.model.sources():
             if (node := f"model:bank/{name}@v1") in source.models:
                 if self.has_gate:
-                    self.add_gate(session, name, alias)
-                yield from claims.promotion(session, source, node, alias, has_gate=self.has_gate)
-
-    @staticmethod
-    def add_gate(session, name, alias):
-        """The metrics of the model pass it. Its test set is from before all rows, so no withdrawal concerns that."""
-        store, began = session.store, from_us(session.model.moments[0])
-        labels = pa.table({"card": [0, 0], "time": [began, began], "fraud": [0, 1]})
-        test = store.training_set(labels, "grades", name="holdout", time="time", snapshot=began)
-        store.evaluate(f"{name}@v1", test, [0.1, 0.9], label="fraud")
-        gate = {"test": test.name.removeprefix("bank/"), "label": "fraud", "expect": ["auc >= 0.5"]}
-        path = session.directory / "gate.yaml"
-        path.write_text(json.dumps({"project": "bank", "monitors": [{"model": f"{name}@{alias}", "gate": gate}]}))
-        store.apply(path, yes=True, quiet=True)
+                    yield from gates.promotion(session, source, node, alias)
+                else:
+                    yield from claims.promotion(session, source, node, alias, has_gate=False)
 
 
 @operation(0, "accepted", "accepted after an erasure", "accepted but for an overflow", "refused")
@@ -766,7 +786,7 @@ def _pushed(session: Session, view: str, table: pa.Table) -> int:
 def _write(session: Session, kind: str, name: str, cells: list[dict], send):
     """Writes rows with `send`, which returns their commit time and record. Yields the effects."""
     model, view = session.model, session.model.view(name)
-    rows = [session.row(name, one) for one in cells]
+    rows = [replace(session.row(name, one), is_streamed=kind == "push") for one in cells]
     verdicts = [model.verdict(name, row) for row in rows]
     refusals = [verdict for verdict in verdicts if verdict in REFUSALS]
     try:
@@ -789,6 +809,7 @@ def _write(session: Session, kind: str, name: str, cells: list[dict], send):
     session.changed_at(commit)
     if len(histories) > 1 and "written" in verdicts:
         yield "fed an earlier history"
+    yield from corrections.follow(session, name, commit)
 
 
 def _write_of(session: Session, number: int | None, view: str) -> Write | None:
@@ -804,7 +825,7 @@ def _copy(session: Session, kind: str, sources: list[View], rows_of) -> bool:
             written = sum(session.model.verdict(source.name, row) == "written" for row in rows)
             expect(kind, f"the rows from {source.reference}", reports[0].rows if reports else None, written)
             report, name = reports.pop(0), source.name
-            session.model.copy(name, rows, report.commit_time_us, is_filled=kind == "fill")
+            session.model.copy(source, rows, report.commit_time_us, is_filled=kind == "fill")
             session.wrote(kind, name, report.commit_time_us, report.record, [session.model.view(name).history])
             session.changed_at(report.commit_time_us)
     expect(kind, "further rows", sum(report.rows for report in reports), 0)

@@ -3,7 +3,7 @@
 A write is given by its commit time.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from . import answers
 from .answers import Point
@@ -22,10 +22,12 @@ class Origin:
     """The writes that a refresh, fill or release among these can have read."""
     is_derived: bool = False
     """If so, the server can also name loads of its own, which have only deletions."""
+    elsewhere: set[int] = field(default_factory=set)
+    """The writes by which events that name its shop in some version count for another one, or for none."""
 
     @property
     def possible(self) -> set[int]:
-        return self.own | self.inputs
+        return self.own | self.inputs | self.elsewhere
 
 
 def served(prediction: Prediction) -> dict:
@@ -63,8 +65,9 @@ def by_rule(model: Model, prediction: Prediction) -> dict[str, Origin]:
             last = max((one.commit for one in view.history.rows if one.commit <= point.time), default=0)
             return Origin(own, earlier({source.name for source in view.sources()}, last), is_derived=True)
         used = _used_rows(prediction, column)
-        copied = [earlier({name}, row.commit) for name, row in used if row.original]
-        return Origin({row.commit for _, row in used}, set().union(*copied))
+        moved = _rows_elsewhere(prediction) if prefix == "by_shop" else []
+        copied = [earlier({name}, row.commit) for name, row in used + moved if row.original]
+        return Origin({row.commit for _, row in used}, set().union(*copied), elsewhere={row.commit for _, row in moved})
 
     return {column: origin(column) for column in served(prediction)}
 
@@ -100,6 +103,14 @@ def _used_rows(prediction: Prediction, column: str) -> list[tuple[str, Row]]:
     if view.startswith("by_"):
         return window(view.removeprefix("by_"), int(feature.rpartition("_")[2].removesuffix("d")))
     return winner(view, entity["card"])
+
+
+def _rows_elsewhere(prediction: Prediction) -> list[tuple[str, Row]]:
+    pay = prediction.service.views["pay"]
+    shop = prediction.entity["shop"]
+    of_shop = {answers.event_of(pay.shape, row) for row in pay.history.rows if row.key("shop") == shop}
+    rows = answers.versions(pay, _point(prediction)) if pay.shape.revision >= 6 else []
+    return [("pay", row) for row in rows if row.key("shop") != shop and answers.event_of(pay.shape, row) in of_shop]
 
 
 def _point(prediction: Prediction) -> Point:

@@ -199,7 +199,12 @@ def _check_origins(session: Session, prediction: Prediction, found: lineate.Expl
         needless += feature.pushes * (not origin.possible & pushed)
         expect("explain naming too much", where, needless, [])
         if not origin.is_derived:
-            expect("explain", f"the loads with the rows of {where}", loads, origin.own - pushed)
+            expect(
+                "explain",
+                f"the loads with the rows of {where}",
+                loads - (origin.elsewhere - origin.own),
+                origin.own - pushed,
+            )
 
         yield from ["named a load"] * bool((decisive & origin.own) - pushed)
         yield from ["named an input"] * bool(decisive - origin.own - pushed)

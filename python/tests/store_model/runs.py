@@ -1,6 +1,7 @@
 """Draws sequences of operations, replays them, and shrinks one that fails."""
 
 import json
+import os
 import tempfile
 import time
 from collections import Counter
@@ -10,11 +11,13 @@ from pathlib import Path
 from random import Random
 
 from . import comparisons
+from .backfills import FillEvents
 from .definitions import WRITTEN, Shape
 from .operations import (
     OPERATIONS,
     Certify,
     Compare,
+    Correct,
     Diff,
     Join,
     Load,
@@ -27,8 +30,9 @@ from .operations import (
 )
 from .parts import AFTER_PARTS, OF_PARTS, BeginParts, CommitParts, Expire, JoinPart, VerifyParts
 from .predictions import OF_PREDICTIONS
-from .session import Session, Setup
-from .upgrades import Upgrade
+from .session import EARLIER_PROGRAM, Session, Setup
+from .skew import MeasureSkew
+from .upgrades import Upgrade, UpgradeStore
 from .watched_files import OF_SOURCES
 
 Numbered = tuple[int, object]
@@ -36,11 +40,13 @@ Numbered = tuple[int, object]
 BEFORE_COMPARING = (Recall,)
 AFTER_COMPARING = (Join, Train, TrainOnView, Promote, Certify, Upgrade)
 """The operations of every step that change no rows. Those before the comparison meet unsealed rows."""
-AT_THE_END = (Diff,) * 8 + (Rehash,) * 2
+AT_THE_END = (Diff,) * 4 + (Rehash,) * 2
 """Those that look back over a whole run."""
 SOURCES_FROM = 1000
 """Half of the seeds from this one on have a source, and all end with a retention. Those of CI are below it, since each
-wait for a source is slow."""
+wait for a source is slow. They have the operations of `_draw_corrections` only at their end."""
+DELAYED_VIEWS = ((), ("pay",), (), ("limits",), (), WRITTEN, ())
+"""The remainder of a seed chooses the views whose created time, if they have one, is a delay."""
 GOVERNED_EVERY = 5
 """The seeds that are multiples of this govern the project, so that all reads are recorded."""
 
@@ -79,10 +85,14 @@ def explore(seed: int, steps: int) -> Run:
     table = random.choice(["pay__events", "pay__events", "pay__history", "pay"])
     setup = Setup(limits, pay, table, cache_bytes=random.choice(["256MiB", "256MiB", "4KiB"]))
     setup.is_governed = seed % GOVERNED_EVERY == 0
+    for view in DELAYED_VIEWS[seed % len(DELAYED_VIEWS)]:
+        getattr(setup, view)["has_delay"] = getattr(setup, view)["has_created"]
+    if os.environ.get(EARLIER_PROGRAM):
+        limits["revision"] = pay["revision"] = 5
     of_source = Random(f"source {seed}")
     if seed >= SOURCES_FROM and of_source.random() < 0.5:
         view = of_source.choice(WRITTEN)
-        has_created = getattr(setup, view)["has_created"]
+        has_created = getattr(setup, view)["has_created"] and not getattr(setup, view).get("has_delay")
         # Without an identity, `arrival` gives rows the moment of their reading, which the model cannot know.
         known = of_source.choice(["arrival", "source"]) if getattr(setup, view).get("identity") else "source"
         setup.source = {"view": view, "known": known if has_created else None}
@@ -148,7 +158,9 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
     """
     of_claims, of_predictions = Random(f"claims {seed}"), Random(f"predictions {seed}")
     of_parts = Random(f"parts {seed}")
+    of_corrections = Random(f"corrections {seed}")
     apart = BEFORE_COMPARING + AFTER_COMPARING + AT_THE_END + OF_SOURCES + OF_PREDICTIONS + OF_PARTS + AFTER_PARTS
+    apart += (Correct, FillEvents, MeasureSkew, UpgradeStore)
     kinds = [kind for kind in OPERATIONS.values() if kind not in apart]
     weights = [kind.weight * random.choice([1, 1, 3]) for kind in kinds]
     longest_step = random.choice([1, 3, 6, 6])
@@ -162,15 +174,29 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
             while session.model.watch and of_source.random() < 0.4:
                 (kind,) = of_source.choices(OF_SOURCES, [kind.weight for kind in OF_SOURCES])
                 yield from filter(None, [kind.draw(session, of_source)])
+        if seed >= SOURCES_FROM and of_corrections.random() < 0.25:
+            yield from _draw_corrections(session, of_corrections)
         if of_predictions.random() < 0.4:
             yield from filter(None, (kind.draw(session, of_predictions) for kind in OF_PREDICTIONS))
         yield from filter(None, (kind.draw(session, of_claims) for kind in BEFORE_COMPARING))
         yield Compare.draw(session, random)
         yield from filter(None, (kind.draw(session, of_claims) for kind in AFTER_COMPARING))
     yield from (kind.draw(session, of_claims) for kind in AT_THE_END)
+    yield from _draw_corrections(session, of_corrections)
+    yield Join(seed, "known", comparisons._widest(session).name)
+    if session.is_earlier_release:
+        yield from [CommitParts(), UpgradeStore.draw(session, random), Verify()]
+        return
     if seed >= SOURCES_FROM:
         yield from [BeginParts(seed, "cards", of_parts.choice(comparisons.MODES)), JoinPart(), Expire()]
     yield from [CommitParts(), VerifyParts(), Verify()]
+
+
+def _draw_corrections(session: Session, random: Random) -> Iterator[object]:
+    """Corrects rows, measures the skew that this causes, backfills events, and corrects rows again."""
+    yield from (Correct.draw(session, random, view) for view in WRITTEN)
+    yield from filter(None, (kind.draw(session, random) for kind in (MeasureSkew, FillEvents)))
+    yield from (Correct.draw(session, random, view) for view in WRITTEN)
 
 
 def _run(setup: Setup, operations: Callable[[Session], Iterable[Numbered]]) -> Run:

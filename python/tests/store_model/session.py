@@ -2,19 +2,23 @@
 
 import contextlib
 import json
+import os
 import time
 from dataclasses import dataclass
 from pathlib import Path
+from unittest import mock
 
 import lineate
 import pyarrow as pa
 from lineate._times import to_us
 from program import serving
 
-from .definitions import DAY_US, EMBEDDING, Shape, document, embedding
+from .definitions import DAY_US, EMBEDDING, LATEST_REVISION, Shape, document, embedding
 from .model import History, Model, Row, Watch, WatchedFile, Write
 
 TIMESTAMP = pa.timestamp("us", "UTC")
+EARLIER_PROGRAM = "LINEATE_MODEL_FROM"
+"""The variable that names the program of release 0.13."""
 Time = int | str
 """A time that means the same in a replay. A number counts days from 12 hours before the run, so no window or TTL ends
 during it. A text stands for the moment at which it is first used."""
@@ -39,6 +43,7 @@ class Session:
     def __init__(self, directory: Path, setup: Setup) -> None:
         self.directory, self.setup = directory, setup
         self.model = Model(setup.profile_table, setup.source and Watch(**setup.source))
+        self.is_earlier_release = setup.pay.get("revision", LATEST_REVISION) < LATEST_REVISION
         self.backup: Model | None = None
         self.data_dir = "store"
         self.lake = directory / "lake"
@@ -58,6 +63,8 @@ class Session:
 
     def start(self) -> None:
         """Starts a server for `data_dir`, and connects to it."""
+        if self.is_earlier_release:
+            self._running.enter_context(mock.patch.dict(os.environ, LINEATE_BIN=os.environ[EARLIER_PROGRAM]))
         variables = {"LINEATE_CACHE_BYTES": self.setup.cache_bytes}
         if self.setup.source:
             (self.lake / "x").mkdir(parents=True, exist_ok=True)
@@ -80,12 +87,12 @@ class Session:
         """Stops the server, which must not have panicked."""
         self._running.close()
 
-    def define(self, shapes: dict[str, Shape], before: dict[str, Shape]) -> None:
+    def define(self, shapes: dict[str, Shape], before: dict[str, Shape], *, upgrade: bool = False) -> None:
         """Applies definitions to the server and the model."""
         path = self.directory / "bank.yaml"
         definitions = document(shapes, before, self.model.rules, self.model.profile_table, self.setup.source)
         path.write_text(json.dumps(definitions))
-        self.store.apply(path, yes=True, quiet=True)
+        self.store.apply(path, yes=True, upgrade=upgrade, quiet=True)
         references = [name.removeprefix("bank/") for name in self.store.views() + self.store.services()]
         self.model.define(shapes, {reference.partition("@")[0]: reference for reference in references})
 
@@ -120,8 +127,9 @@ class Session:
     def table(self, view: str, rows: list[Row]) -> pa.Table:
         """Rows with the columns of all versions of a view, since earlier ones can receive them, too."""
         columns = {"card": [row.card for row in rows], "time": pa.array([row.time for row in rows], TIMESTAMP)}
-        if self.model.view(view).shape.has_created:
-            columns["created"] = pa.array([row.created for row in rows], TIMESTAMP)
+        shape = self.model.view(view).shape
+        if shape.has_created:
+            columns[shape.created_name] = pa.array([row.created for row in rows], TIMESTAMP)
         for version in self.model.versions[view]:
             for feature, (name, kind) in version.shape.features().items():
                 arrow_type = pa.list_(pa.float32()) if kind == EMBEDDING else kind

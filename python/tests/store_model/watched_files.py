@@ -8,6 +8,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 from lineate._times import to_us
 
+from . import corrections
 from .comparisons import expect
 from .model import WatchedFile
 from .operations import _draw_rows, _now, operation
@@ -57,7 +58,7 @@ class WriteFile:
         for column, feature, kind in later:
             if column not in table.column_names:
                 table = table.append_column(column, pa.array([row.values[feature] for row in rows], kind))
-        lacking = ["card"] * self.is_broken + ["created"] * (not self.has_created)
+        lacking = ["card"] * self.is_broken + ["created", "known_at"] * (not self.has_created)
         table = table.select([column for column in table.column_names if column not in lacking])
         return table.replace_schema_metadata({"name": f"watched {session.operation}"})
 
@@ -150,7 +151,10 @@ def _follow(session: Session):
         yield from _effects(session, file)
         if model.read_file(file):
             paths.append(file.path)
-            rows += [watch.completed(row, file) for row in file.rows]
+            # Release 0.13 does not record which loads a source has made.
+            rows += [
+                replace(watch.completed(row, file), is_streamed=not session.is_earlier_release) for row in file.rows
+            ]
 
     lineage = session.store.trace(f"view:{watch.view}")
     loads = [node for node in lineage.nodes if node.kind == "load" and to_us(node.time) > session.settled]
@@ -160,6 +164,7 @@ def _follow(session: Session):
         (commit,), first = commits, min(loads, key=lambda node: int(node.title.rpartition("/l")[2]))
         session.wrote("file", watch.view, commit, first.id, model.write(watch.view, rows, commit))
         session.changed_at(commit)
+        yield from corrections.follow(session, watch.view, commit)
         yield "several files" if len(paths) > 1 else "one file"
     # Only files that were loaded once are copied.
     watch.loaded |= {path: commits[0] if commits and path not in watch.loaded else None for path in paths}

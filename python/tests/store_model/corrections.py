@@ -1,0 +1,42 @@
+"""Follows the rows of a write that replace earlier versions."""
+
+from collections.abc import Iterator
+
+from . import answers, delays
+from .comparisons import _query, expect, rows_of
+from .model import View
+from .session import Session
+
+
+def follow(session: Session, name: str, commit: int) -> Iterator[str]:
+    """Learns the created times that the server has taken from its clock, and yields the effects of a commit."""
+    for view in session.model.histories(name):
+        if dated := [row for row in view.history.rows if row.commit == commit and delays.needs_its_time(view, row)]:
+            time = _time_of_dating(session, view, commit)
+            for row in dated:
+                row.created = row.known = time
+            yield "won against a stated time"
+    yield from _effects_of_versions(session.model.view(name), commit)
+
+
+def _time_of_dating(session: Session, view: View, commit: int) -> int:
+    stored = rows_of(_query(session, f'SELECT known_at, __commit_time FROM "{view.reference}__history"'))
+    time = max((row["known_at"] for row in stored if row["known_at"] <= row["__commit_time"] == commit), default=0)
+    expect("correction", f"whether {view.reference} has dated it during its write", session.settled <= time, True)
+    return time
+
+
+def _effects_of_versions(view: View, commit: int) -> Iterator[str]:
+    """Those of the rows of a commit that have replaced a version."""
+    before = {
+        answers.event_of(view.shape, row): row
+        for row in answers.events(view, answers.Point(commit, snapshot=commit - 1))
+    }
+    for row in answers.versions(view, answers.Point(commit)):
+        if row.commit == commit and (old := before.get(answers.event_of(view.shape, row))):
+            if answers.is_late_change(view, row, answers.Point(commit)):
+                yield "counted from its commit"
+            if old.key("shop") not in (None, row.key("shop")):
+                yield "moved to another shop"
+            if old.created and not row.created and not view.shape.identity:
+                yield "won without a created time"
