@@ -335,7 +335,7 @@ fn store_and_backup_of_level_6_answer_as_they_did_and_keep_their_rules_and_gate(
 
 #[test]
 fn stores_and_backups_of_all_revisions_answer_as_they_did() {
-    for name in ["revision-1", "level-7", "level-8", "revision-3", "level-9", "level-10"] {
+    for name in ["revision-1", "level-7", "level-8", "revision-3", "level-9", "level-10", "revision-5"] {
         let fixture = Fixture::named(name);
         fixture.json("--data-dir restored", "restore backup --no-later-erasures");
         for target in [EMBEDDED, "--data-dir restored"] {
@@ -457,6 +457,30 @@ fn store_and_backup_of_level_13_verify_their_parts_and_downloads() {
         }
         for line in ["dataset verify long", "verify"] {
             assert_eq!(fixture.json(target, line)["verified"], true, "{line}");
+        }
+    }
+}
+
+#[test]
+fn store_and_backup_of_level_14_keep_their_corrections_and_their_monitor() {
+    let fixture = Fixture::named("level-14");
+    fixture.json("--data-dir restored", "restore backup --no-later-erasures");
+    for target in [EMBEDDED, "--data-dir restored"] {
+        fixture.check_answers("store", target);
+        for line in ["dataset verify early", "verify"] {
+            assert_eq!(fixture.json(target, line)["verified"], true, "{line}");
+        }
+        // The stored monitor still equals its file, which has `max_skew`.
+        assert_eq!(fixture.json(target, "apply monitor.yaml")["applied"], false);
+        let (_, message) = fixture.run(target, "model promote churn@v2 production", "").error();
+        assert!(message.contains("average_precision >= 0.9 does not hold"), "{message}");
+
+        // The visit went from store 7 to 8 and 9, and now returns.
+        let moved = r#"{"id": 1, "at": "2024-01-01T00:00:00Z", "store_id": 7, "pages": 5}"#;
+        fixture.run(target, "push visits", moved).json();
+        for (store, pages) in [(7, 5), (8, 0), (9, 0)] {
+            let found = fixture.json(target, &format!("get churn --entity id=1,store_id={store}"));
+            assert_eq!(found["entities"][0]["features"]["by_store__pages_all"]["value"], pages, "{store}");
         }
     }
 }

@@ -1,0 +1,47 @@
+"""Definitions of revision 5, in a store of release 0.13, keep their values and warn until they are upgraded."""
+
+import subprocess
+from datetime import UTC, datetime
+from pathlib import Path
+
+import lineate
+import pytest
+from program import ROOT, serving
+from test_third_revision import is_shown_outdated, named
+
+# For each correction, a feature that shows it, with its values in revisions 5 and 6.
+CORRECTED = {
+    "by_customer__spent_all": (70, 100),
+    "by_store__pages_all": (5, 0),
+    "profile__tier": (1, 2),
+    "is_high": (None, True),
+}
+AFFECTED = {"view:payments", "view:by_customer", "view:by_store", "view:profile", "service:churn"}
+KEYS = {"id": 1, "store_id": 7}
+
+
+@pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+def test_the_fifth_revision_keeps_its_values_until_it_is_upgraded(tmp_path: Path) -> None:
+    subprocess.run(["tar", "-xf", ROOT / "crates/lineate/tests/fixtures/revision-5.tar.gz"], cwd=tmp_path, check=True)
+    fifth, sixth = map(list, zip(*CORRECTED.values(), strict=True))
+    with serving(tmp_path) as server, lineate.connect(server.address) as store:
+
+        def answers(service: str) -> list:
+            """The first feature is for a label before the correction was pushed. The others are live."""
+            label = KEYS | {"event_timestamp": datetime(2024, 1, 2, tzinfo=UTC)}
+            (trained,) = store.training_set([label], service).to_arrow().to_pylist()
+            live = store.get(service, KEYS)[0]
+            first, *others = CORRECTED
+            return [trained[first], *(live[name] for name in others)]
+
+        assert answers("churn") == fifth
+        for node in [*AFFECTED, "view:visits", "service:plain"]:
+            assert is_shown_outdated(server, node) == [node in AFFECTED] * 2, node
+        plan = server.client.json("apply", "shop.yaml")
+        assert not plan["applied"] and named(plan, "--upgrade") == AFFECTED
+
+        plan = server.client.json("apply", "shop.yaml", "--upgrade", "--yes")
+        assert named(plan, "revision: 5 -> 6") == AFFECTED and not named(plan, "--upgrade")
+        assert answers("churn") == sixth
+        assert answers("churn@v1") == fifth
+        assert server.client.json("dataset", "verify", "early")["verified"]
