@@ -573,16 +573,35 @@ class Model:
             prediction.service, prediction.precedes_erasure = service, True
         for prediction in self.predictions:
             prediction.is_erased |= prediction.entity.get(entity) == key
-        for history in (view.history for name in WRITTEN for view in self.histories(name)):
+        for view in (view for name in WRITTEN for view in self.histories(name)):
+            history = view.history
             history.had_rows |= bool(history.rows)
             history.is_erased |= any(row.key(entity) == key for row in history.rows)
-            history.rows = [row for row in history.rows if row.key(entity) != key]
+            history.rows = _rows_after_erasure(view, entity, key)
             history.held = [row for row in history.held if row.key(entity) != key]
         if entity == "card":
             for history in (view.history for name in INPUTS for view in self.histories(name)):
                 for refresh in history.rows:
                     history.is_erased |= key in refresh.result
                     refresh.result.pop(key, None)
+
+
+def _rows_after_erasure(view: View, entity: str, key: int) -> list[Row]:
+    """The rows with the key go, and so do the versions of an event that one of them has replaced."""
+    shape = view.shape
+    kept = [row for row in view.history.rows if row.key(entity) != key]
+    if shape.identity not in ("id", "time"):
+        return kept
+    # Of the versions with equal times, only the last one ever counts.
+    winners = {}
+    for row in sorted(view.history.rows, key=lambda row: answers.rank(shape, row)):
+        winners[answers.event_of(shape, row), answers.rank(shape, row)[:3]] = row
+    for (event, times), winner in winners.items():
+        if winner.key(entity) == key and winner.withdrawn == inf:
+            kept = [
+                row for row in kept if answers.event_of(shape, row) != event or answers.rank(shape, row)[:3] > times
+            ]
+    return kept
 
 
 def _places(rows: list[Row]) -> list[tuple]:

@@ -283,7 +283,11 @@ impl<'a> SourceWriter<'a> {
         let Some(push) = pusher.prepare_step(rows, rejected, self.next(step)).await? else {
             return Ok(false);
         };
-        pusher.write(push).await?.await?;
+        let queued = match pusher.write(push).await {
+            Err(Error::TooManyMoves) => return Ok(false),
+            queued => queued?,
+        };
+        queued.await?;
         self.stored.number += 1;
         self.stored.empty_rows = empty_rows.or(self.stored.empty_rows);
         if has_written {

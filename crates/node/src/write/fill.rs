@@ -5,6 +5,7 @@
 //! - event times and created times stay. If only the new version has created times, a row gets the time at which it was committed to
 //!   the earlier version: it was known from then on. But if the new version derives created times from event times, it does so for these
 //!   rows, too (`docs/design/definitions.md#created-times-that-follow-from-event-times`);
+//! - from revision 6 on, a pushed correction or deletion states when it was pushed, instead of taking a delay;
 //! - all rows have the commit time of the load, since the version served none of them before;
 //! - of rows with the same key and times, the one that was written last wins in both versions. So a row is left out if the version has one
 //!   that is not older, and filling can be repeated.
@@ -24,12 +25,14 @@ use lineate_bulk::{
 use lineate_intake::Intake;
 use lineate_replica::{
     Cancellation, ErasedEntities, ErasedKeys, Replica,
-    read::{HistoryRuns, Snapshot},
+    read::{HistoryRuns, Snapshot, date_late_changes, late_changes_of_migration},
     rules::Breaches,
 };
 use lineate_segment::{
     Rank,
+    late_changes::LateChanges,
     logical_hash::TableHasher,
+    matcher::Visibility,
     merge::{Scan, ScannedKeys},
     run::{KeyRef, RowSource, RunKeys},
     schema::{COMMIT_TIME_COLUMN, DELETED_COLUMN, ViewSchema},
@@ -39,7 +42,7 @@ use lineate_segment::{
 use lineate_state::{catalog::watches::holds_rows_of, command::FilledFrom, meta::Meta};
 use lineate_storage::blob::Lease;
 use lineate_types::{
-    BucketRange, ClockCorrections, Hash, HistoryId, TimestampUs, ViewDefinition, Withdrawals,
+    BucketRange, ClockCorrections, Hash, HistoryId, MatchMode, TimestampUs, ViewDefinition, Withdrawals,
 };
 
 use super::{CopyGuard, ingest::without_created_time};
@@ -187,6 +190,7 @@ struct Reader {
     /// The rows have the names of the earlier version, and not those that the view's data has.
     intake: Intake,
     created_times: CreatedTimes,
+    late_changes: LateChanges,
     corrections: ClockCorrections,
     /// An erasure may not have reached the earlier version yet.
     erased: ErasedEntities,
@@ -205,7 +209,18 @@ impl Reader {
         let created_times = CreatedTimes::between(&replica.meta(), &versions.from, &versions.to);
         let erased = erased.of_view(replica, &versions.from);
         let corrections = replica.commands.clock_corrections();
-        Self { versions, copied_from, copied_to, intake, created_times, corrections, erased, held }
+        let late_changes = late_changes_of_migration(&replica.meta(), &versions.from, &versions.to);
+        Self {
+            versions,
+            copied_from,
+            copied_to,
+            intake,
+            created_times,
+            late_changes,
+            corrections,
+            erased,
+            held,
+        }
     }
 
     /// Reads the rows of a range of buckets as rows of the new version, and returns how many of them that has already.
@@ -229,6 +244,9 @@ impl Reader {
         let runs: Vec<&dyn RowSource> = runs.iter().map(AsRef::as_ref).collect();
         let stored = ViewSchema::of(from).stored(true);
         let (up_to, left_out) = (snapshot.at(), std::cell::Cell::new(0));
+        let keys = ScannedKeys::Buckets(range.buckets());
+        let scan = Scan { runs: &runs, keys, schema: &stored, first_rows: usize::MAX };
+        let late = self.late_changes_in(&scan, snapshot)?;
         let is_erased = |key: KeyRef<'_>, rank: &Rank| {
             let erased = self.erased.get(key.bytes);
             erased.is_some_and(|erased| erased.covers(rank.event_time, rank.commit_time))
@@ -237,21 +255,37 @@ impl Reader {
             if withdrawn.has(rank.commit_time) {
                 return false;
             }
-            let is_known = rank.commit_time <= up_to && self.is_known(&own, held.as_ref(), key, rank, up_to);
+            let is_known =
+                rank.commit_time <= up_to && self.is_known(&own, held.as_ref(), key, rank, &late, up_to);
             left_out.set(left_out.get() + u64::from(is_known));
             rank.commit_time <= up_to && !is_known && !is_erased(key, rank)
         };
-        let keys = ScannedKeys::Buckets(range.buckets());
-        let scan = Scan { runs: &runs, keys, schema: &stored, first_rows: usize::MAX };
         scan.versions(is_wanted, |batch| {
             let batch = self.erased.without_referring(batch, from)?;
             if batch.num_rows() == 0 {
                 return Ok(());
             }
-            let rows = self.named(&batch).and_then(|rows| Ok(self.intake.convert(&rows, 0)?));
+            let rows = self.named(&batch, &late).and_then(|rows| Ok(self.intake.convert(&rows, 0)?));
             take(&rows.map_err(|error| self.explain(error))?)
         })?;
         Ok(left_out.get())
+    }
+
+    /// Finds the pushed corrections and deletions among some rows of the earlier version.
+    fn late_changes_in(&self, scan: &Scan<'_>, snapshot: &Snapshot) -> Result<LateChanges> {
+        let visibility = Visibility {
+            mode: MatchMode::Known,
+            default_mode: MatchMode::Known,
+            snapshot: snapshot.at(),
+            ttl: None,
+            corrections: self.corrections.clone(),
+            withdrawals: snapshot.withdrawn(&self.versions.from),
+            late_changes: self.late_changes.clone(),
+        };
+        if visibility.late_change_rule().is_none() {
+            return Ok(LateChanges::default());
+        }
+        Ok(scan.find_late_changes(&visibility)?.late_changes)
     }
 
     /// Whether the new version has a row already that must win over a row of the earlier one: a row with the same key
@@ -263,6 +297,7 @@ impl Reader {
         held: Option<&Present>,
         key: KeyRef<'_>,
         rank: &Rank,
+        late: &LateChanges,
         up_to: TimestampUs,
     ) -> bool {
         let Versions { from, to } = &self.versions;
@@ -278,7 +313,7 @@ impl Reader {
         let comparable = |time| self.created_times.comparable(rank.event_time, time);
         let created_time = comparable(self.created_times.of_row(rank.event_time, rank.created_time));
         let dated = self.dates_undated_rows().then(|| self.corrections.time_of(rank.commit_time));
-        let same_times = [created_time, created_time.or(dated)];
+        let same_times = [created_time, created_time.or(dated), created_time.max(late.time_of_copy(rank))];
         // Other held rows may never be released, so they replace nothing.
         let held = held.into_iter().flat_map(|held| held.of_event_time(key, rank));
         let held_by_fills = held.filter(|(run, entry)| {
@@ -294,7 +329,7 @@ impl Reader {
     }
 
     /// Stored rows of the old version, under the names of the new one.
-    fn named(&self, stored: &RecordBatch) -> Result<RecordBatch> {
+    fn named(&self, stored: &RecordBatch, late: &LateChanges) -> Result<RecordBatch> {
         let Versions { from, to } = &self.versions;
         let column = |name: &str| {
             stored
@@ -324,7 +359,7 @@ impl Reader {
                 Some(created) => created,
                 None => self.committed(&column(COMMIT_TIME_COLUMN)?),
             };
-            columns.push((name.as_str(), known));
+            columns.push((name.as_str(), date_late_changes(late, stored, &ViewSchema::of(from), &known)));
         }
         for feature in &to.features {
             let values = match same_feature(from, to, feature) {

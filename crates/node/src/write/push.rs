@@ -34,7 +34,7 @@ use lineate_types::{
 use parking_lot::Mutex;
 use tokio::{
     task::JoinHandle,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
@@ -65,6 +65,8 @@ const VIEW_UNSEALED_BYTES: usize = 16 * 1024 * 1024;
 const MAX_UNSEALED_BYTES: usize = 2 * limits::UNSEALED_BYTES;
 /// How often a waiting push checks whether enough rows were sealed.
 const SEALING_POLL: Duration = Duration::from_millis(5);
+/// How long a push keeps its permit while it waits for other writers of its events, or searches for their earlier versions.
+const PERMIT_TIMEOUT: Duration = Duration::from_millis(50);
 /// How long a push waits for sealing before it fails.
 const SEALING_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -278,15 +280,6 @@ impl Pusher {
             targets.iter().map(|target| erased.of_view(replica, &target.view)).collect();
         let erased_in_rejected = erased.of_view(replica, &of_rejected);
         let bytes = rows.iter().chain([&rejected]).map(batch_bytes).sum();
-        // Each row may need a tombstone in each copy, and a step cannot be divided once it is prepared.
-        let copies = replica
-            .meta()
-            .catalog()
-            .copies_of(self.history)
-            .into_iter()
-            .filter_map(ViewDefinition::copy_identity)
-            .count();
-        let most_bytes = limits::COMMAND_BYTES / (1 + 2 * copies);
         let prepare = move || {
             let (batch, mut rows) = (Batch { first_row: 0, breaches: Arc::default() }, rows.into_iter());
             let rows_of =
@@ -301,7 +294,7 @@ impl Pusher {
             let known = Some(erasures).filter(|known| *known > 0);
             let command =
                 codec::encode(&Request { agent, position: None, command, texts: None, erasures: known });
-            Ok((command.len() <= most_bytes).then(|| Push {
+            Ok((command.len() <= limits::COMMAND_BYTES).then(|| Push {
                 memory: Some(RequestMemory::in_use(2 * command.len())),
                 command: command.into(),
                 write: PreparedWrite { agent, position: None, erasures, parts },
@@ -355,7 +348,14 @@ impl Pusher {
         } else {
             self.wait_for_sealing().await?;
             self.wait_while_paused(Instant::now()).await;
-            self.submit(command, write, step, claim).await?.left_future()
+            let pusher = self.clone();
+            let mut queuing = Box::pin(async move { pusher.submit(command, write, step, claim).await });
+            let queued = match queuing.as_mut().now_or_never() {
+                Some(queued) => queued,
+                // Spawned so that a stalled client cannot hold the turn of its events.
+                None => AbortOnDropHandle::new(tokio::spawn(queuing.in_current_span())).await?,
+            };
+            queued?.left_future()
         };
         Ok(async move {
             let answered = answered.await?;
@@ -386,7 +386,13 @@ impl Pusher {
                 break permit;
             }
         };
-        Ok(tokio::spawn(self.submit(command, write, step, claim).await?.inspect(move |_| drop(permit))))
+        let mut queuing = std::pin::pin!(self.submit(command, write, step, claim));
+        if let Ok(queued) = timeout(PERMIT_TIMEOUT, queuing.as_mut()).await {
+            return Ok(tokio::spawn(queued?.inspect(move |_| drop(permit))));
+        }
+        // A load can have the turn for long, and pushes to other views must not wait for it.
+        drop(permit);
+        Ok(tokio::spawn(queuing.await?))
     }
 
     /// Queues a command with the tombstones of the events that it moves to other second keys.

@@ -170,6 +170,11 @@ impl Planned {
         Ok(found)
     }
 
+    /// See [`super::copied_columns::origins`].
+    pub(super) fn origins(&self) -> Vec<Sources> {
+        super::copied_columns::origins(&self.plan)
+    }
+
     /// See [`separate_keys::passed_keys`].
     pub(super) fn passed_keys(&self) -> Vec<Option<String>> {
         separate_keys::passed_keys(&self.plan)
