@@ -45,3 +45,15 @@ def test_the_fifth_revision_keeps_its_values_until_it_is_upgraded(tmp_path: Path
         assert answers("churn") == sixth
         assert answers("churn@v1") == fifth
         assert server.client.json("dataset", "verify", "early")["verified"]
+
+
+def test_one_upgrade_moves_a_derived_view_to_its_corrected_input(tmp_path: Path) -> None:
+    subprocess.run(["tar", "-xf", ROOT / "crates/lineate/tests/fixtures/revision-5.tar.gz"], cwd=tmp_path, check=True)
+    derived = "  - {name: tiers, entity: customer, sql: 'SELECT id, tier FROM profile'}\nservices:"
+    definitions = tmp_path / "shop.yaml"
+    definitions.write_text(definitions.read_text().replace("services:", derived))
+    with serving(tmp_path) as server:
+        server.client.json("apply", "shop.yaml")
+        plan = server.client.json("apply", "shop.yaml", "--upgrade", "--yes")
+        assert named(plan, "inputs: profile@v1 -> profile@v2") == {"view:tiers"}
+        assert not server.client.json("apply", "shop.yaml", "--upgrade", "--yes")["applied"]

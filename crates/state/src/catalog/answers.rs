@@ -117,7 +117,7 @@ fn difference(catalog: &Catalog, was: &ServiceFeature, is: &ServiceFeature) -> V
         });
         return lines;
     }
-    if !revisions::ranks_alike(old, new, None) {
+    if revisions::row_rules(old, old.revision) != revisions::row_rules(new, new.revision) {
         lines.push(format!("{}: another row can count among those with one event time", was.alias));
     }
     if old.ttl != new.ttl {

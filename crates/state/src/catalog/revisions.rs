@@ -71,12 +71,16 @@ pub trait ExpressionEngine {
     fn warnings(&self, text: &str, columns: &[(String, DataType)]) -> Vec<String>;
 }
 
-/// An engine that knows no revisions.
-pub(super) struct OnlyCheck<'a>(pub(super) &'a CheckExpression<'a>);
+/// An engine that checks expressions alike in all revisions.
+pub(super) struct OnlyCheck<'a> {
+    pub(super) check: &'a CheckExpression<'a>,
+    /// See [`ExpressionEngine::knows_revisions`].
+    pub(super) knows_revisions: bool,
+}
 
 impl ExpressionEngine for OnlyCheck<'_> {
     fn knows_revisions(&self) -> bool {
-        false
+        self.knows_revisions
     }
 
     fn check(
@@ -85,7 +89,7 @@ impl ExpressionEngine for OnlyCheck<'_> {
         text: &str,
         columns: &[(String, DataType)],
     ) -> Result<CheckedExpression, String> {
-        (self.0)(text, columns)
+        (self.check)(text, columns)
     }
 
     fn is_corrected(&self, _: &str, _: &[(String, DataType)]) -> bool {
@@ -360,13 +364,11 @@ impl Reviewer<'_> {
     }
 }
 
-/// Whether two versions with one history put its rows in the same order. A query reads them by its own revision, if that is later.
-pub(super) fn ranks_alike(old: &ViewDefinition, new: &ViewDefinition, query: Option<Revision>) -> bool {
-    let rules = |view: &ViewDefinition| {
-        let revision = view.revision.max(query.unwrap_or(Revision::FIRST));
-        (RowOrder::in_revision(view, revision), has_late_changes(view, revision))
-    };
-    rules(old) == rules(new)
+/// The order in which a reader of some revision puts the rows of a view, and whether it hides late changes until their commit. The later
+/// of their two revisions decides.
+pub(super) fn row_rules(view: &ViewDefinition, reader: Revision) -> (RowOrder, bool) {
+    let revision = view.revision.max(reader);
+    (RowOrder::in_revision(view, revision), has_late_changes(view, revision))
 }
 
 /// The line of a plan for a revision that changes.

@@ -131,7 +131,8 @@ impl Planner<'_> {
     /// Whether each refresh of one version has the result that a refresh of the other one would have had.
     fn has_same_rows(&self, old: &ViewDefinition, new: &ViewDefinition) -> bool {
         let Some((was, is)) = old.derived().zip(new.derived()) else { return false };
-        let revision = new.revision;
+        let old_revision = old.revision;
+        let new_revision = new.revision;
         let reads_events = is.sql.to_lowercase().contains("__events");
         // Otherwise a new schedule or feature of an input would empty all views that read it.
         let reads_the_same = |(was, is): (&DerivedInput, &DerivedInput)| {
@@ -139,7 +140,7 @@ impl Planner<'_> {
             was.columns == is.columns
                 && views.is_some_and(|(old, new)| {
                     (old.history, old.ttl) == (new.history, new.ttl)
-                        && revisions::ranks_alike(old, new, Some(revision))
+                        && revisions::row_rules(old, old_revision) == revisions::row_rules(new, new_revision)
                         && (old.identity == new.identity || !reads_events)
                         && old.features.iter().all(|feature| new.features.contains(feature))
                 })

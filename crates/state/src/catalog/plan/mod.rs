@@ -221,7 +221,7 @@ impl Catalog {
         file: &authored::Definitions,
         check: &CheckExpression<'_>,
     ) -> Result<Plan, Error> {
-        self.plan_revising(file, &OnlyCheck(check), Revising::AT_ANY_LEVEL)
+        self.plan_revising(file, &OnlyCheck { check, knows_revisions: false }, Revising::AT_ANY_LEVEL)
     }
 
     /// Like [`Self::plan_with`], for a store whose level is known. Internal.

@@ -48,7 +48,8 @@ impl Catalog {
         revising: Revising,
         mut plan_query: impl FnMut(&Catalog, &Name, &str, Revision) -> QueryOutcome,
     ) -> Result<Definitions, Error> {
-        let engine = OnlyCheck(&on_demand::refuse);
+        // An upgrade must give the same inputs a new version here as in the plan of the file.
+        let engine = OnlyCheck { check: &on_demand::refuse, knows_revisions: true };
         let mut planner = Planner::begin(self, file, &engine, revising)?;
         for view in file.views.iter().filter(|view| view.computation.is_none()) {
             planner.any_view(view)?;
