@@ -4,12 +4,13 @@ import re
 import tarfile
 import time
 import warnings
+from concurrent.futures import ThreadPoolExecutor
 
 import lineate as ln
 import loaded_before
 import pandas as pd
 import pytest
-from program import DEADLINE_S, serving
+from program import DEADLINE_S, Lineate, serving
 from shop import ask
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
@@ -79,6 +80,61 @@ def test_a_backfilled_correction_can_be_corrected(store):
     store.fill("filled", values=[{"id": 1, "ts": PAID, "tip": 1}])
     store.push("filled", row(1, 30, tip=1))
     assert then_and_now(store, "filled") == [10, 30]
+
+
+def test_a_repeated_first_version_loses_to_its_stated_correction(store, inbox):
+    define(store, "reread", source={"connection": "inbox", "files": "*.csv"})
+    store.push("reread", [row(user, 10) for user in (1, 2, 3)])
+    store.push("reread", [row(user, 20, known_at=STATED) for user in (1, 2, 3)])
+    pd.DataFrame([row(1, 10), row(2, 30)]).to_csv(inbox / "written", index=False)
+    (inbox / "written").rename(inbox / "rows.csv")
+    store.wait_for_source("reread", timeout=60)
+    assert [then_and_now(store, "reread", user) for user in (1, 2)] == [[20, 20], [20, 30]]
+    with pytest.warns(ln.DataWarning, match="repeat a first version"):
+        store.push("reread", row(3, 10))
+    assert then_and_now(store, "reread", 3) == [20, 20]
+
+
+def test_a_correction_before_the_migration_counts_from_its_push(store):
+    define(store, "early")
+    store.push("early", [row(1, 10), row(2, 10)])
+    define(store, "early", ["amount", "tip"], created_time="ts + 2m")
+    store.push("early", [row(1, 20, tip=1), row(3, 20, tip=1)])
+    store.fill("early")
+    assert store.fill("early") == 0
+    assert [then_and_now(store, "early", user) for user in (1, 2, 3)] == [[10, 20], [10, 10], [20, 20]]
+    assert store.sql("SELECT tip FROM early WHERE id = 1").to_arrow()["tip"].to_pylist() == [1]
+
+
+@pytest.mark.long
+def test_a_correction_during_a_backfill_wins(store):
+    # With a second key, a push waits for the fill after it has searched for stated times.
+    columns = dict.fromkeys(["amount", "shop", "tip"], "int64")
+    view = ln.View("raced", USER, columns, event_time="ts", created_time="ts + 1m", identity=[])
+    sums = ln.Aggregates("by_shop", ln.Entity("shop", {"shop": "int64"}), view, {"sum": ln.Sum("amount", over="all")})
+    store.apply(view, sums, ln.Service("of_raced", ["raced.amount"]), yes=True, quiet=True)
+    with ThreadPoolExecutor(1) as pool:
+        for user in range(40):
+            for amount in (10, 20):
+                store.push("raced", row(user, amount, shop=1, tip=None, ts=PAID + pd.Timedelta(seconds=user)))
+            event = {"id": user, "ts": PAID + pd.Timedelta(seconds=user)}
+            filling = pool.submit(store.fill, "raced", values=[event | {"tip": 1}])
+            # Each correction arrives in another phase of its fill.
+            for _ in range(user):
+                store.get("of_raced", {"id": user})
+            store.push("raced", event | {"amount": 30, "shop": 1, "tip": None})
+            filling.result()
+            assert store.get("of_raced", {"id": user})[0]["raced__amount"] == 30
+
+
+def test_a_delta_table_of_a_view_with_a_delay_comes_with_a_warning(tmp_path):
+    with ln.open(tmp_path / "store") as opened:
+        define(opened, "tabled")
+        opened.push("tabled", row(1, 10))
+    for place in (["--output", "table"], ["--in-place"]):
+        run = Lineate(tmp_path).run("export", "tabled", "--as", "delta", *place)
+        assert run.code == 0
+        assert "reach earlier labels" in run.stderr
 
 
 def correct_two_and_repair_one(store, name):

@@ -25,6 +25,9 @@ pub struct EventTurns {
     /// Pushes hold this for reading, and the definition of a copy for writing. It is true if such a definition may be in the log
     /// without being applied.
     pub has_new_copy: RwLock<bool>,
+    /// A fill into a view with a delay holds this for writing until its command is answered. A writer of corrections holds it for
+    /// reading from its last check for new fills until its command is queued. Both take it after their turns.
+    pub fill_commit: RwLock<()>,
     histories: parking_lot::Mutex<BTreeMap<HistoryId, SharedEvents>>,
 }
 

@@ -57,6 +57,11 @@ impl LateChanges {
         Self { rule: Some(Arc::new(rule)), found: None }
     }
 
+    /// The rule, if the view has one.
+    pub fn rule(&self) -> Option<&LateChangeRule> {
+        self.rule.as_deref()
+    }
+
     /// Whether a row was found to be a late change. The rank must have its ordinal.
     #[inline]
     pub(crate) fn contains(&self, rank: &Rank) -> bool {

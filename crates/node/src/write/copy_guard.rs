@@ -17,7 +17,7 @@ use lineate_state::{
 };
 use lineate_storage::blob::Lease;
 use lineate_types::{Hash, HistoryId, Principal, TimestampUs, ViewDefinition};
-use tokio::task::spawn_blocking;
+use tokio::{sync::RwLockWriteGuard, task::spawn_blocking};
 
 use super::pauses::{MAX_PAUSE, Pause, Pauses};
 use crate::{Error, Result};
@@ -114,6 +114,8 @@ impl CopyGuard {
         let pending = super::moves::PendingLoad { lease, segments: &load.segments, copies: &mut load.copies };
         let turns = super::moves::complete_loads(&self.replica, &self.principal, vec![pending]).await?;
         self.catch_up(copies, load.from.up_to).await?;
+        let replica = self.replica.clone();
+        let _committing = self.hold_corrections(&replica).await;
         turns.check(&self.replica)?;
         let guarded = |command| self.guarded(command);
         let (commit_time, record) =
@@ -135,6 +137,15 @@ impl CopyGuard {
         self.replica.commands.propose(&self.principal, None, Command::Freeze(Vec::new())).await?;
         self.is_enforced = self.replica.meta().level() >= Level::REVISIONS;
         self.check(copies).await
+    }
+
+    /// Keeps corrections that were dated without the copies from following them in the log, until the result is dropped.
+    pub(super) async fn hold_corrections<'r>(
+        &self,
+        replica: &'r Replica,
+    ) -> Option<RwLockWriteGuard<'r, ()>> {
+        self.to.known_after()?;
+        Some(replica.event_turns.fill_commit.write().await)
     }
 
     /// Returns a command that only has an effect if nothing was written since [`Self::catch_up`].

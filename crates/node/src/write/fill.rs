@@ -10,7 +10,16 @@
 //! - of rows with the same key and times, the one that was written last wins in both versions. So a row is left out if the version has one
 //!   that is not older, and filling can be repeated.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+mod early_corrections;
+
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use arrow::{
     array::{
@@ -25,7 +34,7 @@ use lineate_bulk::{
 use lineate_intake::Intake;
 use lineate_replica::{
     Cancellation, ErasedEntities, ErasedKeys, Replica,
-    read::{HistoryRuns, Snapshot, date_late_changes, late_changes_of_migration},
+    read::{HistoryRuns, Snapshot, date_late_changes, late_changes, late_changes_of_migration},
     rules::Breaches,
 };
 use lineate_segment::{
@@ -45,6 +54,7 @@ use lineate_types::{
     BucketRange, ClockCorrections, Hash, HistoryId, MatchMode, TimestampUs, ViewDefinition, Withdrawals,
 };
 
+use self::early_corrections::EarlyCorrections;
 use super::{CopyGuard, ingest::without_created_time};
 use crate::{
     Error, Result,
@@ -191,9 +201,14 @@ struct Reader {
     intake: Intake,
     created_times: CreatedTimes,
     late_changes: LateChanges,
+    /// The rule of the new version.
+    own_late_changes: LateChanges,
+    /// The rows that were left out for a pushed row, which counts from the delay instead.
+    hidden_rows: AtomicU64,
     corrections: ClockCorrections,
     /// An erasure may not have reached the earlier version yet.
     erased: ErasedEntities,
+    own_erased: ErasedEntities,
     /// The view with the held rows of the new version. Those that a fill has held count as rows that it has.
     held: Option<ViewDefinition>,
 }
@@ -207,8 +222,10 @@ impl Reader {
         let intake =
             Intake::new(&ViewDefinition { sources: None, ..versions.to.clone() }).with_rounding(false);
         let created_times = CreatedTimes::between(&replica.meta(), &versions.from, &versions.to);
+        let own_erased = erased.of_view(replica, &versions.to);
         let erased = erased.of_view(replica, &versions.from);
         let corrections = replica.commands.clock_corrections();
+        let own_late_changes = late_changes(&replica.meta(), &versions.to, versions.to.revision);
         let late_changes = late_changes_of_migration(&replica.meta(), &versions.from, &versions.to);
         Self {
             versions,
@@ -217,8 +234,11 @@ impl Reader {
             intake,
             created_times,
             late_changes,
+            own_late_changes,
+            hidden_rows: AtomicU64::new(0),
             corrections,
             erased,
+            own_erased,
             held,
         }
     }
@@ -247,6 +267,17 @@ impl Reader {
         let keys = ScannedKeys::Buckets(range.buckets());
         let scan = Scan { runs: &runs, keys, schema: &stored, first_rows: usize::MAX };
         let late = self.late_changes_in(&scan, snapshot)?;
+        let early = match self.own_late_changes.rule() {
+            Some(rule) if !own.0.is_empty() => Some(EarlyCorrections {
+                rule,
+                clock: &self.corrections,
+                earlier: present(from)?,
+                own: &own,
+                up_to,
+            }),
+            _ => None,
+        };
+        let no_rows = Present(Vec::new(), snapshot.withdrawn(to));
         let is_erased = |key: KeyRef<'_>, rank: &Rank| {
             let erased = self.erased.get(key.bytes);
             erased.is_some_and(|erased| erased.covers(rank.event_time, rank.commit_time))
@@ -255,8 +286,14 @@ impl Reader {
             if withdrawn.has(rank.commit_time) {
                 return false;
             }
+            let pushed = early.as_ref().and_then(|early| early.at(key, rank));
+            let later = pushed.filter(|pushed| rank.commit_time < pushed.first_commit);
+            let rivals = if later.is_some_and(|later| later.are_repeated) { &no_rows } else { &own };
             let is_known =
-                rank.commit_time <= up_to && self.is_known(&own, held.as_ref(), key, rank, &late, up_to);
+                rank.commit_time <= up_to && self.is_known(rivals, held.as_ref(), key, rank, &late, up_to);
+            if is_known && later.is_some() {
+                self.hidden_rows.fetch_add(1, Ordering::Relaxed);
+            }
             left_out.set(left_out.get() + u64::from(is_known));
             rank.commit_time <= up_to && !is_known && !is_erased(key, rank)
         };
@@ -268,7 +305,41 @@ impl Reader {
             let rows = self.named(&batch, &late).and_then(|rows| Ok(self.intake.convert(&rows, 0)?));
             take(&rows.map_err(|error| self.explain(error))?)
         })?;
+        if let Some(early) = &early {
+            let is_repeated = |key: KeyRef<'_>, rank: &Rank| {
+                rank.commit_time <= up_to
+                    && !own.1.has(rank.commit_time)
+                    && !is_erased(key, rank)
+                    && early.at(key, rank).is_some_and(|pushed| pushed.are_repeated)
+            };
+            self.read_own(snapshot, range, is_repeated, take)?;
+        }
         Ok(left_out.get())
+    }
+
+    /// Reads some rows of the new version, with their commit as their created time.
+    fn read_own(
+        &self,
+        snapshot: &Snapshot,
+        range: BucketRange,
+        is_wanted: impl Fn(KeyRef<'_>, &Rank) -> bool,
+        mut take: impl FnMut(&RecordBatch) -> Result<()>,
+    ) -> Result<()> {
+        let to = &self.versions.to;
+        let schema = ViewSchema::of(to);
+        let Some(created) = schema.created_time() else { return Ok(()) };
+        let runs = snapshot.runs(to.history, range, TimestampUs::MAX)?;
+        let runs: Vec<&dyn RowSource> = runs.iter().map(AsRef::as_ref).collect();
+        let stored = schema.stored(true);
+        let keys = ScannedKeys::Buckets(range.buckets());
+        let scan = Scan { runs: &runs, keys, schema: &stored, first_rows: usize::MAX };
+        scan.versions(is_wanted, |batch| {
+            let batch = self.own_erased.without_referring(batch, to)?;
+            let mut columns = batch.columns()[..=schema.deleted()].to_vec();
+            columns[created] = self.committed(batch.column(schema.deleted() + 1));
+            let rows = RecordBatch::try_new(schema.arrow().clone(), columns)?;
+            if rows.num_rows() == 0 { Ok(()) } else { take(&rows) }
+        })
     }
 
     /// Finds the pushed corrections and deletions among some rows of the earlier version.
@@ -426,6 +497,19 @@ impl Reader {
                      labels, ingest the files again if they have this column (`--again`), or use `--mode event`"
                 ),
                 rows: 0,
+            });
+        }
+        let hidden_rows = self.hidden_rows.load(Ordering::Relaxed);
+        if hidden_rows > 0 {
+            notices.push(Notice {
+                kind: NoticeKind::Replaced,
+                file: String::new(),
+                column: String::new(),
+                message: format!(
+                    "rows of {from} were left out for rows that were pushed to {to}, which count from the delay; if those are \
+                     corrections, they reach earlier labels, so withdraw them, fill again, and push them with `known_at`"
+                ),
+                rows: hidden_rows,
             });
         }
         let unknown = to.features.iter().filter(|feature| same_feature(from, to, feature).is_none());

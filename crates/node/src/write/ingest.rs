@@ -19,12 +19,12 @@ use lineate_ledger::document::ContentHashes;
 use lineate_replica::{Cancellation, ErasedKeys, Replica, read::CorrectionDates};
 use lineate_segment::{schema::ViewSchema, segment::SegmentInfo};
 use lineate_state::{
-    Refusal,
+    LoadId, Refusal,
     command::{Command, CopiedRows, Load, SourceDraft},
     level::Level,
 };
 use lineate_storage::blob::Lease;
-use lineate_types::{EventIdentity, Hash, Requester, SessionPosition, ViewDefinition, ViewId};
+use lineate_types::{EventIdentity, Hash, HistoryId, Requester, SessionPosition, ViewDefinition, ViewId};
 
 pub(super) use self::files::without_created_time;
 pub use self::of_source::SourceFile;
@@ -145,7 +145,7 @@ pub(crate) async fn ingest(
             // The position is that of the load that was asked for. If only earlier versions lack files, there is none.
             let is_new = written.first().is_some_and(|written| written.view == asked_for.view.id);
             let position = requester.position.filter(|_| is_new);
-            let committed = match loading.commit(written, position, |command| command).await {
+            let committed = match loading.commit(written, position, None, |command| command).await {
                 Err(Error::Refused(Refusal::CatalogChanged)) if attempt < ATTEMPTS => {
                     (receivers, attempt) = (find_receivers()?, attempt + 1);
                     continue;
@@ -298,10 +298,13 @@ impl Loading<'_> {
     /// Commits and records the written rows, with the erasable paths and hashes of the files. Returns `None` if another
     /// load brought one of them meanwhile, or if rows were erased. Then nothing is committed. `wrap` makes the command of the loads
     /// a part of another one.
+    ///
+    /// `last_fill` is that of a history from before corrections were dated. After a further one, the load is refused.
     async fn commit(
         &self,
         mut written: Vec<Written<'_>>,
         position: Option<SessionPosition>,
+        last_fill: Option<(HistoryId, Option<LoadId>)>,
         wrap: impl FnOnce(Command) -> Command,
     ) -> Result<Option<Answered>> {
         (self.progress)(Progress { phase: "committing", done: 0, total: None, unit: "", rows: 0 });
@@ -311,6 +314,13 @@ impl Loading<'_> {
         }
         let pending = written.iter_mut().map(Written::pending).collect();
         let turns = complete_loads(self.replica, &self.requester.principal, pending).await?;
+        let _before_fills = match last_fill {
+            Some(_) => Some(self.replica.event_turns.fill_commit.read().await),
+            None => None,
+        };
+        if last_fill.is_some_and(|(history, fill)| self.replica.meta().last_fill(history) != fill) {
+            return Err(Error::Refused(Refusal::PositionChanged));
+        }
         let note = self.replaced.map(|load| load.note(self.replica));
         let of_versions: Vec<Vec<u8>> =
             written.iter().flat_map(|written| written.texts()).chain(note).collect();

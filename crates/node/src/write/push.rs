@@ -6,7 +6,10 @@ mod corrections;
 mod first_rows;
 
 use std::{
-    sync::{Arc, atomic::AtomicBool},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64},
+    },
     time::Duration,
 };
 
@@ -93,6 +96,8 @@ pub struct Pusher {
     dates: Arc<[CorrectionDates]>,
     /// Whether a batch that states later times than the delay may not be applied yet.
     has_queued_stated: Arc<AtomicBool>,
+    /// The repeats of corrected first versions that no notice has reported yet.
+    repeats: Arc<AtomicU64>,
     /// The rules that its batches have broken so far.
     breaches: Arc<Mutex<Breaches>>,
 }
@@ -172,6 +177,7 @@ impl Pusher {
             targets: targets.into(),
             dates: dates.into(),
             has_queued_stated: Arc::default(),
+            repeats: Arc::default(),
             breaches: Arc::default(),
         }
     }
@@ -338,7 +344,7 @@ impl Pusher {
     /// Returns an error if the disk is nearly full, or if rows arrive faster than they can be sealed. Then nothing was
     /// queued. The future returns an error if the rows are rejected, or if it is unknown whether they are committed.
     pub async fn write(&self, push: Push) -> Result<impl Future<Output = Result<Written>> + Send + use<>> {
-        let Push { command, write, step, notices, memory: _memory, claim } = push;
+        let Push { command, write, step, mut notices, memory: _memory, claim } = push;
         let answered = if FairQueue::is_needed(command.len()) {
             // Spawned so that a stalled client cannot hold the permit.
             let queuing =
@@ -357,6 +363,7 @@ impl Pusher {
             };
             queued?.left_future()
         };
+        notices.extend(self.notice_of_repeats());
         Ok(async move {
             let answered = answered.await?;
             match answered.reply {
@@ -406,7 +413,8 @@ impl Pusher {
         self.replica.commands.check_space()?;
         if !self.dates.is_empty() {
             // Boxed, so that the futures of other pushes stay small.
-            Box::pin(self.date_corrections(&mut command, &mut write)).await?;
+            let _turns = Box::pin(self.complete_corrections(&mut command, &mut write)).await?;
+            return self.submit_complete(command, write, step, claim);
         }
         let _turns = complete_push(&self.replica, &self.principal, &mut command, &mut write).await?;
         self.submit_complete(command, write, step, claim)

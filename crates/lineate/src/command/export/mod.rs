@@ -9,8 +9,11 @@ use std::{
 };
 
 use clap::{Args, ValueEnum};
-use lineate_client::{Client, v1::LinkDeltaTableRequest};
-use lineate_types::DurationUs;
+use lineate_client::{
+    Client,
+    v1::{LinkDeltaTableRequest, definition::Definition},
+};
+use lineate_types::{DurationUs, Revision};
 use serde_json::{Value, json};
 
 use super::{
@@ -19,7 +22,10 @@ use super::{
 };
 use crate::{
     error::Error,
-    output::{Output, Page, Report, file::OutputFile, formulas::FormulaOption, number, receiving::Receiving},
+    output::{
+        Output, Page, Report, failure, file::OutputFile, formulas::FormulaOption, number,
+        receiving::Receiving,
+    },
     remote,
 };
 
@@ -96,11 +102,19 @@ pub(crate) async fn run(
     let Arguments { view, output: path, table, force, vacuum, in_place, stop, formulas } = arguments;
     let mut formulas = formulas.for_file(path.as_deref().filter(|_| table.is_none()))?;
     let Some(path) = path.filter(|_| !in_place) else {
-        return in_place::run(client, LinkDeltaTableRequest { view, stop }, output).await;
+        let outcome =
+            in_place::run(client, LinkDeltaTableRequest { view: view.clone(), stop }, output).await?;
+        if !stop {
+            warn_of_delay(client, &view, output).await;
+        }
+        return Ok(outcome);
     };
     if let Some(TableFormat::Delta) = table {
         let place = remote::place(&path)?;
-        return delta::run(client, &delta::Export { view, place, force, vacuum }, output).await;
+        let export = delta::Export { view, place, force, vacuum };
+        let outcome = delta::run(client, &export, output).await?;
+        warn_of_delay(client, &export.view, output).await;
+        return Ok(outcome);
     }
     let (started, file) = (Instant::now(), OutputFile::new(path.clone(), force));
     file.check(None)?;
@@ -108,6 +122,21 @@ pub(crate) async fn run(
     output.report(&Exported { view, path, saved, elapsed: started.elapsed() })?;
     formulas.warn(output.format());
     Ok(Outcome::Done)
+}
+
+/// Warns if the store counts corrections from a later time than a Delta table of the view says.
+async fn warn_of_delay(client: &Client, name: &str, output: &mut Output) {
+    let Ok(described) = client.describe(&format!("view:{name}")).await else { return };
+    let Some(Definition::View(view)) = described.definition else { return };
+    let created_from = view.created_time.as_ref().and_then(|column| view.sources.get(column));
+    let has_delay = created_from.is_some_and(|source| source.starts_with(&format!("{} + ", view.event_time)));
+    if has_delay && view.sql.is_none() && view.revision >= Revision::SIXTH.number() {
+        let text = format!(
+            "if {name} gets corrections from pushes or a source, the table gives them the `known_at` of the delay, so a join on it \
+             lets them reach earlier labels; state `known_at` in corrections, or export to a Parquet file, which has their real times"
+        );
+        failure::warn(&text, output.format());
+    }
 }
 
 struct Exported {

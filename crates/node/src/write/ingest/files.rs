@@ -87,7 +87,7 @@ impl Files<'_> {
             let Screened { kept, held, breaches } = screen.next(batch, &mut stopped)?;
             let (mut rows, erased) = erased.leave_out(kept, schema)?;
             if let Some((dates, replica)) = dates {
-                rows = dates.dated(replica, &rows, replica.commands.now())?.unwrap_or(rows);
+                rows = dates.dated(replica, &rows, replica.commands.now(), &mut 0)?.unwrap_or(rows);
             }
             hasher.update(&rows)?;
             let counted =

@@ -129,7 +129,7 @@ impl SourceLoad {
             progress,
             cancellation,
         };
-        let last_fill = replica.meta().last_fill(view.history);
+        let last_fill = view.known_after().map(|_| (view.history, replica.meta().last_fill(view.history)));
         let (mut written, mut stopped) = (Vec::new(), None);
         for (receiver, sources) in receivers.iter().zip(&of_receivers) {
             written.extend(loading.write(receiver, sources, &mut stopped).await?);
@@ -141,14 +141,11 @@ impl SourceLoad {
             written.extend(loading.write(receiver, sources, &mut None).await?);
         }
         cancellation.check()?;
-        // Corrections were dated without the copies of a fill that has committed since.
-        if view.known_after().is_some() && replica.meta().last_fill(view.history) != last_fill {
-            return Err(Error::Refused(Refusal::PositionChanged));
-        }
         if written.is_empty() {
             replica.commands.propose(&system(), None, step.command(view.id, None)).await?;
         } else {
-            let committed = loading.commit(written, None, |loads| step.command(view.id, Some(loads))).await?;
+            let committed =
+                loading.commit(written, None, last_fill, |loads| step.command(view.id, Some(loads))).await?;
             // Another load has brought one of the files, or rows were erased.
             committed.ok_or(Refusal::PositionChanged)?;
         }

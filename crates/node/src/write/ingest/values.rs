@@ -375,6 +375,7 @@ impl Loading<'_> {
         let turns =
             super::complete_loads(self.replica, &self.requester.principal, vec![written.pending()]).await?;
         guard.catch_up(copies, up_to).await?;
+        let _committing = guard.hold_corrections(self.replica).await;
         turns.check(self.replica)?;
         let mut texts = written.texts();
         texts.extend(held.iter().map(|held| ContentHashes::new([held.logical]).encode()));

@@ -4,45 +4,99 @@ use std::sync::atomic::Ordering;
 
 use arrow::array::RecordBatch;
 use bytes::Bytes;
-use lineate_intake::Intake;
+use lineate_intake::{Intake, Notice, NoticeKind};
 use lineate_replica::read::CorrectionDates;
 use lineate_state::{
-    PreparedWrite, codec,
+    LoadId, PreparedPart, PreparedWrite, codec,
     command::{Command, Request, Write},
 };
-use tokio::{task::spawn_blocking, time::Instant};
+use tokio::{sync::RwLockReadGuard, task::spawn_blocking, time::Instant};
 
 use super::{Push, Pusher, part};
-use crate::{Error, Result};
+use crate::{
+    Error, Result,
+    write::moves::{WriteTurns, complete_push},
+};
 
 /// How often a batch is searched, if fills keep committing meanwhile.
-const SEARCHES: usize = 3;
+const SEARCHES: usize = 8;
+
+/// Keeps fills and other writers of the same events waiting.
+type CorrectionTurns<'r> = (RwLockReadGuard<'r, ()>, (RwLockReadGuard<'r, bool>, WriteTurns));
 
 impl Pusher {
-    /// Gives the current time to the rows that would lose. Batches must come in the order in which they are queued.
-    pub(super) async fn date_corrections(
+    /// Like [`complete_push`], but first dates the corrections. Batches must come in the order in which they are queued.
+    pub(super) async fn complete_corrections(
         &self,
         command: &mut Bytes,
         write: &mut PreparedWrite,
-    ) -> Result<()> {
+    ) -> Result<CorrectionTurns<'_>> {
+        for _ in 0..SEARCHES {
+            let undated_command = command.clone();
+            let undated_parts: Vec<PreparedPart> = write
+                .parts
+                .iter()
+                .map(|part| PreparedPart { view: part.view, bytes: part.bytes, rows: part.rows.clone() })
+                .collect();
+            let fills = self.last_fills();
+            let repeats = self.date_corrections(command, write).await?;
+            let turns = complete_push(&self.replica, &self.principal, command, write).await?;
+            let before_fills = self.replica.event_turns.fill_commit.read().await;
+            if self.last_fills() == fills {
+                turns.1.check(&self.replica)?;
+                self.repeats.fetch_add(repeats, Ordering::Relaxed);
+                return Ok((before_fills, turns));
+            }
+            // The copies of a fill state times, too, so the search is outdated.
+            *command = undated_command;
+            write.parts = undated_parts;
+        }
+        Err(Error::ResourceExhausted(
+            "the rows were not written, because the view kept being filled; retry".into(),
+        ))
+    }
+
+    fn last_fills(&self) -> Vec<Option<LoadId>> {
+        let meta = self.replica.meta();
+        self.targets.iter().map(|target| meta.last_fill(target.view.history)).collect()
+    }
+
+    /// Returns the notice about the repeats of first versions that were queued since the last call.
+    pub(super) fn notice_of_repeats(&self) -> Option<Notice> {
+        let rows = self.repeats.swap(0, Ordering::Relaxed);
+        (rows > 0).then(|| Notice {
+            kind: NoticeKind::Replaced,
+            file: String::new(),
+            column: String::new(),
+            message: "rows repeat a first version, so its correction with a later `known_at` still counts; to return to the first \
+                      values, state `known_at`".to_owned(),
+            rows,
+        })
+    }
+
+    /// Gives the current time to the rows that would lose. Returns how many still lose, because they repeat a first version.
+    async fn date_corrections(&self, command: &mut Bytes, write: &mut PreparedWrite) -> Result<u64> {
+        let mut most_repeats: u64 = 0;
         let mut has_stated = false;
         for (position, prepared) in write.parts.iter_mut().enumerate() {
             let Some(dates) = self.dates.iter().find(|dates| dates.view() == prepared.view) else { continue };
             has_stated |= dates.has_stated(prepared.rows.batch(), self.replica.commands.now());
-            if let Some(rows) = self.dated(dates, prepared.rows.batch()).await? {
+            let (changed, repeats) = self.dated(dates, prepared.rows.batch()).await?;
+            most_repeats = most_repeats.max(repeats);
+            if let Some(rows) = changed {
                 let (encoded, dated) = part(prepared.view, rows, dates.schema())?;
                 *command = with_write(command, position, encoded)?;
                 *prepared = dated;
             }
         }
         self.has_queued_stated.fetch_or(has_stated, Ordering::Relaxed);
-        Ok(())
+        Ok(most_repeats)
     }
 
-    async fn dated(&self, dates: &CorrectionDates, rows: &RecordBatch) -> Result<Option<RecordBatch>> {
+    async fn dated(&self, dates: &CorrectionDates, rows: &RecordBatch) -> Result<(Option<RecordBatch>, u64)> {
         let commands = &self.replica.commands;
         if !dates.has_overdue(rows, commands.now()) {
-            return Ok(None);
+            return Ok((None, 0));
         }
         // The search must find the stated times of this writer's earlier batches, and those that an earlier leader has acknowledged.
         let status = commands.status();
@@ -51,24 +105,21 @@ impl Pusher {
         {
             commands.propose(&self.principal, None, Command::Freeze(Vec::new())).await?;
         }
-        let mut dated = None;
-        for _ in 0..SEARCHES {
-            let last_fill = self.replica.meta().last_fill(self.history);
-            let now = commands.now();
-            if !dates.may_lose(&self.replica, rows, now) {
-                return Ok(None);
-            }
-            let search = dates.clone();
-            let replica = self.replica.clone();
-            let batch = rows.clone();
-            // Not with low priority, because it locks the rows.
-            dated = spawn_blocking(move || search.dated(&replica, &batch, now)).await??;
-            // The copies of a fill state times, too.
-            self.wait_while_paused(Instant::now()).await;
-            if self.replica.meta().last_fill(self.history) == last_fill {
-                break;
-            }
+        let now = commands.now();
+        if !dates.may_lose(&self.replica, rows, now) {
+            return Ok((None, 0));
         }
+        let search = dates.clone();
+        let replica = self.replica.clone();
+        let batch = rows.clone();
+        // Not with low priority, because it locks the rows.
+        let searching = spawn_blocking(move || {
+            let mut repeats = 0;
+            let changed = search.dated(&replica, &batch, now, &mut repeats)?;
+            Ok::<_, Error>((changed, repeats))
+        });
+        let dated = searching.await??;
+        self.wait_while_paused(Instant::now()).await;
         Ok(dated)
     }
 

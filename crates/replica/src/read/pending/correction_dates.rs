@@ -7,7 +7,7 @@ use std::{
 };
 
 use arrow::{
-    array::{AsArray, RecordBatch, TimestampMicrosecondArray},
+    array::{Array, AsArray, RecordBatch, TimestampMicrosecondArray},
     datatypes::TimestampMicrosecondType,
 };
 use lineate_intake::{Calendar, CreatedTimeRule};
@@ -57,6 +57,15 @@ struct PastRow {
     created: TimestampUs,
 }
 
+/// What the stored versions of an event have in common.
+struct StoredEvent {
+    first_commit: TimestampUs,
+    /// The last created time that has passed.
+    last_created: TimestampUs,
+    /// The same without the copies of fills, which also state times that no writer has stated.
+    last_stated: TimestampUs,
+}
+
 impl CorrectionDates {
     /// Returns `None` if no definition lets the corrections of this view count from their commit.
     pub fn of(meta: &Meta, view: &ViewDefinition) -> Option<Self> {
@@ -96,7 +105,8 @@ impl CorrectionDates {
         self.has_stated(rows, now) || !self.contested_times(replica, &self.overdue(rows, now)).0.is_empty()
     }
 
-    /// Returns the rows with the created time `now` for those that would lose, or `None` if none would. Blocks.
+    /// Returns the rows with the created time `now` for those that would lose, or `None` if none would. Repeats of first versions are
+    /// meant to lose, and are added to `repeats`. Blocks.
     ///
     /// # Errors
     /// A segment is missing or damaged.
@@ -105,6 +115,7 @@ impl CorrectionDates {
         replica: &Replica,
         rows: &RecordBatch,
         now: TimestampUs,
+        repeats: &mut u64,
     ) -> Result<Option<RecordBatch>> {
         let Some(column) = self.schema.created_time() else { return Ok(None) };
         let mut overdue = self.overdue(rows, now);
@@ -134,8 +145,21 @@ impl CorrectionDates {
         let stored = self.stored_events(replica, &keys, &overdue, now)?;
         overdue.retain(|row| {
             let Some(event) = event(row) else { return false };
-            stored.get(&event).is_some_and(|latest| *latest > row.created || last_stated.contains_key(&event))
+            stored
+                .get(&event)
+                .is_some_and(|found| found.last_created > row.created || last_stated.contains_key(&event))
         });
+
+        // So does a first version that arrives again after its stated correction.
+        let fills = replica.meta().fill_commits(self.view.history);
+        let first_commit = |row: &PastRow| {
+            let found = stored.get(&event(row)?)?;
+            (found.last_stated > row.created && !fills.contains(&found.first_commit))
+                .then_some(found.first_commit)
+        };
+        let repeated = self.repeated_rows(replica, rows, &keys, &overdue, first_commit)?;
+        *repeats += repeated.len() as u64;
+        overdue.retain(|row| !repeated.contains(&row.row));
         if overdue.is_empty() {
             return Ok(None);
         }
@@ -239,21 +263,82 @@ impl CorrectionDates {
         Ok(())
     }
 
-    /// Returns the stored events with the keys and event times of some rows, each with its last created time up to `now`. `keys` are
-    /// those of the whole batch.
+    /// Returns the positions of those `candidates` that equal a stored row of the commit that `first_commit` gives them.
+    fn repeated_rows(
+        &self,
+        replica: &Replica,
+        rows: &RecordBatch,
+        keys: &[KeyRef<'_>],
+        candidates: &[PastRow],
+        first_commit: impl Fn(&PastRow) -> Option<TimestampUs>,
+    ) -> Result<HashSet<usize>> {
+        let ids = event_ids(rows, &id_fields(&self.view).unwrap_or_default())?;
+        let deleted = rows.column(self.schema.deleted()).as_boolean();
+        let mut searched = Vec::new();
+        let mut positions: HashMap<(Vec<u8>, TimestampUs), Vec<usize>> = HashMap::new();
+        for row in candidates.iter().filter(|row| !deleted.value(row.row)) {
+            let Some((id, commit)) = ids.get(row.row).zip(first_commit(row)) else { continue };
+            positions
+                .entry((event_name(keys[row.row], row.event_time, id), commit))
+                .or_default()
+                .push(row.row);
+            searched.push(*row);
+        }
+        let mut repeated = HashSet::new();
+        self.for_each_version(replica, &self.schema, keys, &searched, |event, rank, stored, stored_row| {
+            for &row in positions.get(&(event, rank.commit_time)).into_iter().flatten() {
+                // Stored rows begin with the canonical columns.
+                let mut columns = rows.columns().iter().zip(stored.columns());
+                if columns.all(|(new, old)| new.slice(row, 1).to_data() == old.slice(stored_row, 1).to_data())
+                {
+                    repeated.insert(row);
+                }
+            }
+        })?;
+        Ok(repeated)
+    }
+
+    /// Returns the stored events with the keys and event times of some rows. `keys` are those of the whole batch.
     fn stored_events(
         &self,
         replica: &Replica,
         keys: &[KeyRef<'_>],
         rows: &[PastRow],
         now: TimestampUs,
-    ) -> Result<HashMap<Vec<u8>, TimestampUs>> {
+    ) -> Result<HashMap<Vec<u8>, StoredEvent>> {
         let mut narrow = self.view.as_ref().clone();
         let id_columns = id_fields(&narrow).unwrap_or_default();
         narrow.features.retain(|feature| id_columns.iter().any(|id| id.name() == feature.column.as_str()));
-        let schema = ViewSchema::of(&narrow);
+        let fills = replica.meta().fill_commits(self.view.history);
+        let mut events: HashMap<Vec<u8>, StoredEvent> = HashMap::new();
+        self.for_each_version(replica, &ViewSchema::of(&narrow), keys, rows, |name, rank, _, _| {
+            let event = events.entry(name).or_insert(StoredEvent {
+                first_commit: rank.commit_time,
+                last_created: TimestampUs::MIN,
+                last_stated: TimestampUs::MIN,
+            });
+            event.first_commit = event.first_commit.min(rank.commit_time);
+            if let Some(created) = rank.created_time.filter(|created| *created <= now) {
+                event.last_created = event.last_created.max(created);
+                if !fills.contains(&rank.commit_time) {
+                    event.last_stated = event.last_stated.max(created);
+                }
+            }
+        })?;
+        Ok(events)
+    }
+
+    /// Reads the stored rows with the keys and event times of some rows. `take` gets the event, rank, batch and position of each.
+    fn for_each_version(
+        &self,
+        replica: &Replica,
+        schema: &ViewSchema,
+        keys: &[KeyRef<'_>],
+        rows: &[PastRow],
+        mut take: impl FnMut(Vec<u8>, Rank, &RecordBatch, usize),
+    ) -> Result<()> {
+        let id_columns = id_fields(&self.view).unwrap_or_default();
         let columns = schema.stored(true);
-        let mut events: HashMap<Vec<u8>, TimestampUs> = HashMap::new();
         for rows in rows.chunks(SEARCHED_ROWS) {
             let Some(event_times) = period_of(rows) else { continue };
             let mut places: HashMap<&[u8], HashSet<TimestampUs>> = HashMap::new();
@@ -276,22 +361,18 @@ impl CorrectionDates {
                     && !stored.withdrawals().has(rank.commit_time)
             };
             let note = |batch: &RecordBatch| -> Result<()> {
-                let found = EncodedKeys::of(batch, &schema)?;
+                let found = EncodedKeys::of(batch, schema)?;
                 let ids = event_ids(batch, &id_columns)?;
-                for (row, (key, rank)) in found.iter().zip(ranks_of(batch, &schema)).enumerate() {
+                for (row, (key, rank)) in found.iter().zip(ranks_of(batch, schema)).enumerate() {
                     let Some(id) = ids.get(row) else { continue };
-                    let latest =
-                        events.entry(event_name(key, rank.event_time, id)).or_insert(TimestampUs::MIN);
-                    if let Some(created) = rank.created_time.filter(|created| *created <= now) {
-                        *latest = created.max(*latest);
-                    }
+                    take(event_name(key, rank.event_time, id), rank, batch, row);
                 }
                 Ok(())
             };
             Scan { runs: &runs, keys: ScannedKeys::Listed(&spine), schema: &columns, first_rows: usize::MAX }
                 .versions(is_wanted, note)?;
         }
-        Ok(events)
+        Ok(())
     }
 }
 
