@@ -53,6 +53,10 @@ from .views import (
 
 _TIME = "event_timestamp"
 _POSITION = "feast_position"
+_UPDATE_VIEW = (
+    "update the view: with `feast apply` in the repository that serves it, or if none does, by asking for its "
+    "historical features"
+)
 _log = logging.getLogger("lineate")
 
 
@@ -327,6 +331,8 @@ def _source(config: Any, source: Any, columns: list[str] | None) -> pa.Table:
     columns = list(dict.fromkeys(columns))
     store = store_of(config, config.offline_store.store)
     request = _wire.ListCatalogRequest(project=store._client.project)
+    # The views that have only some of the features, with a column that each one lacks.
+    incomplete: dict[str, str] = {}
     for one in store._client.connection.read("Catalog.List", request).definitions:
         view = one.view
         if one.WhichOneof("definition") == "view" and view.annotations.tags.get(SOURCE) == source.name:
@@ -346,13 +352,20 @@ def _source(config: Any, source: Any, columns: list[str] | None) -> pa.Table:
                         if has_pushed_rows(store, whole):
                             raise InvalidError(
                                 f"the files of `{source.name}` do not fit the view {view.name}, which has pushed rows "
-                                f"({error}); correct the files, or update the view: with `feast apply` in the "
-                                "repository that serves it, or if none does, by asking for its historical features"
+                                f"({error}); correct the files, or {_UPDATE_VIEW}"
                             ) from error
                         _log.warning("%s is read without the rows of %s: %s", source.name, view.name, error)
                         continue
                 rows = store.history(whole).to_arrow(columns=[in_source[column] for column in columns])
                 return without_extensions(rows).rename_columns(columns)
+            if any(view.sources.get(feature.name, feature.name) in columns for feature in view.features):
+                incomplete[view.name] = next(column for column in columns if column not in in_source)
+    for name, missing in incomplete.items():
+        if has_pushed_rows(store, store.view(name)):
+            raise InvalidError(
+                f"the view {name} has pushed rows of `{source.name}`, but lacks `{missing}`; {_UPDATE_VIEW}; "
+                "if another feature view of this source is meant, ask for the historical features of that one"
+            )
     return _of_files(config, source, columns)
 
 

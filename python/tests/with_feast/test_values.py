@@ -290,3 +290,27 @@ def test_materializing_a_changed_type_does_not_lose_pushed_rows(tmp_path, addres
     assert historical(store, "widened") == 7.0
     store.materialize(NOW - 2 * HOUR, NOW)
     assert served(store, "widened") == 7.0
+
+
+@pytest.mark.long
+def test_materializing_an_added_feature_does_not_lose_pushed_rows(tmp_path, address):
+    path = tmp_path / "rows.parquet"
+    pd.DataFrame({"shop_id": [1], "ts": NOW - 2 * HOUR, "x": 1.0}).to_parquet(path)
+    store = repository(tmp_path, address, {"type": "sqlite", "path": str(tmp_path / "online.db")})
+    view = sales("grown", path)
+    store.apply([shop, view])
+    store.write_to_offline_store("grown", pd.DataFrame({"shop_id": [1], "ts": NOW - HOUR, "x": 7.0}))
+    pd.read_parquet(path).assign(y=2.0).to_parquet(path)
+
+    # The pushed rows have nothing for a view with other features of the source.
+    schema = [Field(name="y", dtype=Float64)]
+    store.apply([FeatureView(name="sibling", entities=[shop], schema=schema, source=view.batch_source)])
+    store.materialize(NOW - 3 * HOUR, NOW, ["sibling"])
+    assert served(store, "sibling", "y") == 2.0
+
+    store.apply([sales("grown", path, x=Float64, y=Float64)])
+    with pytest.raises(lineate.InvalidError, match="has pushed rows of `grown`, but lacks `y`"):
+        store.materialize(NOW - 3 * HOUR, NOW, ["grown"])
+    assert historical(store, "grown") == 7.0
+    store.materialize(NOW - 3 * HOUR, NOW, ["grown"])
+    assert served(store, "grown") == 7.0
