@@ -91,6 +91,18 @@ def test_a_retry_converts_a_row_as_it_was_read_and_only_if_nothing_has_replaced_
         assert all("`more`" in row["error"] for row in view.rejected())
 
 
+def test_the_plan_of_a_new_view_does_not_say_that_undated_corrections_lose(lake):
+    plan = lake.store.plan("""
+project: shop
+entities: [{name: thing, keys: [{name: id, type: int64}]}]
+views:
+- {name: planned, entity: thing, event_time: at, created_time: known, features: [{name: n, type: int64}],
+   source: {connection: lake, delta: planned}}
+""")
+    assert "planned from" in str(plan)
+    assert "it loses" not in str(plan)
+
+
 def test_without_a_feed_only_appends_and_compaction_are_followed(lake):
     lake.write("plain", rows({1: 10}))
     with lake.follow("plain") as view:
