@@ -302,6 +302,21 @@ def test_a_refresh_leaves_an_erased_key_out_until_a_new_row_has_it(place, views)
         assert shops_in(place, "totals__history") == expected
 
 
+@pytest.mark.long
+def test_an_erased_key_is_back_with_a_new_row_behind_another_derived_view(place):
+    views = [
+        "{name: shops, entity: shop, event_time: at, features: [{name: staff, type: int64}]}",
+        "{name: staffed, entity: shop, sql: 'SELECT m, staff FROM shops'}",
+        "{name: totals, entity: shop, sql: 'SELECT pay.m, staff FROM pay JOIN staffed ON pay.m = staffed.m'}",
+    ]
+    payments(place, "[]", views)
+    place.json("erase", "--entity", "shop=8", "--order", "case 7", "--yes")
+    place.json("push", "shops", place.write("shops.csv", f"m,at,staff\n8,{datetime.datetime.now(datetime.UTC)},3\n"))
+    place.json("refresh", "totals")
+    assert shops_in(place, "staffed") == {8}
+    assert shops_in(place, "totals") == {8}
+
+
 @pytest.mark.parametrize(("identity", "left"), [("[]", set()), ("[m]", {7}), ("row", {7})])
 def test_an_erasure_revives_no_replaced_version(place, identity, left):
     payments(place, identity, [BY_SHOP.replace("30d", "all")])
@@ -316,6 +331,25 @@ def test_an_erasure_revives_no_replaced_version(place, identity, left):
     assert shops_in(place, "pay__history") == left
     assert answer() == before
     place.json("verify")
+
+
+DATED_PAYMENTS = f"""
+project: bank
+entities: [{{name: card, keys: [{{name: id, type: int64}}]}}, {{name: shop, keys: [{{name: m, type: int64}}]}}]
+views:
+- {{name: pay, entity: card, event_time: at, created_time: known, identity: [],
+   features: [{{name: m, type: int64}}, {{name: amount, type: int64}}]}}
+- {BY_SHOP}
+"""
+
+
+def test_an_erased_version_that_is_not_known_yet_leaves_the_current_one(place):
+    place.json("apply", "-", stdin=DATED_PAYMENTS)
+    soon = datetime.datetime.now(datetime.UTC) + datetime.timedelta(hours=5)
+    rows = f"id,at,known,m,amount\n1,{START},{START},7,5\n1,{START},{soon},8,5\n"
+    place.json("push", "pay", place.write("pay.csv", rows))
+    assert place.json("erase", "--entity", "shop=8", "--order", "case 7", "--yes")["rows"] == 1
+    assert shops_in(place, "pay__history") == {7}
 
 
 @pytest.mark.long

@@ -72,9 +72,18 @@ impl ErasedKeyFilter {
             return Ok(None);
         }
         // A new row under that key shows that the person is back, whichever side of a join the query takes the key from.
-        let read = inputs(&node.meta().read(), view);
-        let own = read.into_iter().filter(|input| input.derived().is_none() && has_entity(input));
-        origins.extend(own.map(|input| KeyOrigin { view: Arc::new(input), position: 0 }));
+        let mut waiting = inputs(&node.meta().read(), view);
+        let mut seen = BTreeSet::new();
+        while let Some(input) = waiting.pop() {
+            if !seen.insert(input.id) {
+                continue;
+            }
+            if input.derived().is_some() {
+                waiting.extend(inputs(&node.meta().read(), &input));
+            } else if has_entity(&input) {
+                origins.push(KeyOrigin { view: Arc::new(input), position: 0 });
+            }
+        }
         Ok(Some(Self {
             replica: node.replica().clone(),
             key: key.clone(),

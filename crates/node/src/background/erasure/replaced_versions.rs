@@ -39,6 +39,8 @@ struct OrderedVersion {
     ordinal: i64,
     is_erased: bool,
     is_withdrawn: bool,
+    /// Whether its created time lies after the erasure.
+    is_future: bool,
 }
 
 impl ReplacedVersions {
@@ -67,6 +69,9 @@ impl ReplacedVersions {
             up_to,
             cutoffs: BTreeMap::new(),
         };
+        // A plan has no commit time.
+        let now =
+            if up_to == TimestampUs::MAX { replica.commands.now() } else { replaced.clock.time_of(up_to) };
         let withdrawals = replica.meta().withdrawn(view.history).until(up_to);
         let _opening = replica.blobs.pin();
         let (unsealed, segments) = runs_of(replica, view.history);
@@ -109,6 +114,7 @@ impl ReplacedVersions {
                     ordinal: rank.ordinal,
                     is_erased: erased.get(key).is_some_and(|ranks| ranks.contains(&rank)),
                     is_withdrawn: withdrawals.has(rank.commit_time),
+                    is_future: rank.created_time.is_some_and(|created| created > now),
                 });
             })
         })?;
@@ -176,6 +182,11 @@ impl ReplacedVersions {
 /// The order of the last erased version of an event that ever counts, if it has replaced one that is not erased.
 fn cutoff(mut versions: Vec<OrderedVersion>) -> Option<Rank> {
     versions.sort_by_key(|version| (version.order, version.ordinal));
+    // The version that counts now is not replaced yet, so it only goes if it names an erased key.
+    let current = versions.iter().rfind(|version| !version.is_future && !version.is_withdrawn);
+    if current.is_some_and(|version| !version.is_erased) {
+        versions.retain(|version| !version.is_future);
+    }
     let mut winners = versions.chunk_by(|one, next| one.order == next.order).filter_map(|tied| tied.last());
     let order = winners.rfind(|version| version.is_erased && !version.is_withdrawn)?.order;
     versions.iter().any(|version| version.order <= order && !version.is_erased).then_some(order)
@@ -185,7 +196,7 @@ fn cutoff(mut versions: Vec<OrderedVersion>) -> Option<Rank> {
 mod tests {
     use super::*;
 
-    /// Takes the commit time and the second key of each version. Key 8 is erased, and commit 9 is withdrawn.
+    /// Takes the commit time and the second key of each version. Key 8 is erased, commit 9 is withdrawn, and later ones are not known yet.
     fn last_commit_to_go(written: &[(i64, u8)]) -> Option<i64> {
         let versions = (0_i64..).zip(written).map(|(ordinal, &(commit, key))| OrderedVersion {
             order: Rank {
@@ -197,6 +208,7 @@ mod tests {
             ordinal,
             is_erased: key == 8,
             is_withdrawn: commit == 9,
+            is_future: commit > 9,
         });
         cutoff(versions.collect()).map(|order| order.commit_time.0)
     }
@@ -209,5 +221,8 @@ mod tests {
         assert_eq!(last_commit_to_go(&[(1, 8), (2, 7)]), None);
         assert_eq!(last_commit_to_go(&[(1, 7), (2, 8), (2, 6)]), None, "it never counted");
         assert_eq!(last_commit_to_go(&[(1, 7), (9, 8)]), None, "it was withdrawn");
+        assert_eq!(last_commit_to_go(&[(1, 7), (10, 8)]), None, "it does not count yet");
+        assert_eq!(last_commit_to_go(&[(1, 6), (2, 8), (3, 7), (10, 8)]), Some(2));
+        assert_eq!(last_commit_to_go(&[(10, 7), (11, 8)]), Some(11), "both wait for a delay");
     }
 }

@@ -217,6 +217,9 @@ impl Bank {
 
     pub(super) async fn erase_merchant(&mut self, merchant: i64) {
         self.erase("merchant", KeyValue::Int64(merchant)).await;
+        let keys = self.node().erasures().erased_keys().await.expect("leads");
+        let began = keys.erasures().keys().map(|(_, key)| key.began.0).max().expect("has erased a key");
+        let is_future = |row: &Row| row.created.is_some_and(|created| created > began);
         let identity = self.setup.identity;
         let is_same_event = |one: &Row, other: &Row| {
             let has_same_id = match identity {
@@ -230,6 +233,14 @@ impl Bank {
         // A version takes those that it has replaced with it, unless it does not count at any time.
         let before = self.payments.clone();
         for erased in before.iter().filter(|row| row.merchant == Some(merchant) && row.withdrawn.is_none()) {
+            // The version that counts now is not replaced yet.
+            let current = before
+                .iter()
+                .filter(|row| is_same_event(row, erased) && row.withdrawn.is_none() && !is_future(row))
+                .max_by_key(|row| (order(row), row.ordinal));
+            if is_future(erased) && current.is_some_and(|row| row.merchant != Some(merchant)) {
+                continue;
+            }
             let mut tied =
                 before.iter().filter(|row| is_same_event(row, erased) && order(row) == order(erased));
             if tied.all(|row| row.ordinal <= erased.ordinal) {
