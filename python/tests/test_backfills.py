@@ -79,6 +79,18 @@ def test_values_that_would_change_other_answers_are_refused(store):
             store.fill("refused", values=[values])
 
 
+def test_a_new_delay_of_events_warns_that_an_export_has_the_old_one(store):
+    # A stated `known_at` overrides the delay, so training would keep its skew while the monitor passes.
+    def apply(delay):
+        view = lineate.View("slower", USER, {"x": "int64"}, event_time="ts", created_time=f"ts + {delay}", identity=[])
+        return store.apply(view, yes=True, quiet=True)
+
+    apply("1m")
+    assert "an export has the old delay in `known_at`" in str(apply("2h"))
+    with pytest.raises(lineate.InvalidError, match="first change the export's `known_at`"):
+        store.fill("slower")
+
+
 def test_a_load_counts_its_rows_that_lose(store):
     define(store, "losing", ["amount"], created_time="known", identity=["n"])
     store.push("losing", [event(n, amount=1) for n in (1, 2, 3, None)])

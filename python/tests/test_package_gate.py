@@ -82,7 +82,7 @@ def test_certain_scores_are_clipped_as_in_scikit_learn(store, holdout, precision
 def test_wrong_outputs_say_what_is_right(store, holdout):
     model, scores = version(store, "mistaken"), holdout["good"].to_numpy()
     for outputs, label, advice in (
-        (scores[1:], "churned", "999 outputs for the 1000 rows"),
+        (scores[1:], "churned", "999 outputs for the 1000 rows.*even if its label is null"),
         (np.stack([1 - scores, scores], axis=1), "churned", r"\[:, 1\]"),
         (np.append(scores[1:], np.nan), "churned", "output 1000 is null, NaN or infinite"),
         (scores, "churn", "no column `churn`"),

@@ -31,7 +31,7 @@ impl LogPosition {
         let Some(start) = detail.find(BEFORE_ORDINAL) else { return };
         let is_plain = id.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.:".contains(letter));
         let word = if is_plain { id.to_owned() } else { format!("'{}'", id.replace('\'', r"'\''")) };
-        detail.replace_range(start.., &format!("a prediction shows it: `lineate explain {word}`"));
+        detail.replace_range(start.., &format!("there is an example: `lineate explain {word}`"));
     }
 }
 
@@ -45,7 +45,7 @@ mod tests {
         let mut detail = format!("it differs; {}", position.words());
         assert_eq!(LogPosition::in_detail(&detail), Some(position));
         LogPosition::replace_by_id(&mut detail, "order 7");
-        assert_eq!(detail, "it differs; a prediction shows it: `lineate explain 'order 7'`");
+        assert_eq!(detail, "it differs; there is an example: `lineate explain 'order 7'`");
         assert_eq!(LogPosition::in_detail(&detail), None);
     }
 }

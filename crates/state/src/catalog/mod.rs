@@ -325,9 +325,14 @@ impl Catalog {
             return check_source(held, to).map(|()| (to, of_histories.into_values().collect()));
         }
         if to.identity.is_some() {
+            let caution = if to.known_after().is_some() {
+                "; if you have changed the delay, first change the export's `known_at`, which overrides it"
+            } else {
+                ""
+            };
             return Err(Error::Invalid(format!(
-                "{to} has events, and `fill` tells rows apart by their keys and times alone; load the files again, or export \
-                 the rows (`lineate export`) and ingest them"
+                "{to} has events, and `fill` cannot copy those from another version or view; load the files again, or export \
+                 the rows (`lineate export`) and ingest them{caution}"
             )));
         }
         let Some(from) = from else {

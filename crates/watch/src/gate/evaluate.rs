@@ -209,7 +209,7 @@ fn checked_outputs(
     }
     if count < rows {
         return Err(invalid(format!(
-            "there are {count} outputs for the {rows} rows of {title}; each row needs one, in their order"
+            "there are {count} outputs for the {rows} rows of {title}; each row needs one, in their order, even if its label is null"
         )));
     }
     for ((position, name), sent) in beside {

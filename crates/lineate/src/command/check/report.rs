@@ -19,7 +19,7 @@ const BEFORE_CAUSE: [&str; 7] = [
     "they cannot be compared",
     "they cannot be read",
     "it has stopped",
-    "a prediction shows it",
+    "there is an example",
     "its retries keep failing",
     "it began to retry less than five minutes ago",
 ];

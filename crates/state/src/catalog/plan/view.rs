@@ -83,7 +83,14 @@ impl Planner<'_> {
             breaks.splice(0..0, history::undone_addition(&self.catalog, &present, &view));
             history::begin(&self.catalog, &mut view);
             let sources = self.catalog.sources_of(&view);
+            let has_other_delay =
+                present.known_after().zip(view.known_after()).is_some_and(|(old, new)| old != new);
             let how = match never_filled(&sources, &view) {
+                _ if view.identity.is_some() && has_other_delay => {
+                    "its rows must be ingested again; an export has the old delay in `known_at`, which overrides the new one, so \
+                     change that column first"
+                        .to_owned()
+                }
                 _ if sources.is_empty() || view.identity.is_some() => {
                     "its rows must be ingested again".to_owned()
                 }
