@@ -14,8 +14,32 @@ def needs_its_time(view, row) -> bool:
     if not answers.is_streamed_undated(view, row):
         return False
     same = _versions_of(view, row, answers.history(view))
+    if _repeats_first_version(row, [one for one in same if one.commit < row.commit]):
+        return False
     stated = [(one.commit, one.ordinal) for one in same if row.created < one.created <= row.commit]
     return any(one.commit < row.commit for one in same) and bool(stated) and max(stated) < (row.commit, row.ordinal)
+
+
+def _repeats_first_version(row, stored: list) -> bool:
+    """Whether a row equals a first version whose correction states a time. Copies count as neither."""
+    written = [one for one in stored if one.original is None]
+    first_commit = min((one.commit for one in stored), default=None)
+    first = [one for one in written if (one.commit, one.created, one.deleted) == (first_commit, row.created, False)]
+    is_repeat = any(all(one.values.get(name) == value for name, value in row.values.items()) for one in first)
+    return is_repeat and not row.deleted and any(row.created < one.created <= row.commit for one in written)
+
+
+def corrects_before_fill(view, source, row) -> bool:
+    """Whether all rows that `view` has of an event were streamed to `source`, too, and are corrections there."""
+    own = _versions_of(view, row, answers.history(view))
+    earlier = _versions_of(view, row, answers.history(source))
+    commits = {one.commit for one in own}
+    if not own or not commits <= {one.commit for one in earlier}:
+        return False
+    if not all(answers.is_streamed_undated(view, one) and one.created < one.commit for one in own):
+        return False
+    winner = max(earlier, key=lambda one: (one.created, one.commit))
+    return winner.commit in commits and any(one.commit < min(commits) for one in earlier)
 
 
 def stated(view, row):

@@ -383,21 +383,28 @@ class Model:
         """The rows of an earlier version that a fill copies. Filled rows replace nothing, and never go back."""
         history = self.view(source.name).history
         present = history.rows + [row for row in history.held if row.is_filled]
+        newest = self.view(source.name)
+        corrections = [row for row in answers.history(newest) if delays.corrects_before_fill(newest, source, row)]
 
         def is_missing(row: Row) -> bool:
             created = (row.created, self._created_of_copy(source, row))
             same = [one for one in present if (one.card, one.time) == (row.card, row.time) and one.created in created]
+            pushed = [one for one in corrections if (one.card, one.time) == (row.card, row.time)]
+            if pushed and row.commit < pushed[0].commit:
+                same = [one for one in same if one not in pushed]
             commits = [one.commit for one in same if one.withdrawn == inf]
             if row.is_filled:
                 return not commits and row.original not in history.rows
             return all(commit < row.commit for commit in commits)
 
-        return list(filter(is_missing, answers.history(source)))
+        return list(filter(is_missing, answers.history(source))) + corrections
 
     def _created_of_copy(self, source: View, row: Row) -> int | None:
         """The created time with which a filled or released row keeps its rank, and counts from the same time."""
         if not source.shape.has_delay:
             return row.known if source.shape.ranks_undated_by_commit else row.created
+        if row in self.view(source.name).history.rows:
+            return row.commit
         if row not in source.history.held:
             return delays.stated(source, row).created
         views = self.histories(source.name)
@@ -577,7 +584,7 @@ class Model:
             history = view.history
             history.had_rows |= bool(history.rows)
             history.is_erased |= any(row.key(entity) == key for row in history.rows)
-            history.rows = _rows_after_erasure(view, entity, key)
+            history.rows = _rows_after_erasure(view, entity, key, time)
             history.held = [row for row in history.held if row.key(entity) != key]
         if entity == "card":
             for history in (view.history for name in INPUTS for view in self.histories(name)):
@@ -586,7 +593,7 @@ class Model:
                     refresh.result.pop(key, None)
 
 
-def _rows_after_erasure(view: View, entity: str, key: int) -> list[Row]:
+def _rows_after_erasure(view: View, entity: str, key: int, time: int) -> list[Row]:
     """The rows with the key go, and so do the versions of an event that one of them has replaced."""
     shape = view.shape
     kept = [row for row in view.history.rows if row.key(entity) != key]
@@ -596,7 +603,11 @@ def _rows_after_erasure(view: View, entity: str, key: int) -> list[Row]:
     winners = {}
     for row in sorted(view.history.rows, key=lambda row: answers.rank(shape, row)):
         winners[answers.event_of(shape, row), answers.rank(shape, row)[:3]] = row
+    # The version that counts now is not replaced by one from the future.
+    current = {event: row for (event, _), row in winners.items() if (row.created or 0) <= time and row.withdrawn == inf}
     for (event, times), winner in winners.items():
+        if (winner.created or 0) > time and current.get(event, winner).key(entity) != key:
+            continue
         if winner.key(entity) == key and winner.withdrawn == inf:
             kept = [
                 row for row in kept if answers.event_of(shape, row) != event or answers.rank(shape, row)[:3] > times
