@@ -79,16 +79,51 @@ def test_values_that_would_change_other_answers_are_refused(store):
             store.fill("refused", values=[values])
 
 
-def test_a_new_delay_of_events_warns_that_an_export_has_the_old_one(store):
-    # A stated `known_at` overrides the delay, so training would keep its skew while the monitor passes.
-    def apply(delay):
-        view = lineate.View("slower", USER, {"x": "int64"}, event_time="ts", created_time=f"ts + {delay}", identity=[])
-        return store.apply(view, yes=True, quiet=True)
+def sums_after(store, name: str, *waits: str) -> list[int]:
+    """The sums for labels some time after the events, and the live one. Both keys must agree."""
+    labels = [KEYS | {"event_timestamp": TIME + pd.Timedelta(wait)} for wait in waits]
+    rows = [*store.training_set(labels, f"of_{name}").to_arrow().to_pylist(), store.get(f"of_{name}", KEYS)[0]]
+    by_user, by_shop = ([row[f"{name}_{key}__amount"] for row in rows] for key in ("user", "shop"))
+    assert by_user == by_shop
+    return by_user
 
-    apply("1m")
-    assert "an export has the old delay in `known_at`" in str(apply("2h"))
-    with pytest.raises(lineate.InvalidError, match="first change the export's `known_at`"):
-        store.fill("slower")
+
+@pytest.mark.long
+def test_filled_events_get_a_new_delay_and_count_once(store):
+    define(store, "slower", ["amount"], created_time="ts + 1m", identity=["n"])
+    store.push("slower", [event(n, amount=10**n) for n in (1, 2, 3, 4)] + [event(None, amount=1)] * 2)
+    store.push("slower", event(1, amount=20))
+    store.push("slower", event(2, amount=None, __deleted=True))
+    store.push("slower", event(3, amount=2000, known_at=TIME + pd.Timedelta("30m")))
+    define(store, "slower", ["amount"], created_time="ts + 2h", identity=["n"])
+    store.push("slower", [event(4, amount=20000), event(None, amount=1)])
+    assert store.fill("slower") == 10
+    assert store.fill("slower") == 0
+    assert sums_after(store, "slower", "1h", "3h") == [0, 12113, 22023]
+
+    # Both earlier histories have all events now.
+    store.push("slower", event(None, amount=1))
+    define(store, "slower", ["amount"], created_time="ts + 4h", identity=["n"])
+    store.fill("slower")
+    assert store.fill("slower") == 0
+    assert sums_after(store, "slower", "3h", "5h") == [0, 12114, 22024]
+
+
+def test_events_that_could_count_twice_are_not_filled(store):
+    def apply(delay, identity):
+        view = lineate.View("twice", USER, {"n": "int64"}, event_time="ts", created_time=delay, identity=identity)
+        return str(store.apply(view, yes=True, quiet=True))
+
+    row = {"id": 1, "ts": TIME, "n": 1}
+    apply("ts + 1m", "row")
+    store.push("twice", row)
+    assert "`lineate fill twice`" in apply("ts + 2h", "row")
+    store.push("twice@v2", row)
+    with pytest.raises(lineate.InvalidError, match="may repeat or correct"):
+        store.fill("twice")
+    assert "an export has the old delay in `known_at`" in apply("ts + 3h", ["n"])
+    with pytest.raises(lineate.InvalidError, match="the same `identity`"):
+        store.fill("twice")
 
 
 def test_a_load_counts_its_rows_that_lose(store):

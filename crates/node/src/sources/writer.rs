@@ -287,7 +287,10 @@ impl<'a> SourceWriter<'a> {
             Err(Error::TooManyMoves) => return Ok(false),
             queued => queued?,
         };
-        queued.await?;
+        let written = queued.await?;
+        if !written.notices.is_empty() {
+            self.show(&written.notices);
+        }
         self.stored.number += 1;
         self.stored.empty_rows = empty_rows.or(self.stored.empty_rows);
         if has_written {

@@ -8,9 +8,10 @@
 //! - from revision 6 on, a pushed correction or deletion states when it was pushed, instead of taking a delay;
 //! - all rows have the commit time of the load, since the version served none of them before;
 //! - of rows with the same key and times, the one that was written last wins in both versions. So a row is left out if the version has one
-//!   that is not older, and filling can be repeated.
+//!   that is not older, and filling can be repeated. Events are recognized by their commits instead.
 
 mod early_corrections;
+mod events;
 
 use std::{
     collections::BTreeMap,
@@ -48,13 +49,21 @@ use lineate_segment::{
     segment::SegmentInfo,
     versions::RowOrder,
 };
-use lineate_state::{catalog::watches::holds_rows_of, command::FilledFrom, meta::Meta};
+use lineate_state::{
+    catalog::watches::holds_rows_of,
+    command::{CopiedRows, FilledFrom},
+    meta::Meta,
+};
 use lineate_storage::blob::Lease;
 use lineate_types::{
     BucketRange, ClockCorrections, Hash, HistoryId, MatchMode, TimestampUs, ViewDefinition, Withdrawals,
 };
 
-use self::early_corrections::EarlyCorrections;
+pub(crate) use self::events::event_origins;
+use self::{
+    early_corrections::EarlyCorrections,
+    events::{EventFill, Origins},
+};
 use super::{CopyGuard, ingest::without_created_time};
 use crate::{
     Error, Result,
@@ -82,6 +91,8 @@ struct Rows {
     left_out: u64,
     /// What was converted.
     notices: Vec<Notice>,
+    /// The same rows by second keys.
+    copies: Vec<CopiedRows>,
 }
 
 /// Fills a version with the rows of an earlier one, all or nothing, and returns what was converted. The snapshot is of both histories.
@@ -113,21 +124,14 @@ pub(crate) async fn fill(
     let reader = Reader::new(versions, replica, &erased, screen.held.as_ref().map(|held| held.view.clone()));
     let ((segments, written), side) =
         write(replica, &lease, (reader, screen), snapshot, total, progress, cancellation).await?;
-    let Rows { logical, rows, left_out, mut notices } = written;
+    let Rows { logical, rows, left_out, mut notices, copies } = written;
     let source = FilledSource { from, rows, left_out, commit_time: None, record: None };
     if rows == 0 && side.is_none() {
         return Ok((source, notices));
     }
     cancellation.check()?;
     progress(Progress { phase: "committing", done: 0, total: None, unit: "", rows: 0 });
-    let load = CopiedLoad {
-        view: to,
-        from: FilledFrom { view, up_to },
-        segments,
-        copies: Vec::new(),
-        logical,
-        side,
-    };
+    let load = CopiedLoad { view: to, from: FilledFrom { view, up_to }, segments, copies, logical, side };
     let (commit_time, record, overwritten) = guard.commit(&lease, &erased, load).await?;
     notices.extend(overwritten);
     Ok((FilledSource { commit_time: Some(commit_time), record: Some(record), ..source }, notices))
@@ -144,48 +148,60 @@ async fn write(
 ) -> Result<((Vec<SegmentInfo>, Rows), Option<SideRows>)> {
     let (blobs, progress, cancellation) =
         (replica.blobs.new_blobs(lease), progress.clone(), cancellation.clone());
+    let copies: Vec<ViewDefinition> =
+        replica.meta().catalog().copies_of(reader.versions.to.history).into_iter().cloned().collect();
     let writing = tokio::task::spawn_blocking(move || {
         let to = &reader.versions.to;
         let schema = ViewSchema::of(to);
         let target = Target { blobs: &blobs, history: to.history, schema: schema.clone() };
+        let of_copies: Vec<Target<'_>> = copies
+            .iter()
+            .map(|copy| Target { blobs: &blobs, history: copy.history, schema: ViewSchema::of(copy) })
+            .collect();
         with_side_rows(&blobs, reader.held.as_ref(), |hold| {
-            SegmentPool::run(&target, SegmentPool::threads(), |pool| {
-                let mut writer = RangeWriter::new(pool, &schema);
-                let mut hasher = TableHasher::new(schema.arrow())?;
-                let (mut left_out, mut without_created, mut breaches) = (0, 0, Breaches::default());
-                for range in BucketRange::all() {
-                    left_out += reader.read(&snapshot, range, |batch| {
-                        cancellation.check()?;
-                        let batch = &screen.pass(batch.clone(), &mut breaches, hold)?;
-                        without_created += without_created_time(&schema, batch);
-                        hasher.update(batch)?;
-                        writer.push(batch)?;
-                        let rows = writer.rows();
+            let (segments, copied, written) =
+                SegmentPool::run_with_copies(&target, &of_copies, SegmentPool::threads(), |pool, pools| {
+                    let writers =
+                        pools.iter().zip(&of_copies).map(|(pool, copy)| RangeWriter::new(pool, &copy.schema));
+                    let mut writer = RangeWriter::new(pool, &schema).with_copies(writers.collect());
+                    let mut hasher = TableHasher::new(schema.arrow())?;
+                    let (mut left_out, mut without_created, mut breaches) = (0, 0, Breaches::default());
+                    for range in BucketRange::all() {
+                        left_out += reader.read(&snapshot, range, |batch| {
+                            cancellation.check()?;
+                            let batch = &screen.pass(batch.clone(), &mut breaches, hold)?;
+                            without_created += without_created_time(&schema, batch);
+                            hasher.update(batch)?;
+                            writer.push(batch)?;
+                            let rows = writer.rows();
+                            progress(Progress {
+                                phase: "reading",
+                                done: rows + left_out,
+                                total,
+                                unit: "rows",
+                                rows,
+                            });
+                            Ok(())
+                        })?;
+                    }
+                    let rows = writer.rows();
+                    writer.finish(|written| {
+                        let (done, total) = (written.segments as u64, Some(written.of as u64));
                         progress(Progress {
-                            phase: "reading",
-                            done: rows + left_out,
+                            phase: "sorting and storing",
+                            done,
                             total,
-                            unit: "rows",
-                            rows,
+                            unit: "segments",
+                            rows: 0,
                         });
-                        Ok(())
+                        cancellation.check()
                     })?;
-                }
-                let rows = writer.rows();
-                writer.finish(|written| {
-                    let (done, total) = (written.segments as u64, Some(written.of as u64));
-                    progress(Progress {
-                        phase: "sorting and storing",
-                        done,
-                        total,
-                        unit: "segments",
-                        rows: 0,
-                    });
-                    cancellation.check()
+                    let notices = [reader.notices(without_created, rows), screen.notices(&breaches)].concat();
+                    Ok(Rows { logical: hasher.finish(), rows, left_out, notices, copies: Vec::new() })
                 })?;
-                let notices = [reader.notices(without_created, rows), screen.notices(&breaches)].concat();
-                Ok(Rows { logical: hasher.finish(), rows, left_out, notices })
-            })
+            let by_second_keys =
+                copies.iter().zip(copied).map(|(copy, segments)| CopiedRows { view: copy.id, segments });
+            Ok((segments, Rows { copies: by_second_keys.collect(), ..written }))
         })
     });
     writing.await?
@@ -197,6 +213,7 @@ struct Reader {
     /// The rows in the history of each version that were copied from another one.
     copied_from: Copies,
     copied_to: Copies,
+    origins: Origins,
     /// The rows have the names of the earlier version, and not those that the view's data has.
     intake: Intake,
     created_times: CreatedTimes,
@@ -227,10 +244,12 @@ impl Reader {
         let corrections = replica.commands.clock_corrections();
         let own_late_changes = late_changes(&replica.meta(), &versions.to, versions.to.revision);
         let late_changes = late_changes_of_migration(&replica.meta(), &versions.from, &versions.to);
+        let origins = event_origins(&replica.meta(), &versions.to);
         Self {
             versions,
             copied_from,
             copied_to,
+            origins,
             intake,
             created_times,
             late_changes,
@@ -251,6 +270,9 @@ impl Reader {
         mut take: impl FnMut(&RecordBatch) -> Result<()>,
     ) -> Result<u64> {
         let (from, to) = (&self.versions.from, &self.versions.to);
+        if to.identity.is_some() {
+            return EventFill::read(self, snapshot, range, take);
+        }
         let present = |view: &ViewDefinition| {
             Present::of(
                 &snapshot.runs(view.history, range, TimestampUs::MAX)?,

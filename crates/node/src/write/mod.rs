@@ -22,7 +22,7 @@ mod withdraw;
 
 pub(crate) use copy_guard::CopyGuard;
 pub(crate) use earlier_version::{Receiver, receivers};
-pub(crate) use fill::{Versions, fill};
+pub(crate) use fill::{Versions, event_origins, fill};
 pub use ingest::SourceFile;
 pub(crate) use ingest::{SourceLoad, SourceRows, ValueFill, ingest, plan};
 pub(crate) use lineate_replica::fair_queue::FairQueue;

@@ -2,7 +2,7 @@
 //!
 //! Batches are prepared concurrently, and then queued in the log when the [fair queue](FairQueue) admits them.
 
-mod corrections;
+pub(super) mod corrections;
 mod first_rows;
 
 use std::{

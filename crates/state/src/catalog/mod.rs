@@ -25,7 +25,8 @@ use std::{
 };
 
 use lineate_types::{
-    EntityDefinition, HistoryId, Name, ServiceDefinition, TimestampUs, VersionedName, ViewDefinition, ViewId,
+    EntityDefinition, EventIdentity, HistoryId, Name, ServiceDefinition, TimestampUs, VersionedName,
+    ViewDefinition, ViewId,
 };
 
 use crate::Error;
@@ -324,29 +325,23 @@ impl Catalog {
             let of_histories: BTreeMap<_, _> = versions.map(|other| (other.history, other)).collect();
             return check_source(held, to).map(|()| (to, of_histories.into_values().collect()));
         }
-        if to.identity.is_some() {
-            let caution = if to.known_after().is_some() {
-                "; if you have changed the delay, first change the export's `known_at`, which overrides it"
-            } else {
-                ""
-            };
-            return Err(Error::Invalid(format!(
-                "{to} has events, and `fill` cannot copy those from another version or view; load the files again, or export \
-                 the rows (`lineate export`) and ingest them{caution}"
-            )));
-        }
         let Some(from) = from else {
             return match self.sources_of(to) {
                 sources if sources.is_empty() => Err(Error::Invalid(format!(
                     "{to} cannot be filled: no earlier version has the same keys and rows that it lacks; `--from VIEW` \
                      takes those of another view"
                 ))),
-                sources => Ok((to, sources)),
+                mut sources => {
+                    check_events(sources[0], to)?;
+                    sources.retain(|from| check_events(from, to).is_ok());
+                    Ok((to, sources))
+                }
             };
         };
         let from = self.view(project, from)?;
         self.check_has_rows(from)?;
         check_source(from, to)?;
+        check_events(from, to)?;
         Ok((to, vec![from]))
     }
 
@@ -489,6 +484,34 @@ pub(crate) fn check_source(from: &ViewDefinition, to: &ViewDefinition) -> Result
              keys and other rows"
         ))),
     }
+}
+
+/// Checks that the rows of one view version would be the same events in another one, if that has events.
+pub(crate) fn check_events(from: &ViewDefinition, to: &ViewDefinition) -> Result<(), Error> {
+    let id = |view: &ViewDefinition, column: &Name| {
+        let feature = view.features.iter().find(|feature| feature.column == *column);
+        feature.map(|feature| (feature.name.clone(), feature.data_type.clone()))
+    };
+    let is_same = match (&from.identity, &to.identity) {
+        (_, None) => return Ok(()),
+        (Some(EventIdentity::Columns(old)), Some(EventIdentity::Columns(new))) => {
+            old.iter().map(|column| id(from, column)).eq(new.iter().map(|column| id(to, column)))
+        }
+        (old, new) => old == new,
+    };
+    if !is_same || from.computation.is_some() {
+        return Err(Error::Invalid(format!(
+            "{to} has events, and `fill` only copies written events with the same `identity`, which {from} lacks; load the files \
+             again, or export the rows (`lineate export`) and ingest them, but an exported `known_at` overrides a new delay"
+        )));
+    }
+    // Lookups of that revision would prefer a dated copy to its later corrections without a created time.
+    if to.revision.is_first() && to.created_time.is_some() && to.known_after().is_none() {
+        return Err(Error::Invalid(format!(
+            "{to} has events of revision 1; run `lineate apply --upgrade` first"
+        )));
+    }
+    Ok(())
 }
 
 /// Whether a view version can be filled with the rows of another one, which is an earlier version or of another view.

@@ -247,13 +247,15 @@ impl<'a> WritesHandle<'a> {
         for from in earlier {
             let rules = self.node.inner.replica.rules_of(&to)?;
             let held = rules.as_ref().and_then(|rules| rules.held_view()).map(|held| held.history);
-            let histories: Vec<_> = [from.history, to.history].into_iter().chain(held).collect();
             let is_release = holds_rows_of(&from) == Some(to.name.as_str());
             let Inner { replica, pauses, .. } = self.node.inner.as_ref();
             let mut guard = CopyGuard::new(replica, pauses, principal, &from, &to);
             let (node, to, progress) = (self.node.clone(), to.clone(), progress.clone());
             let copying = |stop: Cancellation| async move {
                 loop {
+                    let origins = write::event_origins(&node.meta().read(), &to);
+                    let others = origins.into_keys().filter(|history| *history != from.history);
+                    let histories: Vec<_> = others.chain([from.history]).chain(held).collect();
                     let snapshot = node.reads().snapshot(None, &histories).await?;
                     let versions = Versions { from: from.clone(), to: to.clone() };
                     let outcome = match is_release {

@@ -24,6 +24,18 @@ const SEARCHES: usize = 8;
 /// Keeps fills and other writers of the same events waiting.
 type CorrectionTurns<'r> = (RwLockReadGuard<'r, ()>, (RwLockReadGuard<'r, bool>, WriteTurns));
 
+/// Returns the notice about a number of rows that lose because they repeat a first version.
+pub(in crate::write) fn notice_of_repeats(rows: u64) -> Option<Notice> {
+    (rows > 0).then(|| Notice {
+        kind: NoticeKind::Replaced,
+        file: String::new(),
+        column: String::new(),
+        message: "rows repeat a first version, so its correction with a later `known_at` still counts; to return to the first \
+                  values, state `known_at`".to_owned(),
+        rows,
+    })
+}
+
 impl Pusher {
     /// Like [`complete_push`], but first dates the corrections. Batches must come in the order in which they are queued.
     pub(super) async fn complete_corrections(
@@ -63,15 +75,7 @@ impl Pusher {
 
     /// Returns the notice about the repeats of first versions that were queued since the last call.
     pub(super) fn notice_of_repeats(&self) -> Option<Notice> {
-        let rows = self.repeats.swap(0, Ordering::Relaxed);
-        (rows > 0).then(|| Notice {
-            kind: NoticeKind::Replaced,
-            file: String::new(),
-            column: String::new(),
-            message: "rows repeat a first version, so its correction with a later `known_at` still counts; to return to the first \
-                      values, state `known_at`".to_owned(),
-            rows,
-        })
+        notice_of_repeats(self.repeats.swap(0, Ordering::Relaxed))
     }
 
     /// Gives the current time to the rows that would lose. Returns how many still lose, because they repeat a first version.

@@ -69,9 +69,11 @@ impl Planner<'_> {
         if let Some((earlier, reused)) = earlier {
             view = reused;
             let again = format!("{view} has the rows of {earlier} again");
-            let fill = match view.identity {
-                Some(_) => "export and ingest the events that only later versions have".to_owned(),
-                None => format!("`lineate fill {}` adds those that only later versions have", view.name),
+            view.identity = aggregates::identity(authored.identity.as_ref(), &view)?;
+            let fill = if crate::catalog::check_events(&present, &view).is_ok() {
+                format!("`lineate fill {}` adds those that only later versions have", view.name)
+            } else {
+                "export and ingest the events that only later versions have".to_owned()
             };
             breaks.insert(0, format!("{again}; {fill}"));
             breaks.extend(retention::delayed_by(&self.catalog, &view));
@@ -83,15 +85,18 @@ impl Planner<'_> {
             breaks.splice(0..0, history::undone_addition(&self.catalog, &present, &view));
             history::begin(&self.catalog, &mut view);
             let sources = self.catalog.sources_of(&view);
+            view.identity = aggregates::identity(authored.identity.as_ref(), &view)?;
+            let can_fill =
+                sources.first().is_some_and(|from| crate::catalog::check_events(from, &view).is_ok());
             let has_other_delay =
                 present.known_after().zip(view.known_after()).is_some_and(|(old, new)| old != new);
             let how = match never_filled(&sources, &view) {
-                _ if view.identity.is_some() && has_other_delay => {
+                _ if !can_fill && view.identity.is_some() && has_other_delay => {
                     "its rows must be ingested again; an export has the old delay in `known_at`, which overrides the new one, so \
                      change that column first"
                         .to_owned()
                 }
-                _ if sources.is_empty() || view.identity.is_some() => {
+                _ if !can_fill => {
                     "its rows must be ingested again".to_owned()
                 }
                 Some((from, to)) => {
