@@ -9,6 +9,7 @@ import lineate
 import pytest
 from lineate import Entity, Feature, Service, View
 from program import Lineate, clustered, serving
+from test_derived_views import eventually
 
 START = datetime.datetime(2024, 1, 1, tzinfo=datetime.UTC)
 LATER = datetime.datetime(2100, 1, 1, tzinfo=datetime.UTC)
@@ -350,6 +351,20 @@ def test_an_erased_version_that_is_not_known_yet_leaves_the_current_one(place):
     place.json("push", "pay", place.write("pay.csv", rows))
     assert place.json("erase", "--entity", "shop=8", "--order", "case 7", "--yes")["rows"] == 1
     assert shops_in(place, "pay__history") == {7}
+
+
+@pytest.mark.long
+def test_a_restore_keeps_the_version_that_counted_at_the_erasure(place):
+    place.json("apply", "-", stdin=DATED_PAYMENTS)
+    soon = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=8)
+    rows = f"id,at,known,m,amount\n1,{START},{START},7,5\n1,{START},{soon},8,5\n"
+    place.json("push", "pay", place.write("pay.csv", rows))
+    place.json("backup", "before")
+    place.json("erase", "--entity", "shop=8", "--order", "case 7", "--yes")
+    eventually(lambda: datetime.datetime.now(datetime.UTC), lambda now: now > soon)
+    restored = Lineate(place.directory, ("--data-dir", "restored"))
+    restored.json("restore", "before", "--erasures-from", "store")
+    assert shops_in(restored, "pay__history") == shops_in(place, "pay__history")
 
 
 @pytest.mark.long

@@ -63,21 +63,36 @@ impl WantedReferences {
     /// The run cannot be read.
     pub(super) fn find(&self, run: &dyn RowSource, rows: u64) -> Result<RanksByKey> {
         let mut found = RanksByKey::new();
+        self.visit(run, rows, |key, rank, _| {
+            found.entry(key.to_vec()).or_default().insert(rank);
+        })?;
+        Ok(found)
+    }
+
+    /// Like [`Self::find`], but calls `found` with the key and the rank of each row, and with the erased key that first took it.
+    pub(super) fn visit(
+        &self,
+        run: &dyn RowSource,
+        rows: u64,
+        mut found: impl FnMut(&[u8], Rank, &ErasedKey),
+    ) -> Result<()> {
         let matches = self.matches(run, rows)?;
         if matches.is_empty() {
-            return Ok(found);
+            return Ok(());
         }
         let keys = run.keys()?;
         for (position, key) in keys.keys().iter().enumerate() {
             for entry in keys.rows_of(position) {
                 let Some(erased) = matches.get(&keys.row_number(position, entry)) else { continue };
                 let rank = keys.rank(entry);
-                if erased.iter().any(|erased| erased.covers(rank.event_time, rank.commit_time)) {
-                    found.entry(key.bytes.to_vec()).or_default().insert(rank);
+                let covering =
+                    erased.iter().filter(|erased| erased.covers(rank.event_time, rank.commit_time));
+                if let Some(first) = covering.min_by_key(|erased| erased.until) {
+                    found(key.bytes, rank, first);
                 }
             }
         }
-        Ok(found)
+        Ok(())
     }
 
     /// Returns the wanted keys in each row that has some, by the number of the row.

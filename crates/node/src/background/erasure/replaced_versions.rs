@@ -89,11 +89,14 @@ impl ReplacedVersions {
 
         // Find the rows that name an erased key.
         let mut erased = RanksByKey::new();
+        // By key and event time, when they were erased. That is before `now` if a restore repeats the erasure.
+        let mut erasure_times: BTreeMap<(Vec<u8>, TimestampUs), TimestampUs> = BTreeMap::new();
         each_run(&mut |run, rows| {
-            for (key, ranks) in references.find(run, rows)? {
-                erased.entry(key).or_default().extend(ranks);
-            }
-            Ok(())
+            references.visit(run, rows, |key, rank, erased_key| {
+                erased.entry(key.to_vec()).or_default().insert(rank);
+                let time = erasure_times.entry((key.to_vec(), rank.event_time)).or_insert(TimestampUs::MIN);
+                *time = erased_key.until.min(now).max(*time);
+            })
         })?;
         if erased.is_empty() {
             return Ok(None);
@@ -109,12 +112,13 @@ impl ReplacedVersions {
         let mut events: BTreeMap<Vec<u8>, Vec<OrderedVersion>> = BTreeMap::new();
         each_run(&mut |run, _| {
             replaced.visit_versions(run, is_candidate, |key, rank, event| {
+                let erased_at = erasure_times.get(&(key.to_vec(), rank.event_time)).copied().unwrap_or(now);
                 events.entry(event.to_vec()).or_default().push(OrderedVersion {
                     order: replaced.order(rank),
                     ordinal: rank.ordinal,
                     is_erased: erased.get(key).is_some_and(|ranks| ranks.contains(&rank)),
                     is_withdrawn: withdrawals.has(rank.commit_time),
-                    is_future: rank.created_time.is_some_and(|created| created > now),
+                    is_future: rank.created_time.is_some_and(|created| created > erased_at),
                 });
             })
         })?;
