@@ -7,6 +7,7 @@ import functools
 import itertools
 import logging
 import os
+import re
 import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from types import TracebackType
@@ -167,6 +168,8 @@ class Store:
 
         The views that a `Service` holds as objects are applied with it, unless YAML is among the definitions.
 
+        YAML changes the project that it names. If the store was opened for another one, a `DataWarning` comes first.
+
         A definition keeps the rules of the release that created it. If a later correction could change its values, the
         plan warns, and `upgrade` makes a corrected version. With `quiet`, its warnings are logged, and so is what
         follows for monitors and checks, such as that a gate is removed.
@@ -178,6 +181,7 @@ class Store:
         files = self._definition_files(definitions)
         planned = self._planned(files, upgrade)
         plan = Plan.of(planned)
+        self._warn_of_other_project(plan, files)
         printed = []
         if not quiet or (plan.confirmations and not yes):
             print(plan)
@@ -259,6 +263,20 @@ class Store:
             # The files may define the views of these services, and nothing can be defined twice.
             files.append(definitions_file(objects if files else _with_views(objects), project))
         return files
+
+    def _warn_of_other_project(self, plan: Plan, files: list[Any]) -> None:
+        wanted = self._client.project
+        if not wanted or not plan._has_changes():
+            return
+        # The plan of a server before release 0.14 does not name its project.
+        lines = (re.search(r"""(?im)^project: *["']?(\w+)""", file.yaml) for file in files)
+        named = plan.project or next((line[1] for line in lines if line), wanted)
+        if named.lower() != wanted.lower():
+            text = (
+                f"these definitions change project `{named}`, although the store was opened for `{wanted}`; "
+                f"change `project` in the file, or open the store for `{named}`"
+            )
+            warn((), [text])
 
     def _default_project(self) -> str:
         listing = self._client.connection.read("Catalog.List", _wire.ListCatalogRequest())

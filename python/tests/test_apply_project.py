@@ -1,11 +1,12 @@
 """`apply --project` never changes another project."""
 
 import sys
+import warnings
 from pathlib import Path
 
 import lineate
 import pytest
-from program import environment
+from program import environment, serving
 
 ENTITIES = "entities: [{name: user, keys: [{name: id, type: int64}]}]"
 FILES = {
@@ -24,6 +25,17 @@ def test_a_file_of_another_project_is_refused(place, name):
     assert "project `production`, but --project is `staging`" in refused.stderr
     assert not (place.directory / "store").exists()
     assert place.run(*words, "--project", "production", env=variables).code == 0
+
+
+def test_python_warns_before_it_changes_another_project(tmp_path):
+    with serving(tmp_path) as server, lineate.connect(server.address, project="staging") as store:
+        with warnings.catch_warnings():
+            warnings.filterwarnings("error", "these definitions change project")
+            assert store.apply(f"project: staging\n{ENTITIES}", quiet=True).applied
+            with pytest.raises(lineate.DataWarning):
+                store.apply(FILES["plain.yaml"], quiet=True, yes=True)
+        with pytest.warns(lineate.DataWarning, match="`production`, although the store was opened for `staging`"):
+            assert store.apply(FILES["plain.yaml"], quiet=True).applied
 
 
 def test_a_file_overrides_the_project_of_the_environment(place):

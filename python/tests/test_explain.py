@@ -186,6 +186,23 @@ def test_a_lookup_of_the_past_has_the_rows_that_came_late(world):
     assert set(recalled(world, "late")) == {"past"}
 
 
+def test_a_lookup_of_the_past_that_also_fits_the_served_values_is_undecided(world):
+    with lineate.connect(world.server.address, project="backtest") as store:
+        view = lineate.View("levels", lineate.Entity("user", {"id": "int64"}), {"level": "int64"}, event_time="at")
+        store.apply(lineate.Service("levels", [view]), quiet=True)
+        store.ingest("levels", [{"id": user, "at": ago(9), "level": 1} for user in (1, 2, 3)])
+        store.register_model("tried")
+        live = store.get("levels", {"id": 3})
+        late = store.ingest("levels", [{"id": user, "at": ago(5), "level": user} for user in (1, 3)])
+        log = store.log_predictions("tried@v1")
+        log.add(store.get("levels", {"id": [1, 2]}, at=live.as_of, mode="event"), [0.5] * 2, ids=["same", "other"])
+        log.add(live, 0.5, ids=["live"])
+        log.close()
+        found = store.recall_predictions(late.node)
+    assert found.predictions.num_rows == 0
+    assert found.undecided["prediction_id"].to_pylist() == ["same"] and not found.all_clear
+
+
 def test_recall_lists_the_predictions_whose_explanations_name_the_load(world):
     # The refresh decides for all keys, also for those without a row.
     own = {

@@ -109,6 +109,16 @@ def test_withdrawn_rows_are_counted_apart_and_prove_nothing(store):
     assert found["undone__x"].value is None and "200 with withdrawn rows" in found["undone__x"].detail
 
 
+def test_a_feature_that_fails_on_a_small_sample_is_named_once(store):
+    model = ServedModel(store, "small", users=24)
+    model.load(12, 2 * HOUR, 5.0)
+    result, found = model.check(max_skew=0.05)
+    assert result.state == found["small__x"].state == "failed"
+    assert result.detail.count("small__x") == 1 and "3 features are above max_skew" in result.detail
+    (gap,) = (one for one in result.findings if one.column == "(skew)")
+    assert gap.detail.endswith("to rule out skew in small__same")
+
+
 def test_skew_is_recorded_beside_drift_and_without_the_id_of_a_prediction(store):
     def recorded():
         rows = store.sql("""SELECT * FROM check_results WHERE "check" = 'model:kept@production'""").to_arrow()
@@ -122,6 +132,7 @@ def test_skew_is_recorded_beside_drift_and_without_the_id_of_a_prediction(store)
     assert not any(prediction in str(rows) for prediction in model.predictions)
     page = re.sub("<[^>]*>", "", ask(store.address, "/check?project=main&name=model:kept@production").text)
     assert "training differs from 50 of 200" in page and "kept__x (skew)" not in page
+    assert "late rows of kept " in page
     assert any(prediction in page for prediction in model.predictions[:50])
     model.load(50, 30 * HOUR, 1.0)
     model.check(after=None)

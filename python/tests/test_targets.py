@@ -128,7 +128,7 @@ def test_a_preview_notices_where_pushed_rows_end(shop):
         shop.preview(LABELS, service="churn", targets=TRIPS)
 
 
-def test_a_gap_keeps_targets_out_of_the_next_part(shop):
+def test_a_gap_keeps_targets_out_of_the_next_part(shop, tmp_path):
     labels = [{"customer_id": 7, "event_timestamp": day(at)} for at in (2, 3, 9, 10, 14, 20)]
     for gap, reaching, parts in [
         ("", ["2"], "train train train validation validation test"),
@@ -142,6 +142,7 @@ def test_a_gap_keeps_targets_out_of_the_next_part(shop):
         assert len(made.split("train")) == made.split_rows["train"] == parts.count("train")
         assert made.verify().verified
         assert re.findall(r"for (\d) of 6 labels, the target reaches .*`,gap=7d`", notices) == reaching
+    assert "1 test · 3 gap" in Lineate(tmp_path, ("--addr", shop.address)).run("dataset", "show", made.name).stdout
 
 
 def test_a_target_from_a_row_before_its_label_gets_a_notice(shop):

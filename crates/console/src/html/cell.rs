@@ -19,7 +19,7 @@ const FIRST_NUMBERS: usize = 4;
 #[template(path = "cell.html")]
 pub(crate) struct Cell {
     spans: Vec<Span>,
-    below: String,
+    below: Vec<Span>,
     /// A button or a small chart.
     block: Option<Arc<Block>>,
 }
@@ -161,7 +161,12 @@ impl Cell {
     }
 
     pub(crate) fn below(self, text: &str) -> Self {
-        Self { below: words::visible(&words::cut(text, VALUE_CHARACTERS)), ..self }
+        Self { below: Self::from(words::cut(text, VALUE_CHARACTERS)).spans, ..self }
+    }
+
+    /// Like [`Self::below`], for a text with code between backticks.
+    pub(crate) fn remark_below(self, text: &str) -> Self {
+        Self { below: Self::remark(&words::cut(text, VALUE_CHARACTERS)).spans, ..self }
     }
 
     /// Makes it a link.

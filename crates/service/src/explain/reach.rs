@@ -161,6 +161,17 @@ impl Reach {
 }
 
 impl ReachedRows {
+    /// Whether some may have been committed after one commit time, and up to another.
+    pub(super) fn has_commit_between(&self, after: TimestampUs, up_to: TimestampUs) -> bool {
+        if up_to <= after {
+            return false;
+        }
+        let mut loads = self.loads.range(after..=up_to);
+        loads.any(|(commit, verdict)| *commit > after && *verdict != Verdict::NotAffected)
+            || self.seals.range(..=up_to).next_back().is_some_and(|(_, (last, _))| *last > after)
+            || self.pushes.iter().any(|(commits, _)| *commits.start() <= up_to && *commits.end() > after)
+    }
+
     /// Whether the rows with a commit time are reached.
     pub(super) fn verdict(&self, commit_time: TimestampUs) -> Verdict {
         if let Some(verdict) = self.loads.get(&commit_time) {

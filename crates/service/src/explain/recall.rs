@@ -3,6 +3,8 @@
 //! Each log is read once. Its predictions are judged in batches, each like the labels of a training set, so memory does not depend on their
 //! number. Every row but a tombstone or the copy of a searched row is a prediction, even if its id is repeated or the row is held.
 
+mod other_modes;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -27,7 +29,7 @@ use lineate_segment::{
     schema::{COMMIT_TIME_COLUMN, DELETED_COLUMN},
 };
 use lineate_state::catalog::{Catalog, watches::holds_rows_of};
-use lineate_training::{InputVerdict, LookupComparison, LookupMode, RepeatedLookups, RowLoss};
+use lineate_training::{InputVerdict, LoggedLookups, LookupComparison, LookupMode, RepeatedLookups, RowLoss};
 use lineate_types::{
     ErrorKind, HasKind, HistoryId, Name, ServiceDefinition, TimestampUs, ViewDefinition, Withdrawals, limits,
 };
@@ -71,12 +73,21 @@ struct Search<'a> {
     incomplete: BTreeSet<String>,
 }
 
+/// Some rows of a log, with their lookups and how those compare with their repetitions.
+struct ComparedRows<'a> {
+    service: &'a LoggedService,
+    repeated: &'a RepeatedLookups,
+    rows: &'a RecordBatch,
+    lookups: &'a LoggedLookups,
+    comparisons: &'a [LookupComparison],
+}
+
 /// What some lookups of a service have used of the reached rows.
 struct Judged<'a> {
     repeated: &'a RepeatedLookups,
     /// The view of each input, and its reached rows.
     inputs: Vec<(&'a ViewDefinition, Option<&'a ReachedRows>)>,
-    comparisons: Vec<LookupComparison>,
+    comparisons: &'a [LookupComparison],
     /// For each input that matters, one for each lookup.
     verdicts: BTreeMap<usize, Vec<InputVerdict>>,
 }
@@ -382,7 +393,23 @@ impl Search<'_> {
         repeated: &RepeatedLookups,
         rows: &RecordBatch,
     ) -> Result<Vec<(usize, Prediction)>> {
-        let (plan, lookups) = (&service.plan, service.lookups(&self.app, rows)?);
+        let lookups = service.lookups(&self.app, rows)?;
+        let comparisons = repeated.compare(&lookups)?;
+        let batch = ComparedRows { service, repeated, rows, lookups: &lookups, comparisons: &comparisons };
+        let mut found = self.dependent_as_compared(&batch, TimestampUs::MIN)?;
+        let listed: BTreeSet<usize> = found.iter().map(|(row, _)| *row).collect();
+        found.extend(self.dependent_in_other_modes(&batch, &listed)?);
+        Ok(found)
+    }
+
+    /// Like [`Self::dependent`], but only in the modes of the comparisons, and for the reached rows that were committed `after` a time.
+    fn dependent_as_compared(
+        &self,
+        batch: &ComparedRows<'_>,
+        after: TimestampUs,
+    ) -> Result<Vec<(usize, Prediction)>> {
+        let ComparedRows { service, repeated, rows, lookups, comparisons } = *batch;
+        let plan = &service.plan;
         let views = repeated.inputs().iter().filter_map(|input| plan.views.get(input.view));
         let inputs: Vec<_> = views.map(|plan| (&*plan.view, self.reach.in_view(&plan.view))).collect();
         let is_reached = |input: &usize| inputs.get(*input).is_some_and(|(_, reached)| reached.is_some());
@@ -392,13 +419,16 @@ impl Search<'_> {
         let read = columns.iter().flat_map(|(column, _)| repeated.inputs_of(*column));
         let read: BTreeSet<usize> =
             read.filter_map(|input| Some(repeated.inputs().get(*input)?.view)).collect();
-        let (comparisons, mut verdicts) = (repeated.compare(&lookups)?, BTreeMap::new());
+        let mut verdicts = BTreeMap::new();
         for view in read {
             verdicts.extend(match plan.views.get(view).and_then(|plan| self.reach.in_view(&plan.view)) {
                 Some(reached) => {
-                    repeated.verdicts(&lookups, &comparisons, view, Some(&|time| reached.verdict(time)))?
+                    let verdict = |time: TimestampUs| {
+                        if time > after { reached.verdict(time) } else { Verdict::NotAffected }
+                    };
+                    repeated.verdicts(lookups, comparisons, view, Some(&verdict))?
                 }
-                None => repeated.verdicts(&lookups, &comparisons, view, None)?,
+                None => repeated.verdicts(lookups, comparisons, view, None)?,
             });
         }
         let (judged, mut found) = (Judged { repeated, inputs, comparisons, verdicts }, Vec::new());

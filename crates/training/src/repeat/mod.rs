@@ -278,6 +278,19 @@ impl RepeatedLookups {
         Ok(comparisons)
     }
 
+    /// Compares each lookup with its repetition in one mode.
+    ///
+    /// # Errors
+    /// Those of [`Self::compare`].
+    pub fn compare_in(&self, lookups: &LoggedLookups, mode: LookupMode) -> Result<Vec<LookupComparison>> {
+        let all: Vec<usize> = (0..lookups.times.len()).collect();
+        let of_lookups = self.differences(lookups, &all, mode)?;
+        Ok(of_lookups
+            .into_iter()
+            .map(|differing| LookupComparison { mode, differing, is_settled: true })
+            .collect())
+    }
+
     /// The columns of the output for the first lookup.
     ///
     /// # Errors

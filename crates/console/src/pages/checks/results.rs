@@ -103,7 +103,7 @@ pub(in crate::pages) fn findings<'a>(
     let row = |finding: &&CheckFinding| {
         vec![
             badge(&finding.state),
-            Cell::from(words::cut(&finding.column, 200)).below(&finding.detail),
+            Cell::from(words::cut(&finding.column, 200)).remark_below(&finding.detail),
             Cell::code(&finding.statistic),
             number(finding.value),
             number(finding.limit),

@@ -98,7 +98,12 @@ pub(super) fn facts(page: &mut Page, dataset: &Dataset) {
     };
     let mode = if dataset.mode.is_empty() { "each view's default" } else { &dataset.mode };
     let parts = SPLIT_PARTS.iter().zip(&dataset.split_rows);
-    let parts: Vec<String> = parts.map(|(part, rows)| format!("{} {part}", number::count(*rows))).collect();
+    let mut parts: Vec<String> =
+        parts.map(|(part, rows)| format!("{} {part}", number::count(*rows))).collect();
+    let in_gap = dataset.rows.saturating_sub(dataset.split_rows.iter().sum());
+    if !parts.is_empty() && in_gap > 0 {
+        parts.push(format!("{} gap", number::count(in_gap)));
+    }
     let targets = dataset.targets.iter();
     let targets: Vec<String> = targets
         .map(|target| format!("{}={}+{}", target.name, target.feature, DurationUs(target.after_us)))

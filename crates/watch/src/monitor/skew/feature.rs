@@ -77,6 +77,12 @@ impl FeatureSkew {
         self.sampled - self.apart.values().sum::<usize>()
     }
 
+    /// Whether its share is above a limit, however few predictions were compared.
+    pub(super) fn exceeds(&self, limit: Option<f64>) -> bool {
+        self.differing > 0
+            && limit.is_some_and(|limit| self.differing as f64 / self.compared() as f64 > limit)
+    }
+
     /// `None` if no value differs.
     pub(super) fn finding(
         &self,
@@ -103,7 +109,7 @@ impl FeatureSkew {
         let state = match (share, limit) {
             (_, None) => State::Passed,
             (None, Some(_)) => State::Unknown,
-            (Some(share), Some(limit)) => State::of(share <= limit),
+            (Some(_), Some(_)) => State::of(!self.exceeds(limit)),
         };
         Some(Finding {
             statistic: Some(Finding::SKEW.to_owned()),

@@ -183,17 +183,24 @@ impl SkewReport {
             listed(features.iter().filter(|(_, feature)| holds(feature)).map(|(name, _)| name))
         };
         let skewed = names(&|feature| feature.differing > 0);
-        if !skewed.is_empty() {
-            self.remarks.push(format!("skew in {skewed}"));
+        // The summary names the features that have failed already.
+        let tolerated = names(&|feature| feature.differing > 0 && !feature.exceeds(limit));
+        let failed = features.values().filter(|feature| feature.exceeds(limit)).count();
+        if failed > 0 {
+            let subject = if failed == 1 { "feature is" } else { "features are" };
+            self.remarks.push(format!("{failed} {subject} above max_skew"));
+        }
+        if !tolerated.is_empty() {
+            self.remarks.push(format!("skew in {tolerated}"));
         }
         // Without a limit, nothing depends on a sample that is small as a whole.
         let needed = if limit.is_some() { LEAST_ROWS as usize } else { sampled.min(LEAST_ROWS as usize) };
-        let unmeasured = names(&|feature| feature.compared() < needed);
+        let unmeasured = names(&|feature| feature.compared() < needed && !feature.exceeds(limit));
         let partial = names(&|feature| feature.compared() < sampled);
         if !unmeasured.is_empty() {
             self.add_gap(
                 limit,
-                format!("too few predictions can be compared to measure the skew of {unmeasured}"),
+                format!("too few predictions can be compared to rule out skew in {unmeasured}"),
             );
         } else if !partial.is_empty() {
             self.remarks.push(format!("only a part of the sample can be compared for the skew of {partial}"));
