@@ -109,6 +109,20 @@ def test_filled_events_get_a_new_delay_and_count_once(store):
     assert sums_after(store, "slower", "3h", "5h") == [0, 12114, 22024]
 
 
+def test_a_longer_delay_does_not_undo_a_correction(store):
+    def apply(delay):
+        view = lineate.View("longer", USER, {"n": "int64"}, event_time="ts", created_time=delay)
+        store.apply(lineate.Service("of_longer", [view]), yes=True, quiet=True)
+
+    apply("ts + 1m")
+    store.push("longer", [{"id": key, "ts": TIME, "n": 1} for key in (1, 2)])
+    store.push("longer", {"id": 1, "ts": TIME, "n": 2, "known_at": TIME + pd.Timedelta("30m")})
+    apply("ts + 2h")
+    store.fill("longer")
+    assert store.fill("longer") == 0
+    assert store.get("of_longer@v2", {"id": [1, 2]}).to_dict()["longer__n"] == [2, 1]
+
+
 def test_events_that_could_count_twice_are_not_filled(store):
     def apply(delay, identity):
         view = lineate.View("twice", USER, {"n": "int64"}, event_time="ts", created_time=delay, identity=identity)

@@ -304,8 +304,12 @@ impl Reader {
             let erased = self.erased.get(key.bytes);
             erased.is_some_and(|erased| erased.covers(rank.event_time, rank.commit_time))
         };
+        let changes_delay = from.known_after().zip(to.known_after()).is_some_and(|(old, new)| old != new);
+        let earlier = changes_delay.then(|| present(from)).transpose()?;
         let is_wanted = |key: KeyRef<'_>, rank: &Rank| {
-            if withdrawn.has(rank.commit_time) {
+            if withdrawn.has(rank.commit_time)
+                || earlier.as_ref().is_some_and(|rows| self.would_overtake_correction(rows, key, rank, up_to))
+            {
                 return false;
             }
             let pushed = early.as_ref().and_then(|early| early.at(key, rank));
@@ -337,6 +341,23 @@ impl Reader {
             self.read_own(snapshot, range, is_repeated, take)?;
         }
         Ok(left_out.get())
+    }
+
+    /// Whether the new delay of a row ends after the stated time of its correction. It then never counts, but its copy would win.
+    fn would_overtake_correction(
+        &self,
+        rows: &Present,
+        key: KeyRef<'_>,
+        rank: &Rank,
+        up_to: TimestampUs,
+    ) -> bool {
+        let time_of_copy = |created_time| self.created_times.of_row(rank.event_time, created_time);
+        rows.of_event_time(key, rank).any(|(run, entry)| {
+            run.commit_time(entry) <= up_to
+                && run.created_time(entry) > rank.created_time
+                && time_of_copy(run.created_time(entry)) < time_of_copy(rank.created_time)
+                && time_of_copy(rank.created_time) > rank.created_time
+        })
     }
 
     /// Reads some rows of the new version, with their commit as their created time.
