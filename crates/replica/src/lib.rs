@@ -30,6 +30,7 @@ pub mod read;
 mod replica;
 mod request_memory;
 pub mod rules;
+mod stated_times;
 
 pub use cancellation::Cancellation;
 pub use error::{Error, Result};

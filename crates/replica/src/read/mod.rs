@@ -22,7 +22,6 @@ pub use history_reads::HistoryReads;
 #[doc(hidden)]
 pub use late_change_rule::{late_changes, late_changes_of_migration};
 pub use on_demand::{OnDemandColumn, OnDemandInput, OnDemandPlan};
-pub(crate) use pending::StatedTimes;
 #[doc(hidden)]
 pub use pending::outranked_rows;
 pub use pending::{ChangedValues, MatchedValues, ValueFiles, changed_values};

@@ -60,6 +60,7 @@ use crate::{
     foreign_keys::ForeignKeyCache,
     peers::Peers,
     rules::{RuleCache, RuleSource, Rules},
+    stated_times::StatedTimes,
 };
 
 /// The principal of background work.
@@ -98,7 +99,7 @@ pub struct Replica {
     #[doc(hidden)]
     pub event_turns: Arc<EventTurns>,
     /// Tells writers which segments they need not search.
-    pub(crate) stated_times: Arc<crate::read::StatedTimes>,
+    pub(crate) stated_times: Arc<StatedTimes>,
     /// How many bytes of segments this node has written.
     pub written: WrittenSegments,
     /// The other nodes, if it is a cluster.

@@ -24,7 +24,6 @@ use lineate_state::{catalog::watches::holds_rows_of, meta::Meta};
 use lineate_types::{EntityKey, Revision, TimestampUs, ViewDefinition, ViewId};
 
 use super::{
-    stated_times::is_beyond,
     stored_versions::{event_ids, ranks_of},
     value_files::event_name,
 };
@@ -32,6 +31,7 @@ use crate::{
     Result,
     read::{ViewRows, WantedRows, late_change_rule::readers_in_use},
     replica::Replica,
+    stated_times::is_beyond,
 };
 
 /// The rows whose stored versions are searched at once.

@@ -23,7 +23,7 @@ const SEGMENT_WEIGHT: usize = 16;
 const STEP_ROWS: u64 = 1 << 20;
 
 /// The event times of one segment, ascending. `None` if any of its times can be among them.
-pub(super) type ListedTimes = Option<Arc<[TimestampUs]>>;
+pub(crate) type ListedTimes = Option<Arc<[TimestampUs]>>;
 
 /// What is known of the segments of all views.
 #[derive(Default)]
@@ -37,12 +37,12 @@ struct KnownSegments {
 
 impl StatedTimes {
     /// Returns `None` if the segment was not read yet.
-    pub(super) fn get(&self, view: ViewId, segment: Hash) -> Option<ListedTimes> {
+    pub(crate) fn get(&self, view: ViewId, segment: Hash) -> Option<ListedTimes> {
         self.0.lock().times.get(&(view, segment)).cloned()
     }
 
     /// Reads the times of a segment. Blocks.
-    pub(super) fn add(&self, view: ViewId, delay: CreatedTimeRule, segment: &Segment) -> Result<()> {
+    pub(crate) fn add(&self, view: ViewId, delay: CreatedTimeRule, segment: &Segment) -> Result<()> {
         let times = list_times(delay, segment)?;
         let mut known = self.0.lock();
         if known.weight > TIMES_OF_ALL {
@@ -55,7 +55,7 @@ impl StatedTimes {
 }
 
 /// Whether a created time is later than the delay makes it.
-pub(super) fn is_beyond(delay: CreatedTimeRule, event_time: TimestampUs, created: TimestampUs) -> bool {
+pub(crate) fn is_beyond(delay: CreatedTimeRule, event_time: TimestampUs, created: TimestampUs) -> bool {
     let [utc, local] = delay.in_each_calendar(event_time);
     created > utc.min(local) && created != utc.max(local)
 }
