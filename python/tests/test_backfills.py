@@ -83,7 +83,7 @@ def sums_after(store, name: str, *waits: str) -> list[int]:
     """The sums for labels some time after the events, and the live one. Both keys must agree."""
     labels = [KEYS | {"event_timestamp": TIME + pd.Timedelta(wait)} for wait in waits]
     rows = [*store.training_set(labels, f"of_{name}").to_arrow().to_pylist(), store.get(f"of_{name}", KEYS)[0]]
-    by_user, by_shop = ([row[f"{name}_{key}__amount"] for row in rows] for key in ("user", "shop"))
+    by_user, by_shop = ([row[f"{name}_{key}__amount_all"] for row in rows] for key in ("user", "shop"))
     assert by_user == by_shop
     return by_user
 
@@ -131,7 +131,7 @@ def test_events_that_could_count_twice_are_not_filled(store):
     row = {"id": 1, "ts": TIME, "n": 1}
     apply("ts + 1m", "row")
     store.push("twice", row)
-    assert "`lineate fill twice`" in apply("ts + 2h", "row")
+    assert "store.fill(" in apply("ts + 2h", "row")
     store.push("twice@v2", row)
     with pytest.raises(lineate.InvalidError, match="may repeat or correct"):
         store.fill("twice")

@@ -66,7 +66,16 @@ pub(super) fn missing_tombstones(
             known.insert(key);
         }
     }
-    let times = |version: &EventVersion| (version.rank.created_time, version.rank.commit_time);
+    // A version without a created time ties with one that states the time of their commit, which may not be known yet. So all
+    // versions of such a commit are treated as tied.
+    let undated = versions.iter().filter(|version| version.rank.created_time.is_none());
+    let undated_commits: BTreeSet<_> = undated.map(|version| version.rank.commit_time).collect();
+    let times = |version: &EventVersion| {
+        let Rank { created_time, commit_time, .. } = version.rank;
+        (created_time.filter(|_| !undated_commits.contains(&commit_time)), commit_time)
+    };
+    let mut versions: Vec<&EventVersion> = versions.iter().collect();
+    versions.sort_by_key(|version| (times(version), version.rank.ordinal));
     for (key, under) in named {
         let has_key = |version: &EventVersion| version.second_key.as_deref() == Some(key);
         let counts = |version: &EventVersion| has_key(version) && !version.is_deleted;
@@ -80,7 +89,12 @@ pub(super) fn missing_tombstones(
             // The first tombstone is for the first version without the key that has something to hide. It outranks all copied
             // rows, so each later version needs a row after it.
             let only_counts_here = tied.iter().filter(|version| counts(version)).count() == counting;
-            let from_first = tied.iter().skip_while(|version| only_counts_here && !counts(version));
+            let has_one_time =
+                tied.iter().all(|version| version.rank.created_time == tied[0].rank.created_time);
+            let from_first = tied
+                .iter()
+                .copied()
+                .skip_while(|version| only_counts_here && has_one_time && !counts(version));
             let needed = from_first.skip_while(|version| has_key(version));
             let returns = needed.clone().any(counts);
             for version in needed {
