@@ -282,8 +282,11 @@ async fn a_fill_that_failed_continues_after_a_restart() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;
     apply(&node, without_copy()).await.expect("applies");
-    write_all_kinds(&node, 1).await;
+    let mut lost = payment(700, 1);
+    lost["paid_at"] = json!(happened(-9).to_string());
+    load(&node, format!("{lost}\n"), false).await.expect("loads");
     let (path, aside) = (blob_path(directory.path(), &segments(&node)[0]), directory.path().join("aside"));
+    write_all_kinds(&node, 1).await;
     node.shutdown().await.expect("stops");
     drop(node);
     fs::rename(&path, &aside).expect("loses a segment");
@@ -292,6 +295,9 @@ async fn a_fill_that_failed_continues_after_a_restart() {
     let version = node.catalog().version();
     let failed = apply(&node, with_copy()).await.expect_err("a segment is lost").to_string();
     assert!(failed.contains("the views were applied, but not the services"), "{failed}");
+    lost["merchant_id"] = json!("shop-1");
+    let moved = push_as(&node, &tester(), &view_named(&node, "payments"), format!("{lost}\n"), None).await;
+    assert!(moved.is_err(), "the earlier second key is in the lost segment");
     // It must outrank the event that is copied later.
     write(&node, payments(2..3, 9)).await;
     node.shutdown().await.expect("stops");
