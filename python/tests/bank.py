@@ -164,7 +164,7 @@ class Bank:
         pq.write_table(rows.append_column("known_at", pa.nulls(len(rows), UTC_US)) if lacks_time else rows, path)
         with warnings.catch_warnings():
             warnings.filterwarnings("ignore", "column `known_at`: null")
-            warnings.filterwarnings("ignore", "column `merchant_id`: is null in a deletion")
+            warnings.filterwarnings("ignore", "loaded rows lose to stored versions")
             warnings.filterwarnings("ignore", ".* the same id but other values")
             assert (self.store.push(view, rows) if is_pushed else self.store.ingest(view, path)) == len(rows)
         commits = self.store.history(view).to_arrow()["__commit_time"].cast(pa.int64())
