@@ -7,7 +7,9 @@ use lineate_types::{
     Aggregate, DataType, EventExpression, EventIdentity, Name, Revision, ServiceDefinition, ViewDefinition,
 };
 
-use super::{Catalog, CheckExpression, CheckedExpression, on_demand, revised_queries};
+use super::{
+    Catalog, CheckExpression, CheckedExpression, on_demand, revised_queries, watches::holds_rows_of,
+};
 use crate::level::Level;
 
 /// The most features or views that one warning names.
@@ -192,7 +194,8 @@ impl Reviewer<'_> {
     /// The features of a view that could have other values in the latest revision.
     pub fn corrected_in_view(self, view: &ViewDefinition) -> BTreeSet<&Name> {
         let names = view.features.iter().map(|feature| &feature.name);
-        if view.revision == Revision::LATEST {
+        // Held rows are ranked by the rules of the view that they wait for.
+        if view.revision == Revision::LATEST || holds_rows_of(view).is_some() {
             return BTreeSet::new();
         }
         if self.leaks_late_changes(view) {
