@@ -82,6 +82,16 @@ def test_releasing_everything_gives_what_no_rule_would_have(shared, identity):
     assert held.release() == 0
 
 
+def test_a_replaced_row_does_not_take_its_later_duplicate_with_it(shared):
+    pay = Payments(shared)
+    for amount in (225, 20, 175, 225):
+        pay.push(row(amount))
+    pay.release(200)
+    assert pay.amounts() == [175]
+    pay.release()
+    assert pay.amounts() == [225]
+
+
 def test_a_correction_wins_that_was_known_before_the_release_and_arrives_after_it(shared):
     pay = Payments(shared)
     pay.push(row(2000, known=None))

@@ -93,6 +93,9 @@ pub struct Decision {
     pub created_time: Option<TimestampUs>,
     /// Why it is [`Fate::Undecided`].
     pub doubt: Option<Doubt>,
+    /// Whether an equal row may stay held. A receipt ends all equal versions, so a replaced row must then get none of its own. Internal.
+    #[doc(hidden)]
+    pub has_waiting_duplicate: bool,
 }
 
 /// Why releasing a row could give a wrong value.
@@ -134,7 +137,7 @@ impl Decision {
             (_, Written::Later) => (Fate::Replaced, None),
             (_, Written::Earlier) => (Fate::Due, None),
         };
-        Self { fate, created_time: row.released_created, doubt }
+        Self { fate, created_time: row.released_created, doubt, has_waiting_duplicate: false }
     }
 }
 
@@ -254,8 +257,15 @@ impl HeldRows {
         written.sort_unstable_by_key(|(_, row)| {
             (row.event.key_and_time, row.rank.commit_time, row.rank.ordinal)
         });
-        let mut decisions =
-            vec![Decision { fate: Fate::Tombstone, created_time: None, doubt: None }; own_rows];
+        let mut decisions = vec![
+            Decision {
+                fate: Fate::Tombstone,
+                created_time: None,
+                doubt: None,
+                has_waiting_duplicate: false
+            };
+            own_rows
+        ];
         for group in written.chunk_by(|(_, a), (_, b)| a.event.key_and_time == b.event.key_and_time) {
             let (positions, rows): (Vec<usize>, Vec<&Row>) = group.iter().copied().unzip();
             for (position, decision) in positions.into_iter().zip(self.decide_together(&rows, &mut rivals)) {
@@ -299,11 +309,21 @@ impl HeldRows {
         }
         let decide = |(row, past): (&&Row, Past)| match row.kind {
             Kind::Held => Decision::of(row, past, rivals.last_of(row)),
-            _ => Decision { fate: Fate::Tombstone, created_time: None, doubt: None },
+            _ => Decision {
+                fate: Fate::Tombstone,
+                created_time: None,
+                doubt: None,
+                has_waiting_duplicate: false,
+            },
         };
         let mut decisions: Vec<Decision> = rows.iter().zip(pasts.iter().copied()).map(decide).collect();
         late_changes::date_corrections(rows, &pasts, rivals, &mut decisions);
         self.legacy.keep_undated(rows, rivals, &mut decisions);
+        let waiting = rows.iter().zip(&decisions).filter(|(_, decision)| decision.fate < Fate::Replaced);
+        let waiting: BTreeSet<_> = waiting.map(|(row, _)| row.values).collect();
+        for (row, decision) in rows.iter().zip(&mut decisions) {
+            decision.has_waiting_duplicate = decision.fate == Fate::Replaced && waiting.contains(&row.values);
+        }
         decisions
     }
 

@@ -204,14 +204,19 @@ impl Release {
         held.read(range, &(0..=schema.deleted()).collect::<Vec<_>>(), None, &mut |rows| {
             let own = || decisions.get(read..).unwrap_or_default().iter().take(rows.num_rows());
             let with = |wanted| {
-                filter_record_batch(&rows, &own().map(|it| Some(it.fate == wanted)).collect::<BooleanArray>())
+                filter_record_batch(
+                    &rows,
+                    &own()
+                        .map(|it| Some(it.fate == wanted && !it.has_waiting_duplicate))
+                        .collect::<BooleanArray>(),
+                )
             };
             let created =
                 own().filter(|it| it.fate == Fate::Due).map(|it| it.created_time.map(|time| time.0));
             let created = Arc::new(created.collect::<TimestampMicrosecondArray>().with_timezone("UTC"));
             let ((released, marked), replaced) =
                 (self.judge(with(Fate::Due)?, created)?, with(Fate::Replaced)?);
-            self.replaced += replaced.num_rows() as u64;
+            self.replaced += own().filter(|it| it.fate == Fate::Replaced).count() as u64;
             for doubt in own().filter_map(|it| it.doubt) {
                 *self.undecided.entry(doubt).or_default() += 1;
             }
