@@ -92,7 +92,7 @@ pub const INSTALL: [&str; 2] = ["build-tools", "packages"];
 const FIRST_COMMAND: &str = "run --locked --profile quick --no-default-features -p lineate -- demo";
 
 /// The release that `semver` compares with, and the crates that programs of users import.
-const SEMVER_BASELINE: &str = "cb68f5ea";
+const SEMVER_BASELINE: &str = "b8345827";
 const SEMVER_PACKAGES: [&str; 3] = ["lineate-client", "lineate-proto", "lineate-types"];
 
 /// The steps, in order.
@@ -123,7 +123,7 @@ pub const STEPS: &[Step] = &[
     },
     Step {
         name: "semver",
-        about: "the Rust client breaks no program of release 0.13.0; installs cargo-semver-checks in target",
+        about: "the Rust client breaks no program of release 0.14.0; installs cargo-semver-checks in target",
         run: semver,
     },
     Step { name: "clippy", about: "clippy has no warning, tests included", run: clippy },
