@@ -82,7 +82,7 @@ impl RowOrder {
         if view.identity.is_some() {
             return Ranking::of(revision).plain_reads;
         }
-        // Nobody corrects a computed view, and with a delay every row has a created time.
+        // A computed view takes no corrections, and with a delay every row has a created time.
         if revision >= Revision::SIXTH && view.computation.is_none() && view.known_after().is_none() {
             Self::Events
         } else {

@@ -130,7 +130,7 @@ impl ErasedKeys {
         &self.erasures
     }
 
-    /// Whether a running erasure may still take replaced versions from a view. They do not have the erased key, so whoever copies the
+    /// Whether a running erasure may still take replaced versions from a view. They do not have the erased key, so a task that copies the
     /// view now cannot leave them out. Internal.
     #[doc(hidden)]
     pub fn may_take_replaced_versions(&self, replica: &Replica, view: &ViewDefinition) -> bool {
