@@ -47,8 +47,10 @@ impl Level {
     pub const PARTS: Self = Self(13);
     /// The level with monitors of skew, windows in steps, lists that keep nulls, filled events, gaps in splits, more metrics, and revision 6.
     pub const SKEW: Self = Self(14);
+    /// The level with sources that filter, follow changes, mirror tables, read Protobuf and are replayed.
+    pub const FEEDS: Self = Self(15);
     /// The greatest level that this release supports.
-    pub const SUPPORTED: Self = Self::SKEW;
+    pub const SUPPORTED: Self = Self::FEEDS;
 }
 
 impl fmt::Display for Level {

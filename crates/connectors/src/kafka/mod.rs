@@ -75,7 +75,7 @@ fn settings(request: &Request) -> Result<(Topic, Option<Avro>), Failure> {
         options.into_iter().partition(|(name, _)| name.starts_with(REGISTRY_PREFIX));
     let avro = match format {
         MessageFormat::Json => None,
-        MessageFormat::Avro => {
+        MessageFormat::Avro | MessageFormat::Protobuf => {
             Some(Avro::new(registry.as_deref().unwrap_or_default(), for_registry, request.runtime.clone())?)
         }
     };

@@ -47,6 +47,49 @@ pub struct Source {
     /// How often files and tables are looked at.
     #[n(5)]
     pub every: DurationUs,
+    /// How updates and deletions are followed, if not in the usual way of its origin. Since level 15, like the fields below.
+    #[n(6)]
+    pub changes: Option<Changes>,
+    /// How often a table with a cursor is compared with its view as a whole.
+    #[n(7)]
+    pub compare: Option<DurationUs>,
+    /// `where` in a file: messages are skipped unless they meet all of these.
+    #[n(8)]
+    pub filter: Option<Vec<FieldCondition>>,
+    /// Messages that meet all of these are deletions.
+    #[n(9)]
+    pub deleted: Option<Vec<FieldCondition>>,
+}
+
+/// How a source follows updates and deletions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+#[cbor(index_only)]
+#[serde(rename_all = "lowercase")]
+#[allow(missing_docs)]
+pub enum Changes {
+    #[n(0)]
+    Upsert,
+    #[n(1)]
+    Debezium,
+    #[n(2)]
+    Mirror,
+    #[n(3)]
+    Append,
+}
+
+/// Compares a field of a message with constants.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct FieldCondition {
+    /// The name of the field, or a path to it.
+    #[n(0)]
+    pub path: String,
+    /// The field equals one of these. Each is the JSON of a text, a number, a boolean or null.
+    #[n(1)]
+    pub values: Vec<String>,
+    /// It equals none of them instead.
+    #[n(2)]
+    pub is_negated: bool,
 }
 
 /// What a source reads.
@@ -102,6 +145,8 @@ pub enum MessageFormat {
     Json,
     #[n(1)]
     Avro,
+    #[n(2)]
+    Protobuf,
 }
 
 /// When a row without a created time became known: at its commit, or at the time that the source has for it.
@@ -146,6 +191,9 @@ impl Source {
             }
             Origin::Topic { format: MessageFormat::Json, .. } => [Some("format: json".to_owned()), None],
             Origin::Topic { format: MessageFormat::Avro, .. } => [Some("format: avro".to_owned()), None],
+            Origin::Topic { format: MessageFormat::Protobuf, .. } => {
+                [Some("format: protobuf".to_owned()), None]
+            }
             Origin::Table { settle, .. } => [every(), Some(format!("settle: {settle}"))],
         };
         let known = (self.known == Known::Source).then(|| "known: source".to_owned());

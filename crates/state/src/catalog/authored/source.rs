@@ -65,6 +65,10 @@ impl Source {
                 known: self.known.unwrap_or(Known::Arrival),
                 since: self.since.as_deref().map(time).transpose()?,
                 every: period("every", self.every.as_deref())?,
+                changes: None,
+                compare: None,
+                filter: None,
+                deleted: None,
             })
         };
         resolve().map_err(|why: String| Error::Invalid(format!("source: {why}")))
