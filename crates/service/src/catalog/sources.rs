@@ -42,6 +42,7 @@ pub(super) fn message(source: &Source) -> view::Source {
     let format = format.map(|format| match format {
         MessageFormat::Json => "json",
         MessageFormat::Avro => "avro",
+        MessageFormat::Protobuf => "protobuf",
     });
     let known = match source.known {
         Known::Arrival => "arrival",
