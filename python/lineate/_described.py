@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 import itertools
+import json
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -162,11 +163,13 @@ def _schedule(found: Any) -> datetime.timedelta | dict[str, Any] | None:
 
 
 def _source(found: Any) -> dict[str, Any]:
-    names = [name for name in ("files", "topic", "format", "table", "cursor", "delta") if found.HasField(name)]
+    names = filter(found.HasField, ("files", "topic", "format", "table", "cursor", "delta", "changes"))
     source = {name: getattr(found, name) for name in ("connection", *names)}
-    times = {"every": found.every_us, "settle": found.settle_us}
+    times = {"every": found.every_us, "settle": found.settle_us, "compare": found.compare_us}
     source |= {name: _duration(us) for name, us in times.items() if found.HasField(f"{name}_us")}
     source |= {"since": from_us(found.since_us)} if found.HasField("since_us") else {}
+    conditions = {"where": found.where_json, "deleted": found.deleted_json}
+    source |= {name: json.loads(text) for name, text in conditions.items() if text}
     # Only a view with a created time may state it.
     return source | ({} if found.known == "arrival" else {"known": found.known})
 

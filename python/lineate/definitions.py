@@ -172,8 +172,8 @@ class View(_Usable):
     fresh: Duration | None = None
     """Adds a check that fails if no row has an event time within so long."""
     source: Mapping[str, Any] | None = None
-    """Where the server reads its rows, as in a YAML file: `{"connection": "lake", "files": "sales/*.csv"}`. `every` and
-    `settle` can be a `timedelta`, and `since` a date or a time."""
+    """Where the server reads its rows, as in a YAML file: `{"connection": "lake", "files": "sales/*.csv"}`. `every`,
+    `settle` and `compare` can be a `timedelta`, and `since` a date or a time."""
 
     def __post_init__(self) -> None:
         _check_types(f"features of view `{self.name}`", self.features, or_feature=True)
@@ -776,7 +776,7 @@ def _schedule(refresh: Any) -> dict[str, Any]:
 def _source(source: Mapping[str, Any]) -> dict[str, Any]:
     """The source of a view, as in a YAML file."""
     since_us = to_us(source.get("since"))
-    texts = {name: duration_text(source.get(name)) for name in ("every", "settle")}
+    texts = {name: duration_text(source.get(name)) for name in ("every", "settle", "compare")}
     return _without_empty({**source, **texts, "since": None if since_us is None else from_us(since_us).isoformat()})
 
 

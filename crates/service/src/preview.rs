@@ -133,7 +133,7 @@ async fn plan(app: &App, request: PreviewRequest) -> Result<PreviewPlan> {
     let mut file = definitions(app, request.definitions, project).await?;
     // Unlike `apply`, this must not raise the level of the store.
     let level = app.node().meta().read().level();
-    let revising = Revising { latest: Revising::latest_at(level), upgrade: false };
+    let revising = Revising::at(level, false);
     let has_queries = file.views.iter().any(|view| view.derived().is_some());
     if has_queries {
         file = plan_queries_revising(app.node(), app.sql_engine().await?, file, revising).await?.0;

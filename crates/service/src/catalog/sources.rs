@@ -3,7 +3,7 @@
 use lineate_proto::v1::{Plan, view};
 use lineate_state::catalog::{
     authored::{self, Definitions},
-    sources::{Known, MessageFormat, Origin, Source},
+    sources::{Known, MessageFormat, Origin, Source, conditions_json},
 };
 
 use crate::{App, Error, Result};
@@ -65,5 +65,9 @@ pub(super) fn message(source: &Source) -> view::Source {
         every_us: every.map(|_| source.every.0),
         settle_us,
         origin: source.to_string(),
+        changes: source.changes.map(|changes| changes.as_str().to_owned()),
+        compare_us: source.compare.map(|period| period.0),
+        where_json: source.filter.as_deref().map(conditions_json),
+        deleted_json: source.deleted.as_deref().map(conditions_json),
     }
 }

@@ -33,6 +33,8 @@ pub struct Revising {
     pub latest: Revision,
     /// Whether existing names get it, too.
     pub upgrade: bool,
+    /// Whether all nodes can compare a snapshot of a table with its view.
+    pub can_mirror: bool,
 }
 
 /// What the catalog asks a query engine about an expression over some columns. Internal.
@@ -105,7 +107,12 @@ impl ExpressionEngine for OnlyCheck<'_> {
 
 impl Revising {
     /// For a store whose level is unknown.
-    pub(super) const AT_ANY_LEVEL: Self = Self { latest: Revision::FIRST, upgrade: false };
+    pub(super) const AT_ANY_LEVEL: Self = Self { latest: Revision::FIRST, upgrade: false, can_mirror: false };
+
+    /// For a store of some level.
+    pub fn at(level: Level, upgrade: bool) -> Self {
+        Self { latest: Self::latest_at(level), upgrade, can_mirror: level >= Level::FEEDS }
+    }
 
     /// The latest revision that a store of some level accepts.
     pub fn latest_at(level: Level) -> Revision {

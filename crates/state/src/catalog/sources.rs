@@ -6,6 +6,7 @@ use std::fmt;
 
 use lineate_types::{DurationUs, Name, TimestampUs, ViewDefinition};
 use minicbor::{Decode, Encode};
+use serde_json::{Value, json};
 
 use super::{Catalog, watches::Watch};
 
@@ -162,7 +163,47 @@ pub enum Known {
     Source,
 }
 
+impl Changes {
+    /// Its name in a file.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Upsert => "upsert",
+            Self::Debezium => "debezium",
+            Self::Mirror => "mirror",
+            Self::Append => "append",
+        }
+    }
+}
+
+impl FieldCondition {
+    /// What a file has after its path.
+    pub(super) fn written(&self) -> Value {
+        let constant = |text: &String| serde_json::from_str::<Value>(text).unwrap_or_default();
+        let constants = match self.values.as_slice() {
+            [only] => constant(only),
+            several => several.iter().map(constant).collect(),
+        };
+        if self.is_negated { json!({"not": constants}) } else { constants }
+    }
+}
+
+/// The setting `where` or `deleted` as a JSON object. Internal.
+#[doc(hidden)]
+pub fn conditions_json(conditions: &[FieldCondition]) -> String {
+    Value::Object(conditions.iter().map(|condition| (condition.path.clone(), condition.written())).collect())
+        .to_string()
+}
+
 impl Source {
+    /// Whether it has a setting that came with level 15.
+    pub(crate) fn needs_level_15(&self) -> bool {
+        self.changes.is_some()
+            || self.compare.is_some()
+            || self.filter.is_some()
+            || self.deleted.is_some()
+            || matches!(self.origin, Origin::Topic { format: MessageFormat::Protobuf, .. })
+    }
+
     /// Whether each period reads all rows, and deletes the keys that have vanished.
     pub fn reads_snapshots(&self) -> bool {
         matches!(self.origin, Origin::Table { cursor: None, .. })
@@ -198,7 +239,14 @@ impl Source {
         };
         let known = (self.known == Known::Source).then(|| "known: source".to_owned());
         let since = self.since.map(|since| format!("since: {since}"));
-        [Some(self.to_string()), first, second, known, since].into_iter().flatten().collect()
+        let changes = self.changes.map(|changes| format!("changes: {}", changes.as_str()));
+        let compare = self.compare.map(|period| format!("compare: {period}"));
+        let filter = self.filter.as_ref().map(|filter| format!("where: {}", conditions_json(filter)));
+        let deleted = self.deleted.as_ref().map(|deleted| format!("deleted: {}", conditions_json(deleted)));
+        [Some(self.to_string()), first, second, known, since, changes, compare, filter, deleted]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 }
 

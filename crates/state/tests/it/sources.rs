@@ -264,3 +264,34 @@ fn golden_bytes_of_sources() {
         source 048661766163820381616400f61a000f4240
     "#]].assert_eq(&lines.concat());
 }
+
+#[test]
+fn settings_for_feeds_need_level_15_and_are_described_as_they_were_written() {
+    use lineate_state::catalog::authored::Source;
+    let resolve = |mut source: Value| {
+        source["connection"] = "c".into();
+        serde_json::from_value::<Source>(source).expect("a source").resolve(&name("v"))
+    };
+    for written in [
+        json!({"topic": "t", "format": "protobuf"}),
+        json!({"topic": "t", "where": {"type": ["paid", 7, true]}}),
+        json!({"topic": "t", "deleted": {"data.gone_at": {"not": null}}}),
+        json!({"delta": "d", "changes": "append"}),
+    ] {
+        let source = resolve(written.clone()).expect("valid");
+        assert_eq!(Source::from(&source).resolve(&name("v")).expect("valid"), source);
+        let mut view = json!({"source": written});
+        view["source"]["connection"] = "c".into();
+        assert!(refusal(define(&mut with_source(), view).expect("plans")).to_string().contains("level"));
+    }
+    for (written, advice) in [
+        (json!({"topic": "t", "where": {"data": {"kind": "a"}}}), "write a path such as `data.kind`"),
+        (json!({"topic": "t", "where": {"type": []}}), "needs 1 to 256 constants"),
+        (json!({"topic": "t", "deleted": {}}), "names 1 to 32 fields"),
+        (json!({"table": "s.t", "cursor": "at", "changes": "mirror"}), "write `compare: 1d`"),
+        (json!({"delta": "d", "changes": "debezium"}), "only for a `topic`"),
+    ] {
+        let error = resolve(written).expect_err("invalid").to_string();
+        assert!(error.contains(advice), "{error}");
+    }
+}

@@ -190,6 +190,10 @@ fn source(source: &Source) -> String {
         source.settle_us.map(|settle| format!("settle {}", duration(settle))),
         source.since_us.map(|since| format!("since {}", number::time(since))),
         (source.known == "source").then(|| "known at its own times".to_owned()),
+        source.changes.as_ref().map(|changes| format!("changes {changes}")),
+        source.compare_us.map(|period| format!("compared every {}", duration(period))),
+        source.where_json.as_ref().map(|conditions| format!("where {conditions}")),
+        source.deleted_json.as_ref().map(|conditions| format!("deleted if {conditions}")),
     ];
     settings.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
@@ -336,10 +340,14 @@ fn source_document(source: &Source) -> Value {
         ("since", source.since_us.map(number::time)),
         // Only a view with a created time may state it.
         ("known", Some(source.known.clone()).filter(|known| known != "arrival")),
+        ("changes", source.changes.clone()),
+        ("compare", source.compare_us.map(duration)),
     ];
-    Value::Object(
-        settings.into_iter().filter_map(|(name, value)| Some((name.to_owned(), json!(value?)))).collect(),
-    )
+    let texts = settings.into_iter().filter_map(|(name, value)| Some((name.to_owned(), json!(value?))));
+    let conditions = [("where", &source.where_json), ("deleted", &source.deleted_json)]
+        .into_iter()
+        .filter_map(|(name, text)| Some((name.to_owned(), serde_json::from_str(text.as_ref()?).ok()?)));
+    Value::Object(texts.chain(conditions).collect())
 }
 
 fn aggregate_document(aggregate: &Aggregate) -> Value {

@@ -87,12 +87,15 @@ impl DefinitionsHandle<'_> {
     #[doc(hidden)]
     pub async fn revising(self, upgrade: bool) -> Result<Revising> {
         let replica = &self.node.inner.replica;
+        match replica.require_level(Level::FEEDS).await {
+            Err(Error::State(lineate_state::Error::Conflict(_))) => {}
+            required => required?,
+        }
         match replica.require_level(Revising::level_of(Revision::LATEST)).await {
             Err(Error::State(lineate_state::Error::Conflict(_))) if !upgrade => {}
             required => required?,
         }
-        let latest = Revising::latest_at(replica.meta().level());
-        Ok(Revising { latest, upgrade })
+        Ok(Revising::at(replica.meta().level(), upgrade))
     }
 
     /// The expressions and queries that a file adds or changes, each as a statement. Empty from level 11 on. Internal.

@@ -2,6 +2,7 @@
 
 mod aggregates;
 mod derived;
+mod field_conditions;
 mod files;
 #[cfg(test)]
 mod schema;

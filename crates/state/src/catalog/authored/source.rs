@@ -5,10 +5,13 @@ use std::collections::BTreeMap;
 use lineate_types::{DurationUs, Name, TimestampUs};
 use serde::Deserialize;
 
-use super::{Entity, Feature, TypedName, View};
+use super::{
+    Entity, Feature, TypedName, View,
+    field_conditions::{self, WrittenConditions},
+};
 use crate::{
     Error,
-    catalog::sources::{self, ERROR, FROM_SOURCE, Known, MessageFormat, Origin, REJECTED},
+    catalog::sources::{self, Changes, ERROR, FROM_SOURCE, Known, MessageFormat, Origin, REJECTED},
 };
 
 const SECOND: DurationUs = DurationUs(1_000_000);
@@ -47,6 +50,16 @@ pub struct Source {
     /// When a row without a created time became known: at its commit (`arrival`), or at the time of its message, file, cursor or table
     /// version (`source`). The view needs a `created_time`. Default: `arrival`.
     pub known: Option<Known>,
+    /// How updates and deletions are followed. A topic can have `upsert` or `debezium`. With `mirror`, files or a table are compared with
+    /// the view when they are rewritten. With `append`, rows that vanish from them stay in the view.
+    pub changes: Option<Changes>,
+    /// How often a table with a `cursor` is compared with the view as a whole, which finds deleted rows.
+    pub compare: Option<String>,
+    /// Skips messages or rows unless these fields have these values, as in `{type: [order_paid, order_cancelled]}`.
+    #[serde(rename = "where")]
+    pub filter: Option<WrittenConditions>,
+    /// Takes messages or rows for deletions if these fields have these values, as in `{deleted_at: {not: null}}`.
+    pub deleted: Option<WrittenConditions>,
 }
 
 impl Source {
@@ -55,6 +68,9 @@ impl Source {
     /// # Errors
     /// A field is invalid, or does not fit the others.
     pub fn resolve(&self, view: &Name) -> Result<sources::Source, Error> {
+        let conditions = |setting: &str, written: Option<&WrittenConditions>| {
+            written.map(|written| field_conditions::resolve(setting, written)).transpose()
+        };
         let resolve = || {
             let origin = self.origin()?;
             self.check_fields(&origin)?;
@@ -65,10 +81,10 @@ impl Source {
                 known: self.known.unwrap_or(Known::Arrival),
                 since: self.since.as_deref().map(time).transpose()?,
                 every: period("every", self.every.as_deref())?,
-                changes: None,
-                compare: None,
-                filter: None,
-                deleted: None,
+                changes: self.changes,
+                compare: self.compare.as_deref().map(|text| period("compare", Some(text))).transpose()?,
+                filter: conditions("where", self.filter.as_ref())?,
+                deleted: conditions("deleted", self.deleted.as_ref())?,
             })
         };
         resolve().map_err(|why: String| Error::Invalid(format!("source: {why}")))
@@ -106,7 +122,25 @@ impl Source {
         let is_topic = matches!(origin, Origin::Topic { .. });
         let has_cursor = matches!(origin, Origin::Table { cursor: Some(_), .. });
         let has_times = is_topic || has_cursor || matches!(origin, Origin::Files { .. });
+        let is_files = matches!(origin, Origin::Files { .. });
+        let follows = |changes| self.changes == Some(changes);
         let fields = [
+            ("changes: upsert", follows(Changes::Upsert) && !is_topic, "a `topic`"),
+            ("changes: debezium", follows(Changes::Debezium) && !is_topic, "a `topic`"),
+            ("changes: append", follows(Changes::Append) && is_topic, "files and tables"),
+            ("changes: mirror", follows(Changes::Mirror) && is_topic, "files and tables"),
+            (
+                "changes: mirror",
+                follows(Changes::Mirror) && has_cursor,
+                "files, and tables without a `cursor`; beside a cursor, write `compare: 1d`",
+            ),
+            (
+                "compare",
+                self.compare.is_some() && !has_cursor,
+                "a `table` with a `cursor`; see `changes: mirror`",
+            ),
+            ("where", self.filter.is_some() && is_files, "topics and tables"),
+            ("deleted", self.deleted.is_some() && is_files, "topics and tables"),
             ("format", self.format.is_some() && !is_topic, "a `topic`; the format of files is detected"),
             ("every", self.every.is_some() && is_topic, "files and tables; a topic is read all the time"),
             ("cursor", self.cursor.is_some() && !has_cursor, "a `table`"),
@@ -133,6 +167,10 @@ impl From<&sources::Source> for Source {
             settle: None,
             since: source.since.map(|since| since.to_string()),
             known: (source.known == Known::Source).then_some(Known::Source),
+            changes: source.changes,
+            compare: source.compare.map(|period| period.to_string()),
+            filter: source.filter.as_deref().map(field_conditions::written),
+            deleted: source.deleted.as_deref().map(field_conditions::written),
         };
         match source.origin.clone() {
             Origin::Files { pattern } => Self { files: Some(pattern), ..common },

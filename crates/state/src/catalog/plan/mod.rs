@@ -83,10 +83,13 @@ impl Resolved {
     }
 
     fn level_without_revisions(&self) -> Level {
+        let mut watches = self.watches.iter().flatten().filter_map(|change| change.watch.as_ref());
+        if watches.clone().any(|watch| matches!(watch, Watch::Source(source) if source.needs_level_15())) {
+            return Level::FEEDS;
+        }
         if self.views.iter().any(steps::has_step_or_kept_nulls) {
             return Level::SKEW;
         }
-        let mut watches = self.watches.iter().flatten().filter_map(|change| change.watch.as_ref());
         if watches.clone().any(|watch| watch.has_metric_of_level_14() || watch.limits_skew()) {
             return Level::SKEW;
         }

@@ -24,6 +24,12 @@ impl Meta {
             if matches!(watch, Some(Watch::Source(_))) {
                 self.check_level(Level::SOURCES, "a source")?;
             }
+            if matches!(watch, Some(Watch::Source(source)) if source.needs_level_15()) {
+                self.check_level(
+                    Level::FEEDS,
+                    "a source with `changes`, `compare`, `where`, `deleted` or Protobuf",
+                )?;
+            }
             if watch.as_ref().is_some_and(Watch::has_metric_of_level_14) {
                 self.check_level(Level::SKEW, "a condition on `average_precision`, `log_loss` or `r2`")?;
             }
