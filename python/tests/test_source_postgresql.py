@@ -126,7 +126,7 @@ def test_a_key_that_vanishes_from_a_snapshot_is_deleted(database):
         database.run("UPDATE plans SET plan = 'odd' WHERE id = 2")
         assert (view.values("plan", [1, 2]), view.status().rejected) == (["team", "pro"], 1)
         database.run("INSERT INTO plans VALUES (1, 'free')")
-        assert "several rows for one key" in view.error("retrying")
+        assert view.values("plan", [1, 2]) == ["team", "pro"]
         database.run("TRUNCATE plans")
         assert view.values("plan", [1, 2]) == [None, None]
 
@@ -174,3 +174,55 @@ def test_a_soft_deletion_of_an_erased_key_stores_no_values(database):
         view.erase(9004)
         database.run("UPDATE former SET __deleted = true, at = now()")
         assert view.history("n", "__deleted") == [(None, True)]
+
+
+@pytest.mark.long
+def test_an_unchanged_table_stores_no_rows(database):
+    # More rows than are sorted in memory. One is rejected, and one is held.
+    database.run("CREATE TABLE still AS SELECT id::int8, id::int8 AS n FROM generate_series(100001, 170000) id")
+    database.run("INSERT INTO still VALUES (1, 1e12), (2, -1)")
+    rules = [{"name": "positive", "check": "n > 0", "else": "hold"}]
+    with database.as_snapshots("still", {"n": "int32"}, rules=rules, fresh="1h") as view:
+
+        def stored():
+            view.wait()
+            names = ["still", "still_held", "still_rejected"]
+            return [database.store.history(name).to_arrow().num_rows for name in names]
+
+        rows, held, rejected = stored()
+        assert (rows, held, view.status().rejected) == (70000, 1, 1)
+        assert stored() == [rows, held, rejected]
+        database.run("DELETE FROM still WHERE id = 100001; UPDATE still SET n = 5 WHERE id = 170000")
+        assert stored() == [rows + 2, held, rejected]
+        assert view.values("n", [100001, 100002, 170000]) == [None, 100002, 5]
+
+
+@pytest.mark.long
+def test_a_comparison_finds_what_a_cursor_cannot(database):
+    create = "CREATE TABLE orders (id int8, at timestamptz, n int4, updated timestamptz); INSERT INTO orders VALUES"
+    database.run(f"{create} (1, '2024-03-01Z', 10, now()), (2, '2024-03-01Z', 20, now()), (3, '2024-03-01Z', 30, NULL)")
+    source = {"cursor": "updated", "compare": "1s"}
+    with database.by_cursor("orders", {"n": "int32"}, source, identity=["n"], created_time="known_at") as view:
+        for change in [
+            "SELECT 1",
+            "DELETE FROM orders WHERE n = 10",
+            "UPDATE orders SET id = 4, updated = now() WHERE n = 20",
+            f"DROP TABLE orders; {create} (5, '2024-03-01Z', 50, '2024-03-01Z')",
+        ]:
+            database.run(change)
+            view.wait()
+            events = database.store.sql("SELECT id, n FROM shop.orders__events ORDER BY n").to_arrow().to_pylist()
+            in_table = database.run("SELECT id, n FROM orders ORDER BY n").fetchall()
+            assert [(event["id"], event["n"]) for event in events] == in_table
+            assert view.status().doubt is None
+
+
+@pytest.mark.long
+def test_a_soft_deletion_is_not_known_at_the_old_created_time(database):
+    database.run(f"CREATE TABLE soft ({KEYS}, n int4, made timestamptz, updated timestamptz, __deleted bool)")
+    database.run("INSERT INTO soft VALUES (1, '2024-03-01Z', 10, '2024-03-01Z', now(), false)")
+    with database.by_cursor("soft", {"n": "int32"}, {"cursor": "updated"}, identity=["n"], created_time="made") as view:
+        view.wait()
+        [deleted_at] = database.run("UPDATE soft SET __deleted = true, updated = now() RETURNING updated").fetchone()
+        known = dict(view.history("__deleted", "made"))
+        assert known[False] == dt.datetime(2024, 3, 1, tzinfo=UTC) and known[True] >= deleted_at

@@ -1,10 +1,11 @@
-//! `fresh`: whether a view has a recent row. Rows from the future and deletions do not count.
+//! `fresh`: whether a view has a recent row, or was recently found equal to its table. Rows from the future and deletions do not count.
 
 use std::sync::Arc;
 
 use arrow::{array::AsArray, datatypes::TimestampMicrosecondType};
-use lineate_node::{Node, WantedRows};
+use lineate_node::{Node, WantedRows, sources::last_comparison};
 use lineate_segment::{schema::ViewSchema, segment::TimeRange};
+use lineate_state::catalog::sources::Changes;
 use lineate_types::{BucketRange, DurationUs, Name, TimestampUs, VersionedName};
 
 use crate::{CheckResult, Finding, Present, Result, State, blocking, models};
@@ -31,6 +32,8 @@ pub(crate) async fn run(
     );
     let wanted = WantedRows { event_times: TimeRange { min: since, max: at }, ..WantedRows::EVERYTHING };
     let rows = node.reads().open_rows(Arc::new(view), present.up_to, wanted, Arc::default()).await?;
+    let is_compared = compared_at(node, &result.project, name)
+        .is_some_and(|time| (since..=at).contains(&time.min(present.now)));
     let (node, project, views) = (node.clone(), result.project.clone(), [name.clone()].into());
     let (is_fresh, models) = blocking(move || {
         let mut is_fresh = false;
@@ -48,8 +51,25 @@ pub(crate) async fn run(
         Ok((is_fresh, models::at_risk(&node, &project, &views, &[])))
     })
     .await?;
-    let detail = format!("{} row has an event time in the last {fresh}", if is_fresh { "a" } else { "no" });
-    result.summary = Finding::new("", State::of(is_fresh), detail);
+    let detail = if is_compared && !is_fresh {
+        format!("it was compared with its source in the last {fresh}")
+    } else {
+        format!("{} row has an event time in the last {fresh}", if is_fresh { "a" } else { "no" })
+    };
+    result.summary = Finding::new("", State::of(is_fresh || is_compared), detail);
     models.add_to(result);
     Ok(())
+}
+
+/// When the source of a view last found that the view has all of its table. `None` unless it compares them.
+fn compared_at(node: &Node, project: &Name, view: &Name) -> Option<TimestampUs> {
+    let stored = node.sources().stored(project, view).ok()?;
+    let source = &stored.source;
+    if source.compare.is_some() {
+        return last_comparison(stored.position.as_ref()?);
+    }
+    if source.changes? != Changes::Mirror && !source.reads_snapshots() {
+        return None;
+    }
+    node.sources().observation(project, view).and_then(|seen| seen.complete_until).max(stored.complete_until)
 }

@@ -16,6 +16,7 @@ use super::{
     bound::Bound,
     position::{CursorPosition, TableId, YEAR_ONE, start_of},
     session::{Session, Time, get},
+    snapshots::send_all_rows,
     table::{Table, TableKind, ValueKind},
 };
 use crate::tables::{self, Heartbeat};
@@ -61,12 +62,17 @@ impl Cursor<'_> {
             let bound = Bound::find(&session, self.table, settle, sink)?;
             let opened = self.open(&session, sink)?;
             let mut position = stored.take().unwrap_or_else(|| CursorPosition::start(opened.id.clone(), 0));
-            if position.next().is_none() {
+            let is_rebuilt = self.request.source.compare.is_some() && !position.table.is_same(&opened.id);
+            if is_rebuilt {
+                // Only the comparison below commits this position, together with the rows before it.
+                position =
+                    CursorPosition::after(opened.id.clone(), position.pass.saturating_add(1), bound.cursor);
+            } else if position.next().is_none() {
                 position.table = opened.id.clone();
             } else if !position.table.is_same(&opened.id) {
                 return Err(Failure::Stop(format!(
                     "table {} was recreated or is in another database now, so the position may not fit its rows; {} reads it from its \
-                     start",
+                     start, but only a source with `compare` deletes the rows that it no longer has",
                     self.table,
                     tables::accept_gap(self.request)
                 )));
@@ -74,7 +80,7 @@ impl Cursor<'_> {
             sink.columns(opened.table.schema(&self.request.columns))?;
 
             let period = if doubt.is_some() { DOUBTED_RECOUNT_PERIOD } else { RECOUNT_PERIOD };
-            if counted.is_none_or(|counted| counted.elapsed() >= period) {
+            if !is_rebuilt && counted.is_none_or(|counted| counted.elapsed() >= period) {
                 doubt = self.recount(&opened, &mut position, sink)?;
                 counted = Some(Instant::now());
             }
@@ -85,11 +91,56 @@ impl Cursor<'_> {
                 sink.progress(progress.clone())?;
             }
             self.read(&opened, &mut position, bound.cursor, &progress, sink)?;
+            let mut compared = None;
+            if self.until_comparison(&position, sink).is_zero() {
+                compared = Some(self.send_whole_table(&opened, &mut position, sink)?);
+                doubt = None;
+            }
             session.close();
+            if let Some(commit) = compared {
+                sink.commit(commit)?;
+            }
+            sink.progress(Progress {
+                complete_until: Some(bound.in_store),
+                doubt: doubt.clone(),
+                ..progress
+            })?;
+            let pause = tables::period(self.request).min(self.until_comparison(&position, sink));
             stored = Some(position);
-            sink.progress(Progress { complete_until: Some(bound.in_store), ..progress })?;
-            sink.sleep(tables::period(self.request))?;
+            sink.sleep(pause)?;
         }
+    }
+
+    /// How long it is until the whole table must be compared.
+    fn until_comparison(&self, position: &CursorPosition, sink: &Sink) -> Duration {
+        let Some(period) = self.request.source.compare else { return Duration::MAX };
+        let left_us =
+            position.compared.map_or(0, |last| last.saturating_add(period.0).saturating_sub(sink.now().0));
+        Duration::from_micros(left_us.max(0).unsigned_abs())
+    }
+
+    /// Sends all rows, and returns the commit that compares them with the view. The cursor stays where it is, since open transactions
+    /// can still add rows after it.
+    fn send_whole_table(
+        &self,
+        opened: &Opened<'_>,
+        position: &mut CursorPosition,
+        sink: &mut Sink,
+    ) -> Result<Commit, Failure> {
+        // Counted first, so that the comparison has all rows that count as read.
+        let missed = self.missed(opened, position, sink)?;
+        position.give_up(&missed);
+        let last = position.compared.map(TimestampUs);
+        let cursor = Some(opened.cursor.as_str());
+        let time =
+            send_all_rows(self.request, opened.session, &opened.table, self.table, cursor, last, sink)?;
+        position.compared = Some(time.0);
+        Ok(Commit {
+            position: position.to_position(),
+            origin: format!("{}, compared at {time}", self.request.source),
+            offsets: Offsets::new(),
+            snapshot: Some(time),
+        })
     }
 
     pub(super) fn skip_gap(&self) -> Result<Option<Gap>, Failure> {
@@ -257,7 +308,9 @@ impl Cursor<'_> {
         let (cursor, table) = (&opened.cursor, &opened.table.from);
         let statement =
             format!("SELECT FROM {table} WHERE {cursor} IS NULL OR {cursor} = 'infinity' LIMIT 1");
-        let has_nulls = opened.session.stream(&statement, sink)?.next_row(sink)?.is_some();
+        // A comparison reads such rows.
+        let has_nulls = self.request.source.compare.is_none()
+            && opened.session.stream(&statement, sink)?.next_row(sink)?.is_some();
 
         let remedy = if self.request.columns.identity == Identity::Row {
             "gives them up"
@@ -273,7 +326,7 @@ impl Cursor<'_> {
         });
         let of_nulls = has_nulls.then(|| {
             format!(
-                "rows whose `{}` is null or infinity are never read; set it to `now()` in them",
+                "rows whose `{}` is null or infinity are never read; set it to `now()` in them, or add `compare` to the source",
                 self.column
             )
         });

@@ -47,6 +47,9 @@ pub(super) struct CursorPosition {
     rows: BTreeMap<i64, u64>,
     /// The hours in which the table had more. They are counted again until it has not, however old they are.
     doubted: BTreeSet<i64>,
+    /// When the whole table was last compared with its view. The node reads this field, too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) compared: Option<i64>,
 }
 
 impl SnapshotPosition {
@@ -67,7 +70,21 @@ impl CursorPosition {
     /// Before the first row.
     pub(super) fn start(table: TableId, pass: u32) -> Self {
         let first_hour = YEAR_ONE.0.div_euclid(HOUR_US);
-        Self { table, pass, next: None, first_hour, rows: BTreeMap::new(), doubted: BTreeSet::new() }
+        Self {
+            table,
+            pass,
+            next: None,
+            first_hour,
+            rows: BTreeMap::new(),
+            doubted: BTreeSet::new(),
+            compared: None,
+        }
+    }
+
+    /// After a cursor value, without any rows that were read.
+    pub(super) fn after(table: TableId, pass: u32, cursor: TimestampUs) -> Self {
+        let first_hour = cursor.0.div_euclid(HOUR_US) - COUNTED_HOURS;
+        Self { next: Some(cursor.0.saturating_add(1)), first_hour, ..Self::start(table, pass) }
     }
 
     /// The least cursor value that is not read yet. `None` at the start.

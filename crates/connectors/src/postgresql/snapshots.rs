@@ -8,7 +8,7 @@ use lineate_types::TimestampUs;
 use super::{
     batch::Batch,
     position::SnapshotPosition,
-    session::{Session, get},
+    session::{Session, Time, get},
     table::Table,
 };
 use crate::tables;
@@ -29,25 +29,8 @@ pub(super) fn follow(request: &Request, name: &str, sink: &mut Sink) -> Result<I
     loop {
         let began = sink.now();
         let (session, table) = open(request, name, sink)?;
-        // A policy below a view then causes an error, instead of hiding rows.
-        session.execute("SET LOCAL row_security = off", sink)?;
-        let mut rows =
-            session.stream(&format!("SELECT {} FROM {}", table.json(&request.columns), table.from), sink)?;
-        let mut next = rows.next_row(sink)?;
-        // Only now, so that no value has a time before its commit.
-        let time =
-            sink.now().max(last.map_or(TimestampUs::MIN, |last| TimestampUs(last.0.saturating_add(1))));
-        let (prefix, mut batch, mut number) = (format!("{name}/{time}"), Batch::new(request), 0_u64);
-        while let Some(row) = next {
-            number += 1;
-            let envelope =
-                Envelope { place: format!("{prefix}/{number}"), time: Some(time), ..Envelope::default() };
-            batch.push(envelope, get::<&str>(&row, 0)?, sink)?;
-            next = rows.next_row(sink)?;
-        }
-        drop(rows);
+        let time = send_all_rows(request, &session, &table, name, None, last, sink)?;
         session.close();
-        batch.flush(sink)?;
         sink.commit(Commit {
             position: SnapshotPosition { snapshot: time.0 }.to_position(),
             origin: format!("{}, snapshot of {time}", request.source),
@@ -58,6 +41,46 @@ pub(super) fn follow(request: &Request, name: &str, sink: &mut Sink) -> Result<I
         sink.progress(progress(request, &table, Some(began)))?;
         sink.sleep(tables::period(request))?;
     }
+}
+
+/// Sends all rows of a table, and returns the time of that snapshot, which is after the `last` one. Each row has the value of its
+/// `cursor` as its time, or else that of the snapshot.
+pub(super) fn send_all_rows(
+    request: &Request,
+    session: &Session,
+    table: &Table,
+    name: &str,
+    cursor: Option<&str>,
+    last: Option<TimestampUs>,
+    sink: &mut Sink,
+) -> Result<TimestampUs, Failure> {
+    if table.has_row_security {
+        return Err(Failure::Outage(HIDDEN_ROWS.into()));
+    }
+    // A policy below a view then causes an error, instead of hiding rows.
+    session.execute("SET LOCAL row_security = off", sink)?;
+    let changed_at = match cursor {
+        Some(cursor) => format!("CASE WHEN isfinite({cursor}) THEN {cursor} END"),
+        None => "NULL::timestamptz".to_owned(),
+    };
+    let statement = format!("SELECT {}, {changed_at} FROM {}", table.json(&request.columns), table.from);
+    let mut rows = session.stream(&statement, sink)?;
+    let mut next = rows.next_row(sink)?;
+    // Only now, so that no value has a time before its commit.
+    let time = sink.now().max(last.map_or(TimestampUs::MIN, |last| TimestampUs(last.0.saturating_add(1))));
+    let prefix = format!("{name}/{time}");
+    let mut batch = Batch::new(request);
+    let mut number = 0_u64;
+    while let Some(row) = next {
+        number += 1;
+        let time = get::<Option<Time>>(&row, 1)?.map_or(time, |cursor| cursor.0);
+        let envelope =
+            Envelope { place: format!("{prefix}/{number}"), time: Some(time), ..Envelope::default() };
+        batch.push(envelope, get::<&str>(&row, 0)?, sink)?;
+        next = rows.next_row(sink)?;
+    }
+    batch.flush(sink)?;
+    Ok(time)
 }
 
 /// Connects, and checks the table.

@@ -1,19 +1,30 @@
 //! Keeps the converted rows of a table on disk until they are committed as one load, so that it can be larger than memory.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use arrow::{
     array::{ArrayRef, AsArray, BooleanArray, RecordBatch, RecordBatchOptions},
-    compute::filter_record_batch,
+    compute::{filter_record_batch, min},
     datatypes::{DataType as ArrowType, Field, Schema, SchemaRef, TimestampMicrosecondType},
     ipc::writer::StreamWriter,
 };
 use lineate_replica::read::{WantedRows, WantedVersions, history_schema};
 use lineate_segment::schema::{DELETED_COLUMN, EntityKeys, ViewSchema};
-use lineate_state::command::SourceStep;
-use lineate_types::{BucketRange, Hash, KeyType, Name, TimestampUs, ViewDefinition};
+use lineate_state::{
+    catalog::sources::{Changes, TIMESTAMP},
+    command::{SourcePosition, SourceStep},
+};
+use lineate_types::{BucketRange, EventIdentity, Hash, KeyType, Name, TimestampUs, ViewDefinition};
 
-use super::{SourceFile, SourceWriter, lingering_keys::LingeringKeys, rejected};
+use super::{
+    SourceFile, SourceWriter,
+    comparison::{Comparison, Differences, RejectedKeys, SpooledTable},
+    lingering_keys::LingeringKeys,
+    rejected,
+};
 use crate::{
     Error, Node, Result, UploadSink,
     api::{Content, Envelope, Messages},
@@ -28,12 +39,17 @@ pub struct SpooledRows<'a> {
     /// One for each version.
     rows: Vec<Spool<'a>>,
     rejected: Spool<'a>,
-    /// For a snapshot: the fingerprints of its keys.
+    /// For a snapshot that is stored whole: the fingerprints of its keys.
     keys: Option<HashSet<u128>>,
     /// Such a row can have any key.
     has_unreadable: bool,
     /// The erased keys whose rows it has rejected.
     lingering: LingeringKeys,
+    rejected_keys: RejectedKeys,
+    /// The earliest time that the source has for a row.
+    earliest: Option<TimestampUs>,
+    /// Whether a row may have been changed after the created time that it states.
+    has_old_created_times: bool,
 }
 
 /// Canonical rows of a view in an upload, under the names that it expects in data.
@@ -54,7 +70,10 @@ impl<'a> SourceWriter<'a> {
         Ok(SpooledRows {
             rows: self.views().map(|view| Spool::new(self.node, view)).collect::<Result<_>>()?,
             rejected: Spool::new(self.node, &self.targets.rejected)?,
-            keys: self.stored.source.reads_snapshots().then(HashSet::new),
+            keys: self.stores_whole_snapshots().then(HashSet::new),
+            rejected_keys: RejectedKeys::default(),
+            earliest: None,
+            has_old_created_times: false,
             has_unreadable: false,
             lingering: LingeringKeys::none(),
         })
@@ -66,6 +85,10 @@ impl<'a> SourceWriter<'a> {
     /// The disk is full.
     pub async fn spool(&self, load: &mut SpooledRows<'a>, messages: Messages) -> Result<()> {
         load.has_unreadable |= matches!(messages.content, Content::Unreadable(_));
+        load.rejected_keys.covers_all |= load.has_unreadable;
+        let latest = messages.envelopes.iter().filter_map(|envelope| envelope.time).max();
+        load.earliest =
+            messages.envelopes.iter().filter_map(|envelope| envelope.time).chain(load.earliest).min();
         let Converted { rows, rejected, rejected_keys, .. } =
             self.convert_table_rows(messages, &mut load.lingering).await?;
         if let Some(keys) = &mut load.keys {
@@ -82,16 +105,44 @@ impl<'a> SourceWriter<'a> {
                 }
             }
         }
-        for (spool, rows) in load.rows.iter_mut().zip(&rows) {
-            spool.add(rows).await?;
+        let times: HashMap<usize, Option<TimestampUs>> =
+            rejected.iter().map(|(position, row)| (*position, row.envelope.time)).collect();
+        for (position, key) in &rejected_keys {
+            load.rejected_keys.add(
+                key,
+                self.targets.newest.keys.len(),
+                times.get(position).copied().flatten(),
+            )?;
         }
+        load.has_old_created_times |= self.has_created_times_before(&rows, latest);
+        self.spool_rows(load, &rows).await?;
         load.rejected
             .add(&rejected_rows(&self.targets.rejected, &self.additions(rejected), self.level())?)
             .await
     }
 
-    /// Commits a load with a step. The lineage calls its rows `origin`. If they are a snapshot at some time, the keys that they lack are
-    /// deleted, and so are the rejected rows of earlier snapshots.
+    /// Adds the same canonical rows for each version.
+    pub(super) async fn spool_rows(&self, load: &mut SpooledRows<'a>, rows: &[RecordBatch]) -> Result<()> {
+        for (spool, rows) in load.rows.iter_mut().zip(rows) {
+            spool.add(rows).await?;
+        }
+        Ok(())
+    }
+
+    /// Compares the rows of a load, which are a whole table, with the view. Commits nothing.
+    pub(super) async fn differences(
+        &self,
+        load: SpooledRows<'a>,
+        origin: &str,
+        how: Comparison,
+    ) -> Result<Differences> {
+        let files = finish_all(load.rows, origin).await?;
+        self.compare(SpooledTable { files, rejected_keys: load.rejected_keys, is_whole: true }, origin, how)
+            .await
+    }
+
+    /// Commits a load with a step. The lineage calls its rows `origin`. If they are a snapshot at some time, the view and its rejected
+    /// rows are made equal to them.
     ///
     /// # Errors
     /// Those of [`Self::write`].
@@ -103,9 +154,11 @@ impl<'a> SourceWriter<'a> {
         mut step: SourceStep,
     ) -> Result<()> {
         if let Some(at) = snapshot {
-            let up_to = rejected::read_point(self.node).await?;
-            self.delete_vanished(&mut load, at, up_to).await?;
-            self.delete_rejected(&mut load.rejected, up_to).await?;
+            if self.stores_whole_snapshots() {
+                let up_to = rejected::read_point(self.node).await?;
+                self.delete_vanished(&mut load, at, up_to).await?;
+                self.delete_rejected(&mut load.rejected, up_to).await?;
+            }
             if load.has_unreadable {
                 // This snapshot shows the absence of no key.
                 load.lingering = self.lingering_keys();
@@ -114,12 +167,65 @@ impl<'a> SourceWriter<'a> {
                 position.state = load.lingering.added_to(&position.state);
             }
         }
-        let mut files = Vec::with_capacity(load.rows.len());
-        for spool in load.rows {
-            files.extend(spool.finish(origin.to_owned()).await?);
+        let comparison = self.comparison_of(&load, snapshot, &step);
+        let files = finish_all(load.rows, origin).await?;
+        let rejected_name = format!("rejected rows of {origin}");
+        let mut rejected = load.rejected.finish(rejected_name.clone()).await?;
+        let Some(how) = comparison else {
+            return self.load(SourceRows::Converted(files), rejected, step).await;
+        };
+        let is_whole = snapshot.is_some();
+        let table = SpooledTable { files, rejected_keys: load.rejected_keys, is_whole };
+        let Differences { rows, written, vanished } = self.compare(table, origin, how).await?;
+        tracing::debug!(view = %self.targets.newest, written, vanished, "compared a table with its view");
+        if is_whole || self.stored.source.compare.is_some() {
+            rejected = self.compare_rejected(rejected, is_whole, rejected_name).await?;
         }
-        let rejected = load.rejected.finish(format!("rejected rows of {origin}")).await?;
-        self.load(SourceRows::Converted(files), rejected, step).await
+        self.load(rows, rejected, step).await
+    }
+
+    /// Definitions from before level 15 do so until they are upgraded.
+    fn stores_whole_snapshots(&self) -> bool {
+        self.stored.source.reads_snapshots() && self.stored.source.changes.is_none()
+    }
+
+    /// `None` if the rows of a load are written as they are.
+    fn comparison_of(
+        &self,
+        load: &SpooledRows<'a>,
+        snapshot: Option<TimestampUs>,
+        step: &SourceStep,
+    ) -> Option<Comparison> {
+        if let Some(at) = snapshot {
+            let deletes = self.stored.source.changes != Some(Changes::Append);
+            return (!self.stores_whole_snapshots()).then_some(Comparison { at, deletes });
+        }
+        self.cursor()?;
+        // A cursor lags behind a comparison. That has either written these rows already, or written others that they must outrank.
+        let compared = step.position.as_ref().and_then(last_comparison);
+        let is_overtaken =
+            load.earliest.zip(compared).is_some_and(|(earliest, compared)| earliest <= compared);
+        (is_overtaken || load.has_old_created_times)
+            .then(|| Comparison { at: self.node.time().now(), deletes: false })
+    }
+
+    /// Whether some rows of a cursor state created times before a value of that cursor. As updates or deletions, they would reach
+    /// earlier labels. With a delay, readers prevent that.
+    fn has_created_times_before(&self, rows: &[RecordBatch], latest: Option<TimestampUs>) -> bool {
+        let Some((cursor, latest)) = self.cursor().zip(latest) else { return false };
+        self.views().zip(rows).any(|(view, rows)| {
+            let Some((name, position)) = view.created_time.as_ref().zip(ViewSchema::of(view).created_time())
+            else {
+                return false;
+            };
+            let column = view.source_of(name).unwrap_or(name.as_str());
+            let earliest = min(rows.column(position).as_primitive::<TimestampMicrosecondType>());
+            column != TIMESTAMP
+                && !column.eq_ignore_ascii_case(cursor)
+                && view.known_after().is_none()
+                && view.identity != Some(EventIdentity::Row)
+                && earliest.is_some_and(|earliest| earliest < latest.0)
+        })
     }
 
     /// Adds a deletion for each key that a version has and the snapshot lacks. Keeps those of one range of buckets in memory.
@@ -230,6 +336,21 @@ impl<'a> Spool<'a> {
         // Directories with `=` would be taken for partitions.
         Ok(Some(SourceFile { name: name.replace('=', "%3D"), upload, known: None, is_again: true }))
     }
+}
+
+/// When a table with a cursor was last compared with its view, as its position says (`docs/formats/state.md`).
+pub fn last_comparison(position: &SourcePosition) -> Option<TimestampUs> {
+    let fields: serde_json::Value = serde_json::from_str(&position.state).ok()?;
+    fields.get("compared")?.as_i64().map(TimestampUs)
+}
+
+/// Returns a file for each version, or none if there are no rows.
+async fn finish_all(spools: Vec<Spool<'_>>, name: &str) -> Result<Vec<SourceFile>> {
+    let mut files = Vec::with_capacity(spools.len());
+    for spool in spools {
+        files.extend(spool.finish(name.to_owned()).await?);
+    }
+    Ok(files)
 }
 
 /// A column of a view under its name in the data.

@@ -11,7 +11,7 @@ use lineate_state::{Refusal, command::SourceStep};
 use lineate_types::{Hash, Requester, TimestampUs, VersionedName, ViewDefinition};
 use tokio::sync::mpsc;
 
-use super::{Loading, asked_for, recognition::recognise, sources::Sources};
+use super::{Loading, Stopped, asked_for, recognition::recognise, sources::Sources};
 use crate::{
     Error, Result,
     api::{LoadFile, LoadRequest, LoadWithOptions, OnProgress},
@@ -73,6 +73,8 @@ pub(crate) enum SourceRows {
     Files(Vec<SourceFile>),
     /// The same rows, converted for each version. Empty if there are none.
     Converted(Vec<SourceFile>),
+    /// For each version, the rows that it lacks, if any. Only those of the newest one can break a rule.
+    Compared(Vec<Option<SourceFile>>),
 }
 
 impl SourceLoad {
@@ -102,11 +104,20 @@ impl SourceLoad {
                 sources.is_of_source = true;
                 let (sources, _) =
                     recognise(replica, sources, &request, &receivers, None, cancellation).await?;
-                of_receivers = vec![marked(sources, files); receivers.len()];
+                of_receivers = vec![Some(marked(sources, files)); receivers.len()];
             }
             SourceRows::Converted(files) => {
                 for (Receiver { view, .. }, file) in receivers.iter().zip(files.chunks(1)) {
-                    of_receivers.push(known_by(marked(sources_of(replica, view, file).await?, file), unique));
+                    of_receivers
+                        .push(Some(known_by(marked(sources_of(replica, view, file).await?, file), unique)));
+                }
+            }
+            SourceRows::Compared(files) => {
+                for (Receiver { view, .. }, file) in receivers.iter().zip(files) {
+                    of_receivers.push(match file.as_slice() {
+                        [] => None,
+                        file => Some(known_by(marked(sources_of(replica, view, file).await?, file), unique)),
+                    });
                 }
             }
         }
@@ -132,6 +143,10 @@ impl SourceLoad {
         let last_fill = view.known_after().map(|_| (view.history, replica.meta().last_fill(view.history)));
         let (mut written, mut stopped) = (Vec::new(), None);
         for (receiver, sources) in receivers.iter().zip(&of_receivers) {
+            let Some(sources) = sources else { continue };
+            if receiver.earlier.is_some() && matches!(rows, SourceRows::Compared(_)) {
+                stopped = Some(Stopped { files: vec![unique], rows: None });
+            }
             written.extend(loading.write(receiver, sources, &mut stopped).await?);
         }
         let noticed = written.first().map(|written| written.rows.notices.clone()).unwrap_or_default();

@@ -1,0 +1,186 @@
+//! Compares a table with its view, and finds the rows that make them equal (`docs/mirrors.md`). All kinds of source use it.
+//!
+//! Each row of both sides becomes a [digest](digests). These are [sorted on the disk](sorter), so memory depends neither on the number of
+//! rows nor on how many one key has. One pass over them [decides](decisions), and a second reading fetches the rows to write.
+
+mod decisions;
+mod digests;
+mod rejections;
+mod sorter;
+mod version;
+
+use std::sync::Arc;
+
+use lineate_replica::read::{WantedRows, WantedVersions};
+use lineate_segment::schema::ViewSchema;
+use lineate_state::catalog::sources::Origin;
+use lineate_types::{DurationUs, TimestampUs, ViewDefinition};
+use tokio_util::sync::CancellationToken;
+
+pub(super) use self::digests::RejectedKeys;
+use self::{
+    decisions::DecisionRules,
+    digests::{RowDigester, is_timed_by_source},
+    version::{HoldingRules, VersionComparison},
+};
+use super::{SourceFile, SourceWriter, rejected};
+use crate::{Error, Result, write::SourceRows};
+
+/// How a table is compared.
+#[derive(Clone, Copy)]
+pub(super) struct Comparison {
+    /// When its differences were made or seen.
+    pub(super) at: TimestampUs,
+    /// Whether stored rows that it lacks are deleted.
+    pub(super) deletes: bool,
+}
+
+/// The converted rows of a table.
+pub(super) struct SpooledTable {
+    /// One for each version. Empty if there are no rows.
+    pub(super) files: Vec<SourceFile>,
+    pub(super) rejected_keys: RejectedKeys,
+    /// False if these are only the rows that a cursor has found.
+    pub(super) is_whole: bool,
+}
+
+/// What a comparison has found. The numbers are those of the newest version.
+pub(super) struct Differences {
+    pub(super) rows: SourceRows,
+    pub(super) written: u64,
+    /// The stored rows that the table lacks, whether or not they are deleted.
+    pub(super) vanished: u64,
+}
+
+impl SourceWriter<'_> {
+    /// The age at which a comparison writes unchanged rows again, so that they do not expire. `None` if it never does.
+    pub fn renewal_period(&self) -> Option<DurationUs> {
+        self.views().filter_map(|view| self.renewal_period_of(view)).min_by_key(|period| period.0)
+    }
+
+    /// Compares a table with each version that gets rows. Commits nothing.
+    pub(super) async fn compare(
+        &self,
+        table: SpooledTable,
+        origin: &str,
+        how: Comparison,
+    ) -> Result<Differences> {
+        let SpooledTable { files, rejected_keys, is_whole } = table;
+        let replica = self.node.replica();
+        let newest = &self.targets.newest;
+        let up_to = rejected::read_point(self.node).await?;
+        let erased = replica.erased_keys().await?;
+        let rejected_keys = Arc::new(rejected_keys);
+        let rules = replica.rules_of(newest)?.filter(|rules| rules.held_view().is_some());
+        let holding = rules.zip(files.first().cloned()).map(|(rules, table)| HoldingRules {
+            rules,
+            schema: ViewSchema::of(newest),
+            table,
+        });
+        let has_cursor = self.cursor().is_some();
+        let stop = CancellationToken::new();
+        let _stopping = stop.clone().drop_guard();
+
+        let mut changed = Vec::new();
+        let mut counts = None;
+        for (position, receiver) in self.targets.receivers.iter().enumerate() {
+            let view = &receiver.view;
+            if how.deletes && view.keys != newest.keys {
+                return Err(Error::Invalid(format!(
+                    "{view} has other keys than the newest version; `lineate retire view:{view}` ends its use"
+                )));
+            }
+            let (digester, kept_for) = {
+                let meta = self.node.meta().read();
+                (
+                    RowDigester::new(meta.catalog(), view, has_cursor, how.at),
+                    meta.catalog().kept_for(view.history),
+                )
+            };
+            let comparison = VersionComparison {
+                node: self.node.clone(),
+                view: view.clone(),
+                table: files.get(position).cloned(),
+                is_whole_table: is_whole,
+                holding: holding.clone(),
+                rejected: rejected_keys.clone(),
+                erased: erased.of_view(replica, view),
+                digester,
+                rules: self.decision_rules(view, how, is_whole),
+                needs_only_latest: view.identity.is_none() && is_timed_by_source(view) && !has_cursor,
+                kept_from: kept_for
+                    .map_or(TimestampUs::MIN, |period| self.node.time().now().saturating_sub(period)),
+                up_to,
+                origin: origin.to_owned(),
+                stop: stop.clone(),
+            };
+            let (file, written, vanished) = tokio::task::spawn_blocking(move || comparison.run()).await??;
+            changed.push(file);
+            counts = counts.or(Some((written, vanished)));
+        }
+        let (written, vanished) = counts.unwrap_or_default();
+        Ok(Differences { rows: SourceRows::Compared(changed), written, vanished })
+    }
+
+    /// Returns those rejected rows of a table that are not stored yet. If they are all that it has, the other stored ones are removed.
+    pub(super) async fn compare_rejected(
+        &self,
+        spooled: Option<SourceFile>,
+        is_whole: bool,
+        name: String,
+    ) -> Result<Option<SourceFile>> {
+        let node = self.node.clone();
+        let view = Arc::new(self.targets.rejected.clone());
+        let up_to = rejected::read_point(self.node).await?;
+        let versions = WantedVersions::LatestAt(node.time().now().max(node.time().time_of(up_to)));
+        let wanted = WantedRows { versions, ..WantedRows::EVERYTHING };
+        let stored = self.node.reads().open_rows(view.clone(), up_to, wanted, Arc::default()).await?;
+        let comparing =
+            move || rejections::changed_rejections(&node, &view, &stored, spooled.as_ref(), is_whole, name);
+        tokio::task::spawn_blocking(comparing).await?
+    }
+
+    /// The column that says when a row of the table was last changed.
+    pub(super) fn cursor(&self) -> Option<&str> {
+        match &self.stored.source.origin {
+            Origin::Table { cursor, .. } => cursor.as_deref(),
+            _ => None,
+        }
+    }
+
+    fn decision_rules(&self, view: &ViewDefinition, how: Comparison, is_whole: bool) -> DecisionRules {
+        let source = &self.stored.source;
+        let event_time = view.source_of(&view.event_time).unwrap_or(view.event_time.as_str());
+        let is_timed_by_cursor = self
+            .cursor()
+            .is_some_and(|cursor| is_timed_by_source(view) || cursor.eq_ignore_ascii_case(event_time));
+        DecisionRules {
+            at: how.at.0,
+            deletes: how.deletes,
+            restores_latest: is_timed_by_cursor && source.compare.is_some(),
+            writes_all: !is_whole && source.compare.is_none(),
+            is_ordered: !is_whole || matches!(source.origin, Origin::Files { .. }),
+            has_events: view.identity.is_some(),
+            has_created_time: view.created_time.is_some(),
+            is_timed_by_source: is_timed_by_source(view),
+            holds_rows: view.id == self.targets.newest.id,
+            renews_until: self.renewal_period_of(view).map(|period| how.at.saturating_sub(period).0),
+        }
+    }
+
+    /// Half of the shortest `ttl` with which a version's history is read.
+    fn renewal_period_of(&self, view: &ViewDefinition) -> Option<DurationUs> {
+        if view.identity.is_some() || !is_timed_by_source(view) {
+            return None;
+        }
+        let meta = self.node.meta().read();
+        let catalog = meta.catalog();
+        let mut periods = vec![view.ttl, catalog.kept_for(view.history)];
+        let features = catalog.live_services().flat_map(|service| &service.features);
+        for served in features.filter_map(|feature| catalog.view_by_id(feature.view)) {
+            let read = catalog.with_inputs(served).into_iter().filter(|read| read.history == view.history);
+            periods.extend(read.map(|read| read.ttl));
+        }
+        periods.into_iter().flatten().map(|period| period.0 / 2).min().map(DurationUs)
+    }
+}

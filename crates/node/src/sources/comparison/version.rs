@@ -1,0 +1,343 @@
+//! Reads a spooled table and one version of its view, and spools the rows that differ. All of it blocks.
+
+use std::{collections::BTreeSet, fs::File, io::BufReader, sync::Arc};
+
+use arrow::{
+    array::{
+        ArrayRef, AsArray, BooleanArray, RecordBatch, TimestampMicrosecondArray, UInt64Array, new_null_array,
+    },
+    buffer::BooleanBuffer,
+    compute::take_record_batch,
+    datatypes::{SchemaRef, TimestampMicrosecondType},
+    ipc::reader::StreamReader,
+};
+use lineate_replica::{
+    ErasedEntities,
+    read::{ViewRows, WantedRows, WantedVersions},
+    rules::Rules,
+};
+use lineate_segment::{
+    schema::{EntityKeys, ViewSchema},
+    segment::TimeRange,
+};
+use lineate_types::{EntityKey, KeyType, TimestampUs, ViewDefinition, limits};
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    decisions::{DecisionRules, DifferenceFinder, OWN_TIME},
+    digests::{DIGEST_WORDS, RejectedKeys, RowDigest, RowDigester, RowSide},
+    sorter::{RecordSorter, SortedRecords, open_upload},
+};
+use crate::{
+    Error, Node, Result,
+    sources::spool::{END_OF_TIME, Spool},
+    write::SourceFile,
+};
+
+/// Up to so many keys of a part of a table are looked up in the view. For more, it is scanned.
+const LISTED_KEYS: usize = 300_000;
+
+type DigestSorter<'a> = RecordSorter<'a, DIGEST_WORDS>;
+/// The position, the least event time and the least created time of rows to write.
+type SortedWrites = SortedRecords<3>;
+
+/// The comparison for one view version.
+pub(super) struct VersionComparison {
+    pub(super) node: Node,
+    pub(super) view: ViewDefinition,
+    /// `None` if it has no rows.
+    pub(super) table: Option<SourceFile>,
+    pub(super) is_whole_table: bool,
+    pub(super) holding: Option<HoldingRules>,
+    pub(super) rejected: Arc<RejectedKeys>,
+    pub(super) erased: ErasedEntities,
+    pub(super) digester: RowDigester,
+    pub(super) rules: DecisionRules,
+    /// Whether only the latest stored row of each key matters.
+    pub(super) needs_only_latest: bool,
+    /// The retention removes rows with earlier event times.
+    pub(super) kept_from: TimestampUs,
+    pub(super) up_to: TimestampUs,
+    pub(super) origin: String,
+    pub(super) stop: CancellationToken,
+}
+
+/// The rules of the newest version with its rows. They decide for all versions which rows are held.
+#[derive(Clone)]
+pub(super) struct HoldingRules {
+    pub(super) rules: Arc<Rules>,
+    pub(super) schema: ViewSchema,
+    pub(super) table: SourceFile,
+}
+
+/// Reads the batches of a spool.
+pub(super) struct SpoolReader {
+    batches: Option<StreamReader<BufReader<File>>>,
+    schema: SchemaRef,
+}
+
+impl SpoolReader {
+    pub(super) fn open(file: Option<&SourceFile>, schema: &ViewSchema) -> Result<Self> {
+        let batches = match file {
+            Some(file) => Some(StreamReader::try_new(BufReader::new(open_upload(&file.upload)?), None)?),
+            None => None,
+        };
+        Ok(Self { batches, schema: schema.arrow().clone() })
+    }
+
+    /// The next canonical rows.
+    pub(super) fn next_batch(&mut self) -> Result<Option<RecordBatch>> {
+        let Some(rows) = self.batches.as_mut().and_then(Iterator::next).transpose()? else { return Ok(None) };
+        Ok(Some(RecordBatch::try_new(self.schema.clone(), rows.columns().to_vec())?))
+    }
+}
+
+impl VersionComparison {
+    /// Returns the rows to write, their number, and the number of stored rows that the table lacks.
+    pub(super) fn run(&self) -> Result<(Option<SourceFile>, u64, u64)> {
+        // Sort the digests of both sides together.
+        let schema = ViewSchema::of(&self.view);
+        let mut digests = DigestSorter::new(&self.node);
+        let keys = self.digest_table(&schema, &mut digests)?;
+        self.digest_held(&schema, keys.clone(), &mut digests)?;
+        let versions =
+            if self.needs_only_latest { WantedVersions::LatestAt(END_OF_TIME) } else { WantedVersions::All };
+        let stored = self.open(&self.view, versions, keys)?;
+        self.read_stored(&stored, &schema, |rows, first| {
+            self.add_digests(rows, &schema, (RowSide::View, first), None, &mut digests)
+        })?;
+
+        let (mut writes, mut deletions, vanished) = self.decide(digests.finish()?)?;
+
+        // Read each side again if something is taken from it. Its rows come in the same order.
+        let mut spool = Spool::new(&self.node, &self.view)?;
+        let runtime = Handle::current();
+        let mut written = 0;
+        let mut add = |rows: RecordBatch| {
+            written += rows.num_rows() as u64;
+            runtime.block_on(spool.add(&rows))
+        };
+        if !deletions.is_empty() {
+            self.read_stored(&stored, &schema, |rows, first| {
+                add(self.as_deletions(&planned_rows(rows, &schema, first, &mut deletions)?, &schema)?)
+            })?;
+        }
+        let mut table = SpoolReader::open(self.table.as_ref(), &schema)?;
+        let mut first = 0;
+        while !writes.is_empty()
+            && let Some(rows) = table.next_batch()?
+        {
+            self.check_running()?;
+            add(planned_rows(&rows, &schema, first, &mut writes)?)?;
+            first += rows.num_rows() as i64;
+        }
+        let file = runtime.block_on(spool.finish(self.origin.clone()))?;
+        Ok((file, written, vanished))
+    }
+
+    /// Returns the keys whose stored rows are needed, or `None` for all.
+    fn digest_table(
+        &self,
+        schema: &ViewSchema,
+        digests: &mut DigestSorter<'_>,
+    ) -> Result<Option<Vec<EntityKey>>> {
+        let mut table = SpoolReader::open(self.table.as_ref(), schema)?;
+        let mut judged = match &self.holding {
+            Some(holding) => {
+                Some((&holding.rules, SpoolReader::open(Some(&holding.table), &holding.schema)?))
+            }
+            None => None,
+        };
+        let mut keys: Option<BTreeSet<EntityKey>> = (!self.is_whole_table).then(BTreeSet::new);
+        let mut first = 0;
+        while let Some(rows) = table.next_batch()? {
+            self.check_running()?;
+            let mut held = None;
+            if let Some((rules, newest)) = &mut judged {
+                let same_rows = newest.next_batch()?.filter(|same| same.num_rows() == rows.num_rows());
+                let same_rows = same_rows
+                    .ok_or_else(|| Error::Internal("two versions have spooled other rows".into()))?;
+                held = Some(rules.judge(same_rows)?.is_stopped);
+            }
+            self.add_digests(&rows, schema, (RowSide::Table, first), held.as_ref(), digests)?;
+            first += rows.num_rows() as i64;
+            if let Some(keys) = &mut keys {
+                let columns: Vec<(&ArrayRef, KeyType)> =
+                    rows.columns().iter().zip(self.view.keys.iter().map(|key| key.key_type)).collect();
+                keys.extend(EntityKeys::of_rows(&columns, rows.num_rows())?.all()?.into_iter().flatten());
+            }
+            keys = keys.filter(|keys| keys.len() <= LISTED_KEYS);
+        }
+        Ok(keys.map(|keys| keys.into_iter().collect()))
+    }
+
+    /// Adds all rows that were ever held, so that neither a waiting nor a discarded one is held again.
+    fn digest_held(
+        &self,
+        schema: &ViewSchema,
+        keys: Option<Vec<EntityKey>>,
+        digests: &mut DigestSorter<'_>,
+    ) -> Result<()> {
+        let Some(held) = self.holding.as_ref().and_then(|holding| holding.rules.held_view()) else {
+            return Ok(());
+        };
+        if !self.rules.holds_rows {
+            return Ok(());
+        }
+        let held_schema = ViewSchema::of(held);
+        let ranked = schema.stored(true);
+        self.read_stored(&self.open(held, WantedVersions::All, keys)?, &held_schema, |rows, first| {
+            // In the columns of the view. Without created times, they rank in the order of their writes.
+            let mut columns = rows.columns()[..=schema.event_time()].to_vec();
+            let nulls = |position: usize| new_null_array(ranked.field(position).data_type(), rows.num_rows());
+            columns.extend(schema.created_time().map(nulls));
+            for (feature, position) in self.view.features.iter().zip(schema.features()) {
+                columns.push(match held.feature(feature.name.as_str()) {
+                    Some((index, _)) => rows.column(held_schema.features().start + index).clone(),
+                    None => nulls(position),
+                });
+            }
+            columns.extend_from_slice(&rows.columns()[held_schema.deleted()..]);
+            let rows = RecordBatch::try_new(ranked.clone(), columns)?;
+            self.add_digests(&rows, schema, (RowSide::HeldView, first), None, digests)
+        })
+    }
+
+    /// Leaves out erased and expired rows. The view cannot keep them, so they would differ each time.
+    fn add_digests(
+        &self,
+        rows: &RecordBatch,
+        schema: &ViewSchema,
+        (side, first): (RowSide, i64),
+        held: Option<&BooleanBuffer>,
+        digests: &mut DigestSorter<'_>,
+    ) -> Result<()> {
+        let staying = self.erased.staying(&canonical(rows, schema)?, schema)?;
+        for (row, mut digest) in
+            self.digester.digests(rows, side, first, &self.rejected)?.into_iter().enumerate()
+        {
+            let is_erased = staying.as_ref().is_some_and(|staying| !staying.value(row));
+            let ends_held_row = side == RowSide::HeldView && digest.is_deleted;
+            if is_erased || ends_held_row || digest.event_time < self.kept_from.0 {
+                continue;
+            }
+            digest.is_stopped |= held.is_some_and(|held| held.value(row));
+            digests.push(digest.to_words())?;
+        }
+        Ok(())
+    }
+
+    /// Returns the rows of the table to write, those of the view to delete, and the number of vanished ones.
+    fn decide(&self, mut digests: SortedRecords<DIGEST_WORDS>) -> Result<(SortedWrites, SortedWrites, u64)> {
+        let mut finder = DifferenceFinder::new(self.rules);
+        let mut writes = RecordSorter::<3>::new(&self.node);
+        let mut deletions = RecordSorter::<3>::new(&self.node);
+        while let Some(words) = digests.pop()? {
+            self.check_running()?;
+            finder.push(RowDigest::from_words(words));
+            if digests.is_empty() {
+                finder.end_group();
+            }
+            for write in finder.writes.drain(..) {
+                let sorter = if write.side == RowSide::Table { &mut writes } else { &mut deletions };
+                sorter.push([write.position, write.least_event_time, write.least_created_time])?;
+            }
+        }
+        if self.rules.deletes && finder.vanished_anonymous > 0 {
+            return Err(Error::Invalid(format!(
+                "the source has changed or removed {} of the events of {}, but events without an id cannot be deleted; name features \
+                 that are never null in `identity`, withdraw the loads with these events, or keep them with `changes: append`",
+                finder.vanished_anonymous, self.view
+            )));
+        }
+        Ok((writes.finish()?, deletions.finish()?, finder.vanished))
+    }
+
+    fn open(
+        &self,
+        view: &ViewDefinition,
+        versions: WantedVersions,
+        keys: Option<Vec<EntityKey>>,
+    ) -> Result<ViewRows> {
+        // Also rows beyond the `ttl`, since other versions and windows can see them.
+        let view = Arc::new(ViewDefinition { ttl: None, ..view.clone() });
+        let wanted = WantedRows {
+            versions,
+            keys,
+            event_times: TimeRange { min: self.kept_from, max: TimestampUs::MAX },
+        };
+        ViewRows::open(self.node.replica(), view, self.up_to, wanted, &Arc::default())
+    }
+
+    /// `take` gets rows that end with their commit times and ordinals, and the position of the first one.
+    fn read_stored(
+        &self,
+        stored: &ViewRows,
+        schema: &ViewSchema,
+        mut take: impl FnMut(&RecordBatch, i64) -> Result<()>,
+    ) -> Result<()> {
+        let columns: Vec<usize> = (0..schema.stored(true).fields().len()).collect();
+        let mut first = 0;
+        stored.read(0..limits::BUCKETS, &columns, None, &mut |rows| {
+            self.check_running()?;
+            if rows.num_rows() > 0 {
+                take(&rows, first)?;
+            }
+            first += rows.num_rows() as i64;
+            Ok(())
+        })
+    }
+
+    /// The deletion of an event keeps its features, which have its id and its second keys.
+    fn as_deletions(&self, rows: &RecordBatch, schema: &ViewSchema) -> Result<RecordBatch> {
+        let mut columns = rows.columns().to_vec();
+        if self.view.identity.is_none() {
+            for (column, field) in columns[schema.features()].iter_mut().zip(schema.feature_fields()) {
+                *column = new_null_array(field.data_type(), rows.num_rows());
+            }
+        }
+        columns[schema.deleted()] = Arc::new(BooleanArray::from(vec![true; rows.num_rows()]));
+        Ok(RecordBatch::try_new(rows.schema(), columns)?)
+    }
+
+    fn check_running(&self) -> Result<()> {
+        if self.stop.is_cancelled() { Err(Error::Cancelled) } else { Ok(()) }
+    }
+}
+
+/// The first columns of some rows, under their stored names.
+fn canonical(rows: &RecordBatch, schema: &ViewSchema) -> Result<RecordBatch> {
+    Ok(RecordBatch::try_new(schema.arrow().clone(), rows.columns()[..=schema.deleted()].to_vec())?)
+}
+
+/// Takes the planned ones of the rows from the position `first` on, and raises their times.
+fn planned_rows(
+    rows: &RecordBatch,
+    schema: &ViewSchema,
+    first: i64,
+    writes: &mut SortedWrites,
+) -> Result<RecordBatch> {
+    let mut positions: Vec<u64> = Vec::new();
+    let mut event_times = Vec::new();
+    let mut created_times = Vec::new();
+    while let Some([position, event_time, created_time]) = writes.pop_below(first + rows.num_rows() as i64)? {
+        positions.push(position.abs_diff(first));
+        event_times.push(event_time);
+        created_times.push(created_time);
+    }
+    let taken = take_record_batch(&canonical(rows, schema)?, &UInt64Array::from(positions))?;
+    let mut columns = taken.columns().to_vec();
+    columns[schema.event_time()] = raised(taken.column(schema.event_time()), &event_times);
+    if let Some(position) = schema.created_time() {
+        columns[position] = raised(taken.column(position), &created_times);
+    }
+    Ok(RecordBatch::try_new(taken.schema(), columns)?)
+}
+
+fn raised(times: &ArrayRef, least: &[i64]) -> ArrayRef {
+    let both = times.as_primitive::<TimestampMicrosecondType>().iter().zip(least);
+    let times: TimestampMicrosecondArray =
+        both.map(|(own, least)| own.max((*least != OWN_TIME).then_some(*least))).collect();
+    Arc::new(times.with_timezone("UTC"))
+}
