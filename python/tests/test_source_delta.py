@@ -191,10 +191,11 @@ def test_earlier_labels_keep_an_updated_event(lake):
         # Second keys need the deletion of the old values.
         assert view.history("known", "n", "__deleted") == [(AT, 10, False), (days[2], 10, True), (days[2], 11, False)]
         lake.table("orders").restore(0)
+        assert view.values("n", [1]) == [10]
         lake.table("orders").delete("id = 1")
-        assert "version 2 lowers the created time" in view.error("stopped")
-        view.accept_gap()
         assert view.values("n", [1]) == [None]
+        found = lake.store.training_set(labels, "orders", time="at").to_arrow().sort_by("at")
+        assert found["orders__n"].to_pylist() == [10, 11]
 
 
 @pytest.mark.long
@@ -208,24 +209,18 @@ def test_changes_that_bring_back_an_earlier_created_time(lake):
         lake.write("undone", rows({2: 21}, known=[later]))
         lake.table("undone").delete("n = 21")
         lake.table("undone").delete("n = 20")
-        assert "version 2 lowers the created time" in view.error("stopped")
-        assert "lowered up to version 5" in view.accept_gap()
         assert view.values("n", [1, 2]) == [10, None]
 
 
 @pytest.mark.long
 @pytest.mark.parametrize(("name", "definition"), [("lowered", {}), ("lowered_events", {"identity": ["event"]})])
-def test_the_advice_for_a_lowered_created_time_gives_the_rows_of_the_table(lake, name, definition):
+def test_a_lowered_created_time_gives_the_rows_of_the_table(lake, name, definition):
     features = N | {"event": "string"}
     lake.write(name, rows({1: 10}, event=["a"], known=[AT]), configuration=FEED)
     lake.write(name, rows({1: 11}, event=["a"], known=[AT + dt.timedelta(days=1)]))
     with lake.follow(name, features, created_time="known", **definition) as view:
         view.wait()
         lake.table(name).delete("n = 11")
-        assert "`from: {known: __timestamp}`" in view.error("stopped")
-        view.view["from"] = {"known": "__timestamp"}
-        view.define(features)
-        lake.store.resume_source(name)
         assert view.values("n", [1]) == [10]
         lake.table(name).delete("n = 10")
         assert view.values("n", [1]) == [None]
@@ -315,3 +310,65 @@ def test_an_overwrite_lets_in_only_the_erased_key_that_had_left(lake):
         view.erase(9012)
         lake.write("members", rows({9011: 10, 9012: 2}).drop_columns(["at"]), mode="overwrite")
         assert view.values("n", [9011, 9012]) == [10, None]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["time", "text"])
+def test_a_row_returns_with_an_earlier_created_time_and_labels_stay(lake, kind):
+    name = f"back_{kind}"
+
+    def append(value, day):
+        known = AT + dt.timedelta(days=day)
+        lake.write(name, rows({1: value}, known=[known.isoformat() if kind == "text" else known]), configuration=FEED)
+
+    append(10, 5)
+    with lake.follow(name, created_time="known") as view:
+        view.wait()
+        lake.table(name).update({"n": "11"})
+        lake.table(name).delete("id = 1")
+        for value, day, counting in [(12, 2, 12), (13, 1, 12), (14, 3, 14)]:
+            append(value, day)
+            assert view.values("n", [1]) == [counting]
+        labels = pa.table({"id": [1], "at": [AT + dt.timedelta(days=6)]})
+        assert lake.store.training_set(labels, name, time="at").to_arrow()[f"{name}__n"].to_pylist() == [10]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("changes", "dropped"), [("mirror", None), ("append", 30)])
+def test_an_overwrite_needs_no_feed(lake, changes, dropped):
+    lake.write(changes, rows({1: 10, 2: 20, 3: 30}))
+    with lake.follow(changes, source={"changes": changes}) as view:
+        view.wait()
+        lake.write(changes, rows({1: 10, 2: 21}), mode="overwrite")
+        assert view.values("n", [1, 2, 3]) == [10, 21, dropped]
+        if changes == "mirror":
+            assert view.history("id").count((1,)) == 1
+
+
+@pytest.mark.long
+def test_neither_a_copy_nor_a_restore_brings_an_erased_key_back(lake):
+    person = rows({9021: 1}).drop_columns(["at"])
+    lake.write("copied", person, configuration=FEED)
+    with lake.follow("copied", **{"from": {"at": "__timestamp"}}) as view:
+        view.wait()
+        view.erase(9021)
+        lake.write("copied", person)
+        lake.table("copied").delete("id = 9021")
+        lake.table("copied").restore(0)
+        assert view.history("n") == []
+        lake.table("copied").delete("id = 9021")
+        lake.write("copied", rows({9021: 2}).drop_columns(["at"]))
+        lake.table("copied").restore(0)
+        assert view.history("n") == [(2,)]
+
+
+@pytest.mark.long
+def test_an_erased_event_stays_out_with_a_later_time(lake):
+    lake.write("shifted", rows({9031: 1}, event=["old"]), configuration=FEED)
+    with lake.follow("shifted", N | {"event": "string"}, identity=["event"]) as view:
+        view.wait()
+        view.erase(9031)
+        now = dt.datetime.now(dt.timezone.utc)
+        lake.write("shifted", rows({9031: 2}, event=["new"], at=[now]))
+        lake.table("shifted").update({"at": f"'{now.isoformat()}'"}, predicate="event = 'old'")
+        assert view.history("event") == [("new",)]

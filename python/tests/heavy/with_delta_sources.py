@@ -125,6 +125,7 @@ def test_a_recreated_table_stops_and_places_stay_unique(here):
     here.write("again", bad)
     with here.follow("again", {"n": "int32"}) as view:
         assert view.wait().rejected == 1
+        [earlier] = view.rejected()
         with view.paused():
             shutil.rmtree(here.directory / "again")
             here.write("again", bad)
@@ -132,7 +133,9 @@ def test_a_recreated_table_stops_and_places_stay_unique(here):
         assert "was recreated" in view.error("stopped")
         assert "read from its start" in view.accept_gap()
         assert view.values("n", [1, 2, 3]) == [10, None, 30]
-        assert len({row["place"] for row in view.rejected()}) == view.status().rejected == 2
+        # The comparison clears the rejection of the old table.
+        [later] = view.rejected()
+        assert later["place"] != earlier["place"] and view.status().rejected == 1
 
 
 def test_a_column_that_was_added_meanwhile_is_null_in_earlier_versions(here):

@@ -2,12 +2,12 @@
 //!
 //! Of the rows of one identity, a view takes the one with the latest created time, and then the one that was written last.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{cmp::Ordering, collections::HashMap, sync::Arc};
 
 use arrow::{
-    array::{AsArray, Int64Array, RecordBatch, StringArray, new_null_array},
+    array::{Array, AsArray, Int64Array, RecordBatch, StringArray, new_null_array},
     compute::cast,
-    datatypes::{DataType, Field, Int64Type, Schema},
+    datatypes::{DataType, Field, Int64Type, Schema, TimeUnit, TimestampMicrosecondType},
 };
 use lineate_sources::reader::Failure;
 
@@ -21,8 +21,8 @@ pub(super) type RowIdentity = [u64; 2];
 enum StatedTime {
     Missing,
     Number(i64),
-    /// Its order need not be that of time.
-    Text(Box<str>),
+    /// The number orders text in ISO 8601, floats and decimals. Other text is ordered by its characters.
+    Text(i64, Box<str>),
 }
 
 /// The latest created time of each identity among some rows. It stays empty if the table states none.
@@ -50,42 +50,17 @@ impl<'a> CreatedTimes<'a> {
         Ok(())
     }
 
-    /// Whether the time of an identity is later than in `other`, or has another type. Text is compared by its characters.
-    pub(super) fn may_be_later_than(&self, other: &CreatedTimes<'_>, identity: &RowIdentity) -> bool {
-        self.data_type != other.data_type || self.latest.get(identity) > other.latest.get(identity)
-    }
-
-    /// Forgets the identities whose time is not certainly later than in `other`.
-    pub(super) fn retain_later_than(&mut self, other: &CreatedTimes<'_>) {
-        let is_comparable = self.data_type == other.data_type;
-        self.latest.retain(|identity, time| is_comparable && time.is_later_than(other.latest.get(identity)));
-    }
-
-    /// Whether the time of any identity is certainly later than in `other`.
-    pub(super) fn has_later_than(&self, other: &CreatedTimes<'_>) -> bool {
-        self.data_type == other.data_type
-            && self.latest.iter().any(|(identity, time)| time.is_later_than(other.latest.get(identity)))
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.latest.is_empty()
-    }
-
-    pub(super) fn has(&self, identity: &RowIdentity) -> bool {
-        self.latest.contains_key(identity)
-    }
-
-    /// Those of some rows that have the latest time of their identity.
-    pub(super) fn latest_among(
+    /// How the time of each of some rows compares with the latest one of its identity. All are equal if the table states none.
+    pub(super) fn compare(
         &self,
         batch: &RecordBatch,
         rows: &[(usize, RowIdentity)],
-    ) -> Result<Vec<(usize, RowIdentity)>, Failure> {
-        let timed = rows.iter().copied().zip(self.stated(batch, rows)?);
-        Ok(timed
-            .filter(|((_, identity), time)| self.latest.get(identity) == Some(time))
-            .map(|(row, _)| row)
-            .collect())
+    ) -> Result<Vec<Ordering>, Failure> {
+        let timed = rows.iter().zip(self.stated(batch, rows)?);
+        let mut orders: Vec<Ordering> =
+            timed.map(|((_, identity), time)| Some(&time).cmp(&self.latest.get(identity))).collect();
+        orders.resize(rows.len(), Ordering::Equal);
+        Ok(orders)
     }
 
     /// Gives each row the latest time of its identity. `selected` has only these rows.
@@ -101,7 +76,7 @@ impl<'a> CreatedTimes<'a> {
         let times = rows.iter().map(|(_, identity)| self.latest.get(identity));
         let column = if self.data_type == DataType::Null {
             new_null_array(&DataType::Null, rows.len())
-        } else if self.has_numbers() {
+        } else if has_numbers(&self.data_type) {
             let numbers: Int64Array = times.map(|time| time.and_then(StatedTime::number)).collect();
             cast(&numbers, &self.data_type).map_err(outage)?
         } else {
@@ -115,40 +90,40 @@ impl<'a> CreatedTimes<'a> {
         RecordBatch::try_new(Arc::new(Schema::new(fields)), columns).map_err(outage)
     }
 
-    fn has_numbers(&self) -> bool {
-        self.data_type.is_temporal() || self.data_type.is_integer()
-    }
-
     fn stated(&self, batch: &RecordBatch, rows: &[(usize, RowIdentity)]) -> Result<Vec<StatedTime>, Failure> {
         let Some(column) = self.column.and_then(|name| batch.column_by_name(name)) else {
             return Ok(Vec::new());
         };
-        let form = if self.has_numbers() { DataType::Int64 } else { DataType::Utf8 };
+        let form = if has_numbers(column.data_type()) { DataType::Int64 } else { DataType::Utf8 };
         let values = cast(column, &form).map_err(outage)?;
+        let parsed = cast(column, &DataType::Timestamp(TimeUnit::Microsecond, None)).ok();
+        let parsed = parsed.as_ref().map(|times| times.as_primitive::<TimestampMicrosecondType>());
         let time_at = |row: usize| {
             if values.is_null(row) {
                 StatedTime::Missing
             } else if let Some(numbers) = values.as_primitive_opt::<Int64Type>() {
                 StatedTime::Number(numbers.value(row))
             } else {
-                StatedTime::Text(values.as_string::<i32>().value(row).into())
+                let order =
+                    parsed.filter(|times| times.is_valid(row)).map_or(i64::MIN, |times| times.value(row));
+                StatedTime::Text(order, values.as_string::<i32>().value(row).into())
             }
         };
         Ok(rows.iter().map(|(row, _)| time_at(*row)).collect())
     }
 }
 
-impl StatedTime {
-    fn is_later_than(&self, other: Option<&Self>) -> bool {
-        matches!((self, other), (Self::Number(own), Some(Self::Number(others))) if own > others)
-    }
+fn has_numbers(data_type: &DataType) -> bool {
+    data_type.is_temporal() || data_type.is_integer()
+}
 
+impl StatedTime {
     fn number(&self) -> Option<i64> {
         if let Self::Number(number) = self { Some(*number) } else { None }
     }
 
     fn text(&self) -> Option<&str> {
-        if let Self::Text(text) = self { Some(text.as_ref()) } else { None }
+        if let Self::Text(_, text) = self { Some(text.as_ref()) } else { None }
     }
 }
 
@@ -158,7 +133,7 @@ mod tests {
 
     #[test]
     fn the_latest_time_is_handed_on_in_the_type_of_its_column() {
-        let zoned = DataType::Timestamp(arrow::datatypes::TimeUnit::Microsecond, Some("UTC".into()));
+        let zoned = DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into()));
         for data_type in [zoned, DataType::Date32, DataType::Int64, DataType::Float64, DataType::Utf8] {
             let batch_of = |times: Vec<Option<i64>>| {
                 let column = cast(&Int64Array::from(times), &data_type).expect("can be cast");
@@ -168,7 +143,10 @@ mod tests {
             let rows: [(usize, RowIdentity); 3] = [(0, [7, 7]), (1, [7, 7]), (2, [8, 8])];
             let mut times = CreatedTimes::new(Some("known"));
             times.note(&batch, &rows).expect("has times");
-            assert_eq!(times.latest_among(&batch, &rows), Ok(vec![rows[0], rows[2]]));
+            assert_eq!(
+                times.compare(&batch, &rows),
+                Ok(vec![Ordering::Equal, Ordering::Less, Ordering::Equal])
+            );
             assert_eq!(times.set(batch, &rows), Ok(batch_of(vec![Some(2), Some(2), None])));
         }
     }

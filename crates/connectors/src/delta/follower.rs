@@ -2,23 +2,20 @@
 
 use std::convert::Infallible;
 
-use arrow::array::RecordBatch;
 use delta_kernel::SnapshotRef;
-use lineate_sources::reader::{
-    Commit, Content, Envelope, Failure, Identity, Messages, Offsets, Progress, Request, Sink,
-};
+use lineate_sources::reader::{Failure, Identity, Progress, Request, RowHistory, RowTiming, Sink};
 use lineate_types::TimestampUs;
 
 use super::{
-    gaps::{Pending, replacement},
+    changed_rows::ChangedRows,
+    gaps::{Pending, is_mirror, replacement},
     log::Changes,
-    old_keys::OldKeys,
-    old_rows::OldRows,
     position::TablePosition,
     projection::{Files, Projection},
+    row_sender::{RowMark, RowSender},
     snapshot::arrow_schema,
     table::{Table, id_of, outage},
-    version::{Side, Version},
+    version::Version,
 };
 use crate::tables;
 
@@ -35,15 +32,6 @@ struct Round<'a> {
     notices: Vec<String>,
 }
 
-/// The rows of one commit.
-struct Rows<'a> {
-    request: &'a Request,
-    /// The start of their places.
-    prefix: String,
-    time: TimestampUs,
-    count: u64,
-}
-
 /// Reads until that fails.
 pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Failure> {
     let table = Table::of(request)?;
@@ -54,17 +42,26 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
         let began = sink.now();
         let latest = table.latest()?;
         if let Some(what) = replacement(&position, &table, &latest)? {
-            return Err(Failure::Stop(format!(
-                "the table {what}; {} reads it from its start",
-                tables::accept_gap(request)
-            )));
+            if !is_mirror(request) {
+                return Err(Failure::Stop(format!(
+                    "the table {what}; {} reads it from its start",
+                    tables::accept_gap(request)
+                )));
+            }
+            position = position.next_pass();
         }
         let round = Round::begin(request, &table, &latest, sink)?;
         if let Some(last) = position.version.filter(|last| *last < latest.version()) {
             round.read_versions(last + 1, &mut position, reached.take(), sink)?;
         }
-        if position.version.is_none() || position.reread {
-            round.read_snapshot(&mut position, sink)?;
+        round.search_again(&mut position, sink)?;
+        let is_new_mirror = is_mirror(request) && position.compared.is_none();
+        if position.version.is_none() || position.reread || is_new_mirror {
+            let time_ms = latest.get_timestamp(&table.engine).map_err(outage)?;
+            round.read_snapshot(&latest, time_ms, RowHistory::Unknown, &mut position, sink)?;
+        }
+        if needs_renewal(request, &position, began) {
+            round.read_snapshot(&latest, began.0 / 1_000, RowHistory::Unknown, &mut position, sink)?;
         }
         sink.progress(Progress { complete_until: Some(began), ..round.progress(latest.version()) })?;
         reached = Some(latest.clone());
@@ -93,21 +90,124 @@ impl<'a> Round<'a> {
         Ok(Self { request, table, latest, names, keys, created_time, notices })
     }
 
-    fn read_snapshot(&self, position: &mut TablePosition, sink: &mut Sink) -> Result<(), Failure> {
-        let version = self.latest.version();
-        let time = position.advance(version, self.latest.get_timestamp(&self.table.engine).map_err(outage)?);
-        position.checksum = self.table.checksum(version)?;
-        (position.table, position.reread) = (id_of(self.latest).to_owned(), false);
-        let prefix = format!("{}/{}/snapshot-{version}", position.table, position.pass);
-        let mut rows = Rows { request: self.request, prefix, time, count: 0 };
-        let projection = Projection::new(self.table, self.latest, self.latest, &self.names, Files::Data)
-            .map_err(outage)?;
-        for part in self.table.parts(self.latest)? {
-            projection.read(&part, &mut |batch| rows.send(&batch, &[], sink))?;
+    /// Commits the whole table. Unless that is the first read of a source that is no mirror, only its differences are written.
+    fn read_snapshot(
+        &self,
+        snapshot: &SnapshotRef,
+        time_ms: i64,
+        history: RowHistory,
+        position: &mut TablePosition,
+        sink: &mut Sink,
+    ) -> Result<(), Failure> {
+        let version = snapshot.version();
+        let is_compared = is_mirror(self.request) || position.reread || position.version.is_some();
+        let mut name = format!("snapshot-{version}");
+        if position.version == Some(version) {
+            name = format!("{name}-{time_ms}");
         }
-        sink.commit(commit(position, format!("{}, version {version}", self.request.source)))
+        position.only_appends = position.time.is_none();
+        position.advance(version, time_ms);
+        position.checksum = self.table.checksum(version)?;
+        position.table = id_of(self.latest).to_owned();
+        position.reread &= version < self.latest.version();
+        position.unsearched = None;
+        position.surveyed = position.time;
+        position.compared = if is_mirror(self.request) { position.time } else { None };
+        let mut sender = RowSender::new(self.request, sink, position, &name);
+        self.send_table(snapshot, history, &mut sender)?;
+        sender.commit(position, &format!("version {version}"), is_compared)
     }
 
+    fn send_table(
+        &self,
+        snapshot: &SnapshotRef,
+        history: RowHistory,
+        sender: &mut RowSender<'_>,
+    ) -> Result<(), Failure> {
+        let projection =
+            Projection::new(self.table, snapshot, self.latest, &self.names, Files::Data).map_err(outage)?;
+        let mark = RowMark::new(history, RowTiming::Stated);
+        for part in self.table.parts(snapshot)? {
+            projection.read(&part, &mut |batch| sender.send(&batch, |_| mark))?;
+        }
+        Ok(())
+    }
+
+    /// The table at a version, unless its log entries have expired or its files were vacuumed.
+    fn readable_at(&self, version: u64, sink: &mut Sink) -> Result<Option<SnapshotRef>, Failure> {
+        let snapshot = self.table.first_of(&[version], self.latest)?;
+        if snapshot.version() != version {
+            return Ok(None);
+        }
+        if version < self.latest.version() {
+            for part in self.table.parts(&snapshot)? {
+                sink.alive()?;
+                if !self.table.has(&part)? {
+                    return Ok(None);
+                }
+            }
+        }
+        Ok(Some(snapshot))
+    }
+
+    /// Shows the store which erased people the table had before a version, if that version could pass their old rows off as new ones.
+    fn survey_before(
+        &self,
+        changes: &Changes,
+        position: &mut TablePosition,
+        sink: &mut Sink,
+    ) -> Result<(), Failure> {
+        let columns = &self.request.columns;
+        let hides_updates = changes.rewrites || self.request.source.filter.is_some();
+        if columns.identity == Identity::Row || !(columns.is_timed_by_source || hides_updates) {
+            return Ok(());
+        }
+        let time = changes.time_ms.saturating_mul(1_000);
+        let is_due = sink.survey_need()?.first_erasure.is_some_and(|erased_at| erased_at.0 < time);
+        if is_due
+            && let Some(last) = position.version
+            && let Some(snapshot) = self.readable_at(last, sink)?
+        {
+            position.surveyed = Some(time);
+            let mut sender = RowSender::new(self.request, sink, position, "survey");
+            self.send_table(&snapshot, RowHistory::Surveyed, &mut sender)?;
+            sender.commit(position, &format!("version {last}"), false)?;
+        }
+        Ok(())
+    }
+
+    /// Finds the duplicates that were in vacuumed files. Reading the whole table again would also bring back withdrawn rows.
+    fn search_again(&self, position: &mut TablePosition, sink: &mut Sink) -> Result<(), Failure> {
+        let Some((first, last)) = position.unsearched else { return Ok(()) };
+        let pending = Pending::list(self.request, self.table, self.latest, first)?;
+        for version in first..=last {
+            let mut changes = pending.changes(version)?;
+            if let Some(changes) = &mut changes {
+                position.reread |= pending.drop_missing(changes, sink)?;
+            }
+            let (Some(changes), false) = (changes, position.reread) else {
+                position.reread = true;
+                return Ok(());
+            };
+            let before = self.table.first_of(&[version - 1, version], self.latest)?;
+            let after = self.table.first_of(&[version], self.latest)?;
+            let files = Version {
+                table: self.table,
+                changes: &changes,
+                before: &before,
+                after: &after,
+                latest: self.latest,
+            };
+            position.advance(self.latest.version(), 0);
+            position.unsearched = (version < last).then_some((version + 1, last));
+            let mut sender = RowSender::new(self.request, sink, position, &format!("duplicates-{version}"));
+            self.changed_rows(&files, version, position).send_current_rows(&mut sender)?;
+            sender.commit(position, &format!("version {}", self.latest.version()), false)?;
+        }
+        Ok(())
+    }
+
+    /// Commits each version. If a comparison with the latest one can make up for lost files, it ends early, and sets `reread`.
     fn read_versions(
         &self,
         first: u64,
@@ -119,12 +219,32 @@ impl<'a> Round<'a> {
         for version in first..=self.latest.version() {
             let may_be_lost = position.lost >= Some(version);
             let Some(mut changes) = pending.changes(version)? else {
+                if is_mirror(self.request) {
+                    position.reread = true;
+                    return Ok(());
+                }
                 if !may_be_lost {
                     return Err(pending.stop_at_lost(version, position, sink));
                 }
                 reached = None;
                 continue;
             };
+            self.survey_before(&changes, position, sink)?;
+            if pending.is_compared(&changes) {
+                let Some(snapshot) = self.readable_at(version, sink)? else {
+                    position.reread = true;
+                    return Ok(());
+                };
+                let history = if changes.restores { RowHistory::Repeated } else { RowHistory::Unknown };
+                self.read_snapshot(&snapshot, changes.time_ms, history, position, sink)?;
+                reached = Some(snapshot);
+                sink.progress(self.progress(version))?;
+                continue;
+            }
+            if is_mirror(self.request) && pending.drop_missing(&mut changes, sink)? {
+                position.reread = true;
+                return Ok(());
+            }
             if may_be_lost {
                 pending.drop_missing(&mut changes, sink)?;
             }
@@ -142,6 +262,7 @@ impl<'a> Round<'a> {
             {
                 // The libraries report a missing file in several ways.
                 let is_lost = !may_be_lost
+                    && !is_mirror(self.request)
                     && matches!(failure, Failure::Outage(_))
                     && pending.drop_missing(&mut changes, sink)?;
                 return Err(if is_lost { pending.stop_at_lost(version, position, sink) } else { failure });
@@ -165,35 +286,43 @@ impl<'a> Round<'a> {
         if position.changed < Some(version) && pending.needs_consent(changes, sink)? {
             return Err(pending.stop_at_changed(version));
         }
-        let time = position.advance(version, changes.time_ms);
+        position.advance(version, changes.time_ms);
         position.checksum = Some(changes.checksum);
         // The id can change within one log.
         position.table = id_of(self.latest).to_owned();
-        let prefix = format!("{}/{}/{version}", position.table, position.pass);
-        let mut rows = Rows { request: self.request, prefix, time, count: 0 };
+        let mut sender = RowSender::new(self.request, sink, position, &version.to_string());
         let files = Version { table: self.table, changes, before, after, latest: self.latest };
-        let identity = self.request.columns.identity;
-        let mut old_keys = OldKeys::new(&self.keys, identity != Identity::Row || !changes.rewrites);
-        if identity != Identity::Row {
-            let old = OldRows {
-                version: &files,
-                number: version,
-                latest: self.latest,
-                identity,
-                names: &self.names,
-                keys: &self.keys,
-                created_time: self.created_time.as_deref(),
-                stop_if_lowered: (position.lowered < Some(version)).then(|| pending.stop_at_lowered(version)),
-            };
-            let is_complete = old.read(&mut old_keys, &mut |batch| rows.send(&batch, &[], sink))?;
-            // A snapshot brings back the duplicates that could not be found.
-            position.reread |= !is_complete;
+        let outcome = self.changed_rows(&files, version, position).send(&mut sender)?;
+        position.only_appends &= !outcome.removes_rows && !changes.restores;
+        if outcome.lacks_files {
+            position.unsearched = Some((position.unsearched.map_or(version, |(first, _)| first), version));
         }
-        let side = if identity == Identity::Row { Side::Inserted } else { Side::New };
-        files.read_side(side, &self.names, &mut |batch| {
-            rows.send(&batch, &old_keys.inserted(&batch)?, sink)
-        })?;
-        sink.commit(commit(position, format!("{}, changes of version {version}", self.request.source)))
+        if !is_mirror(self.request) {
+            position.compared = None;
+        }
+        sender.commit(position, &format!("changes of version {version}"), false)
+    }
+
+    fn changed_rows<'v>(
+        &'v self,
+        version: &'v Version<'v>,
+        number: u64,
+        position: &TablePosition,
+    ) -> ChangedRows<'v> {
+        let columns = &self.request.columns;
+        ChangedRows {
+            version,
+            number,
+            latest: self.latest,
+            identity: columns.identity,
+            names: &self.names,
+            keys: &self.keys,
+            created_time: self.created_time.as_deref(),
+            ranks_by_created_time: self.created_time.is_some()
+                && !columns.is_timed_by_source
+                && columns.identity != Identity::Row,
+            follows_appends: position.only_appends,
+        }
     }
 
     fn progress(&self, version: u64) -> Progress {
@@ -205,30 +334,8 @@ impl<'a> Round<'a> {
     }
 }
 
-impl Rows<'_> {
-    /// Hands over a batch, in slices within the limits of the request. `inserted` marks its inserted rows, and may be empty.
-    fn send(&mut self, batch: &RecordBatch, inserted: &[bool], sink: &mut Sink) -> Result<(), Failure> {
-        let length = batch.num_rows();
-        let Some(row_bytes) = batch.get_array_memory_size().checked_div(length) else { return sink.alive() };
-        let most = (self.request.most_bytes / row_bytes.max(1)).min(self.request.most_messages).max(1);
-        for offset in (0..length).step_by(most) {
-            let slice = batch.slice(offset, most.min(length - offset));
-            let envelope = |row: usize| {
-                self.count += 1;
-                Envelope {
-                    place: format!("{}/{}", self.prefix, self.count),
-                    time: Some(self.time),
-                    is_inserted: inserted.get(offset + row) == Some(&true),
-                    ..Envelope::default()
-                }
-            };
-            let envelopes = (0..slice.num_rows()).map(envelope).collect();
-            sink.rows(Messages { envelopes, content: Content::Arrow(slice) })?;
-        }
-        Ok(())
-    }
-}
-
-fn commit(position: &TablePosition, origin: String) -> Commit {
-    Commit { position: position.to_position(), origin, offsets: Offsets::new(), snapshot: None }
+/// Whether a mirror is compared although it has not changed. A comparison renews the rows that are older than half their `ttl`.
+fn needs_renewal(request: &Request, position: &TablePosition, now: TimestampUs) -> bool {
+    let Some((ttl, compared)) = request.columns.shortest_ttl.zip(position.compared) else { return false };
+    is_mirror(request) && request.columns.is_timed_by_source && now.0.saturating_sub(compared) >= ttl.0 / 4
 }

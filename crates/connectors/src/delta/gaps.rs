@@ -9,7 +9,7 @@ use std::{
 };
 
 use delta_kernel::{FileMeta, Snapshot, SnapshotRef};
-use lineate_sources::reader::{Failure, Gap, Identity, Request};
+use lineate_sources::reader::{ChangeMode, Failure, Gap, Identity, Request};
 
 use super::{
     log::Changes,
@@ -50,17 +50,18 @@ pub(crate) fn skip_gap(request: &Request) -> Result<Option<Gap>, Failure> {
     let table = Table::of(request)?;
     let latest = table.latest()?;
     let (source, has_no_identity) = (&request.source, request.columns.identity == Identity::Row);
+    let of_absent = if has_no_identity {
+        "the rows that were read stay, even if the table lacks them, and those that it has too count twice"
+    } else if ignores_deletions(request) {
+        "rows that the table lacks stay"
+    } else {
+        "rows that the table lacks are deleted, and withdrawn rows that it has return"
+    };
     if let Some(what) = replacement(&position, &table, &latest)? {
-        let twice = if has_no_identity { ", and those that it has too count twice" } else { "" };
         let description = format!(
-            "{source} {what}, and is read from its start; changes of the old table after version {last} are lost; the rows that were read \
-             stay, even if the table lacks them{twice}"
+            "{source} {what}, and is read from its start; changes of the old table after version {last} are lost; {of_absent}"
         );
-        let start = TablePosition {
-            pass: position.pass.saturating_add(1),
-            time: position.time,
-            ..TablePosition::default()
-        };
+        let start = TablePosition { reread: !has_no_identity, ..position.next_pass() };
         return Ok(Some(Gap { position: start.to_position(), description }));
     }
 
@@ -69,8 +70,8 @@ pub(crate) fn skip_gap(request: &Request) -> Result<Option<Gap>, Failure> {
     let of_lost = lost.last().map(|_| match has_no_identity {
         true => format!("the rows in the expired or vacuumed files of {lost} are lost"),
         false => format!(
-            "the deletions and intermediate values in the expired or vacuumed files of {lost} are lost, so deleted rows may stay; all \
-             current rows of the table are read again"
+            "the intermediate values in the expired or vacuumed files of {lost} are lost; all current rows of the table are read again; \
+             {of_absent}"
         ),
     });
     let of_changed = changed.last().map(|_| match has_no_identity {
@@ -86,27 +87,24 @@ pub(crate) fn skip_gap(request: &Request) -> Result<Option<Gap>, Failure> {
     position.reread |= lost.last().is_some() && !has_no_identity;
     (position.lost, position.changed) =
         (position.lost.max(lost.last()), position.changed.max(changed.last()));
-    let mut description =
+    let description =
         [of_lost, of_changed].into_iter().flatten().reduce(|one, other| format!("{one}; {other}"));
-    // Finding a lowered created time can take a read of the whole table, so it is assumed if nothing else is in the way.
-    let newest = latest.version();
-    let is_unaccepted = last < newest && position.lowered < Some(newest);
-    if description.is_none() && is_unaccepted && !has_no_identity && states_created_times(request, &latest) {
-        position.lowered = Some(newest);
-        description = Some(format!(
-            "a row whose created time is lowered up to version {newest} can be missing, or miss later changes, until it has its former \
-             created time or a later one"
-        ));
-    }
     Ok(description
         .map(|what| Gap { position: position.to_position(), description: format!("{source}: {what}") }))
 }
 
-/// Whether the view takes its created time from a column of the table.
-fn states_created_times(request: &Request, latest: &Snapshot) -> bool {
-    let schema = latest.schema();
-    let in_table: Vec<&str> = schema.fields().map(|field| field.name.as_str()).collect();
-    !tables::selected(&request.columns.created_time, &in_table).is_empty()
+/// Whether the whole table can be compared with the view. Without an id or a time of their own, events cannot be recognised.
+fn can_compare(request: &Request) -> bool {
+    request.columns.identity != Identity::Row || !request.columns.is_timed_by_source
+}
+
+/// Whether the source compares the table with the view, instead of stopping at what it cannot follow.
+pub(super) fn is_mirror(request: &Request) -> bool {
+    request.source.changes == Some(ChangeMode::Mirror) && can_compare(request)
+}
+
+fn ignores_deletions(request: &Request) -> bool {
+    request.source.changes == Some(ChangeMode::Append)
 }
 
 /// What happened to the table, if it is not the one that a position is in.
@@ -147,10 +145,26 @@ impl<'a> Pending<'a> {
         let mut changes = self.table.changes(entry)?;
         // The added files may repeat rows, which would count twice.
         if changes.rewrites && self.request.columns.identity == Identity::Row {
+            changes.rewrites = !changes.added.is_empty() || !ignores_deletions(self.request);
             changes.removed.clear();
             changes.added.clear();
         }
         Ok(Some(changes))
+    }
+
+    /// Whether a version is read by comparing the whole table with the view.
+    pub(super) fn is_compared(&self, changes: &Changes) -> bool {
+        let request = self.request;
+        // Only the store applies `where`, so nothing here can tell whether a new row takes the place of an old one.
+        if request.source.filter.is_some()
+            && request.columns.identity != Identity::Row
+            && (changes.rewrites || !changes.feed.is_empty())
+        {
+            return true;
+        }
+        let keeps_events =
+            ignores_deletions(request) && request.columns.identity == Identity::Row && can_compare(request);
+        (changes.rewrites || changes.restores) && (is_mirror(request) || keeps_events)
     }
 
     /// Removes the parts that cannot be read any more. Returns whether there were any.
@@ -180,17 +194,21 @@ impl<'a> Pending<'a> {
         changes: &Changes,
         heartbeat: &mut impl Heartbeat,
     ) -> Result<bool, Failure> {
+        if self.is_compared(changes) {
+            return Ok(false);
+        }
         if self.request.columns.identity != Identity::Row {
             // With a feed, writers name no files of changes if they replace whole files.
-            return Ok(
-                changes.rewrites && self.latest.table_properties().enable_change_data_feed != Some(true)
-            );
+            return Ok(changes.rewrites
+                && !ignores_deletions(self.request)
+                && self.latest.table_properties().enable_change_data_feed != Some(true));
         }
         let mut has_old_rows = changes.rewrites;
         if !changes.feed.is_empty() {
             let latest: &Snapshot = self.latest;
             let version = Version { table: self.table, changes, before: latest, after: latest, latest };
-            version.read_side(Side::Old, &[], &mut |batch| {
+            let side = if ignores_deletions(self.request) { Side::BeforeUpdate } else { Side::Old };
+            version.read_side(side, &[], &mut |batch| {
                 has_old_rows |= batch.num_rows() > 0;
                 heartbeat.beat()
             })?;
@@ -228,22 +246,9 @@ impl<'a> Pending<'a> {
             Identity::KeysAndTime | Identity::Event => format!(
                 "version {version} updates or deletes rows, and the table has no change feed; turn it on with `ALTER TABLE ... SET \
                  TBLPROPERTIES (delta.enableChangeDataFeed = true)`, and run `lineate source resume {view}`; or run {accept_gap} to read \
-                 the rewritten files this once"
+                 the rewritten files this once; or add `changes: mirror` to the source"
             ),
         })
-    }
-
-    /// The stop at a version after which a row has an earlier created time than before.
-    pub(super) fn stop_at_lowered(&self, version: u64) -> Failure {
-        let view = &self.request.source.view;
-        let column =
-            self.request.columns.created_time.iter().flatten().next_back().map_or("", String::as_str);
-        let accept_gap = tables::accept_gap(self.request);
-        Failure::Stop(format!(
-            "version {version} lowers the created time of a row, as a RESTORE or the deletion of a later copy does, but in the view the \
-             latest created time wins; add `from: {{{column}: __timestamp}}` to the view, and run \
-             `lineate source resume {view}`; or run {accept_gap} if such rows may be missing or outdated"
-        ))
     }
 
     fn obstacles(

@@ -34,6 +34,8 @@ pub(super) struct Changes {
     pub(super) has_metadata: bool,
     /// Whether it removes rows without a feed that says which of them have really changed.
     pub(super) rewrites: bool,
+    /// Whether it is a `RESTORE`, whose added rows are old ones.
+    pub(super) restores: bool,
     pub(super) feed: Vec<Part>,
     pub(super) removed: Vec<Part>,
     pub(super) added: Vec<Part>,
@@ -63,6 +65,9 @@ struct FileAction {
 #[serde(rename_all = "camelCase")]
 struct CommitInfo {
     in_commit_timestamp: Option<i64>,
+    /// Writers may put anything here.
+    #[serde(default)]
+    operation: serde_json::Value,
 }
 
 impl Changes {
@@ -72,6 +77,7 @@ impl Changes {
         let changes_rows = |file: &FileAction| file.data_change != Some(false);
         for action in serde_json::Deserializer::from_slice(entry).into_iter::<Action>() {
             let action = action?;
+            changes.restores |= action.commit_info.as_ref().is_some_and(|info| info.operation == "RESTORE");
             changes.time_ms =
                 action.commit_info.and_then(|info| info.in_commit_timestamp).unwrap_or(changes.time_ms);
             changes.has_metadata |= action.meta_data.is_some();

@@ -25,9 +25,18 @@ pub(super) struct TablePosition {
     /// Up to this version, updates and deletions are accepted that would stop the source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) changed: Option<u64>,
-    /// Up to this version, it is accepted that created times are lowered. Earlier releases ignore it, and always accept that.
+    /// The first and the last version for which vacuumed files could not be searched for duplicates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) lowered: Option<u64>,
+    pub(super) unsearched: Option<(u64, u64)>,
+    /// Tells the store that the rows of one commit were the whole table at this time. It removes the field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) surveyed: Option<i64>,
+    /// The time of the last comparison of a mirror with its view.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) compared: Option<i64>,
+    /// Whether all versions since the first snapshot only added rows. Then the view has the created times that the table states.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) only_appends: bool,
     /// Whether a snapshot is read once the source has caught up, to replace lost rows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) reread: bool,
@@ -41,6 +50,11 @@ impl TablePosition {
             time_ms.saturating_mul(1_000).max(self.time.map_or(i64::MIN, |last| last.saturating_add(1)));
         (self.version, self.time) = (Some(version), Some(time));
         TimestampUs(time)
+    }
+
+    /// The start of a table that has replaced this one.
+    pub(super) fn next_pass(&self) -> Self {
+        Self { pass: self.pass.saturating_add(1), time: self.time, ..Self::default() }
     }
 
     pub(super) fn to_position(&self) -> Position {
@@ -74,8 +88,14 @@ mod tests {
                 r#"{"table":"","pass":1,"version":null,"time":null,"checksum":5,"lost":9,"changed":8,"reread":true}"#,
             ),
             (
-                TablePosition { lowered: Some(3), ..TablePosition::default() },
-                r#"{"table":"","pass":0,"version":null,"time":null,"lowered":3}"#,
+                TablePosition {
+                    unsearched: Some((2, 3)),
+                    surveyed: Some(4),
+                    compared: Some(5),
+                    only_appends: true,
+                    ..TablePosition::default()
+                },
+                r#"{"table":"","pass":0,"version":null,"time":null,"unsearched":[2,3],"surveyed":4,"compared":5,"only_appends":true}"#,
             ),
         ] {
             assert_eq!(position.to_position().state, golden);

@@ -34,14 +34,20 @@ pub(super) enum Side {
     Old,
     /// Inserted rows, and updated ones as they are.
     New,
+    /// Without a feed, all new rows.
     Inserted,
+    /// Without a feed, all old rows.
+    Deleted,
+    BeforeUpdate,
+    AfterUpdate,
 }
 
 impl Version<'_> {
     pub(super) fn read_side(&self, side: Side, names: &[String], take: &mut Take<'_>) -> Result<(), Failure> {
         let (then, files, parts) = match side {
             _ if !self.changes.feed.is_empty() => (self.after, Files::Feed, &self.changes.feed),
-            Side::Old => (self.before, Files::Data, &self.changes.removed),
+            Side::BeforeUpdate | Side::AfterUpdate => return Ok(()),
+            Side::Old | Side::Deleted => (self.before, Files::Data, &self.changes.removed),
             Side::New | Side::Inserted => (self.after, Files::Data, &self.changes.added),
         };
         let projection = Projection::new(self.table, then, self.latest, names, files).map_err(outage)?;
@@ -59,9 +65,10 @@ fn of_side(mut batch: RecordBatch, side: Side) -> Result<RecordBatch, Failure> {
     let unknown = || outage("its change feed has an unknown `_change_type`");
     let kinds = batch.remove_column(batch.num_columns() - 1);
     let belongs = |kind: Option<&str>| match kind {
-        Some("insert") => Ok(side != Side::Old),
-        Some("update_postimage") => Ok(side == Side::New),
-        Some("delete" | "update_preimage") => Ok(side == Side::Old),
+        Some("insert") => Ok(matches!(side, Side::New | Side::Inserted)),
+        Some("update_postimage") => Ok(matches!(side, Side::New | Side::AfterUpdate)),
+        Some("delete") => Ok(matches!(side, Side::Old | Side::Deleted)),
+        Some("update_preimage") => Ok(matches!(side, Side::Old | Side::BeforeUpdate)),
         _ => Err(unknown()),
     };
     let mask = kinds

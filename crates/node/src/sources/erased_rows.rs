@@ -1,7 +1,7 @@
-//! Keeps a table from bringing back erased keys (`docs/reference/erasure.md#sources`).
+//! Keeps a source from bringing back erased keys (`docs/reference/erasure.md#sources`).
 //!
 //! Every writer leaves out rows whose event time is before the erasure of their key. That misses old values that come with a new time:
-//! those of a snapshot, of a table version, or of a deletion.
+//! those of a snapshot, of an update, of a restored or repeated row, or of a deletion.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -10,170 +10,257 @@ use arrow::{
     compute::{filter_record_batch, kernels::zip::zip},
     datatypes::TimestampMicrosecondType,
 };
-use lineate_replica::{
-    ErasedEntities,
-    read::{WantedRows, WantedVersions},
-};
+use lineate_intake::values;
+use lineate_replica::{ErasedEntities, read::WantedRows};
 use lineate_segment::schema::{EntityKeys, ViewSchema};
-use lineate_state::catalog::sources::{Origin, TIMESTAMP};
-use lineate_types::{EntityKey, KeyType, TimestampUs, ViewDefinition, limits};
+use lineate_state::catalog::sources::{Changes, Origin, TIMESTAMP};
+use lineate_types::{EntityKey, Hash, KeyType, TimestampUs, ViewDefinition, limits};
 
-use super::{SourceWriter, lingering_keys::LingeringKeys, rejected, spool::END_OF_TIME};
+use super::{SourceWriter, lingering_keys::LingeringKeys, rejected};
 use crate::{
     Error, Result,
-    api::{Envelope, Messages},
-    write::{Converted, Rejected},
+    api::{Envelope, Messages, RowHistory},
+    write::{ChangeKind, Converted, Rejected},
 };
 
 const ERASED_KEY: &str = "its key was erased, and the table was not seen without it since; delete the row from the table; if the \
                           person has come back, insert it again after `lineate source wait`";
 
+/// An erased key in a row, as its own key or as a second one.
+struct ErasedMention {
+    row: usize,
+    /// The row's own key.
+    key: EntityKey,
+    /// Stands for the erased key in the row with this key and id, whatever its times and values.
+    name: Hash,
+    /// The same with the values of the row.
+    content: Hash,
+    erased_at: TimestampUs,
+    /// Whether the event time is before the erasure, so that every writer leaves the row out.
+    is_covered: bool,
+    is_own_key: bool,
+    is_deletion: bool,
+}
+
+/// What becomes of a row. The greatest one counts if it has several erased keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum RowFate {
+    Kept,
+    /// A deletion that loses its values.
+    Cleared,
+    Skipped,
+    Rejected,
+}
+
+/// Tells rows from before an erasure from those of a person who has come back.
+struct ErasureJudge {
+    lingering: LingeringKeys,
+    /// The names and contents that were accepted since their erasure.
+    returned: BTreeSet<Hash>,
+    has_events: bool,
+    has_ids: bool,
+    /// Whether an unchanged row gets a new event time when it is read again.
+    renews_times: bool,
+    is_first_read: bool,
+}
+
 impl SourceWriter<'_> {
-    /// Converts rows of a table, without the values that can be from before the erasure of their key. Adds the keys of the rows that
-    /// it rejects for this to `found`.
+    /// Converts rows of a table, without the values that can be from before the erasure of a key. Adds the rows that the table still has
+    /// of erased keys to `found`.
     pub(super) async fn convert_table_rows(
         &self,
         messages: Messages,
         found: &mut LingeringKeys,
     ) -> Result<Converted> {
         let erasures = self.node.replica().erased_keys().await?;
-        if erasures.erasures().begun() == 0 {
+        let has_erasures = erasures.erasures().begun() > 0;
+        if !has_erasures && !matches!(self.stored.source.origin, Origin::Delta { .. }) {
             return self.convert(vec![messages]).await;
         }
         let envelopes = messages.envelopes.clone();
+        let is_survey = envelopes.first().is_some_and(|envelope| envelope.history == RowHistory::Surveyed);
         let mut converted = self.convert(vec![messages]).await?;
-        let newest = &self.targets.newest;
-        let source = &self.stored.source;
-        let repeats_rows = source.reads_snapshots() || matches!(source.origin, Origin::Delta { .. });
-        if repeats_rows && newest.source_of(&newest.event_time) == Some(TIMESTAMP) {
-            let erased = erasures.of_entity(&newest.project, &newest.entity);
-            self.reject_erased_keys(&mut converted, envelopes, &erased, found).await?;
+
+        // Each message that is not rejected is one row in each version, in the same order.
+        let rejected: BTreeSet<usize> = converted.rejected.iter().map(|(position, _)| *position).collect();
+        let (positions, envelopes): (Vec<usize>, Vec<Envelope>) =
+            envelopes.into_iter().enumerate().filter(|(position, _)| !rejected.contains(position)).unzip();
+        for (receiver, rows) in self.targets.receivers.iter().zip(&mut converted.rows) {
+            self.date_changes(&receiver.view, rows, &envelopes).await?;
         }
-        for (view, rows) in self.views().zip(&mut converted.rows) {
-            *rows = without_deleted_values(rows, view, &erasures.of_entity(&view.project, &view.entity))?;
+        let mut stays = self.screen_erased(&mut converted, &positions, &envelopes, found).await?;
+        let ignores_deletions = self.stored.source.changes == Some(Changes::Append);
+        for (stays, envelope) in stays.iter_mut().zip(&envelopes) {
+            *stays &= !(is_survey || (ignores_deletions && envelope.history == RowHistory::Removed));
+        }
+        converted.rejected.retain(|(_, row)| {
+            !(is_survey || (ignores_deletions && row.envelope.history == RowHistory::Removed))
+        });
+        let stays = BooleanArray::from(stays);
+        for rows in &mut converted.rows {
+            *rows = filter_record_batch(rows, &stays)?;
         }
         Ok(converted)
     }
 
-    /// The erased keys that no committed snapshot has lacked.
-    pub(super) fn lingering_keys(&self) -> LingeringKeys {
-        let meta = self.node.meta().read();
-        let stored = meta.source(&self.stored.project, &self.stored.source.view);
-        let position = stored.and_then(|stored| stored.position.as_ref());
-        LingeringKeys::at_position(position.map(|position| position.state.as_str()))
-    }
-
-    /// Of the erased keys that the view does not have again, drops the deletions, and rejects the rows that are not known to be new.
-    async fn reject_erased_keys(
+    /// Rejects the rows that can be from before the erasure of a key, and clears the values of its deletions. Takes the position and the
+    /// envelope of each row's message, and returns which rows the caller may write.
+    async fn screen_erased(
         &self,
         converted: &mut Converted,
-        envelopes: Vec<Envelope>,
-        erased: &ErasedEntities,
+        positions: &[usize],
+        envelopes: &[Envelope],
         found: &mut LingeringKeys,
-    ) -> Result<()> {
+    ) -> Result<Vec<bool>> {
         let view = &self.targets.newest;
-        let Some(rows) = converted.rows.first().cloned() else { return Ok(()) };
+        let erasures = self.node.replica().erased_keys().await?;
 
         // Find the erased keys, in the rows that fit and in those that do not.
-        let row_keys = keys_after_erasure(&rows, view, erased)?;
-        let mut rejected_keys: Vec<(usize, EntityKey)> = Vec::new();
-        for (position, row) in &converted.rejected_keys {
-            let keys = keys_after_erasure(row, view, erased)?;
-            rejected_keys.extend(keys.into_iter().flatten().map(|key| (*position, key)));
+        let erased = erasures.of_view(self.node.replica(), view);
+        let Some(rows) = converted.rows.first() else { return Ok(Vec::new()) };
+        let mut mentions = mentions_in(rows, view, &erased)?;
+        let fitting = mentions.len();
+        let only_keys =
+            ViewDefinition { features: Vec::new(), created_time: None, identity: None, ..view.clone() };
+        let erased = erasures.of_entity(&view.project, &view.entity);
+        for (position, key) in &converted.rejected_keys {
+            let of_row = mentions_in(key, &only_keys, &erased)?;
+            mentions.extend(of_row.into_iter().map(|mention| ErasedMention { row: *position, ..mention }));
         }
-        let mut barred: BTreeSet<EntityKey> = row_keys.iter().flatten().cloned().collect();
-        barred.extend(rejected_keys.iter().map(|(_, key)| key.clone()));
-        if barred.is_empty() {
-            return Ok(());
+        if mentions.is_empty() {
+            return Ok(vec![true; envelopes.len()]);
         }
-        let returned = self.returned_keys(&barred, erased).await?;
-        barred.retain(|key| !returned.contains(key));
-
-        // A row is new if a version inserts it, or if a snapshot after the erasure lacked its key.
-        let tags = self.node.replica().key_tags(&view.project, &view.entity).await?;
-        let lingering = self.lingering_keys();
-        let mut note_if_old = |key: &EntityKey, is_inserted: bool| {
-            let Some(erasure) = erased.get(key.as_bytes()) else { return false };
-            let tag = tags.of(key.as_bytes());
-            let is_old = !is_inserted && lingering.contains(tag, erasure.until);
-            if is_old {
-                found.insert(tag, erasure.until);
-            }
-            is_old
+        let returned = self.returned(&mentions).await?;
+        let repeats_rows = !matches!(
+            self.stored.source.origin,
+            Origin::Topic { .. } | Origin::Table { cursor: Some(_), .. }
+        );
+        let mut judge = ErasureJudge {
+            lingering: self.lingering_keys(),
+            returned,
+            has_events: view.identity.is_some(),
+            has_ids: !id_positions(view).is_empty(),
+            renews_times: repeats_rows && view.source_of(&view.event_time) == Some(TIMESTAMP),
+            is_first_read: self.stored_position().is_none(),
         };
+        let (fitting, unfitting) = mentions.split_at(fitting);
+        let mut fates = vec![RowFate::Kept; envelopes.len()];
+        for mention in fitting {
+            if let Some((fate, envelope)) = fates.get_mut(mention.row).zip(envelopes.get(mention.row)) {
+                *fate = judge.decide(mention, envelope, found).max(*fate);
+            }
+        }
 
         // Rows that are rejected anyway lose their payloads, and their errors, which can quote values.
         let now = self.node.time().now();
-        let rejection = |envelope: Envelope| Rejected {
-            envelope,
+        let rejection = |envelope: &Envelope| Rejected {
+            envelope: Envelope {
+                place: envelope.place.clone(),
+                time: envelope.time,
+                offset: envelope.offset,
+                ..Envelope::default()
+            },
             error: ERASED_KEY.to_owned(),
             payload: None,
             decoded: None,
             rejected_at: now,
         };
-        let mut barred_positions: BTreeSet<usize> = BTreeSet::new();
-        for (position, key) in &rejected_keys {
-            let is_inserted = envelopes.get(*position).is_some_and(|envelope| envelope.is_inserted);
-            if barred.contains(key) && note_if_old(key, is_inserted) {
-                barred_positions.insert(*position);
+        for mention in unfitting {
+            if let Some((_, message)) =
+                converted.rejected.iter_mut().find(|(position, _)| *position == mention.row)
+            {
+                let is_old = judge.decide(mention, &message.envelope, found) != RowFate::Kept;
+                // The erasure covers a rejected message by the time of its envelope, and not by its event time.
+                if is_old || (mention.is_covered && message.envelope.time > Some(mention.erased_at)) {
+                    *message = rejection(&message.envelope);
+                }
             }
         }
-        let mut rejected_positions: BTreeSet<usize> = BTreeSet::new();
-        for (position, message) in &mut converted.rejected {
-            rejected_positions.insert(*position);
-            if barred_positions.contains(&*position) {
-                *message = rejection(message.envelope.clone());
+        for ((fate, position), envelope) in fates.iter().zip(positions).zip(envelopes) {
+            if *fate == RowFate::Rejected {
+                converted.rejected.push((*position, rejection(envelope)));
             }
         }
-
-        // Each other message is one row in each version, in the same order.
-        let fitting =
-            envelopes.into_iter().enumerate().filter(|(position, _)| !rejected_positions.contains(position));
-        let deleted = rows.column(ViewSchema::of(view).deleted()).as_boolean();
-        let mut stays: Vec<bool> = Vec::with_capacity(rows.num_rows());
-        for (row, ((position, envelope), key)) in fitting.zip(row_keys).enumerate() {
-            let is_barred = key.is_some_and(|key| {
-                barred.contains(&key) && (deleted.value(row) || note_if_old(&key, envelope.is_inserted))
-            });
-            stays.push(!is_barred);
-            if is_barred && !deleted.value(row) {
-                converted.rejected.push((position, rejection(envelope)));
+        if fates.contains(&RowFate::Cleared) {
+            let is_cleared: BooleanArray = fates.iter().map(|fate| Some(*fate == RowFate::Cleared)).collect();
+            for (view, rows) in self.views().zip(&mut converted.rows) {
+                *rows = without_values(rows, view, &is_cleared)?;
             }
         }
-        let stays = BooleanArray::from(stays);
-        for rows in &mut converted.rows {
-            *rows = filter_record_batch(rows, &stays)?;
-        }
-        Ok(())
+        Ok(fates.iter().map(|fate| *fate <= RowFate::Cleared).collect())
     }
 
-    /// Those of some erased keys for which a version has a current row from after the erasure.
-    async fn returned_keys(
-        &self,
-        keys: &BTreeSet<EntityKey>,
-        erased: &ErasedEntities,
-    ) -> Result<BTreeSet<EntityKey>> {
-        let up_to = rejected::read_point(self.node).await?;
+    /// Leaves out the changes in a topic that would bring back a row which was erased because of a second key.
+    pub(super) async fn skip_erased_second_keys(&self, batch: &mut Converted) -> Result<()> {
+        let view = &self.targets.newest;
+        let erased = self.node.replica().erased_keys().await?.of_view(self.node.replica(), view);
+        let Some(rows) = batch.rows.first() else { return Ok(()) };
+        let mut mentions = mentions_in(rows, view, &erased)?;
+        mentions.retain(|mention| !mention.is_own_key && !mention.is_covered);
+        if mentions.is_empty() {
+            return Ok(());
+        }
+        let mut returned = self.returned(&mentions).await?;
+        let is_event = view.identity.is_some();
+        let has_own_time = is_event && view.source_of(&view.event_time) != Some(TIMESTAMP);
+        let mut staying: BTreeSet<usize> = (0..rows.num_rows()).collect();
+        for mention in &mentions {
+            let is_old = batch.changes.get(mention.row).is_some_and(|change| match change.kind {
+                ChangeKind::Update => true,
+                ChangeKind::Read => !has_own_time,
+                kind => is_event && kind.deletes(),
+            });
+            if is_old && !returned.contains(&mention.name) {
+                staying.remove(&mention.row);
+            } else if !mention.is_deletion {
+                returned.insert(mention.name);
+            }
+        }
+        batch.take_rows(&Vec::from_iter(staying))
+    }
+
+    /// Those names and contents of some mentions that a version has in a row from after the erasure.
+    async fn returned(&self, mentions: &[ErasedMention]) -> Result<BTreeSet<Hash>> {
+        let mut keys: Vec<EntityKey> = Vec::new();
+        let mut sought: BTreeSet<Hash> = BTreeSet::new();
+        for mention in mentions {
+            if !mention.is_covered {
+                keys.push(mention.key.clone());
+                sought.extend([mention.name, mention.content]);
+            }
+        }
         let mut returned = BTreeSet::new();
+        if keys.is_empty() {
+            return Ok(returned);
+        }
+        let up_to = rejected::read_point(self.node).await?;
+        let erasures = self.node.replica().erased_keys().await?;
         for receiver in &self.targets.receivers {
             let has_history = self.node.rows().read().history(receiver.view.history).is_some();
             if !has_history || receiver.view.keys != self.targets.newest.keys {
                 continue;
             }
+            let erased = erasures.of_view(self.node.replica(), &receiver.view);
             let view = Arc::new(ViewDefinition { ttl: None, ..receiver.view.clone() });
-            let wanted = WantedRows {
-                versions: WantedVersions::LatestAt(END_OF_TIME),
-                keys: Some(keys.iter().cloned().collect()),
-                ..WantedRows::EVERYTHING
-            };
+            let wanted = WantedRows { keys: Some(keys.clone()), ..WantedRows::EVERYTHING };
             let stored = self.node.reads().open_rows(view.clone(), up_to, wanted, Arc::default()).await?;
-            let erased = erased.clone();
+            let sought = sought.clone();
             let reading = tokio::task::spawn_blocking(move || {
-                let columns: Vec<usize> = (0..=view.keys.len()).collect();
-                let mut found: BTreeSet<EntityKey> = BTreeSet::new();
+                let schema = ViewSchema::of(&view);
+                let columns: Vec<usize> = (0..=schema.deleted()).collect();
+                let mut found: BTreeSet<Hash> = BTreeSet::new();
                 stored.read(0..limits::BUCKETS, &columns, None, &mut |batch| {
-                    // An unfinished erasure has not removed the earlier rows yet.
-                    found.extend(keys_after_erasure(&batch, &view, &erased)?.into_iter().flatten());
+                    let rows = RecordBatch::try_new(schema.arrow().clone(), batch.columns().to_vec())?;
+                    for mention in mentions_in(&rows, &view, &erased)? {
+                        // An unfinished erasure has not removed the earlier rows yet.
+                        if !mention.is_covered && !mention.is_deletion {
+                            found.extend(
+                                [mention.name, mention.content]
+                                    .into_iter()
+                                    .filter(|hash| sought.contains(hash)),
+                            );
+                        }
+                    }
                     Ok(())
                 })?;
                 Ok::<_, Error>(found)
@@ -185,48 +272,126 @@ impl SourceWriter<'_> {
     }
 }
 
-/// For each row, its key if that was erased before the row's event time. The first columns are the keys and the event time.
-fn keys_after_erasure(
-    rows: &RecordBatch,
-    view: &ViewDefinition,
-    erased: &ErasedEntities,
-) -> Result<Vec<Option<EntityKey>>> {
-    let columns: Vec<(&ArrayRef, KeyType)> =
-        rows.columns().iter().zip(view.keys.iter().map(|key| key.key_type)).collect();
-    let mut keys = EntityKeys::of_rows(&columns, rows.num_rows())?.all()?;
-    let times = rows.column(view.keys.len()).as_primitive::<TimestampMicrosecondType>();
-    for (key, time) in keys.iter_mut().zip(times.values()) {
-        let erasure = key.as_ref().and_then(|key| erased.get(key.as_bytes()));
-        if erasure.is_none_or(|erasure| erasure.covers_late(TimestampUs(*time))) {
-            *key = None;
+impl ErasureJudge {
+    /// Takes the mentions in the order of their rows, and notes in `found` which old rows the table has or has lost.
+    fn decide(&mut self, mention: &ErasedMention, envelope: &Envelope, found: &mut LingeringKeys) -> RowFate {
+        let is_old = mention.is_covered || self.is_old(mention, envelope);
+        let is_gone =
+            mention.is_deletion && matches!(envelope.history, RowHistory::Removed | RowHistory::Updated);
+        if is_gone {
+            found.remove(mention.name);
+        } else if is_old && (self.has_ids || !self.has_events || self.renews_times) {
+            found.insert(mention.name, mention.erased_at);
+        }
+        if mention.is_covered {
+            return RowFate::Kept;
+        }
+        if !mention.is_deletion {
+            if is_old {
+                return RowFate::Rejected;
+            }
+            self.returned.extend([mention.name, mention.content]);
+            return RowFate::Kept;
+        }
+        // The features in the deletion of an event say which event it is.
+        if self.has_events {
+            return if is_old { RowFate::Skipped } else { RowFate::Kept };
+        }
+        let has_nothing_to_delete =
+            mention.is_own_key && (is_gone || self.renews_times) && !self.returned.contains(&mention.name);
+        if has_nothing_to_delete { RowFate::Skipped } else { RowFate::Cleared }
+    }
+
+    /// Whether a row with an event time after the erasure can have existed before it.
+    fn is_old(&self, mention: &ErasedMention, envelope: &Envelope) -> bool {
+        let may_linger = self.lingering.contains(mention.name, mention.erased_at);
+        match envelope.history {
+            // Also for a person who has come back, the table can return to the values from before.
+            RowHistory::Repeated => !self.returned.contains(&mention.content),
+            _ if self.returned.contains(&mention.name) => false,
+            RowHistory::Updated | RowHistory::Removed => true,
+            // Without a time of its own, a second row beside the old one can be its copy.
+            _ if envelope.is_inserted => self.renews_times && !self.has_events && may_linger,
+            _ if self.renews_times => may_linger,
+            _ if self.has_events => self.has_ids && self.lingering.was_found(mention.name, mention.erased_at),
+            _ => may_linger && !self.is_first_read,
         }
     }
-    Ok(keys)
 }
 
-/// Sets the features to null in the deletions of erased keys. The deletions stay, since the same load can have new rows of these keys.
-fn without_deleted_values(
+/// The erased keys in canonical rows, in the order of the rows.
+fn mentions_in(
     rows: &RecordBatch,
     view: &ViewDefinition,
     erased: &ErasedEntities,
-) -> Result<RecordBatch> {
+) -> Result<Vec<ErasedMention>> {
     let schema = ViewSchema::of(view);
+    let found = erased.mentions(rows, &schema)?;
+    if found.is_empty() {
+        return Ok(Vec::new());
+    }
+    let keys = entity_keys(rows, view)?;
+    let times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
     let deleted = rows.column(schema.deleted()).as_boolean();
-    // The features in the deletion of an event say which event it is.
-    if view.identity.is_some() || deleted.true_count() == 0 {
+    let identifying: Vec<usize> = schema.key_columns().chain(id_positions(view)).collect();
+    let features: Vec<usize> = schema.features().collect();
+    let mut mentions = Vec::with_capacity(found.len());
+    for (row, tag, erasure) in found {
+        let Some(key) = keys.get(row).cloned().flatten() else { continue };
+        let is_own_key = erased.tag_of(key.as_bytes()) == Some(tag);
+        let is_named_by_tag = is_own_key && identifying.len() == view.keys.len();
+        let name = if is_named_by_tag { tag } else { hash_with(tag, rows, &identifying, row) };
+        mentions.push(ErasedMention {
+            row,
+            key,
+            name,
+            content: hash_with(name, rows, &features, row),
+            erased_at: erasure.until,
+            is_covered: erasure.covers_late(TimestampUs(times.value(row))),
+            is_own_key,
+            is_deletion: deleted.value(row),
+        });
+    }
+    mentions.sort_by_key(|mention| mention.row);
+    Ok(mentions)
+}
+
+/// The hash of another one, and of some values of a row as a JSON array.
+fn hash_with(first: Hash, rows: &RecordBatch, columns: &[usize], row: usize) -> Hash {
+    let fields = rows.schema_ref().fields();
+    let json: serde_json::Value =
+        columns.iter().map(|column| values::json(&fields[*column], rows.column(*column), row)).collect();
+    Hash::of(&[first.as_bytes().as_slice(), json.to_string().as_bytes()].concat())
+}
+
+/// The keys of rows, whose first columns they are.
+pub(super) fn entity_keys(rows: &RecordBatch, view: &ViewDefinition) -> Result<Vec<Option<EntityKey>>> {
+    let columns: Vec<(&ArrayRef, KeyType)> =
+        rows.columns().iter().zip(view.keys.iter().map(|key| key.key_type)).collect();
+    Ok(EntityKeys::of_rows(&columns, rows.num_rows())?.all()?)
+}
+
+/// The positions of the features that identify an event, in canonical rows.
+pub(super) fn id_positions(view: &ViewDefinition) -> Vec<usize> {
+    let ids = view.id_features().unwrap_or_default();
+    let features = ViewSchema::of(view).features().zip(&view.features);
+    features.filter(|(_, feature)| ids.contains(&&feature.name)).map(|(position, _)| position).collect()
+}
+
+/// Sets the features of some deletions to null, unless they say which event is deleted.
+fn without_values(
+    rows: &RecordBatch,
+    view: &ViewDefinition,
+    is_cleared: &BooleanArray,
+) -> Result<RecordBatch> {
+    if view.identity.is_some() {
         return Ok(rows.clone());
     }
-    let keys = keys_after_erasure(rows, view, erased)?;
-    let is_cleared: Vec<bool> =
-        keys.iter().enumerate().map(|(row, key)| key.is_some() && deleted.value(row)).collect();
-    if !is_cleared.contains(&true) {
-        return Ok(rows.clone());
-    }
-    let is_cleared = BooleanArray::from(is_cleared);
+    let schema = ViewSchema::of(view);
     let mut columns = rows.columns().to_vec();
     for (column, field) in columns.iter_mut().skip(schema.features().start).zip(schema.feature_fields()) {
         let nulls = new_null_array(field.data_type(), rows.num_rows());
-        *column = zip(&is_cleared, &nulls, &*column)?;
+        *column = zip(is_cleared, &nulls, &*column)?;
     }
     Ok(RecordBatch::try_new(rows.schema(), columns)?)
 }

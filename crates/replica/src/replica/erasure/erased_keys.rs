@@ -21,7 +21,7 @@ use lineate_state::{
     level::Level,
     rows::{ErasedKey, KeyTags, RowErasure, RowErasures},
 };
-use lineate_types::{EventIdentity, Name, TimestampUs, ViewDefinition};
+use lineate_types::{EventIdentity, Hash, Name, TimestampUs, ViewDefinition};
 
 use crate::{
     Result,
@@ -190,6 +190,35 @@ impl ErasedEntities {
     /// Returns which rows of a key are erased. `None` if none are.
     pub fn get(&self, key: &[u8]) -> Option<ErasedKey> {
         self.erasures.key(&self.tags.as_ref()?.of(key)).copied()
+    }
+
+    /// The tag of a key, if anything was ever erased. Internal.
+    #[doc(hidden)]
+    pub fn tag_of(&self, key: &[u8]) -> Option<Hash> {
+        self.tags.as_ref().map(|tags| tags.of(key))
+    }
+
+    /// The position, the tag and the erasure for each erased key and foreign key of canonical rows, whatever their times. Internal.
+    ///
+    /// # Errors
+    /// A key is too long.
+    #[doc(hidden)]
+    pub fn mentions(
+        &self,
+        rows: &RecordBatch,
+        schema: &ViewSchema,
+    ) -> lineate_segment::Result<Vec<(usize, Hash, ErasedKey)>> {
+        let Some(own_tags) = &self.tags else { return Ok(Vec::new()) };
+        let mut found = Vec::new();
+        let mut note =
+            |row: usize, tag: Hash| found.extend(self.erasures.key(&tag).map(|erased| (row, tag, *erased)));
+        for (row, key) in EncodedKeys::of(rows, schema)?.iter().enumerate() {
+            note(row, own_tags.of(key.bytes));
+        }
+        for (foreign_key, tags) in &self.foreign_keys {
+            foreign_key.visit(rows, |row, key| note(row, tags.of(key)))?;
+        }
+        Ok(found)
     }
 
     /// Leaves out the canonical rows that must not be written. Returns the others, and how many were left out.

@@ -7,7 +7,7 @@ use crate::{
     Error,
     catalog::{
         authored,
-        sources::{ENVELOPE, Known, Origin, Source, TIMESTAMP, rejects_of, watch_name},
+        sources::{Changes, ENVELOPE, Known, Origin, Source, TIMESTAMP, rejects_of, watch_name},
         watches::Watch,
     },
 };
@@ -22,13 +22,14 @@ impl Planner<'_> {
                 .map_err(|why| Error::Invalid(format!("source: {why}")))?;
             let (shown, consequences) = (format!("{} from {source}", view.name), consequences(view, &source));
             let warning = warning_about_updates(view, &source);
+            let of_labels = warning_about_earlier_labels(view, &source);
             self.warn_of_unread_features(view, &source);
             let (kind, details) = self.set_watch(name, Some(Watch::Source(source)));
             let consequences = if kind == ChangeKind::Unchanged { Vec::new() } else { consequences };
             let details =
                 if kind == ChangeKind::New { details.into_iter().skip(1).collect() } else { details };
             self.push_change(kind, "source", shown, details, consequences);
-            self.warn(warning.into_iter().collect(), None);
+            self.warn(warning.into_iter().chain(of_labels).collect(), None);
         } else if let (ChangeKind::Changed, details) = self.set_watch(name, None) {
             let ends = "it is not read any more; its position stays, in case it is defined again".to_owned();
             self.push_change(ChangeKind::Changed, "source", view.name.to_string(), details, vec![ends]);
@@ -161,6 +162,27 @@ fn warning_about_updates(view: &ViewDefinition, source: &Source) -> Option<Strin
     }
 }
 
+/// Warns if a source can replace or delete a row, and the view cannot say when that became known.
+fn warning_about_earlier_labels(view: &ViewDefinition, source: &Source) -> Option<String> {
+    let event_time = view.source_of(&view.event_time).unwrap_or(view.event_time.as_str());
+    let can_change = match &source.origin {
+        Origin::Delta { .. } | Origin::Table { cursor: None, .. } => true,
+        Origin::Table { cursor: Some(cursor), .. } => {
+            source.compare.is_some() || !event_time.eq_ignore_ascii_case(cursor)
+        }
+        Origin::Files { .. } => source.changes == Some(Changes::Mirror),
+        Origin::Topic { .. } => source.changes.is_some() || source.deleted.is_some(),
+    };
+    // With the time of the source as its event time, a change is a later row.
+    let keeps_past =
+        view.created_time.is_some() || event_time == TIMESTAMP || view.identity == Some(EventIdentity::Row);
+    (can_change && !keeps_past).then(|| {
+        "the view has no created time, so an update or deletion also alters labels from before it was made; if rows can change, add \
+         `created_time: known_at`"
+            .to_owned()
+    })
+}
+
 /// Whether a column has a name like `updated_at`.
 fn names_last_change(column: &str) -> bool {
     let column = column.to_ascii_lowercase();
@@ -178,7 +200,14 @@ fn consequences(view: &ViewDefinition, source: &Source) -> Vec<String> {
         "rows without a created time count as known from their commit, so earlier labels do not see the past that is read now; \
          `known: source` trusts the times of the source instead",
     );
+    let deletes_facts = view.identity.is_none()
+        && view.source_of(&view.event_time) != Some(TIMESTAMP)
+        && source.changes != Some(Changes::Append);
     let of_origin = match &source.origin {
+        Origin::Delta { .. } if deletes_facts => Some(
+            "if the latest row of a key is deleted, the key is absent, even if it has earlier rows; `identity: []` and the aggregate \
+             `last_k` give the latest row that is left",
+        ),
         Origin::Table { cursor: Some(_), .. } => Some(
             "deletions are not seen; on a replica, with prepared transactions, or if the application sets the cursor by its own clock, \
              only `settle` protects against late commits",
