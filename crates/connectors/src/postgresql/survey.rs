@@ -44,8 +44,10 @@ impl<'a> ErasureSurvey<'a> {
         let need = sink.survey_need()?;
         let now = sink.now();
         let may_repeat = sink.wanted() > self.last || now.0.saturating_sub(self.last.0) >= REPEAT_US;
-        let is_due =
-            need.first_erasure.is_some_and(|erased_at| erased_at < now) || (need.has_old_rows && may_repeat);
+        // After a read with an unreadable row, the same erasure is still the first.
+        let has_new_erasure =
+            need.first_erasure.is_some_and(|erased_at| (self.last..now).contains(&erased_at));
+        let is_due = has_new_erasure || (may_repeat && (need.has_old_rows || need.first_erasure.is_some()));
         if !is_due {
             return Ok(());
         }
