@@ -3,20 +3,24 @@
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     convert::Infallible,
+    sync::atomic::Ordering,
     time::{Duration, Instant},
 };
 
 use lineate_node::sources::{FileOutcome, RejectedFile, SourceFile, SourceWriter};
 use lineate_state::{
-    catalog::sources::Known,
-    command::{KnownFile, SourcePosition, SourceStep},
+    catalog::sources::{Changes, Known},
+    command::{KnownFile, SourceStep},
 };
 use lineate_types::{EventIdentity, Hash, TimestampUs};
+use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
 use crate::{
     listing::{DownloadOutcome, FilePattern, ListedFile, Place},
+    mirror,
     reader::{Failure, is_sleep_over},
+    removals::{self, RemovalWatch},
     rewrites,
     task::{TICK, Task},
 };
@@ -29,25 +33,29 @@ const LOAD_BYTES: u64 = 4 * 1024 * 1024 * 1024;
 const LEAST_AFTER_FAILURE: usize = 16;
 /// Why an overwritten file of events is rejected.
 const WOULD_COUNT_TWICE: &str = "the file was loaded before with other bytes, and the view has `identity: row`, so its events would count \
-                                 twice; put new events into a new file, or withdraw its load and give it another name";
+                                 twice; put new events into a new file, or withdraw its load and give it another name; \
+                                 `changes: mirror` in the source follows files that are overwritten";
 /// Why an object in Glacier or a similar tier is rejected.
-const IS_ARCHIVED: &str =
+pub(crate) const IS_ARCHIVED: &str =
     "the object is archived; restore it and run `lineate source retry`, or discard it here";
 /// The error of a rejected file that a retry does not find.
 const IS_GONE: &str =
     "it was not tried again, because the source no longer lists this file; put it back, or discard it here";
 /// The doubt about a pattern that has never matched. One that has can find nothing, since loaded files are often moved away.
-const NEVER_MATCHED: &str =
+pub(crate) const NEVER_MATCHED: &str =
     "no file has matched its pattern yet; check the pattern, and the `url` of its connection";
 
-/// A file that the source has not read in this version.
-struct Changed {
-    file: ListedFile,
+/// A listed file, and what the source knows about it.
+pub(crate) struct TaggedFile {
+    pub(crate) file: ListedFile,
     /// The tags of its path and its version.
-    path: Hash,
-    version: Hash,
-    before: Option<KnownFile>,
+    pub(crate) path: Hash,
+    pub(crate) version: Hash,
+    pub(crate) before: Option<KnownFile>,
 }
+
+/// A file that the source has not read in this version.
+type Changed = TaggedFile;
 
 /// Such a file with its bytes.
 struct Downloaded {
@@ -59,6 +67,14 @@ struct Downloaded {
     arrived: TimestampUs,
     /// Whether its bytes are missing, because it is archived.
     is_archived: bool,
+}
+
+/// The local copy of a file.
+pub(crate) struct FetchedFile {
+    pub(crate) file: SourceFile,
+    /// The tag of its bytes.
+    pub(crate) content: Hash,
+    pub(crate) outcome: DownloadOutcome,
 }
 
 /// What a step says about files.
@@ -74,9 +90,12 @@ pub(crate) async fn follow(
     writer: &mut SourceWriter<'_>,
     pattern: &str,
 ) -> Result<Infallible, Failure> {
-    let matched =
-        SourcePosition { state: serde_json::json!({ "matched": pattern }).to_string(), shown: String::new() };
-    let mut has_matched = writer.stored().position.as_ref() == Some(&matched);
+    if writer.stored().source.changes == Some(Changes::Mirror) {
+        return mirror::follow(task, writer, pattern).await;
+    }
+    let mut watch = RemovalWatch::new(writer);
+    let matched = pattern;
+    let mut has_matched = watch.position.matched == matched;
     // Release 0.10 stored no position.
     let has_earlier_files = writer.stored().position.is_none()
         && task.node.meta().read().files_of_source(&task.project, &task.view).is_some();
@@ -87,10 +106,11 @@ pub(crate) async fn follow(
     let (mut listed_at, mut unread) = (None, BTreeMap::<Hash, Hash>::new());
     loop {
         let now = task.node.time().now();
-        let mut files = place.list(&pattern).await?;
+        let mut listing = place.list_folder(&pattern).await?;
+        let files = &mut listing.files;
         if !has_matched && (has_earlier_files || !files.is_empty()) {
-            let _turn = task.control.turn.lock().await;
-            writer.step(SourceStep { position: Some(matched.clone()), ..task.step() }).await?;
+            watch.position.matched = matched.to_owned();
+            watch.store(task, writer).await?;
             has_matched = true;
         }
         let mut notices = Vec::from_iter(
@@ -99,11 +119,14 @@ pub(crate) async fn follow(
         files.retain(|file| source.since.is_none_or(|since| file.modified >= since));
         // A retry makes the writer outdated, so a first listing follows it.
         if listed_at.is_none() {
-            note_gone(task, writer, &files).await?;
+            note_gone(task, writer, files).await?;
         }
         let listed: BTreeSet<String> = files.iter().map(|file| file.path.clone()).collect();
-        let changed = changed(task, files).await?;
-        let remaining = has_lost_files(task, listed.len(), &changed).then_some(listed);
+        let mut changed = tagged(task, files.clone()).await?;
+        let lost = count_lost_files(task, &changed);
+        changed.retain(TaggedFile::is_changed);
+        let remaining = (lost > 0).then_some(listed);
+        watch.note_listing(task, writer, listing, lost).await?;
         // A local file can be seen while it is written.
         let is_settled =
             |one: &Changed| matches!(place, Place::Bucket(..)) || unread.get(&one.path) == Some(&one.version);
@@ -112,7 +135,11 @@ pub(crate) async fn follow(
         while !settled.is_empty() {
             task.observe(|seen| seen.behind = Some((settled.len() + left.len()) as u64));
             let downloaded = download(task, writer, &place, &mut settled, &mut left).await?;
-            load(task, writer, downloaded, remaining.as_ref()).await?;
+            load(task, writer, downloaded, remaining.as_ref(), &mut watch).await?;
+        }
+        // Files that have only just appeared are loaded first.
+        if left.is_empty() || !unread.is_empty() {
+            watch.compare(task, writer, &place).await?;
         }
 
         let changing = left.iter().find(|one| unread.contains_key(&one.path));
@@ -124,7 +151,7 @@ pub(crate) async fn follow(
         task.observe(|seen| {
             seen.complete_until = complete_until.max(seen.complete_until);
             (seen.behind, seen.of_reader) = (Some(left.len() as u64), notices);
-            seen.doubt = (!has_matched).then(|| NEVER_MATCHED.to_owned());
+            seen.doubt = (!has_matched).then(|| NEVER_MATCHED.to_owned()).or_else(|| watch.doubt());
             // After a failure, local files are only read at the second listing.
             if left.is_empty() || listed_at.is_some() {
                 seen.failure = None;
@@ -132,13 +159,34 @@ pub(crate) async fn follow(
         });
         (listed_at, unread) = (Some(now), left.into_iter().map(|one| (one.path, one.version)).collect());
 
-        let (since, every) = (Instant::now(), Duration::from_micros(source.every.0.unsigned_abs()));
-        let complete_until = task.complete_until().unwrap_or(TimestampUs(0));
-        while !is_sleep_over(since, every, &task.control.wanted, complete_until) {
-            sleep(TICK).await;
-            writer.check_current()?;
-        }
+        wait_for_listing(task, writer, Duration::from_micros(source.every.0.unsigned_abs())).await?;
     }
+}
+
+/// Pauses between two listings, but only briefly if a caller waits.
+pub(crate) async fn wait_for_listing(
+    task: &Task,
+    writer: &mut SourceWriter<'_>,
+    pause: Duration,
+) -> Result<(), Failure> {
+    let since = Instant::now();
+    let complete_until = task.complete_until().unwrap_or(TimestampUs(0));
+    while !is_sleep_over(since, pause, &task.control.wanted, complete_until) {
+        sleep(TICK).await;
+        writer.check_current()?;
+    }
+    Ok(())
+}
+
+/// Whether a caller waits for the source.
+pub(crate) fn is_awaited(task: &Task) -> bool {
+    task.control.wanted.load(Ordering::Relaxed) > task.complete_until().map_or(0, |time| time.0)
+}
+
+/// The position at which a writer was opened. That of another setting of `changes` counts as none.
+pub(crate) fn stored_position<T: DeserializeOwned + Default>(writer: &SourceWriter<'_>) -> T {
+    let position = writer.stored().position.as_ref();
+    position.and_then(|position| serde_json::from_str(&position.state).ok()).unwrap_or_default()
 }
 
 /// The text by whose tag the state knows a file.
@@ -181,10 +229,10 @@ async fn note_gone(task: &Task, writer: &mut SourceWriter<'_>, listed: &[ListedF
     Ok(())
 }
 
-async fn changed(task: &Task, files: Vec<ListedFile>) -> Result<Vec<Changed>, Failure> {
+pub(crate) async fn tagged(task: &Task, files: Vec<ListedFile>) -> Result<Vec<TaggedFile>, Failure> {
     let texts = files.iter().flat_map(|file| [path_text(&file.path), format!("version {}", file.version())]);
     let tags = task.node.sources().tags(&texts.collect::<Vec<_>>()).await?;
-    let changed = |(file, [path, version]): (ListedFile, &[Hash; 2])| {
+    let with_tags = |(file, [path, version]): (ListedFile, &[Hash; 2])| {
         // The lock is taken for each file, so that a long list delays no command.
         let before = task
             .node
@@ -192,20 +240,40 @@ async fn changed(task: &Task, files: Vec<ListedFile>) -> Result<Vec<Changed>, Fa
             .read()
             .files_of_source(&task.project, &task.view)
             .and_then(|known| known.get(path).copied());
-        before.is_none_or(|known| known.version != Some(*version)).then_some(Changed {
-            file,
-            path: *path,
-            version: *version,
-            before,
-        })
+        TaggedFile { file, path: *path, version: *version, before }
     };
-    Ok(files.into_iter().zip(tags.as_chunks().0).filter_map(changed).collect())
+    Ok(files.into_iter().zip(tags.as_chunks().0).map(with_tags).collect())
 }
 
-/// Whether the source has read a file that is not among so many listed ones.
-fn has_lost_files(task: &Task, listed: usize, changed: &[Changed]) -> bool {
-    let known = task.node.meta().read().files_of_source(&task.project, &task.view).map_or(0, BTreeMap::len);
-    known + changed.iter().filter(|one| one.before.is_none()).count() > listed
+/// How many of the files that the source has loaded are not listed.
+fn count_lost_files(task: &Task, listed: &[TaggedFile]) -> usize {
+    let present = listed.iter().filter(|one| one.before.is_some_and(|known| known.loaded.is_some())).count();
+    let meta = task.node.meta().read();
+    let known = meta.files_of_source(&task.project, &task.view).into_iter().flatten();
+    known.filter(|(_, file)| file.loaded.is_some()).count().saturating_sub(present)
+}
+
+/// Downloads a file, unless it has changed or vanished since it was listed.
+pub(crate) async fn fetch(
+    task: &Task,
+    writer: &SourceWriter<'_>,
+    place: &Place,
+    listed: &ListedFile,
+) -> Result<Option<FetchedFile>, Failure> {
+    let node = &task.node;
+    let mut sink = node.writes().upload().await?;
+    let outcome = place.download(listed, &mut sink).await?;
+    if outcome == DownloadOutcome::Outdated {
+        return Ok(None);
+    }
+    let upload = node.writes().uploads().take(sink.finish().await?.id)?;
+    let content = node.sources().tags(&[format!("bytes {}", upload.info.hash)]).await?.pop();
+    let content = content.expect("invariant: each text has a tag");
+    // An empty file is refused or not by the end of its name.
+    let version = if listed.bytes == 0 { String::new() } else { format!(" ({})", listed.version()) };
+    let name = format!("{}/{}{version}", writer.stored().source.connection, listed.path);
+    let file = SourceFile { name, upload, known: None, is_again: false };
+    Ok(Some(FetchedFile { file, content, outcome }))
 }
 
 /// Downloads the files of the next load. Those that have changed again are `left`.
@@ -216,30 +284,21 @@ async fn download(
     settled: &mut VecDeque<Changed>,
     left: &mut Vec<Changed>,
 ) -> Result<Vec<Downloaded>, Failure> {
-    let (node, source) = (&task.node, writer.stored().source.clone());
     let (mut all, mut bytes) = (Vec::new(), 0);
     while all.len() < LOAD_FILES
         && bytes < LOAD_BYTES
         && let Some(changed) = settled.pop_front()
     {
         writer.check_current()?;
-        let mut sink = node.writes().upload().await?;
-        let outcome = place.download(&changed.file, &mut sink).await?;
-        if outcome == DownloadOutcome::Outdated {
+        let Some(FetchedFile { file, content, outcome }) = fetch(task, writer, place, &changed.file).await?
+        else {
             left.push(changed);
             continue;
-        }
-        let upload = node.writes().uploads().take(sink.finish().await?.id)?;
-        let content = node.sources().tags(&[format!("bytes {}", upload.info.hash)]).await?.pop();
-        let content = content.expect("invariant: each text has a tag");
-        // An empty file is refused or not by the end of its name.
-        let version =
-            if changed.file.bytes == 0 { String::new() } else { format!(" ({})", changed.file.version()) };
-        let name = format!("{}/{}{version}", source.connection, changed.file.path);
+        };
         let is_again = changed.before.is_some_and(|known| known.loaded.is_some());
         bytes += changed.file.bytes;
         // Its load sets both times.
-        let file = SourceFile { name, upload, known: None, is_again };
+        let file = SourceFile { is_again, ..file };
         let is_archived = outcome == DownloadOutcome::Archived;
         all.push(Downloaded { changed, file, content, arrived: TimestampUs::MAX, is_archived });
     }
@@ -252,6 +311,7 @@ async fn load(
     writer: &mut SourceWriter<'_>,
     downloaded: Vec<Downloaded>,
     remaining: Option<&BTreeSet<String>>,
+    watch: &mut RemovalWatch,
 ) -> Result<(), Failure> {
     let counts_rows = writer.views().any(|view| view.identity == Some(EventIdentity::Row));
     let (mut decided, mut files, mut later) = (Decisions::default(), Vec::new(), Vec::new());
@@ -275,13 +335,22 @@ async fn load(
             Known::Arrival => writer.views().any(|view| view.identity.is_none()).then_some(now),
         };
         let is_new = !one.is_archived && one.changed.before.is_none_or(|known| known.loaded.is_none());
-        if is_new && let Some(listed) = remaining {
-            let path = &one.changed.file.path;
-            let refusal = rewrites::refusal(task, writer, listed, path, &one.file, one.content).await?;
-            if let Some(error) = refusal {
-                decided.reject(&one, &error);
+        let path = &one.changed.file.path;
+        let rejects_rewrite = counts_rows && rewrites::is_output_of_job(path);
+        if is_new
+            && (rejects_rewrite || removals::are_reported(task, writer))
+            && let Some(listed) = remaining
+            && let Some(replaced) =
+                rewrites::replaced_load(task, writer, listed, path, &one.file, one.content).await?
+        {
+            if rejects_rewrite {
+                decided.reject(&one, &rewrites::refusal(replaced));
                 continue;
             }
+            watch.suspect(task, writer).await?;
+        }
+        if one.changed.before.and_then(|known| known.loaded).is_some_and(|content| content != one.content) {
+            watch.suspect(task, writer).await?;
         }
         match (one.changed.before.and_then(|known| known.loaded), rejected_at) {
             _ if one.is_archived => decided.reject(&one, IS_ARCHIVED),
@@ -329,6 +398,13 @@ async fn load(
         }
     }
     Ok(())
+}
+
+impl TaggedFile {
+    /// Whether the source has not read it in this version.
+    pub(crate) fn is_changed(&self) -> bool {
+        self.before.is_none_or(|known| known.version != Some(self.version))
+    }
 }
 
 impl Decisions {

@@ -16,9 +16,11 @@ mod connection;
 mod files;
 mod following;
 mod listing;
+mod mirror;
 mod operations;
 #[doc(hidden)]
 pub mod reader;
+mod removals;
 mod rewrites;
 mod task;
 

@@ -12,7 +12,7 @@ use std::{
 use futures::{StreamExt, TryStreamExt};
 use glob::{MatchOptions, Pattern};
 use lineate_node::UploadSink;
-use lineate_types::TimestampUs;
+use lineate_types::{Hash, TimestampUs};
 use object_store::{GetOptions, ObjectMeta, ObjectStore, path::Path as ObjectPath};
 use tokio::{io::AsyncReadExt, time::timeout};
 
@@ -45,8 +45,18 @@ pub(crate) enum Place {
     Bucket(Arc<dyn ObjectStore>, ObjectPath),
 }
 
+/// The files that match a pattern, and what jobs have left beside them.
+pub(crate) struct Listing {
+    /// Oldest first.
+    pub(crate) files: Vec<ListedFile>,
+    /// A directory in which an unfinished job collects files that may match.
+    pub(crate) staging: Option<String>,
+    /// Whether there is a `_SUCCESS`.
+    pub(crate) has_success_marker: bool,
+}
+
 /// A file as it was listed.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ListedFile {
     /// Relative to the connection.
     pub(crate) path: String,
@@ -87,6 +97,14 @@ impl FilePattern {
         !(differs || below.split('/').any(is_hidden_directory))
     }
 
+    /// A path up to its first name of some kind, if files beside that name can match.
+    fn marker_in<'p>(&self, path: &'p str, is_marker: fn(&str) -> bool) -> Option<&'p str> {
+        directories_of(path).chain([path]).find(|&start| {
+            let (directory, name) = start.rsplit_once('/').unwrap_or(("", start));
+            start.len() > self.directory.len() && is_marker(name) && self.may_match_below(directory)
+        })
+    }
+
     fn matches(&self, ListedFile { path, bytes, .. }: &ListedFile) -> bool {
         let below = path.get(self.directory.len()..).unwrap_or_default();
         let (directories, name) = below.rsplit_once('/').unwrap_or(("", below));
@@ -112,6 +130,11 @@ impl Place {
 
     /// The files that match a pattern, oldest first.
     pub(crate) async fn list(&self, pattern: &FilePattern) -> Result<Vec<ListedFile>, Failure> {
+        Ok(self.list_folder(pattern).await?.files)
+    }
+
+    /// Like [`Self::list`], with what jobs have left beside the files.
+    pub(crate) async fn list_folder(&self, pattern: &FilePattern) -> Result<Listing, Failure> {
         let mut files = self.files_below(&pattern.directory, pattern, MOST_FILES + 1).await?;
         if files.len() > MOST_FILES {
             return Err(Failure::Stop(format!(
@@ -131,6 +154,10 @@ impl Place {
         }
         let tables: BTreeMap<String, &str> =
             files.iter().chain(&logs).filter_map(|file| table_of(&file.path)).collect();
+        let staging =
+            files.iter().find_map(|file| pattern.marker_in(&file.path, is_staging)).map(str::to_owned);
+        let has_success_marker =
+            files.iter().any(|file| pattern.marker_in(&file.path, |name| name == "_SUCCESS").is_some());
         files.retain(|file| pattern.matches(file));
         if let Some(format) =
             files.iter().flat_map(|file| directories_of(&file.path)).find_map(|above| tables.get(above))
@@ -141,7 +168,7 @@ impl Place {
             )));
         }
         files.sort_by(|a, b| (a.modified, &a.path).cmp(&(b.modified, &b.path)));
-        Ok(files)
+        Ok(Listing { files, staging, has_success_marker })
     }
 
     /// Copies a file.
@@ -306,6 +333,18 @@ async fn objects_below(
     Ok(objects)
 }
 
+/// A hash of the paths and versions of files, in their order.
+pub(crate) fn hash_of_files(files: &[ListedFile]) -> Hash {
+    files.iter().fold(Hash::of(b""), |before, file| {
+        Hash::of(format!("{before} {}/{}", file.path, file.version()).as_bytes())
+    })
+}
+
+/// Whether Spark, Hadoop or Hive keep the output of a running job in a directory of this name.
+fn is_staging(name: &str) -> bool {
+    name == "_temporary" || name.starts_with(".spark-staging-") || name.starts_with(".hive-staging")
+}
+
 /// A partition such as `_day=1` is not hidden.
 fn is_hidden_directory(name: &str) -> bool {
     name.starts_with('.') || (name.starts_with('_') && !name.contains('='))
@@ -344,6 +383,10 @@ fn walk(root: &Path, directory: String, most: usize) -> io::Result<Vec<ListedFil
             match entry.metadata() {
                 Ok(metadata) if metadata.is_file() => files.push(ListedFile::local(path, &metadata)),
                 Ok(metadata) if metadata.is_dir() => {
+                    // It is empty while its job computes, so it is listed like a hidden file.
+                    if is_staging(&name) {
+                        files.push(ListedFile::local(path.clone(), &metadata));
+                    }
                     directories += 1;
                     pending.push(path);
                 }
@@ -421,6 +464,19 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn an_unfinished_job_is_seen_only_where_its_files_can_match() {
+        let root = tempfile::tempdir().expect("a directory");
+        fs::create_dir_all(root.path().join("t/d=1/_temporary/0")).expect("creates");
+        let place = Place::Directory(root.path().to_owned());
+        for (pattern, is_seen) in [("t", true), ("t/**/*.csv", true), ("t/*.csv", false), ("other", false)] {
+            let listing =
+                place.list_folder(&FilePattern::new(pattern).expect("a pattern")).await.expect("lists");
+            assert_eq!(listing.staging.as_deref(), is_seen.then_some("t/d=1/_temporary"), "{pattern}");
+            assert!(listing.files.is_empty());
+        }
+    }
+
+    #[tokio::test]
     async fn a_pattern_matches_data_files_and_never_leaves_its_directory() {
         let (root, outside) =
             (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
@@ -446,9 +502,9 @@ mod tests {
             ("ice/data/*", "stopped"),
             ("**/*.csv", "stopped"),
         ] {
-            let mut found = match place.list(&FilePattern::new(pattern).expect("a pattern")).await {
+            let mut found = match place.list_folder(&FilePattern::new(pattern).expect("a pattern")).await {
                 Err(Failure::Stop(_)) => vec!["stopped".to_owned()],
-                found => found.expect("lists").into_iter().map(|file| file.path).collect(),
+                found => found.expect("lists").files.into_iter().map(|file| file.path).collect(),
             };
             found.sort();
             assert_eq!(found.join(" "), expected, "{pattern}");

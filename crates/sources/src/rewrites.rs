@@ -6,25 +6,23 @@
 use std::collections::BTreeSet;
 
 use lineate_node::sources::{SourceFile, SourceWriter};
+use lineate_state::LoadId;
 use lineate_types::{EventIdentity, Hash};
 
 use crate::{reader::Failure, task::Task};
 
-/// Why a new file must be rejected, if it replaces loaded files of events. `content` is the tag of its bytes, and `listed` has the paths of
-/// all files that match now.
-pub(crate) async fn refusal(
+/// The load whose vanished files a new one seems to replace. `content` is the tag of its bytes, and `listed` has the paths of all files
+/// that match now.
+pub(crate) async fn replaced_load(
     task: &Task,
     writer: &SourceWriter<'_>,
     listed: &BTreeSet<String>,
     path: &str,
     file: &SourceFile,
     content: Hash,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<LoadId>, Failure> {
     let view = writer.views().find(|view| view.identity == Some(EventIdentity::Row));
-    let Some(view) = view else { return Ok(None) };
-    if !is_output_of_job(path) {
-        return Ok(None);
-    }
+    let Some(view) = view.or_else(|| writer.views().next()) else { return Ok(None) };
     let loads = match task.node.writes().overlapping_loads(view, file).await {
         // Loading it finds the same error, and rejects it.
         Err(error) if SourceWriter::is_about_content(&error) => return Ok(None),
@@ -38,11 +36,17 @@ pub(crate) async fn refusal(
     if was_loaded(task, content) {
         return Ok(None);
     }
-    Ok(Some(format!(
+    Ok(Some(*load))
+}
+
+/// Why a file of events without ids is rejected if it replaces the files of a load.
+pub(crate) fn refusal(load: LoadId) -> String {
+    format!(
         "its directory seems to be rewritten: it repeats keys and event times of load:l{load}, whose files there are gone, and the view \
-         has `identity: row`, so these events would count twice; withdraw the loads of the replaced files, `lineate ingest` all that \
-         their directories have now, and run `lineate source retry`; if its events are new, ingest it, and discard it here"
-    )))
+         has `identity: row`, so these events would count twice; to follow rewrites, name the id of the events in `identity`, and add \
+         `changes: mirror` to the source; or withdraw the loads of the replaced files, `lineate ingest` all that their directories have \
+         now, and run `lineate source retry`; if its events are new, ingest it, and discard it here"
+    )
 }
 
 fn was_loaded(task: &Task, content: Hash) -> bool {
@@ -53,7 +57,7 @@ fn was_loaded(task: &Task, content: Hash) -> bool {
 
 /// Whether a file is in a partition, or is named as Spark, PyArrow and Dask do it. Other directories are often inboxes that are emptied at
 /// once, and there the exports of one day can share keys and dates.
-fn is_output_of_job(path: &str) -> bool {
+pub(crate) fn is_output_of_job(path: &str) -> bool {
     let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
     directory.contains('=') || name.starts_with("part-") || name.starts_with("part.")
 }

@@ -6,6 +6,7 @@ mod batches;
 mod decoding;
 mod empty_rows;
 mod erased_rows;
+mod file_rows;
 mod leader;
 mod lingering_keys;
 mod rejected;
@@ -171,10 +172,11 @@ fn status_of(
         (SourceMode::Running, Some((why, _))) => (SourceState::Retrying, Some(why.clone())),
         (SourceMode::Running, None) => (SourceState::Following, None),
     };
+    let shown = position.as_ref().map(|position| position.shown.clone()).unwrap_or_default();
     let position = match (&source.origin, meta.files_of_source(project, &source.view).map(BTreeMap::len)) {
-        (Origin::Files { .. }, Some(1)) => "1 file".to_owned(),
-        (Origin::Files { .. }, Some(files)) => format!("{files} files"),
-        _ => position.as_ref().map(|position| position.shown.clone()).unwrap_or_default(),
+        (Origin::Files { .. }, Some(1)) if shown.is_empty() => "1 file".to_owned(),
+        (Origin::Files { .. }, Some(files)) if shown.is_empty() => format!("{files} files"),
+        _ => shown,
     };
     let microseconds = |since: std::time::Instant| {
         DurationUs(i64::try_from(since.elapsed().as_micros()).unwrap_or(i64::MAX))

@@ -25,13 +25,13 @@ use lineate_types::{EntityKey, Hash, KeyType, TimestampUs, ViewDefinition, limit
 use super::{SourceFile, sources_of};
 use crate::{Result, api::Freshness};
 
-/// A file is compared up to the batch that has this row.
-const COMPARED_ROWS: usize = 16_384;
+/// About so many rows of a file are looked up at a time.
+const COMPARED_ROWS: usize = 262_144;
 
 type KeyAndTime = (EntityKey, TimestampUs);
 
 impl SourceFile {
-    /// The loads of a view that have a row with the key and the event time of one of its first rows, with the names of their files.
+    /// The loads of a view that have a row with the key and the event time of one of its rows, with the names of their files.
     ///
     /// # Errors
     /// It does not fit, the cluster has no leader, or a segment is damaged.
@@ -50,17 +50,19 @@ impl SourceFile {
             if loads.is_empty() {
                 return Ok(BTreeMap::new());
             }
-            let mut events: Vec<KeyAndTime> = Vec::new();
+            let mut events: BTreeSet<KeyAndTime> = BTreeSet::new();
+            let mut commits: BTreeSet<TimestampUs> = BTreeSet::new();
             for file in sources.files.iter() {
                 for rows in intake.open(&file.open()?)? {
                     events.extend(keys_and_times(&view, &rows?)?);
                     if events.len() >= COMPARED_ROWS {
-                        break;
+                        commits.extend(commit_times(&replica, &view, &events, up_to)?);
+                        events.clear();
                     }
                 }
             }
+            commits.extend(commit_times(&replica, &view, &events, up_to)?);
             // A stored row belongs to the load that has its commit time.
-            let commits = commit_times(&replica, &view, &BTreeSet::from_iter(events), up_to)?;
             let corrections = replica.commands.clock_corrections();
             loads.retain(|(_, committed, _)| commits.contains(&corrections.time_of(*committed)));
             loads.into_iter().map(|(load, _, record)| Ok((load, file_names(&replica, &record)?))).collect()

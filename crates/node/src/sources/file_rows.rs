@@ -1,0 +1,184 @@
+//! Reads files as the rows of a table, so that a folder can be compared with its view.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use arrow::{
+    array::{ArrayRef, RecordBatch},
+    datatypes::{Field, Schema},
+};
+use lineate_intake::{Intake, IntakeBatches, Notice};
+use lineate_replica::read::history_schema;
+use lineate_segment::schema::ViewSchema;
+use lineate_state::catalog::sources::TIMESTAMP;
+use lineate_types::{Name, TimestampUs, ViewDefinition};
+use tokio::task::spawn_blocking;
+
+use super::{SourceFile, SourceWriter, SpooledRows, advice, comparison::Comparison};
+use crate::{
+    Error, Result,
+    api::{Content, Envelope, Messages},
+    write::Receiver,
+};
+
+/// Reads one file for all versions of a view at once, since each can need other columns. Blocks.
+struct FileReader {
+    /// The newest first.
+    versions: Vec<VersionReader>,
+    most_rows: usize,
+}
+
+struct VersionReader {
+    /// The canonical columns under their names in the data.
+    fields: Vec<Field>,
+    batches: IntakeBatches,
+    /// What is left of the last batch.
+    rest: RecordBatch,
+}
+
+impl<'a> SourceWriter<'a> {
+    /// Reads a whole file without keeping its rows.
+    ///
+    /// # Errors
+    /// It does not fit ([`Self::is_about_content`]).
+    pub async fn check_file(&self, file: &SourceFile) -> Result<()> {
+        let mut reader = self.open_file(file).await?;
+        let reading = spawn_blocking(move || {
+            while reader.next_rows()?.is_some() {}
+            Ok::<_, Error>(())
+        });
+        reading.await?
+    }
+
+    /// Adds the rows of a file to a load, as messages with this time. Returns the notices about the file.
+    ///
+    /// # Errors
+    /// The disk is full, or the file does not fit ([`Self::is_about_content`]). Its earlier rows are in the load then.
+    pub async fn spool_file(
+        &self,
+        load: &mut SpooledRows<'a>,
+        file: &SourceFile,
+        path: &str,
+        time: TimestampUs,
+    ) -> Result<Vec<String>> {
+        let mut reader = self.open_file(file).await?;
+        let mut rows_before = 0;
+        loop {
+            let rows;
+            (rows, reader) = spawn_blocking(move || (reader.next_rows(), reader)).await?;
+            let Some(rows) = rows? else {
+                let notices =
+                    reader.versions.first().map(|version| version.batches.notices()).unwrap_or_default();
+                self.count_fields_of_file(&file.name, &notices);
+                return Ok(notices.iter().map(|notice| line_of(notice, &self.targets.newest)).collect());
+            };
+            let envelopes: Vec<Envelope> = (1..=rows.num_rows())
+                .map(|row| format!("{path}/{}", rows_before + row))
+                .map(|place| Envelope { place, time: Some(time), ..Envelope::default() })
+                .collect();
+            rows_before += rows.num_rows();
+            self.spool(load, Messages { envelopes, content: Content::Arrow(rows) }).await?;
+        }
+    }
+
+    /// Adds the rejection of a file to a load. The file can have any row, so a comparison of this load deletes none.
+    ///
+    /// # Errors
+    /// The disk is full.
+    pub async fn spool_unfit_file(
+        &self,
+        load: &mut SpooledRows<'a>,
+        path: &str,
+        error: &str,
+        time: TimestampUs,
+    ) -> Result<()> {
+        let envelopes = vec![Envelope { place: path.to_owned(), time: Some(time), ..Envelope::default() }];
+        let content = Content::Unreadable(vec![(error.to_owned(), None)]);
+        self.spool(load, Messages { envelopes, content }).await
+    }
+
+    /// Whether the view has rows that a load lacks. Commits nothing.
+    ///
+    /// # Errors
+    /// The disk is full, or a segment is damaged.
+    pub async fn has_rows_beyond(&self, load: SpooledRows<'a>) -> Result<bool> {
+        let how = Comparison { at: self.node.time().now(), deletes: false };
+        Ok(self.differences(load, "files", how).await?.vanished > 0)
+    }
+
+    /// The number of erasures that the store has begun.
+    ///
+    /// # Errors
+    /// They cannot be read.
+    pub async fn count_erasures(&self) -> Result<u64> {
+        Ok(self.node.replica().erased_keys().await?.erasures().begun())
+    }
+
+    async fn open_file(&self, file: &SourceFile) -> Result<FileReader> {
+        let targets = self.targets.clone();
+        let file = file.clone();
+        let most_rows = self.most_messages();
+        let opening = spawn_blocking(move || {
+            let options = targets.newest.files.clone().unwrap_or_default();
+            let mut versions = Vec::new();
+            for Receiver { view, earlier, .. } in &targets.receivers {
+                let intake = Intake::new(view)
+                    .with_file_options(options.clone())
+                    .with_rounding(earlier.is_none())
+                    .for_mirror(TIMESTAMP);
+                let batches = intake.open(&file.upload.open(&file.name)?)?;
+                let rest = RecordBatch::new_empty(batches.schema().clone());
+                versions.push(VersionReader { fields: fields_in_data(view), batches, rest });
+            }
+            Ok::<_, Error>(FileReader { versions, most_rows })
+        });
+        opening.await?
+    }
+}
+
+impl FileReader {
+    /// The next rows, with the columns of all versions.
+    fn next_rows(&mut self) -> Result<Option<RecordBatch>> {
+        // The batches of the versions can end at different rows.
+        let mut count = self.most_rows;
+        for version in &mut self.versions {
+            while version.rest.num_rows() == 0
+                && let Some(batch) = version.batches.next()
+            {
+                version.rest = batch?;
+            }
+            count = count.min(version.rest.num_rows());
+        }
+        if count == 0 {
+            return Ok(None);
+        }
+        // A column has the type of the newest version that reads it.
+        let mut by_name: BTreeMap<String, (Field, ArrayRef)> = BTreeMap::new();
+        for version in &mut self.versions {
+            for (field, column) in version.fields.iter().zip(version.rest.columns()) {
+                by_name
+                    .entry(field.name().clone())
+                    .or_insert_with(|| (field.clone(), column.slice(0, count)));
+            }
+            version.rest = version.rest.slice(count, version.rest.num_rows() - count);
+        }
+        // The envelopes have this one.
+        by_name.remove(TIMESTAMP);
+        let (fields, columns): (Vec<Field>, Vec<ArrayRef>) = by_name.into_values().unzip();
+        Ok(Some(RecordBatch::try_new(Arc::new(Schema::new(fields)), columns)?))
+    }
+}
+
+fn line_of(Notice { column, message, .. }: &Notice, view: &ViewDefinition) -> String {
+    let line = if column.is_empty() { message.clone() } else { format!("`{column}`: {message}") };
+    advice::for_view(&line, view)
+}
+
+fn fields_in_data(view: &ViewDefinition) -> Vec<Field> {
+    let schema = history_schema(view);
+    let mut fields = Vec::new();
+    for field in schema.fields().iter().take(ViewSchema::of(view).arrow().fields().len()) {
+        let from = Name::new(field.name().as_str()).ok().and_then(|name| view.source_of(&name));
+        fields.push(field.as_ref().clone().with_name(from.unwrap_or(field.name())));
+    }
+    fields
+}

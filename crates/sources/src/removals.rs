@@ -1,0 +1,176 @@
+//! Notices that a watched folder without `changes` has lost rows which its view still has.
+//!
+//! Finding that out takes a reading of all files, and is pointless for an inbox whose loaded files are cleaned up. So a folder is only
+//! compared after a sign that it is edited like a table. The sign is stored before the files that gave it are loaded.
+
+use std::{collections::BTreeSet, time::Instant};
+
+use lineate_node::sources::SourceWriter;
+use lineate_state::{
+    command::{SourcePosition, SourceStep},
+    level::Level,
+};
+use lineate_types::Hash;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    files,
+    listing::{ListedFile, Listing, Place, hash_of_files},
+    reader::Failure,
+    task::Task,
+};
+
+const HAS_LOST_ROWS: &str = "files were overwritten, replaced or deleted, and the view has rows that the files do not have now; add \
+                             `changes: mirror` to the source to delete such rows, or `changes: append` to keep them";
+/// Unless a caller waits, the pause after a comparison is so many times as long as the comparison.
+const PAUSE_FACTOR: u32 = 10;
+
+/// The position of watched files (`docs/formats/state.md`).
+#[derive(Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct WatchPosition {
+    /// The last pattern that has matched a file.
+    pub(crate) matched: String,
+    /// True from a sign of removed rows until a comparison finds none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    edited: Option<bool>,
+    /// How many loaded files were gone at that comparison.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lost: Option<usize>,
+}
+
+/// What a task knows about removed rows.
+pub(crate) struct RemovalWatch {
+    pub(crate) position: WatchPosition,
+    /// The last listing, oldest first.
+    listed: Vec<ListedFile>,
+    /// How many loaded files it lacks.
+    lost: usize,
+    /// The hash of the files that lacked rows at the last comparison.
+    lacking: Option<Hash>,
+    next_comparison: Instant,
+}
+
+/// Whether removed rows are looked for. Before their level, a cluster could not follow the advice.
+pub(crate) fn are_reported(task: &Task, writer: &SourceWriter<'_>) -> bool {
+    writer.stored().source.changes.is_none() && task.node.meta().read().level() >= Level::FEEDS
+}
+
+impl RemovalWatch {
+    pub(crate) fn new(writer: &SourceWriter<'_>) -> Self {
+        let position = files::stored_position(writer);
+        Self { position, listed: Vec::new(), lost: 0, lacking: None, next_comparison: Instant::now() }
+    }
+
+    /// Commits the position.
+    pub(crate) async fn store(&self, task: &Task, writer: &mut SourceWriter<'_>) -> Result<(), Failure> {
+        let position =
+            SourcePosition { state: serde_json::json!(self.position).to_string(), shown: String::new() };
+        let _turn = task.control.turn.lock().await;
+        Ok(writer.step(SourceStep { position: Some(position), ..task.step() }).await?)
+    }
+
+    /// Notes a sign that rows may have been removed.
+    pub(crate) async fn suspect(
+        &mut self,
+        task: &Task,
+        writer: &mut SourceWriter<'_>,
+    ) -> Result<(), Failure> {
+        if self.position.edited.is_some() || !are_reported(task, writer) {
+            return Ok(());
+        }
+        self.position.edited = Some(true);
+        self.store(task, writer).await
+    }
+
+    /// Looks for such a sign in a listing that lacks so many loaded files.
+    pub(crate) async fn note_listing(
+        &mut self,
+        task: &Task,
+        writer: &mut SourceWriter<'_>,
+        listing: Listing,
+        lost: usize,
+    ) -> Result<(), Failure> {
+        let is_table =
+            listing.has_success_marker || listing.files.iter().chain(&self.listed).any(is_in_partition);
+        let is_edited = if is_table {
+            lost > 0 && Some(lost) != self.position.lost
+        } else {
+            // Rejected files are often left behind.
+            lost > self.lost && has_gap(&self.listed, &listing.files) && writer.count_rejected().await? == 0
+        };
+        self.listed = listing.files;
+        self.lost = lost;
+        if is_edited { self.suspect(task, writer).await } else { Ok(()) }
+    }
+
+    /// Compares the listed files with the view if that is due.
+    pub(crate) async fn compare(
+        &mut self,
+        task: &Task,
+        writer: &mut SourceWriter<'_>,
+        place: &Place,
+    ) -> Result<(), Failure> {
+        if self.position.edited.is_none() || !are_reported(task, writer) {
+            return Ok(());
+        }
+        let start = Instant::now();
+        let hash = hash_of_files(&self.listed);
+        if self.lacking == Some(hash) || (start < self.next_comparison && !files::is_awaited(task)) {
+            return Ok(());
+        }
+        // The status keeps the notices of the last load.
+        let observed = task.node.sources().observation(&task.project, &task.view).unwrap_or_default();
+        let lacks_rows = self.lacks_rows(task, writer, place).await?;
+        task.observe(|seen| seen.of_rows = observed.of_rows);
+        self.next_comparison = Instant::now() + start.elapsed() * PAUSE_FACTOR;
+        let Some(lacks_rows) = lacks_rows else { return Ok(()) };
+        self.lacking = lacks_rows.then_some(hash);
+        if lacks_rows {
+            return Ok(());
+        }
+        self.position.edited = None;
+        self.position.lost = Some(self.lost);
+        self.store(task, writer).await
+    }
+
+    pub(crate) fn doubt(&self) -> Option<String> {
+        self.lacking.map(|_| HAS_LOST_ROWS.to_owned())
+    }
+
+    /// `None` if a file has changed since it was listed.
+    async fn lacks_rows(
+        &self,
+        task: &Task,
+        writer: &mut SourceWriter<'_>,
+        place: &Place,
+    ) -> Result<Option<bool>, Failure> {
+        let now = task.node.time().now();
+        let mut load = writer.begin_load()?;
+        for listed in &self.listed {
+            writer.check_current()?;
+            let Some(fetched) = files::fetch(task, writer, place, listed).await? else { return Ok(None) };
+            // A file that does not fit was rejected when it was loaded.
+            if let Err(error) = writer.spool_file(&mut load, &fetched.file, &listed.path, now).await
+                && !SourceWriter::is_about_content(&error)
+            {
+                return Err(error.into());
+            }
+        }
+        match writer.has_rows_beyond(load).await {
+            // A view that cannot be compared is in doubt, but still gets new files.
+            Err(error) if SourceWriter::is_about_content(&error) => Ok(Some(true)),
+            found => Ok(Some(found?)),
+        }
+    }
+}
+
+fn is_in_partition(file: &ListedFile) -> bool {
+    file.path.rsplit_once('/').is_some_and(|(directory, _)| directory.contains('='))
+}
+
+/// Whether a file has vanished although an older one is still there. Cleaning up begins with the oldest.
+fn has_gap(before: &[ListedFile], after: &[ListedFile]) -> bool {
+    let paths: BTreeSet<&str> = after.iter().map(|file| file.path.as_str()).collect();
+    let Some(oldest) = before.iter().find(|file| paths.contains(file.path.as_str())) else { return false };
+    before.iter().any(|file| file.modified > oldest.modified && !paths.contains(file.path.as_str()))
+}

@@ -1,0 +1,46 @@
+"""A view equals the table that it follows, whatever happens to that table. The other system is the oracle."""
+
+from pathlib import Path
+
+import pytest
+from source_oracle import Shape, System, follow_random_changes
+from source_oracle_systems import DeltaTable, MirroredFolder, PostgresqlTable
+from source_servers import postgresql  # noqa: F401
+
+pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+
+ONE_OF_EACH = [
+    ("snapshots", "states"),
+    ("cursor", "events"),
+    ("delta", "events"),
+    ("mirrored_delta", "states"),
+    ("folder", "events"),
+]
+OTHER_SHAPES = [("delta", "states"), ("mirrored_delta", "events"), ("folder", "states")]
+
+
+@pytest.fixture
+def system(request: pytest.FixtureRequest, tmp_path: Path) -> System:
+    lake = tmp_path / "lake"
+    if request.param == "folder":
+        return MirroredFolder(lake)
+    if request.param == "delta":
+        return DeltaTable(lake)
+    if request.param == "mirrored_delta":
+        return DeltaTable(lake, changes="mirror")
+    uri = request.getfixturevalue("postgresql").database()
+    if request.param == "snapshots":
+        return PostgresqlTable(uri)
+    return PostgresqlTable(uri, cursor="updated_at", settle="1s", every="1s", compare="1s")
+
+
+@pytest.mark.parametrize(("system", "shape"), ONE_OF_EACH, indirect=["system"])
+def test_a_view_equals_its_table_after_each_kind_of_change(system: System, shape: Shape, tmp_path: Path) -> None:
+    follow_random_changes(system, shape, tmp_path, seed=0, steps=3, changes_per_step=3)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize(("system", "shape"), ONE_OF_EACH + OTHER_SHAPES, indirect=["system"])
+def test_a_view_equals_its_table_after_many_changes(system: System, shape: Shape, tmp_path: Path, seed: int) -> None:
+    follow_random_changes(system, shape, tmp_path, seed, steps=18, changes_per_step=seed)
