@@ -78,7 +78,7 @@ from .refreshes import Refresh
 from .report import VerifyReport
 from .rows import Rows
 from .runs import Run
-from .sources import RetriedMessages, SourceStatus
+from .sources import ReplayedSource, RetriedMessages, SourceStatus
 from .statistics import Statistics
 from .store import Store, connect, run
 from .store import open_store as open
@@ -143,6 +143,7 @@ __all__ = [
     "Preview",
     "RecalledPredictions",
     "Refresh",
+    "ReplayedSource",
     "ResourceExhaustedError",
     "RetriedMessages",
     "Rows",

@@ -284,6 +284,7 @@ class AsyncStore(_Async[Store]):
     remove = _awaited(Store.remove)
     resume_source = _awaited(Store.resume_source)
     retire = _awaited(Store.retire)
+    replay_source = _awaited(Store.replay_source)
     retry_source = _awaited(Store.retry_source)
     services = _awaited(Store.services)
     sources = _awaited(Store.sources)

@@ -196,7 +196,7 @@ _IN_PYTHON = [
     (re.compile(r"`lineate check ([^` -][^` ]*)`"), r'`store.check("\1")`'),
     (re.compile(r"`lineate check`"), "`store.check`"),
     (re.compile(r"`lineate source status`"), "`store.sources()`"),
-    (re.compile(r"`lineate source (pause|resume|retry) ([^` ]+)`"), r'`store.\1_source("\2")`'),
+    (re.compile(r"`lineate source (pause|replay|resume|retry) ([^` ]+)`"), r'`store.\1_source("\2")`'),
     (
         re.compile(r"`lineate source resume ([^` ]+) --accept-gap( --yes)?`"),
         r'`store.resume_source("\1", accept_gap=True)`',

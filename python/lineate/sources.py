@@ -54,6 +54,47 @@ class RetriedMessages:
     still_rejected: int
 
 
+@dataclass(frozen=True)
+class ReplayedSource:
+    """What a replay has done, or would do."""
+
+    load: str | None
+    """Its load, such as `load:l7`, if anything was committed."""
+    replaced: int
+    """The rows that get other values, keys or times."""
+    added: int
+    """The rows that the newest version lacked."""
+    returned: int
+    """The withdrawn rows that count again."""
+    unchanged: int
+    """The rows that are as the source has them."""
+    kept: int
+    """The rows that stay, because the source no longer has them or they were not read again."""
+    left_behind: int
+    """The rows that only an earlier version of the view has."""
+    unfit: int
+    """The messages that do not fit the view or its rules. Their earlier rows stay."""
+    rewrites: bool
+    """Whether its load takes the place of earlier loads and pushes."""
+
+
+def _replay(client: Client, request: Any, on_progress: Progress | None) -> ReplayedSource:
+    report = client.connection.follow_again("Sources.Replay", request, on_progress, Retry.PATIENT_ATTEMPTS)
+    if report.confirmation and not request.plan:
+        raise InvalidError(f"{in_python(report.confirmation)}; nothing was replayed, and `yes=True` confirms it")
+    return ReplayedSource(
+        load=report.load or None,
+        replaced=report.replaced,
+        added=report.added,
+        returned=report.returned,
+        unchanged=report.unchanged,
+        kept=report.kept,
+        left_behind=report.left_behind,
+        unfit=report.unfit,
+        rewrites=report.rewrites,
+    )
+
+
 def _status_of(message: Any) -> SourceStatus:
     texts = {name: in_python(getattr(message, name)) or None for name in ("error", "doubt")}
     return SourceStatus(

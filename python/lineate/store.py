@@ -73,7 +73,7 @@ from .refreshes import Refresh
 from .report import VerifyReport
 from .rows import Rows
 from .runs import Files, Run
-from .sources import RetriedMessages, SourceStatus, _status_of, _wait
+from .sources import ReplayedSource, RetriedMessages, SourceStatus, _replay, _status_of, _wait
 from .targets import Target
 from .targets import _messages as _target_messages
 from .training_set import TrainingSet, TrainingSetFacts
@@ -591,6 +591,25 @@ class Store:
         request = _wire.RetrySourceRequest(view=self._client.reference(_name(view)))
         report = self._client.connection.follow_again("Sources.Retry", request, on_progress, Retry.PATIENT_ATTEMPTS)
         return RetriedMessages(report.repaired, report.still_rejected)
+
+    def replay_source(
+        self,
+        view: str | View,
+        *,
+        since: TimeLike | None = None,
+        plan: bool = False,
+        yes: bool = False,
+        on_progress: Progress | None = None,
+    ) -> ReplayedSource:
+        """Reads what the source of a view still has, such as after a feature was added or a `from` corrected.
+
+        The new rows replace the earlier ones in one commit, and keep the times at which those were known. `plan` only
+        counts them. `yes` confirms that withdrawn rows return, or that rows stay behind in an earlier version.
+        """
+        self._edits.warn_if_edited(view)
+        name = self._client.reference(_name(view))
+        request = _wire.ReplaySourceRequest(view=name, since_us=to_us(since), plan=plan, confirmed=yes)
+        return _replay(self._client, request, on_progress)
 
     # Features out.
 

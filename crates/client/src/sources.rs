@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 use lineate_proto::v1::{
-    ListSourcesRequest, PauseSourceRequest, Progress, ResumeSourceRequest, ResumedSource, RetriedMessages,
-    RetrySourceRequest, SourceListing, SourceStatus, WaitForSourceRequest,
+    ListSourcesRequest, PauseSourceRequest, Progress, ReplaySourceRequest, ReplayedSource,
+    ResumeSourceRequest, ResumedSource, RetriedMessages, RetrySourceRequest, SourceListing, SourceStatus,
+    WaitForSourceRequest,
 };
 
 use crate::{Client, Result, connect::service, work::follow_again};
@@ -79,6 +80,25 @@ impl Client {
                 async move { sources.resume(request).await }
             })
             .await
+    }
+
+    /// Reads what the source of a view still has with its present definition, and replaces the earlier rows in one commit. If the report
+    /// has a `confirmation`, nothing was committed.
+    ///
+    /// # Errors
+    /// The source does not run or cannot be read, rows could count twice, or the server is unavailable or too old.
+    pub async fn replay_source(
+        &self,
+        mut request: ReplaySourceRequest,
+        on_progress: impl FnMut(Progress),
+    ) -> Result<ReplayedSource> {
+        request.view = self.reference(&request.view);
+        let replay = || {
+            let request = request.clone();
+            let mut sources = service!(self, sources_client::SourcesClient);
+            async move { sources.replay(request).await }
+        };
+        follow_again(&self.retry().patient(), replay, on_progress).await
     }
 
     /// Converts the rejected messages of the source of a view again.

@@ -51,6 +51,7 @@ work_event!(RunChecksEvent, run_checks_event, Report, CheckReport);
 work_event!(EvaluateModelEvent, evaluate_model_event, Report, Evaluation);
 work_event!(DiffEvent, diff_event, Report, DiffReply);
 work_event!(WaitForSourceEvent, wait_for_source_event, Report, SourceStatus);
+work_event!(ReplaySourceEvent, replay_source_event, Report, ReplayedSource);
 work_event!(RetrySourceEvent, retry_source_event, Report, RetriedMessages);
 
 /// Sends a request that can be repeated, and reads the stream up to its result. If the server goes away meanwhile, the next

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use lineate_node::{
     Error as NodeError,
     api::{OnProgress, Progress, SourceState, SourceStatus},
+    sources::{ReplayOptions, ReplayedRows},
 };
 use lineate_proto::v1::{
     self, ListSourcesRequest, PauseSourceRequest, ResumeSourceRequest, ResumedSource, RetriedMessages,
@@ -121,6 +122,72 @@ pub fn retry(app: &App, request: &RetrySourceRequest) -> Result<Events<RetrySour
         |progress| RetrySourceEvent { event: Some(Event::Progress(progress)) },
         |report| RetrySourceEvent { event: Some(Event::Report(report)) },
     )
+}
+
+/// Reads what a source still has, and repairs its view. Streams progress, then the report.
+///
+/// # Errors
+/// The view has no source, the store is embedded, or the project is governed and the caller is no operator. Other errors end the stream.
+pub fn replay(app: &App, request: &v1::ReplaySourceRequest) -> Result<Events<v1::ReplaySourceEvent>> {
+    use v1::replay_source_event::Event;
+    let (project, view) = named(app, &request.view)?;
+    crate::writes::governed::check_replay(app, &project, &view)?;
+    if app.is_embedded() {
+        return Err(Error::Invalid(format!("{NEEDS_SERVER}, and replay it there with `--addr`")));
+    }
+    let options = ReplayOptions {
+        since: parse::time(request.since_us),
+        is_plan: request.plan,
+        is_confirmed: request.confirmed,
+    };
+    let worker = app.clone();
+    work::run(
+        app,
+        move |progress| async move {
+            let replaying = worker.sources().replay(
+                worker.node(),
+                worker.principal(),
+                (&project, &view),
+                options,
+                progress,
+            );
+            let rows = tokio::select! {
+                rows = Box::pin(replaying) => rows?,
+                () = worker.stop().cancelled() => return Err(Error::Stopping),
+            };
+            Ok(replay_report(&project, &view, rows))
+        },
+        |progress| v1::ReplaySourceEvent { event: Some(Event::Progress(progress)) },
+        |report| v1::ReplaySourceEvent { event: Some(Event::Report(report)) },
+    )
+}
+
+fn replay_report(project: &Name, view: &Name, rows: ReplayedRows) -> v1::ReplayedSource {
+    let ReplayedRows { replaced, added, returned, unchanged, kept, left_behind, unfit, rewrites, load } =
+        rows;
+    let mut warnings = Vec::new();
+    if returned > 0 {
+        warnings.push(format!("withdrawn rows would return (up to {returned})"));
+    }
+    if left_behind > 0 {
+        warnings.push(format!(
+            "rows that the source no longer has would stay in an earlier version ({left_behind}); to keep them, run \
+             `lineate fill {view}` first"
+        ));
+    }
+    v1::ReplayedSource {
+        view: format!("{project}/{view}"),
+        load: load.map(|load| format!("load:l{}", load.0)),
+        replaced,
+        added,
+        returned,
+        unchanged,
+        kept,
+        left_behind,
+        unfit,
+        rewrites,
+        confirmation: rows.needs_confirmation().then(|| warnings.join("; ")),
+    }
 }
 
 /// The status in a message of the leader. `None` if the message is invalid. Internal.

@@ -187,7 +187,7 @@ fn spawn(read: impl FnOnce() + Send + 'static) -> Result<(), Failure> {
     spawned.map(drop).map_err(|cause| Failure::Outage(format!("a thread cannot be started: {cause}")))
 }
 
-fn request(task: &Task, writer: &SourceWriter<'_>) -> Result<Request, Failure> {
+pub(crate) fn request(task: &Task, writer: &SourceWriter<'_>) -> Result<Request, Failure> {
     let stored = writer.stored();
     Ok(Request {
         source: stored.source.clone(),
@@ -201,7 +201,7 @@ fn request(task: &Task, writer: &SourceWriter<'_>) -> Result<Request, Failure> {
 }
 
 /// What some versions of a view need, the newest first.
-fn columns(views: &[&ViewDefinition]) -> Columns {
+pub(crate) fn columns(views: &[&ViewDefinition]) -> Columns {
     fn in_data<'v>(view: &ViewDefinition, columns: impl Iterator<Item = &'v Name>) -> Vec<Vec<String>> {
         let is_in_envelope = |name: &&Name| view.source_of(name).is_some_and(|from| ENVELOPE.contains(&from));
         let names = |name: &Name| {
@@ -287,6 +287,37 @@ impl Ahead {
             }
         }
         None
+    }
+}
+
+/// A second reader of a source, whose commits move no position. It ends when this is dropped.
+pub(crate) struct ReplayReader {
+    events: mpsc::Receiver<Event>,
+    ended: oneshot::Receiver<Failure>,
+}
+
+impl ReplayReader {
+    pub(crate) fn start(task: &Task, request: Request) -> Result<Self, Failure> {
+        let read = connectors(task)?.read;
+        let time = Clock::of(&task.node);
+        let (sender, events) = mpsc::channel(EVENTS);
+        let (end, ended) = oneshot::channel();
+        let mut own_sink = Sink {
+            events: sender,
+            clock: Box::new(move || time.now()),
+            wanted: Arc::default(),
+            complete_until: TimestampUs(0),
+        };
+        spawn(move || drop(end.send(read(&request, &mut own_sink))))?;
+        Ok(Self { events, ended })
+    }
+
+    pub(crate) async fn next_event(&mut self) -> Result<Event, Failure> {
+        let event = timeout(STALL, self.events.recv()).await;
+        let event = event.map_err(|_| Failure::Outage("its reader got no answer".into()))?;
+        event.ok_or_else(|| {
+            self.ended.try_recv().unwrap_or_else(|_| Failure::Outage("its reader has crashed".into()))
+        })
     }
 }
 

@@ -222,7 +222,7 @@ impl Sources {
         controls.entry((project.clone(), view.clone())).or_default().clone()
     }
 
-    fn task(&self, node: &Node, project: &Name, view: &Name) -> Task {
+    pub(crate) fn task(&self, node: &Node, project: &Name, view: &Name) -> Task {
         Task {
             node: node.clone(),
             project: project.clone(),

@@ -457,6 +457,11 @@ fn advance(
         return match *step.command {
             Command::Load(load) => load_all(parts, at, agent, vec![load], None, batch),
             Command::LoadAll(loads) => load_all(parts, at, agent, loads, None, batch),
+            Command::Withdraw(replay)
+                if matches!(replay.rows, crate::command::WithdrawnRows::Rewritten { .. }) =>
+            {
+                withdraw(parts, at, agent, replay, None, batch)
+            }
             _ => Err(Error::Invalid("a fill must be a load".into())),
         };
     }

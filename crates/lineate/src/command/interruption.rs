@@ -113,6 +113,9 @@ impl Unfinished {
             Command::Source(source::Command::Pause(_) | source::Command::Resume(_)) => {
                 always("it may have taken effect; see `lineate source status`")
             }
+            Command::Source(source::Command::Replay(_)) => {
+                always("the rows may have been replayed; it is safe to run it again")
+            }
             Command::Source(source::Command::Retry(_)) => {
                 always("the messages that were repaired stay so; run it again for the others")
             }

@@ -1,5 +1,7 @@
 //! `lineate source`.
 
+mod replay;
+
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -85,6 +87,8 @@ pub(crate) enum Command {
     /// Convert the rejected messages of a source again
     #[command(after_help = RETRY_EXAMPLES)]
     Retry(ViewArgument),
+    /// Read a source again, for an added feature or a wrong mapping
+    Replay(replay::ReplayArguments),
 }
 
 #[derive(Debug, Args)]
@@ -144,6 +148,7 @@ pub(crate) async fn run(
             let resuming = client.resume_source(ResumeSourceRequest { view, accept_gap });
             output.report(&progress::patiently("resuming", resuming).await?)?;
         }
+        Command::Replay(arguments) => replay::run(arguments, client, output).await?,
         Command::Retry(ViewArgument { view }) => {
             let mut bar = Bar::new();
             let messages = client.retry_source(&view, |progress| bar.show(&progress)).await?;

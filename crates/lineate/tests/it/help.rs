@@ -30,6 +30,7 @@ const COMMANDS: [&str; 85] = [
     "source pause",
     "source resume",
     "source retry",
+    "source replay",
     "export",
     "get",
     "sql",

@@ -167,6 +167,7 @@ pub fn title_of_rows(meta: &Meta, rows: &WithdrawnRows) -> String {
             let node = meta.load(*id).and_then(|load| meta.ledger().graph().node(load.record));
             node.map_or_else(|| format!("load:l{}", id.0), |node| node.title())
         }
+        WithdrawnRows::Rewritten { .. } => "rows that a replay has rewritten".to_owned(),
         WithdrawnRows::Pushed { views, .. } => {
             let node = views.first().and_then(|view| meta.ledger().graph().node(meta.view_record(*view)?));
             let view = node.and_then(|node| Some(format!("view:{}/{}", node.project?, node.name?)));

@@ -146,12 +146,12 @@ pub(super) fn withdrawn_starts(
         own.into_iter().map(|record| (record, Part::OwnRows, Verdict::Affected)).collect();
     let original = match withdrawal.rows {
         WithdrawnRows::Load(id) => meta.copied_refresh(id).and_then(|original| meta.load(original)),
-        WithdrawnRows::Pushed { .. } => None,
+        WithdrawnRows::Pushed { .. } | WithdrawnRows::Rewritten { .. } => None,
     };
     starts.extend(match withdrawal.rows {
         WithdrawnRows::Load(_) => original.map(|load| (load.record, Part::OwnRows, Verdict::Affected)),
         // A later query that reads an earlier snapshot has the record of the withdrawal as an input.
-        WithdrawnRows::Pushed { .. } => {
+        WithdrawnRows::Pushed { .. } | WithdrawnRows::Rewritten { .. } => {
             withdrawal.record.map(|record| (record, Part::Whole, Verdict::Affected))
         }
     });

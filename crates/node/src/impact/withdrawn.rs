@@ -74,6 +74,8 @@ impl WithdrawalImpact {
                     Some(own)
                 }
                 WithdrawnRows::Pushed { .. } => None,
+                // The load of the replay has these rows, so nothing is withdrawn.
+                WithdrawnRows::Rewritten { .. } => continue,
             };
             let impact = Walk::withdrawn(meta, &mut dependencies, withdrawal, own, &mut earlier);
             found.add(&meta.read(), withdrawal, &impact);

@@ -7,6 +7,7 @@ mod files;
 mod of_source;
 mod plan;
 mod recognition;
+mod replayed;
 mod sources;
 mod values;
 
@@ -36,6 +37,7 @@ use self::{
 pub(crate) use self::{
     of_source::{SourceLoad, SourceRows},
     plan::plan,
+    replayed::ReplayLoad,
     values::ValueFill,
 };
 use super::{

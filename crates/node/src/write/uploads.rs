@@ -105,6 +105,11 @@ struct PartialFile {
 }
 
 impl Uploads {
+    /// Where a replay keeps its temporary files.
+    pub(crate) fn directory_for_replays(&self) -> PathBuf {
+        self.directory.clone()
+    }
+
     /// No uploads. Opening the store has emptied `directory`.
     pub(crate) fn new(directory: PathBuf, reserve: DiskReserve) -> Self {
         Self::with_capacity(directory, reserve, limits::UPLOADS)

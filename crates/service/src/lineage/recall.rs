@@ -91,8 +91,13 @@ async fn compare(app: &App, request: RecallRequest, progress: OnProgress) -> Res
 fn doubt_if_withdrawn(app: &App, record: Hash) -> Option<String> {
     let meta = app.node().meta().read();
     let (_, load) = impact::load_of(&meta, record)?;
-    meta.withdrawn_at(load)?;
+    meta.withdrawn(load.history).at(load.commit_time)?;
     let title = meta.ledger().graph().node(record)?.title();
+    if meta.withdrawn_at(load).is_none() {
+        return Some(format!(
+            "a replay has rewritten {title}, so its rows were not compared; recall the load of the replay"
+        ));
+    }
     Some(format!(
         "{title} was withdrawn, so its rows were not compared; `lineate withdraw {title} --plan` names what was made with them"
     ))

@@ -25,6 +25,18 @@ pub(super) fn check_load(app: &App, project: Option<&Name>, view: &Name) -> Resu
     }
 }
 
+/// Checks that a caller may replay the source of a view, which changes its past.
+pub(crate) fn check_replay(app: &App, project: &Name, view: &Name) -> Result<()> {
+    check_load(app, Some(project), view)?;
+    if is_governed(app, project) {
+        app.check_operator(
+            project,
+            &format!("project `{project}` is governed, so only an operator replays a source"),
+        )?;
+    }
+    Ok(())
+}
+
 /// Checks that a caller may withdraw rows.
 pub(super) fn check_withdrawal(app: &App, rows: &WithdrawnRows) -> Result<()> {
     for view in views_of(app, rows) {
@@ -51,6 +63,7 @@ fn views_of(app: &App, rows: &WithdrawnRows) -> Vec<ViewDefinition> {
     let ids = match rows {
         WithdrawnRows::Load(id) => meta.load(*id).map(|load| load.view).into_iter().collect(),
         WithdrawnRows::Pushed { views, .. } => views.clone(),
+        WithdrawnRows::Rewritten { view, .. } => vec![*view],
     };
     ids.into_iter().filter_map(|id| meta.catalog().view_by_id(id).cloned()).collect()
 }

@@ -39,4 +39,18 @@ pub enum WithdrawnRows {
         #[n(2)]
         last: TimestampUs,
     },
+    /// All that were loaded or pushed within some time. The replacement is a replay that has them again, so they do not count as
+    /// withdrawn in the lineage. Since level 15.
+    #[n(2)]
+    Rewritten {
+        /// A view version with their history.
+        #[n(0)]
+        view: ViewId,
+        /// The first commit time.
+        #[n(1)]
+        first: TimestampUs,
+        /// The last commit time, inclusive.
+        #[n(2)]
+        last: TimestampUs,
+    },
 }

@@ -226,7 +226,13 @@ fn a_plan_warns_of_an_added_feature_if_the_table_is_not_read_again() {
         let plan =
             host.store.meta.catalog().plan(&read(json!({"project": "p", "views": [view]}))).expect("plans");
         let details = plan.changes.iter().flat_map(|change| &change.details);
-        assert_eq!(details.filter(|line| line.contains("is null in them")).count(), warnings, "{table}");
+        assert_eq!(
+            details
+                .filter(|line| line.contains("is null in them until you run `lineate source replay one`"))
+                .count(),
+            warnings,
+            "{table}"
+        );
     }
 }
 

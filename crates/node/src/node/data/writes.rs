@@ -207,6 +207,11 @@ impl<'a> WritesHandle<'a> {
         self.node.tasks().work(filling).await
     }
 
+    /// Guards copies of the rows of a view into itself.
+    pub(crate) fn copy_guard(self, principal: &Principal, view: &lineate_types::ViewDefinition) -> CopyGuard {
+        CopyGuard::new(&self.node.inner.replica, &self.node.inner.pauses, principal, view, view)
+    }
+
     /// Lists work on files as long as the returned progress exists.
     fn listed(self, kind: &'static str, request: &LoadRequest, progress: OnProgress) -> OnProgress {
         let project = self.node.meta().read().catalog().project(request.project.as_ref()).ok();

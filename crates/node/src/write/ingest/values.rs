@@ -360,7 +360,7 @@ impl ValueFill {
 
 impl Loading<'_> {
     /// Commits copies of the rows that their view had up to a time. Returns the load, its commit time and its record.
-    async fn commit_copies(
+    pub(super) async fn commit_copies(
         &self,
         guard: &mut CopyGuard,
         mut written: Written<'_>,
@@ -379,9 +379,12 @@ impl Loading<'_> {
         turns.check(self.replica)?;
         let mut texts = written.texts();
         texts.extend(held.iter().map(|held| ContentHashes::new([held.logical]).encode()));
+        texts.extend(self.replaced.map(|rows| rows.note(self.replica)));
+        let texts_count = texts.len();
         let texts: Vec<&[u8]> = texts.iter().map(Vec::as_slice).collect();
         let texts = commands.store_texts(&self.requester.principal, &texts).await?;
         let texts = texts.knowing(self.erased.erasures().begun()).with(&written.lease);
+        let note = texts.commitments().get(texts_count - 1).copied();
         let mut commitments = texts.commitments().to_vec().into_iter();
         let (load, _) = self.load(written, &mut commitments)?;
         let from = FilledFrom { view: load.view, up_to };
@@ -389,8 +392,12 @@ impl Loading<'_> {
             .zip(commitments.next())
             .map(|(held, hashes)| without_files(held.view, from, held.segments, hashes));
         let loads = [Load { filled_from: Some(from), ..load }].into_iter().chain(held);
+        let mut command = command_of(loads.collect());
+        if let Some(rows) = self.replaced {
+            command = rows.command(note, Some(command))?;
+        }
         match commands
-            .propose_with_texts(texts, None, guard.guarded(command_of(loads.collect())))
+            .propose_with_texts(texts, None, guard.guarded(command))
             .await
             .map(|answered| answered.reply)
         {

@@ -105,6 +105,7 @@ const ABOUT_SHOP: &[(&str, &[&str], Option<u8>)] = &[
     ("Serving/LogPredictionRows", &["shop/ranker"], None),
     ("Serving/Lookup", &["shop/shelf"], None),
     ("Sources/Pause", &["shop/none"], None),
+    ("Sources/Replay", &["shop/none"], None),
     ("Sources/Resume", &["shop/none"], None),
     ("Sources/Retry", &["shop/none"], None),
     ("Sources/Wait", &["shop/none"], None),

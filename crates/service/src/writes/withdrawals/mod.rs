@@ -140,7 +140,7 @@ fn committed(app: &App, rows: &WithdrawnRows) -> Option<Withdrawal> {
         WithdrawnRows::Load(id) => {
             meta.loads_with(*id).ok()?.iter().find_map(|(_, load)| meta.withdrawn_at(load))
         }
-        WithdrawnRows::Pushed { .. } => None,
+        WithdrawnRows::Pushed { .. } | WithdrawnRows::Rewritten { .. } => None,
     };
     meta.withdrawals().iter().find(|one| one.rows == *rows || Some(one.at) == withdrawn_at).cloned()
 }
@@ -149,7 +149,9 @@ fn committed(app: &App, rows: &WithdrawnRows) -> Option<Withdrawal> {
 async fn count(app: &App, withdrawal: &Withdrawal) -> Result<u64> {
     let (first, last) = match withdrawal.rows {
         WithdrawnRows::Load(id) => return Ok(app.node().meta().read().load(id).map_or(0, |load| load.rows)),
-        WithdrawnRows::Pushed { first, last, .. } => (first, last),
+        WithdrawnRows::Pushed { first, last, .. } | WithdrawnRows::Rewritten { first, last, .. } => {
+            (first, last)
+        }
     };
     let range =
         RowRange { after: TimestampUs(first.0.saturating_sub(1)), up_to: last, buckets: 0..limits::BUCKETS };

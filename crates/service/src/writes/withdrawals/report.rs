@@ -75,7 +75,7 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
         title: impact::title_of_rows(&meta, &withdrawal.rows),
         views: views.iter().map(ToString::to_string).collect(),
         until_us: match withdrawal.rows {
-            WithdrawnRows::Pushed { last, .. } => Some(time_us(last)),
+            WithdrawnRows::Pushed { last, .. } | WithdrawnRows::Rewritten { last, .. } => Some(time_us(last)),
             WithdrawnRows::Load(_) => None,
         },
         services: listed(services.iter().map(title), &mut left_out),

@@ -69,7 +69,7 @@ impl Meta {
         mode: Option<MatchMode>,
     ) -> Result<BTreeMap<HistoryId, BTreeMap<u64, Hash>>> {
         let is_seen = |withdrawn: TimestampUs| snapshot < withdrawn || mode == Some(MatchMode::Served);
-        let loads = self.loads.values().filter(|load| self.withdrawn_at(load).is_none_or(is_seen));
+        let loads = self.loads.values().filter(|load| self.hidden_at(load).is_none_or(is_seen));
         let loads = loads.map(|load| (load.history, load.commit_time, load.record));
         let seals = self.seals.iter().map(|(run, (record, first))| (run.history, *first, *record));
         let mut records: BTreeMap<HistoryId, BTreeMap<u64, Hash>> = BTreeMap::new();

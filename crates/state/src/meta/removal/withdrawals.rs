@@ -19,6 +19,8 @@ use crate::{
 
 /// The predicate of an assertion that a load, or rows that were pushed to a view, are withdrawn.
 const WITHDRAWAL: &str = "withdrawal";
+/// That of an assertion that a replay has rewritten rows of a view.
+const REPLAY: &str = "replay";
 
 /// A withdrawal that is committed or planned.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -44,6 +46,8 @@ pub(in crate::meta) struct WithdrawalIndex {
     all: Vec<Withdrawal>,
     /// Derived from `all`.
     of_histories: BTreeMap<HistoryId, Withdrawals>,
+    /// The commit times of those that replays have made.
+    rewrites: BTreeSet<TimestampUs>,
 }
 
 impl WithdrawalIndex {
@@ -51,6 +55,9 @@ impl WithdrawalIndex {
         for (history, spans) in &withdrawal.spans {
             let of_history = self.of_histories.entry(*history).or_default();
             *of_history = of_history.with(spans.iter().copied());
+        }
+        if matches!(withdrawal.rows, WithdrawnRows::Rewritten { .. }) {
+            self.rewrites.insert(withdrawal.at);
         }
         self.all.push(withdrawal);
     }
@@ -69,7 +76,41 @@ impl Meta {
 
     /// The commit time at which a load was withdrawn, if it was.
     pub fn withdrawn_at(&self, load: &LoadState) -> Option<TimestampUs> {
+        self.hidden_at(load).filter(|at| !self.withdrawals.rewrites.contains(at))
+    }
+
+    /// The commit time at which a load was withdrawn, or rewritten by a replay.
+    pub(in crate::meta) fn hidden_at(&self, load: &LoadState) -> Option<TimestampUs> {
         self.withdrawals.of_histories.get(&load.history)?.at(load.commit_time)
+    }
+
+    /// Like [`Self::withdrawn`], without the rows that replays have rewritten. Internal.
+    #[doc(hidden)]
+    pub fn withdrawn_by_callers(&self, history: HistoryId) -> Withdrawals {
+        let all = self.withdrawn(history);
+        Withdrawals::default()
+            .with(all.spans().iter().copied().filter(|span| !self.withdrawals.rewrites.contains(&span.at)))
+    }
+
+    /// Refuses to withdraw rows that would go on counting, because the load of a replay has them now.
+    fn check_not_rewritten(&self, history: HistoryId, span: WithdrawnSpan) -> Result<()> {
+        let hidden = self.withdrawn(history);
+        let times = hidden.touching(span.first, span.last).iter().map(|span| span.at);
+        let rewrites: BTreeSet<TimestampUs> =
+            times.filter(|at| self.withdrawals.rewrites.contains(at)).collect();
+        for time in rewrites {
+            let Some((id, load)) = self.loads().find(|(_, load)| load.commit_time == time) else { continue };
+            if self.hidden_at(load).is_none() {
+                return Err(Error::Conflict(format!(
+                    "a replay has rewritten these rows, so they are part of load:l{} now; withdraw all of that, remove the wrong rows \
+                     from the source, and replay it again",
+                    id.0
+                )));
+            }
+            // A later replay can have rewritten that load.
+            self.check_not_rewritten(history, WithdrawnSpan { first: time, last: time, ..span })?;
+        }
+        Ok(())
     }
 
     /// Whether rows of a view were withdrawn after a commit time. Whatever was computed from its rows up to then may have them.
@@ -120,12 +161,22 @@ impl Meta {
                 let (loads, read) = (self.loads_with(*id)?, self.catalog.histories());
                 for (_, load) in loads.into_iter().filter(|(_, load)| read.contains(&load.history)) {
                     let span = WithdrawnSpan { first: load.commit_time, last: load.commit_time, at };
+                    self.check_not_rewritten(load.history, span)?;
                     spans.entry(load.history).or_default().extend(self.withdrawn(load.history).rest_of(span));
                 }
                 if spans.is_empty() {
                     let why = format!("load:l{} has no rows any more, because its view was removed", id.0);
                     return Err(Error::Conflict(why));
                 }
+            }
+            WithdrawnRows::Rewritten { view, first, last } => {
+                self.check_level(Level::FEEDS, "replaying a source")?;
+                if first > last || *last >= at {
+                    return Err(Error::Invalid("a replay can only rewrite earlier rows".into()));
+                }
+                let history = self.pushed_view(*view)?.history;
+                let span = WithdrawnSpan { first: *first, last: *last, at };
+                spans.insert(history, self.withdrawn(history).rest_of(span));
             }
             WithdrawnRows::Pushed { views, first, last } => {
                 if first > last || *last >= at {
@@ -136,6 +187,7 @@ impl Meta {
                 for view in views {
                     let history = self.pushed_view(*view)?.history;
                     let span = WithdrawnSpan { first: *first, last: *last, at };
+                    self.check_not_rewritten(history, span)?;
                     spans.insert(history, self.not_pushed(history).rest_of(span));
                 }
             }
@@ -153,7 +205,7 @@ impl Meta {
     /// The commit times of a history that have no pushed rows to withdraw: those that are withdrawn, and those of its loads.
     fn not_pushed(&self, history: HistoryId) -> Withdrawals {
         let loads =
-            self.loads.values().filter(|load| load.history == history && self.withdrawn_at(load).is_none());
+            self.loads.values().filter(|load| load.history == history && self.hidden_at(load).is_none());
         let times: BTreeSet<TimestampUs> = loads.map(|load| load.commit_time).collect();
         self.withdrawn(history).with(times.into_iter().map(|at| WithdrawnSpan { first: at, last: at, at }))
     }
@@ -167,9 +219,15 @@ impl Meta {
             WithdrawnRows::Load(id) => {
                 return Ok(self.loads_with(*id)?.into_iter().map(|(_, load)| load.record).collect());
             }
-            WithdrawnRows::Pushed { first, last, .. } => (*first, *last),
+            WithdrawnRows::Pushed { first, last, .. } | WithdrawnRows::Rewritten { first, last, .. } => {
+                (*first, *last)
+            }
         };
         let mut records = Vec::new();
+        if matches!(withdrawal.rows, WithdrawnRows::Rewritten { .. }) {
+            let loads = self.loads.values().filter(|load| self.hidden_at(load) == Some(withdrawal.at));
+            records.extend(loads.map(|load| load.record));
+        }
         for (run, (id, first_commit)) in &self.seals {
             // The last commit is before the seal, so most records need not be read.
             let may_have = withdrawal.spans.contains_key(&run.history)
@@ -202,6 +260,9 @@ impl Meta {
                     self.loads_with(*id)?.into_iter().filter(|(id, _)| self.completed_refresh(*id).is_none());
                 subjects.extend(loads.map(|(_, load)| (load.history, load.record)));
             }
+            WithdrawnRows::Rewritten { view, .. } => {
+                subjects.insert(self.pushed_view(*view)?.history, self.recorded_view(*view)?);
+            }
             WithdrawnRows::Pushed { views, .. } => {
                 for view in views {
                     subjects.insert(self.pushed_view(*view)?.history, self.recorded_view(*view)?);
@@ -209,12 +270,13 @@ impl Meta {
             }
         }
         let mut records = Vec::new();
+        let predicate = if matches!(rows, WithdrawnRows::Rewritten { .. }) { REPLAY } else { WITHDRAWAL };
         for (_, about) in subjects.into_iter().filter(|(history, _)| withdrawal.spans.contains_key(history)) {
             let project = self.ledger.project_of(&about);
             records.push(Record::Assertion(Assertion {
                 project: project.ok_or_else(|| crate::meta::unrecorded(format!("record {about}")))?,
                 about,
-                predicate: Name::new(WITHDRAWAL).expect("invariant: lowercase letters are a name"),
+                predicate: Name::new(predicate).expect("invariant: lowercase letters are a name"),
                 value: Some(erasable(note)),
                 replaces: None,
                 principal: erasable(agent),
@@ -242,7 +304,7 @@ impl Meta {
         batch.put(layout::withdrawal(withdrawal.at), codec::encode(&withdrawal));
         let load = match withdrawal.rows {
             WithdrawnRows::Load(id) => self.loads.get(&id),
-            WithdrawnRows::Pushed { .. } => None,
+            WithdrawnRows::Pushed { .. } | WithdrawnRows::Rewritten { .. } => None,
         };
         let refresh = load.and_then(|load| Some((load.history, load.refreshed_for?)));
         self.withdrawals.add(withdrawal);

@@ -1,0 +1,64 @@
+//! Reads a source again, and repairs its view (`docs/design/sources.md#replays`).
+//!
+//! A stored row does not say which message it was. So each message is converted by every version of the view (`reading`), and paired with
+//! the row that equals one of the results (`pairing`). Its new row takes the time from which that one counts (`decisions`).
+
+mod decisions;
+mod history;
+mod pairing;
+mod partitions;
+mod plan;
+mod present_states;
+mod reading;
+mod summaries;
+
+use lineate_state::LoadId;
+
+pub use history::HistoryReplay;
+pub use present_states::StateReplay;
+
+/// What a replay may do.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct ReplayOptions {
+    /// Older messages, files, cursor values or events of a whole table are left alone.
+    pub since: Option<lineate_types::TimestampUs>,
+    /// Whether it only counts.
+    pub is_plan: bool,
+    /// Whether it commits although it [needs a confirmation](ReplayedRows::needs_confirmation).
+    pub is_confirmed: bool,
+}
+
+/// What a replay does.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ReplayedRows {
+    /// Rows that get other values, keys or times.
+    pub replaced: u64,
+    /// Rows that the newest version lacked.
+    pub added: u64,
+    /// Rows that were withdrawn.
+    pub returned: u64,
+    /// Rows that are as the source has them.
+    pub unchanged: u64,
+    /// Rows that stay without having been read again.
+    pub kept: u64,
+    /// Rows that only an earlier version has.
+    pub left_behind: u64,
+    /// Messages that do not fit the view or its rules.
+    pub unfit: u64,
+    /// Whether its load takes the place of earlier commits.
+    pub rewrites: bool,
+    /// Its load, once that is committed.
+    pub load: Option<LoadId>,
+}
+
+impl ReplayedRows {
+    /// Whether withdrawn rows would return, or rows would stay behind in an earlier version.
+    pub fn needs_confirmation(&self) -> bool {
+        self.load.is_none() && (self.returned > 0 || (self.left_behind > 0 && self.added > 0))
+    }
+
+    fn is_to_commit(&self, options: ReplayOptions) -> bool {
+        let has_changes = self.replaced + self.added + self.returned > 0 || self.rewrites;
+        has_changes && !options.is_plan && (options.is_confirmed || !self.needs_confirmation())
+    }
+}

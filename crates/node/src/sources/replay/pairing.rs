@@ -1,0 +1,161 @@
+//! Finds the stored row that each message has become.
+
+use std::{
+    collections::{HashMap, HashSet},
+    path::Path,
+};
+
+use lineate_replica::Cancellation;
+use minicbor::{Decode, Encode};
+
+use super::{
+    partitions::Partitions,
+    summaries::{Digest, MessageRow, NUMBERS_IN_PARTITION, StoredRow},
+};
+use crate::Result;
+
+/// What one version makes of all messages, by place.
+pub(super) struct MappedMessages {
+    /// The time of day at which it was defined. It has made no earlier row.
+    pub(super) defined: i64,
+    pub(super) rows: Partitions<MessageRow>,
+}
+
+#[derive(Debug, Clone, Copy, Encode, Decode)]
+pub(super) struct PairedRow {
+    /// The number of the message.
+    #[n(0)]
+    pub(super) message: u64,
+    /// The created time that the message stated for the stored row.
+    #[n(1)]
+    pub(super) stated: Option<i64>,
+    #[n(2)]
+    pub(super) stored: StoredRow,
+}
+
+/// One bit for each number up to the greatest.
+#[derive(Default)]
+pub(super) struct NumberSet(Vec<u64>);
+
+impl NumberSet {
+    fn insert(&mut self, number: u64) {
+        let word = (number / 64) as usize;
+        self.0.resize(self.0.len().max(word + 1), 0);
+        self.0[word] |= 1_u64 << (number % 64);
+    }
+
+    pub(super) fn contains(&self, number: u64) -> bool {
+        self.0.get((number / 64) as usize).is_some_and(|word| *word & (1_u64 << (number % 64)) != 0)
+    }
+}
+
+pub(super) struct RowPairing {
+    /// By the numbers of their messages.
+    pub(super) pairs: Partitions<PairedRow>,
+    pub(super) paired_rows: NumberSet,
+    paired_messages: NumberSet,
+    cancellation: Cancellation,
+}
+
+impl RowPairing {
+    pub(super) fn new(directory: &Path, cancellation: &Cancellation) -> Result<Self> {
+        Ok(Self {
+            pairs: Partitions::new(directory)?,
+            paired_rows: NumberSet::default(),
+            paired_messages: NumberSet::default(),
+            cancellation: cancellation.clone(),
+        })
+    }
+
+    /// Pairs rows with messages that some version, the newest first, converts to their content. Equal ones are paired from the last to
+    /// the first, because a source loses its oldest messages.
+    pub(super) fn pair_by_content(
+        &mut self,
+        stored: &mut Partitions<StoredRow>,
+        versions: &mut [MappedMessages],
+    ) -> Result<()> {
+        for version in versions {
+            for partition in stored.numbers() {
+                self.cancellation.check()?;
+                let mut waiting: HashMap<Digest, Vec<MessageRow>> = HashMap::new();
+                for message in in_order(version.rows.read(partition)?) {
+                    let may_repeat = message.repeats_from.is_some() && message.row.id.is_some();
+                    if may_repeat || !self.paired_messages.contains(message.number) {
+                        waiting.entry(message.row.content).or_default().push(message);
+                    }
+                }
+                for row in latest_first(stored.read(partition)?) {
+                    if row.committed < version.defined || self.paired_rows.contains(row.number) {
+                        continue;
+                    }
+                    let Some(message) = waiting.get_mut(&row.row.content).and_then(Vec::pop) else {
+                        continue;
+                    };
+                    // A message that is newer than the row is a later version, which differs in a column that was not read.
+                    let is_repeated = message.repeats_from.is_some_and(|time| time <= row.committed);
+                    if is_repeated || !self.paired_messages.contains(message.number) {
+                        self.pair(&message, row)?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Pairs the remaining ones by keys, event time and id. This finds rows that another release has converted, or a fill has changed.
+    pub(super) fn pair_by_identity(
+        &mut self,
+        stored: &mut Partitions<StoredRow>,
+        messages: &mut Partitions<MessageRow>,
+        began: i64,
+    ) -> Result<()> {
+        for partition in stored.numbers() {
+            self.cancellation.check()?;
+            let mut waiting: HashMap<_, Vec<MessageRow>> = HashMap::new();
+            for message in in_order(messages.read(partition)?) {
+                if !self.paired_messages.contains(message.number) {
+                    waiting.entry(message.row.identity()).or_default().push(message);
+                }
+            }
+            let mut rows = latest_first(stored.read(partition)?);
+
+            // If an event has changed during the replay, its message can be a version that was never stored.
+            for row in rows.iter().filter(|row| row.committed >= began) {
+                waiting.remove(&row.row.identity());
+            }
+            // A version that follows a paired one, and equals no message, is a correction from elsewhere.
+            let mut recognised = HashSet::new();
+            rows.reverse();
+            rows.retain(|row| {
+                let is_paired = self.paired_rows.contains(row.number);
+                if is_paired && row.row.id.is_some() {
+                    recognised.insert(row.row.identity());
+                }
+                !is_paired && !recognised.contains(&row.row.identity())
+            });
+            for row in rows.into_iter().rev() {
+                if let Some(message) = waiting.get_mut(&row.row.identity()).and_then(Vec::pop) {
+                    self.pair(&message, row)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn pair(&mut self, message: &MessageRow, stored: StoredRow) -> Result<()> {
+        self.paired_messages.insert(message.number);
+        self.paired_rows.insert(stored.number);
+        let pair = PairedRow { message: message.number, stated: message.row.created, stored };
+        self.pairs.add(message.number / NUMBERS_IN_PARTITION, &pair)
+    }
+}
+
+fn in_order(mut messages: Vec<MessageRow>) -> Vec<MessageRow> {
+    messages.sort_unstable_by_key(|message| message.number);
+    messages
+}
+
+fn latest_first(mut rows: Vec<StoredRow>) -> Vec<StoredRow> {
+    rows.sort_unstable_by_key(|row| std::cmp::Reverse((row.committed, row.ordinal)));
+    rows
+}
