@@ -11,6 +11,11 @@ from .errors import InvalidError, unexpected
 _URL = re.compile(r"([A-Za-z][A-Za-z0-9+.:-]+):[/\\]")
 """One slash is enough, since `pathlib` drops the second. One letter is a drive of Windows."""
 _URL_OF_PYARROW = re.compile(r"file:/|(s3|gc?s|abfss?|hdfs|viewfs|hf|fsspec\+\w+)://")
+_SPELLINGS = {
+    **dict.fromkeys(("s3a", "s3n"), "s3://BUCKET/PREFIX"),
+    **dict.fromkeys(("abfs", "abfss"), "az://CONTAINER/PREFIX, and set AZURE_STORAGE_ACCOUNT_NAME"),
+}
+"""What to write for the schemes of Hadoop."""
 
 
 def is_url_of_pyarrow(path: object) -> bool:
@@ -26,6 +31,8 @@ def local_path(path: str | os.PathLike[str], *, or_url: bool = False) -> Path:
     if not isinstance(path, str | os.PathLike):
         raise unexpected(path, "the path of a file")
     if url := _URL.match(os.fsdecode(path)):
+        if or_url and url[1] in _SPELLINGS:
+            raise InvalidError(f"instead of `{url[1]}://…`, write {_SPELLINGS[url[1]]}")
         supported = "strings that begin with s3://, gs:// or az://" if or_url else "local paths"
         # The rest of a URL can contain a password.
         raise InvalidError(

@@ -222,5 +222,7 @@ def _file_system(location: str) -> tuple[Any, str]:
         # From a URL, PyArrow would ask Amazon for the region of the bucket.
         region = os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION") or "us-east-1"
         return fs.S3FileSystem(endpoint_override=endpoint, region=region), location.removeprefix("s3://")
+    if location.startswith("az://"):
+        raise InvalidError("PyArrow does not know `az://`; write abfss://CONTAINER@ACCOUNT.dfs.core.windows.net/PREFIX")
     files, path = fs.FileSystem.from_uri(location)
     return files, path.rstrip("/")

@@ -34,6 +34,13 @@ pub(crate) fn selected<'a>(wanted: &[Vec<String>], in_table: &[&'a str]) -> Vec<
     let is_exact = |column: &[String], name: &str| column.iter().any(|own| own == name);
     let is_from = |column: &[String], name: &str| {
         let needs_exact = is_exact(column, DELETED) || in_table.iter().any(|other| is_exact(column, other));
+        // A path needs only the column that it leads into. One with its whole name comes first.
+        let path = column.first().filter(|from| from.contains('.'));
+        if let Some(root) =
+            path.and_then(|path| lineate_intake::paths::roots(path).find(|root| in_table.contains(root)))
+        {
+            return root == name;
+        }
         if needs_exact { is_exact(column, name) } else { position_of(column, &[name]).is_some() }
     };
     in_table.iter().copied().filter(|name| wanted.iter().any(|column| is_from(column, name))).collect()

@@ -59,6 +59,8 @@ pub(crate) struct Dialect {
     pub(crate) is_push: bool,
     /// Whether the producer of the rows can add and leave out fields at any time, as that of a source can.
     pub(crate) allows_schema_changes: bool,
+    /// The names of columns in the data that can be paths into nested fields.
+    pub(crate) paths: Arc<[String]>,
     /// The other rows of the file and of its load. A stream has none.
     pub(crate) survey: Option<Arc<Survey>>,
 }
@@ -98,7 +100,7 @@ impl Dialect {
     }
 
     /// Whether a field that the type of a struct lacks is left out. Notes that it is. Unless the value has all fields of the type,
-    /// it can be one of them under another name.
+    /// it can be one of them under another name. The check of a source learns that from a notice about `COLUMN.*`.
     pub(crate) fn leaves_out_field(
         &self,
         notices: &Notices,
@@ -106,7 +108,11 @@ impl Dialect {
         field: &str,
         has_all_fields: bool,
     ) -> bool {
-        let is_left_out = self.allows_schema_changes && has_all_fields;
+        let is_left_out = self.allows_schema_changes;
+        if is_left_out && !has_all_fields {
+            let message = "a field is absent while another one is unknown, so it may have been renamed";
+            notices.add(NoticeKind::Empty, &format!("{column}.*"), message);
+        }
         if is_left_out {
             let message = format!("field {} is not in its type, and left out", excerpt(field));
             notices.add(NoticeKind::Ignored, column, message);

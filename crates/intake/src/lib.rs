@@ -7,6 +7,7 @@
 //! - `files`: detects the format of a file, and reads its batches;
 //! - [`infer`]: a view for data that has none yet;
 //! - `names`: which column of a file is which column of the view;
+//! - `paths`: values inside nested data;
 //! - `text`: parses NDJSON and CSV directly into canonical columns;
 //! - `dialect`, `spelled`, `survey`: what the user has stated, what a spelling can mean, and which other rows decide that;
 //! - `partitions`: columns in the names of directories;
@@ -47,6 +48,8 @@ mod notices;
 mod null_size;
 mod pandas_types;
 mod partitions;
+#[doc(hidden)]
+pub mod paths;
 mod rows;
 mod spelled;
 mod spine;

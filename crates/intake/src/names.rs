@@ -45,7 +45,7 @@ pub struct Reading {
 #[derive(Debug, Clone)]
 pub(crate) struct FoundColumns {
     /// For each canonical column but the tombstone mark. A table with that mark can lack features, which only deletions
-    /// do without. A table that is read row by row can lack any column.
+    /// do without. A table that is read row by row can lack any column. Paths have the positions after the last column.
     pub(crate) columns: Vec<Option<usize>>,
     /// The tombstone mark.
     pub(crate) deleted: Option<usize>,
@@ -199,7 +199,7 @@ impl Intake {
         }
         let time_of_day =
             DateAndTime::among(present, self.dialect()).and_then(|both| present.get(both.time?));
-        for name in names.left().filter(|name| time_of_day != Some(name)) {
+        for name in names.left().filter(|name| time_of_day != Some(name) && !self.is_root(name)) {
             self.leave_out(name, index.contains(name))?;
         }
         Ok(FoundColumns { columns: found, deleted, hint })
@@ -209,6 +209,9 @@ impl Intake {
     /// feature.
     pub(crate) fn mapping_hint(&self, column: &str, left: Vec<&str>) -> String {
         let known = self.columns().iter().find(|known| known.name == column);
+        if let Some(path) = known.and_then(|known| self.path_of(known)) {
+            return format!("; the data has nothing at `{path}`");
+        }
         let first_name = known.and_then(|known| known.first_name.as_deref());
         match first_name.filter(|name| left.contains(name)) {
             Some(name) => format!(
@@ -319,6 +322,9 @@ impl Intake {
         {
             return Ok(Some(found));
         }
+        if !self.may_have_own_name(column, &names.all) {
+            return Ok(None);
+        }
         names.take(&column.name)
     }
 
@@ -328,6 +334,7 @@ impl Intake {
             return;
         }
         let missing = self.columns().iter().zip(found.iter()).filter(|(_, found)| found.is_none());
+        let missing = missing.filter(|(column, _)| self.may_have_own_name(column, &names.all));
         let renamed = similar(missing.map(|(column, _)| column.name.as_str()), names.left());
         for (column, found) in self.columns().iter().zip(found) {
             if let Some(name) = renamed.get(column.name.as_str()) {
@@ -349,6 +356,8 @@ pub(crate) fn mapping_hint(column: &str, left: Vec<&str>) -> String {
 
 /// The names of a table's columns, each taken once.
 struct Names<'a> {
+    /// Also those that were taken.
+    all: Vec<&'a str>,
     /// The positions of the columns with a name.
     positions: BTreeMap<&'a str, Vec<usize>>,
 }
@@ -359,7 +368,7 @@ impl<'a> Names<'a> {
         for (position, name) in present.iter().enumerate() {
             positions.entry(name).or_default().push(position);
         }
-        Self { positions }
+        Self { all: present.to_vec(), positions }
     }
 
     /// Takes the column of this name, if there is one.

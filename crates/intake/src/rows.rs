@@ -26,6 +26,7 @@ use crate::{
     empty::empty_batch,
     names::{FoundColumns, explain_missing, index_columns},
     partitions,
+    paths::{self, NestedColumn},
     survey::Load,
 };
 
@@ -75,6 +76,10 @@ impl Intake {
     pub const STATED_DELAY: &str = "a `known_at` that equals the delay counts as left out, so pushed corrections count from now on; \
                                     to repair the past, load them with `lineate ingest`";
 
+    /// The notice about a feature that no row of a source's file has. Internal.
+    #[doc(hidden)]
+    pub const ABSENT_FROM_FILE: &str = "absent from a whole file";
+
     /// Creates an intake for a view version.
     pub fn new(view: &ViewDefinition) -> Self {
         let known_after = CreatedTimeRule::of(view, Calendar::Local);
@@ -109,6 +114,7 @@ impl Intake {
             load: None,
             notices: Notices::default(),
         }
+        .with_paths()
     }
 
     /// Returns the same intake with other rules for finding columns.
@@ -116,7 +122,7 @@ impl Intake {
     pub fn with_reading(self, reading: Reading) -> Self {
         let tolerance = if reading.is_strict { Tolerance::Strict } else { Tolerance::Lenient };
         let dialect = Dialect { tolerance, ..self.dialect.as_ref().clone() };
-        Self { reading: Arc::new(reading), ..self.with_dialect(dialect) }
+        Self { reading: Arc::new(reading), ..self.with_dialect(dialect) }.with_paths()
     }
 
     pub(crate) fn with_dialect(self, dialect: Dialect) -> Self {
@@ -225,7 +231,8 @@ impl Intake {
     }
 
     fn find_in(&self, foreign: &Schema) -> Result<FoundColumns> {
-        let names: Vec<&str> = foreign.fields().iter().map(|field| field.name().as_str()).collect();
+        let mut names: Vec<&str> = foreign.fields().iter().map(|field| field.name().as_str()).collect();
+        names.extend(paths::in_schema(foreign, &self.dialect.paths)?);
         let index = if names.len() > self.columns.len() { index_columns(foreign) } else { BTreeSet::new() };
         self.find_columns(&names, &index, true).map_err(|error| explain_missing(error, foreign))
     }
@@ -263,7 +270,14 @@ impl Intake {
         }
         for (column, position) in self.columns.iter().zip(&found.columns) {
             let found_at = |at: usize| foreign.columns().get(at).zip(foreign.schema_ref().fields().get(at));
-            let converted = match position.map(found_at) {
+            // A path is followed even if the schema lacks it, to note the fields that are there instead.
+            let nested = match self.path_of(column) {
+                Some(path) => NestedColumn::find(foreign, path, Some(self.options(&column.name)))
+                    .map_err(|error| error.of_column(&column.name, rows))?,
+                None => None,
+            };
+            let nested = nested.as_ref().map(|nested| (&nested.values, &nested.field));
+            let converted = match position.map(|at| found_at(at).or(nested)) {
                 Some(Some((found, field))) => {
                     convert_field(field, found, &column.data_type, self.options(&column.name))
                         .map_err(|error| error.of_column(&column.name, rows))?
@@ -317,11 +331,6 @@ impl Intake {
     /// Whether a deletion needs the features, too. They say which event it deletes, and under which keys of other entities it counts.
     pub(crate) fn deletions_need_features(&self) -> bool {
         matches!(self.identity, Some(EventIdentity::Columns(_)))
-    }
-
-    /// Whether each row is a new event, and replaces no other.
-    pub(crate) fn only_adds_events(&self) -> bool {
-        matches!(self.identity, Some(EventIdentity::Row))
     }
 
     /// Whether a column is one of those that identify an event.

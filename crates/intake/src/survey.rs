@@ -13,7 +13,7 @@ use std::{
 use lineate_types::{DateOrder, DecimalMark};
 
 use crate::{
-    FileFormat, ForeignFile, Result,
+    ForeignFile, Result,
     dialect::Dialect,
     partitions::Partition,
     spelled::{money::Amount, numbers, times, words},
@@ -165,7 +165,8 @@ pub(crate) struct Survey {
     dialect: Dialect,
     matcher: Matcher,
     own: Mutex<Option<Pass>>,
-    has_unused_name: OnceLock<bool>,
+    /// The columns that any row of the file has.
+    in_file: OnceLock<BTreeSet<String>>,
 }
 
 impl Survey {
@@ -181,7 +182,7 @@ impl Survey {
             dialect: dialect.for_looking(),
             matcher,
             own: Mutex::default(),
-            has_unused_name: OnceLock::new(),
+            in_file: OnceLock::new(),
         }
     }
 
@@ -227,41 +228,31 @@ impl Survey {
         !(*assumed && *comma)
     }
 
-    /// Whether the file is JSON.
-    pub(crate) fn is_json(&self) -> bool {
-        self.file.as_ref().is_some_and(|file| matches!(file.format(), Ok(FileFormat::Ndjson)))
-    }
-
-    /// Whether any row of the file has a name that stands for no column. The tombstone mark is one, and its partitions are not.
-    pub(crate) fn has_unused_name(&self) -> bool {
-        let Some(file) = &self.file else { return false };
-        *self.has_unused_name.get_or_init(|| {
-            let mut pass = Pass::open(file, self);
-            while pass.find_more_names() {}
-            (self.matcher)(pass.names()).iter().any(Option::is_none)
-        })
-    }
-
     /// Whether any row of the load has a column. The search ends when all of `wanted` are found.
     pub(crate) fn has_column(&self, column: &str, wanted: &[&str]) -> bool {
-        let find = || {
-            let mut present = BTreeSet::new();
-            let has_all = |present: &BTreeSet<String>| wanted.iter().all(|name| present.contains(*name));
-            for file in self.load.files() {
-                let mut pass = Pass::open(&file, self);
-                loop {
-                    present.extend(pass.matched(self).iter().flatten().map(|found| found.column.clone()));
-                    if has_all(&present) {
-                        return present;
-                    }
-                    if !pass.find_more_names() {
-                        break;
-                    }
+        self.load.present.get_or_init(|| self.columns_in(self.load.files(), wanted)).contains(column)
+    }
+
+    /// The same for the rows of the file.
+    pub(crate) fn file_has_column(&self, column: &str, wanted: &[&str]) -> bool {
+        self.in_file.get_or_init(|| self.columns_in(self.file.iter().cloned(), wanted)).contains(column)
+    }
+
+    fn columns_in(&self, files: impl Iterator<Item = ForeignFile>, wanted: &[&str]) -> BTreeSet<String> {
+        let mut present: BTreeSet<String> = BTreeSet::new();
+        for file in files {
+            let mut pass = Pass::open(&file, self);
+            loop {
+                present.extend(pass.matched(self).iter().flatten().map(|found| found.column.clone()));
+                if wanted.iter().all(|name| present.contains(*name)) {
+                    return present;
+                }
+                if !pass.find_more_names() {
+                    break;
                 }
             }
-            present
-        };
-        self.load.present.get_or_init(find).contains(column)
+        }
+        present
     }
 
     /// Surveys the file until a column shows enough. Returns the evidence of all columns so far.

@@ -61,7 +61,15 @@ pub(crate) fn check(path: impl AsRef<Path>) -> Result<(), String> {
 fn check_path_or_url(path: &Path) -> Result<(), String> {
     match remote::url_of(path) {
         Some(url) => bucket::check(url),
-        None => refuse_url(path, "only those that begin with s3://, gs:// or az:// are supported"),
+        None => match path.to_string_lossy().split_once("://") {
+            Some((scheme @ ("s3a" | "s3n"), _)) => {
+                Err(format!("instead of `{scheme}://…`, write s3://BUCKET/PREFIX"))
+            }
+            Some((scheme @ ("abfs" | "abfss"), _)) => Err(format!(
+                "instead of `{scheme}://…`, write az://CONTAINER/PREFIX, and set AZURE_STORAGE_ACCOUNT_NAME"
+            )),
+            _ => refuse_url(path, "only those that begin with s3://, gs:// or az:// are supported"),
+        },
     }
 }
 

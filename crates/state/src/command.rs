@@ -9,6 +9,7 @@ mod objects;
 mod reply;
 mod reports;
 mod row_erasure;
+mod seen_fields;
 mod source;
 mod source_step;
 mod spine;
@@ -35,8 +36,9 @@ pub use objects::{ChangeObjects, ObjectName, UploadedFile};
 pub use reply::Reply;
 pub use reports::{Import, LinkDraft, RecordSource, RunEventDraft, StartRun};
 pub use row_erasure::{DatasetErasure, ErasedSegment, HistoryErasure, RemainingRows, RowErasureStep};
-pub use source::SourceDraft;
 #[doc(hidden)]
+pub use seen_fields::{FieldPresence, SeenFields};
+pub use source::SourceDraft;
 pub use source_step::{KnownFile, Offsets, SourceMode, SourcePosition, SourceStep, StreamedFrom};
 pub use spine::{SpineDraft, SplitDraft, TargetDraft};
 pub use withdraw::{Withdraw, WithdrawnRows};

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import pyarrow as pa
 
 from .. import errors
+from .._client import warn
 from .._connection import Access, Connection
 from ..errors import ConflictError, InvalidError, LineateError, UnsupportedError, needing, unexpected
 from ..store import Store
@@ -129,15 +130,24 @@ class _Checksums:
         self._jobs = 0
         self._changed: list[tuple[SparkSession, str, str | None]] = []
 
+    def _turn_on(self, spark: SparkSession, name: str) -> bool:
+        """Returns false if the session refuses the setting, as serverless platforms do."""
+        with contextlib.suppress(Exception):
+            if (before := spark.conf.get(name, None)) != "true":
+                spark.conf.set(name, "true")
+                self._changed.append((spark, name, before))
+            return True
+        return False
+
     @contextlib.contextmanager
     def turned_on(self, spark: SparkSession) -> Iterator[None]:
         try:
             with self._lock:
                 self._jobs += 1
-                for name in _CHECKSUMS:
-                    if (before := spark.conf.get(name, None)) != "true":
-                        self._changed.append((spark, name, before))
-                        spark.conf.set(name, "true")
+                refused = [name for name in _CHECKSUMS if not self._turn_on(spark, name)]
+            if refused:
+                risk = "a repeated shuffle can lose or double rows unnoticed; read a frame that varies from files"
+                warn((), [f"Spark refuses the setting `{refused[0]}`, so {risk}"])
             yield
         finally:
             with self._lock:

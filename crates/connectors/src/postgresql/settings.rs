@@ -40,6 +40,10 @@ impl Settings {
         // In a form, `+` would be a space.
         parameters.extend(form_urlencoded::parse(query.replace('+', "%2B").as_bytes()).into_owned());
         parameters.extend(options);
+        // The driver can only ask whether a server accepts writes.
+        if parameters.get("target_session_attrs").is_some_and(|wanted| wanted == "primary") {
+            parameters.insert("target_session_attrs".into(), "read-write".into());
+        }
         let (mode, tls) = take_tls(&mut parameters, default_authorities)?;
         parameters.insert("sslmode".into(), mode.into());
         parameters.insert("application_name".into(), APPLICATION.into());

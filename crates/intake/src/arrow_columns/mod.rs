@@ -12,6 +12,7 @@ mod layouts;
 mod nested;
 mod text_and_bytes;
 mod times;
+mod unions;
 mod wrapped;
 
 use std::sync::Arc;
@@ -25,6 +26,8 @@ use lineate_types::DataType;
 
 pub(crate) use casts::cast_exactly;
 pub(crate) use layouts::unpack;
+pub(crate) use nested::elements_of_rows;
+pub(crate) use wrapped::{JSON as TYPED_JSON, PLAIN_JSON};
 
 use crate::{
     conversion_error::{ConversionError, type_name},
@@ -97,7 +100,18 @@ pub(crate) fn convert_field(
         options.converted(Conversion::Decimals, wanted);
         return digits::converted(array, wanted, options);
     }
+    if is_number
+        && let ArrowType::Union(branches, _) = array.data_type()
+        && unions::has_only_numbers(branches)
+    {
+        return unions::numbers(array, branches, wanted, options);
+    }
     convert(array, wanted, options)
+}
+
+/// Text of any layout as `Utf8`.
+pub(crate) fn canonical_text(array: &ArrayRef) -> Result<ArrayRef, ConversionError> {
+    text_and_bytes::canonical(array, &ArrowType::Utf8)
 }
 
 /// The canonical column of a type for a foreign column.

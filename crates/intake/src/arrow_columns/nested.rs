@@ -3,7 +3,7 @@
 //! Values behind a null are removed or become null before the children are converted. They have no meaning, so they
 //! must not be rejected or hashed.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use arrow::{
     array::{
@@ -166,6 +166,13 @@ pub(super) fn structs(
     });
     let columns = columns.collect::<Result<Vec<_>, _>>()?;
     Ok(Arc::new(StructArray::try_new(struct_fields(fields), columns, found.nulls().cloned())?))
+}
+
+/// The elements of a column of lists or maps, and the positions of those of each row. A null has none.
+pub(crate) fn elements_of_rows(array: &ArrayRef) -> Result<(ArrayRef, Vec<Range<usize>>), ConversionError> {
+    let lists = Lists::of(array, &DataType::List(Box::new(DataType::Json)))?;
+    let rows = lists.offsets.windows(2).map(|ends| ends[0] as usize..ends[1] as usize).collect();
+    Ok((lists.elements, rows))
 }
 
 /// A list-like column, split into its parts. It only has the elements of rows that are not null, in row order.

@@ -18,9 +18,11 @@ use crate::{
 };
 
 /// Each value is typed JSON.
-const JSON: &str = "__lineate_json";
+pub(crate) const JSON: &str = "__lineate_json";
 /// In the metadata of that field: the values come from dictionaries, so they are read as in a typed line.
 const OF_ROWS: &str = "lineate.rows";
+/// Each value is JSON as in a file. Only paths into texts make such columns.
+pub(crate) const PLAIN_JSON: &str = "__lineate_plain_json";
 /// Floats of Python, whose NaN is a missing value unless the column has floats.
 const FLOATS: &str = "__lineate_floats";
 /// A column that a lookup took.
@@ -39,6 +41,7 @@ pub(super) fn converted(
             Some(typed_json(values, wanted, Json::TypedLine, options))
         }
         JSON => Some(typed_json(values, wanted, Json::TypedColumn, options)),
+        PLAIN_JSON => Some(typed_json(values, wanted, Json::Plain, options)),
         FLOATS if values.data_type().is_floating() => Some(floats(values, wanted, options)),
         LOOKUP => {
             // The lookup would have refused times without a zone unless they are UTC.

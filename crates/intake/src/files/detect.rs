@@ -86,10 +86,17 @@ pub fn is_json_lines(head: &[u8]) -> bool {
     text.first().is_none_or(|first| *first == b'{') && !spans_lines(text) && text.get(1) != Some(&0)
 }
 
-/// Whether JSON is an array, or has objects that take several lines.
+/// Whether JSON is an array, or has objects that take several lines or share one.
 pub(crate) fn spans_lines(head: &[u8]) -> bool {
     let text = head.strip_prefix(BYTE_ORDER_MARK).unwrap_or(head).trim_ascii_start();
-    [&b"["[..], b"{\n", b"{\r"].iter().any(|start| text.starts_with(start))
+    [&b"["[..], b"{\n", b"{\r"].iter().any(|start| text.starts_with(start)) || shares_first_line(text)
+}
+
+/// Whether another object follows the first one without a line break, as in the files of Amazon Data Firehose.
+fn shares_first_line(text: &[u8]) -> bool {
+    let mut values = serde_json::Deserializer::from_slice(text).into_iter::<serde::de::IgnoredAny>();
+    matches!(values.next(), Some(Ok(_)))
+        && text.iter().skip(values.byte_offset()).find(|byte| !matches!(byte, b' ' | b'\t')) == Some(&b'{')
 }
 
 pub(super) fn format(file: &ForeignFile) -> Result<FileFormat> {

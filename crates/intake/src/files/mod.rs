@@ -125,7 +125,9 @@ impl Intake {
             let batches = match open_typed_with(file, format, intake.dialect(), &notices)? {
                 Some(TypedBatches { schema: foreign, batches, total_rows, losses }) => {
                     let found = intake.columns_of(&foreign)?;
-                    losses.check(found.columns.iter().flatten().map(|at| foreign.field(*at).name()))?;
+                    let whole = found.columns.iter().flatten().filter_map(|at| foreign.fields().get(*at));
+                    let roots = foreign.fields().iter().filter(|field| intake.is_root(field.name()));
+                    losses.check(whole.chain(roots).map(|field| field.name()))?;
                     losses.note(&notices);
                     let convert = move |batch: &RecordBatch, first_row| {
                         intake.convert_columns(batch, &found, first_row)

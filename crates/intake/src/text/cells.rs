@@ -17,6 +17,7 @@ use crate::{
     arrow_columns::unpack,
     dialect::Dialect,
     files::{ForeignBatches, open_typed},
+    paths,
 };
 
 /// One value of a file.
@@ -74,12 +75,14 @@ impl Cells {
         let (format, notices) = (file.format()?, Notices::default());
         Ok(match open_typed(file, format)? {
             Some(typed) => {
-                let names = typed.schema.fields().iter().map(|field| field.name().clone()).collect();
+                let mut names: Vec<String> =
+                    typed.schema.fields().iter().map(|field| field.name().clone()).collect();
+                names.extend(paths::in_schema(&typed.schema, &dialect.paths)?.into_iter().map(str::to_owned));
                 Self { names, rows: Rows::Typed(typed.batches) }
             }
             None if format == FileFormat::Csv => {
                 let records = CsvRecords::open(file, &dialect.for_looking(), &notices)?;
-                Self { names: records.header().to_vec(), rows: Rows::Csv(records) }
+                Self { names: records.header_and_paths(), rows: Rows::Csv(records) }
             }
             None => Self {
                 names: Vec::new(),

@@ -8,6 +8,7 @@ use lineate_types::{DataType, limits};
 
 use super::{
     Builder, Context, Doubt, Layout, Lines, Points, are_names, footer,
+    nested_cells::NestedCells,
     records::{Record, Records},
     western::Charset,
 };
@@ -19,6 +20,7 @@ use crate::{
     files::{Packing, Sheet},
     names::FoundColumns,
     null_size::batch_rows,
+    paths,
 };
 
 /// Parsed columns in file order; none for one that is left out.
@@ -124,6 +126,14 @@ impl CsvRecords {
     /// Returns the names of the columns in file order.
     pub(crate) fn header(&self) -> &[String] {
         &self.header
+    }
+
+    /// The names of the columns, and then the paths that lead into them.
+    pub(super) fn header_and_paths(&self) -> Vec<String> {
+        let nested = self.dialect.paths.iter().filter(|path| {
+            matches!(paths::first_step(self.header.iter().map(String::as_str), path), Some((_, Some(_))))
+        });
+        self.header.iter().chain(nested).cloned().collect()
     }
 
     pub(crate) fn layout(&self) -> Layout {
@@ -276,6 +286,8 @@ pub(crate) struct CsvTable {
     pub(super) records: CsvRecords,
     /// In file order; none for a column that is left out.
     columns: Vec<Option<Builder>>,
+    /// The columns that paths take out of others. They follow those of the file.
+    nested: Vec<Option<NestedCells>>,
     /// In file order; none for a column that has no numbers.
     points: Vec<Option<Points>>,
     header: Vec<String>,
@@ -297,6 +309,7 @@ impl CsvTable {
             header: records.header.clone(),
             records,
             columns: Vec::new(),
+            nested: Vec::new(),
             points: Vec::new(),
             lines: Vec::new(),
             most_rows: limits::INTAKE_BATCH_ROWS,
@@ -343,6 +356,9 @@ impl CsvTable {
                     why: error.why,
                 })?;
             }
+            for nested in self.nested.iter_mut().flatten() {
+                nested.push(&record, &layout)?;
+            }
             self.lines.push(record.line);
         }
         if self.lines.is_empty() {
@@ -354,7 +370,8 @@ impl CsvTable {
             return self.check_points().map(|()| None);
         }
         let columns = self.columns.iter_mut().map(|column| column.as_mut().map(Builder::finish).transpose());
-        let columns = columns.collect::<Result<Vec<_>>>()?;
+        let nested = self.nested.iter_mut().map(|cells| cells.as_mut().map(NestedCells::finish).transpose());
+        let columns = columns.chain(nested).collect::<Result<Vec<_>>>()?;
         Ok(Some((columns, &self.lines)))
     }
 
@@ -386,7 +403,8 @@ pub(super) struct CsvRows {
 impl CsvRows {
     pub(super) fn open(intake: Intake, file: &ForeignFile) -> Result<Self> {
         let mut table = CsvTable::open(file, intake.dialect(), intake.notices())?;
-        let names: Vec<&str> = table.header.iter().map(String::as_str).collect();
+        let names = table.records.header_and_paths();
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let has_none = || {
             intake
                 .find_columns(&names, &BTreeSet::new(), false)
@@ -408,6 +426,10 @@ impl CsvRows {
                 *builder = Some(Builder::new(data_type, intake.options(name)));
             }
         }
+        let nested =
+            builders.split_off(table.header.len()).into_iter().zip(names.iter().skip(table.header.len()));
+        table.nested =
+            nested.map(|(builder, path)| NestedCells::new(&table.header, path, builder?)).collect();
         table.set_columns(builders);
         // Absent columns take memory, too.
         table.most_rows = batch_rows(intake.least_row_bytes());

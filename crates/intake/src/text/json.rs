@@ -185,7 +185,7 @@ impl Builder {
                         column.push_null();
                         continue;
                     }
-                    // Spark leaves out nulls at any depth. A misspelled field is unknown, and so refused.
+                    // Spark leaves out nulls at any depth. A misspelled field is unknown, and so refused or noted.
                     if raw.is_none()
                         && (options.dialect.allows_absent || options.dialect.rows_for_absent().is_some())
                     {

@@ -36,7 +36,7 @@ pub(crate) fn visit_object<'a>(
 }
 
 /// Like [`visit_object`], for a caller that keeps the names.
-fn visit_fields<'a>(
+pub(crate) fn visit_fields<'a>(
     text: &'a str,
     visit: impl FnMut(Cow<'a, str>, Raw<'a>),
 ) -> std::result::Result<(), serde_json::Error> {

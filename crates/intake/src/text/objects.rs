@@ -18,12 +18,15 @@ use crate::{
     date_and_time::{DateAndTime, joined},
     dialect::{Change, Dialect},
     files::{Packing, Stream, spans_lines, unreadable},
+    paths::JsonFlattener,
 };
 
 /// The size of the read buffer in bytes.
 const CHUNK: usize = 256 * 1024;
 /// The bytes that tell an array from lines.
 const HEAD: usize = 4_096;
+/// The same if the first line is longer, since another object can follow in it.
+const LONG_HEAD: usize = 1024 * 1024;
 /// What to do about a table that is one document.
 const ORIENT: &str = "write one object a line or an array of objects, in pandas with `orient=\"records\"`";
 
@@ -36,6 +39,8 @@ pub(crate) struct Objects {
     is_first: bool,
     /// If dates are joined with their times.
     joining: Option<Joining>,
+    /// If columns have paths.
+    flattener: Option<JsonFlattener>,
 }
 
 /// Joins the date and the time of each row.
@@ -84,7 +89,13 @@ impl Objects {
     /// The rows of a stream.
     pub(crate) fn of_lines(lines: Lines, dialect: &Dialect, notices: &Notices) -> Self {
         let joining = Joining::of(dialect, notices);
-        Self { source: Source::Lines(lines), tagged: String::new(), is_first: false, joining }
+        Self {
+            source: Source::Lines(lines),
+            tagged: String::new(),
+            is_first: false,
+            joining,
+            flattener: JsonFlattener::of(dialect, notices),
+        }
     }
 
     /// The rows of a file. Records how it is packed.
@@ -94,15 +105,25 @@ impl Objects {
     pub(crate) fn open(file: &ForeignFile, dialect: &Dialect, notices: &Notices) -> Result<Self> {
         let packing = Packing::of(file)?;
         packing.record(notices);
-        let (spans_lines, text) = (spans_lines(&packing.head(file, HEAD)?), packing.open(file)?);
-        let source = if spans_lines {
+        let mut head = packing.head(file, HEAD)?;
+        if head.len() >= HEAD && !head.contains(&b'\n') && !spans_lines(&head) {
+            head = packing.head(file, LONG_HEAD)?;
+        }
+        let text = packing.open(file)?;
+        let source = if spans_lines(&head) {
             notices.record("json", "not in lines");
             let text = BufReader::with_capacity(CHUNK, text);
             Source::Elements(Elements { text, element: Vec::new(), number: 0, state: Between::Start })
         } else {
             Source::Lines(Lines::new(text))
         };
-        Ok(Self { source, tagged: String::new(), is_first: true, joining: Joining::of(dialect, notices) })
+        Ok(Self {
+            source,
+            tagged: String::new(),
+            is_first: true,
+            joining: Joining::of(dialect, notices),
+            flattener: JsonFlattener::of(dialect, notices),
+        })
     }
 
     /// How errors name rows that had these numbers.
@@ -134,6 +155,7 @@ impl Objects {
         if text.starts_with(TYPED_LINE) {
             let text = text.trim_ascii();
             let text = text.strip_suffix(TAGS_MARK).unwrap_or(text);
+            let text = flattened(self.flattener.as_mut(), text, place)?;
             return Joining::apply(&mut self.joining, Object { text, place, json: Json::TypedLine })
                 .map(Some);
         }
@@ -141,6 +163,7 @@ impl Objects {
             true => (self.tagged.trim_ascii(), Json::BareNan),
             false => (text.trim_ascii(), Json::Plain),
         };
+        let text = flattened(self.flattener.as_mut(), text, place)?;
         if is_first && is_table(text) {
             return Err(Error::Format(format!(
                 "the file is one json document that holds a whole table; {ORIENT}"
@@ -148,6 +171,12 @@ impl Objects {
         }
         Joining::apply(&mut self.joining, Object { text, place, json }).map(Some)
     }
+}
+
+/// The same row with a field for each path.
+fn flattened<'a>(flattener: Option<&'a mut JsonFlattener>, text: &'a str, place: Place) -> Result<&'a str> {
+    let Some(flattener) = flattener else { return Ok(text) };
+    flattener.apply(text.trim_ascii_end()).map_err(|why| Error::Format(format!("{place}: {why}")))
 }
 
 impl Joining {

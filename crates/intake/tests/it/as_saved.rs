@@ -221,7 +221,7 @@ fn a_feature_can_be_absent_if_another_row_of_the_load_has_it() {
 }
 
 #[test]
-fn a_file_of_a_source_can_lack_a_feature_unless_it_may_be_renamed_or_partial() {
+fn a_file_of_a_source_can_lack_a_feature_unless_it_has_none() {
     let mut view = weather(&[("amount", "int64"), ("coupon", "string")]);
     view.created_time = None;
     view.naive_times_are_utc = true;
@@ -233,25 +233,27 @@ fn a_file_of_a_source_can_lack_a_feature_unless_it_may_be_renamed_or_partial() {
     let without_nulls = r#"{"origin":"a","at":"2024-01-01","amount":1}"#;
     let renamed = r#"{"origin":"b","at":"2024-01-01","amount":1,"voucher":"x"}"#;
     assert_eq!(read(&states, without_nulls), "a 2024-01-01 1 -");
-    assert_has(&read(&states, &format!("{without_nulls}\n{renamed}")), "is missing");
+    assert_eq!(read(&states, &format!("{without_nulls}\n{renamed}")), "a 2024-01-01 1 -; b 2024-01-01 1 -");
+    assert_has(&super::exports::notices(&states, &file("f", renamed)), Intake::ABSENT_FROM_FILE);
 
     let partial = "origin,at,amount\na,2024-01-01,1";
-    assert_has(&read(&states, partial), "is missing");
+    assert_eq!(read(&states, partial), "a 2024-01-01 1 -");
     assert_eq!(read(&events, partial), "a 2024-01-01 1 -");
-    assert_has(&read(&events, "origin,at,amount,voucher\na,2024-01-01,1,x"), "is missing");
+    assert_eq!(read(&events, "origin,at,amount,voucher\na,2024-01-01,1,x"), "a 2024-01-01 1 -");
     assert_has(&read(&events, "origin,at\na,2024-01-01"), "is missing");
 }
 
 #[test]
-fn a_struct_of_a_source_can_gain_or_lack_fields_but_not_rename_them() {
+fn a_struct_of_a_source_can_gain_or_lack_fields_and_doing_both_is_noted() {
     for (data_type, field, expected) in [
         ("struct<amount:int64>", "tax", "{amount: 5}"),
         ("struct<amount:int64,rebate:int64,tax:int64>", "tax", "{amount: 5, rebate: , tax: 5}"),
-        ("struct<amount:int64,rebate:int64>", "rebat", "did you mean `rebate`"),
-        ("struct<amount:int64,rebate:int64>", "discount", "field `discount` is"),
+        ("struct<amount:int64,rebate:int64>", "rebat", "{amount: 5, rebate: }"),
+        ("struct<amount:int64,rebate:int64>", "discount", "{amount: 5, rebate: }"),
     ] {
         let source = intake(&[("price", data_type)]).allowing_schema_changes();
         let json = format!(r#"{{"origin":"a","at":"2024-01-01","price":{{"amount":5,"{field}":5}}}}"#);
+        assert_eq!(super::exports::notices(&source, &file("f", &json)).contains("renamed"), field != "tax");
         assert_has(&shown(source.open(&file("f", json))), expected);
 
         let five: ArrayRef = Arc::new(Int64Array::from(vec![5]));

@@ -20,6 +20,7 @@ mod numbers;
 mod ordinary;
 mod packed_labels;
 mod parquet_types;
+mod paths;
 mod spines;
 mod stored_rows;
 mod table_identity;

@@ -1,85 +1,70 @@
-//! Notices each feature whose field is nested, or seems to be renamed. Optional fields and unknown ones are ordinary, also together.
-//!
-//! Unlike the count of `empty_rows`, this is not stored, so each task counts anew.
+//! Counts which fields the messages of a source have, for its check. The next step stores the counts.
 
-use arrow::array::{AsArray, RecordBatch};
+use arrow::array::AsArray;
+use lineate_intake::Notice;
 use lineate_segment::schema::ViewSchema;
-use lineate_types::{ViewDefinition, ViewId, limits};
+use lineate_state::{catalog::sources::Origin, command::SeenFields, level::Level};
 
-use super::empty_rows::{DOUBTFUL, counted};
-use crate::{
-    work::sources::{AbsentFields, FeatureAbsence},
-    write::Converted,
-};
+use super::SourceWriter;
+use crate::{work::seen_fields, write::Converted};
 
-/// The most features that a doubt names.
-const NAMED_FEATURES: usize = 8;
-
-/// Counts the rows of a batch for the newest version of a view.
-pub(super) fn count(seen: &mut AbsentFields, view: &ViewDefinition, batch: &Converted) {
-    let Some(rows) = batch.rows.first() else { return };
-    let schema = ViewSchema::of(view);
-    let written = written_rows(rows, &schema);
-    if written.is_empty() {
-        return;
+impl SourceWriter<'_> {
+    /// Counts the rows of the newest version that are not deletions, if a task follows the source.
+    pub(super) fn count_fields(&self, batch: &Converted) {
+        let Some(rows) = batch.rows.first() else { return };
+        let view = &self.targets.newest;
+        let schema = ViewSchema::of(view);
+        let deleted = rows.column(schema.deleted()).as_boolean();
+        let written: Vec<usize> = (0..rows.num_rows()).filter(|row| !deleted.value(*row)).collect();
+        // The rows of a file have all columns by now.
+        if written.is_empty() || matches!(self.stored.source.origin, Origin::Files { .. }) {
+            return;
+        }
+        let mut seen = self.counted_fields().or_else(|| self.stored.fields.clone()).unwrap_or_default();
+        seen_fields::count(
+            &mut seen,
+            view,
+            &batch.unknown_fields,
+            &batch.absent_features,
+            |feature, position| {
+                let values = rows.column(schema.features().start + position);
+                if batch.absent_features.contains(feature.as_str()) {
+                    return written.iter().map(|row| values.is_valid(*row)).collect();
+                }
+                // A field that all messages have has come, even if it is null. But any path is null below a null, also a wrong one.
+                let is_path = view.source_of(feature).is_some_and(|from| from.contains('.'));
+                let shows_nothing = is_path && values.null_count() == values.len();
+                vec![true; if shows_nothing { 0 } else { written.len() }]
+            },
+        );
+        self.keep_fields(seen);
     }
-    if seen.view != Some(view.id) {
-        *seen = AbsentFields { view: Some(view.id), ..AbsentFields::default() };
+
+    /// Counts a file of a mirrored folder by the notices of its reading.
+    pub(super) fn count_fields_of_file(&self, name: &str, notices: &[Notice]) {
+        let mut seen = self.counted_fields().or_else(|| self.stored.fields.clone()).unwrap_or_default();
+        seen_fields::count_files(&mut seen, &self.targets.newest, std::iter::once(name), notices);
+        self.keep_fields(seen);
     }
-    for field in &batch.unknown_fields {
-        if seen.unknown_fields.len() < limits::NOTICES {
-            seen.unknown_fields.insert(field.clone());
+
+    fn keep_fields(&self, seen: SeenFields) {
+        let key = (self.stored.project.clone(), self.stored.source.view.clone());
+        if let Some(observation) = self.node.observations().lock().get_mut(&key) {
+            observation.fields = Some((self.stored.start, seen));
         }
     }
-    for (feature, position) in view.features.iter().zip(schema.features()) {
-        let absence = seen.features.entry(feature.name.clone()).or_default();
-        let path = view.source_of(&feature.name).and_then(|from| from.split_once('.'));
-        absence.is_nested |= path.is_some_and(|(outer, _)| batch.unknown_fields.contains(outer));
 
-        // A field that all messages have has come, even if it is null.
-        let is_in_all = !batch.absent_features.contains(feature.name.as_str());
-        let values = rows.column(position);
-        let has_field = |row: &usize| is_in_all || values.is_valid(*row);
-        if absence.absent_rows.is_some() || written.iter().any(has_field) {
-            absence.absent_rows = counted(absence.absent_rows, written.iter().map(has_field));
-        }
-
-        // Only a field that came regularly can be missed, and only a field that is new since then can have replaced it.
-        absence.present_rows = if written.iter().all(has_field) {
-            absence.present_rows.saturating_add(written.len())
-        } else {
-            0
-        };
-        if absence.present_rows >= DOUBTFUL as usize {
-            absence.unknown_while_regular = Some(seen.unknown_fields.len());
-        }
+    /// The counts for the next step, unless they are stored already.
+    pub(super) fn fields_to_store(&self) -> Option<SeenFields> {
+        let counted = self.counted_fields()?;
+        let meta = self.node.meta().read();
+        let stored = meta.source(&self.stored.project, &self.stored.source.view)?;
+        (meta.level() >= Level::FEEDS && stored.fields.as_ref() != Some(&counted)).then_some(counted)
     }
-}
 
-/// Why some features may have missed values. What was seen for an earlier version than `newest` does not count.
-pub(super) fn doubt(seen: &AbsentFields, newest: ViewId) -> Option<String> {
-    if seen.view != Some(newest) {
-        return None;
+    fn counted_fields(&self) -> Option<SeenFields> {
+        let key = (self.stored.project.clone(), self.stored.source.view.clone());
+        let (start, counted) = self.node.observations().lock().get(&key)?.fields.clone()?;
+        (start == self.stored.start).then_some(counted)
     }
-    let doubtful =
-        seen.features.iter().filter(|(_, absence)| is_doubtful(absence, seen.unknown_fields.len()));
-    let names: Vec<String> = doubtful.take(NAMED_FEATURES).map(|(name, _)| format!("`{name}`")).collect();
-    (!names.is_empty()).then(|| {
-        format!(
-            "its latest messages have no field for {}, while other fields are left out; if a field has another name, say so with `from` in \
-             its feature; `from` cannot name a nested field, so read the outer one as a `struct` or `json`",
-            names.join(", ")
-        )
-    })
-}
-
-fn is_doubtful(absence: &FeatureAbsence, unknown_fields: usize) -> bool {
-    let Some(absent_rows) = absence.absent_rows else { return absence.is_nested };
-    absent_rows >= DOUBTFUL && absence.unknown_while_regular.is_some_and(|before| unknown_fields > before)
-}
-
-/// The positions of the canonical rows that are not deletions, the latest first.
-fn written_rows(rows: &RecordBatch, schema: &ViewSchema) -> Vec<usize> {
-    let deleted = rows.column(schema.deleted()).as_boolean();
-    (0..rows.num_rows()).rev().filter(|row| !deleted.value(*row)).collect()
 }

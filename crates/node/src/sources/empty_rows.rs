@@ -6,7 +6,7 @@ use lineate_state::catalog::sources::ENVELOPE;
 use lineate_types::{Name, ViewDefinition};
 
 /// So many empty rows in sequence are a doubt.
-pub(super) const DOUBTFUL: u32 = 1_000;
+const DOUBTFUL: u32 = 1_000;
 
 /// How many of the latest rows have no value in any feature, up to [`DOUBTFUL`], once some canonical rows follow. If no row has had one
 /// yet, a single row counts as that many. Deletions and the columns of envelopes do not count.
@@ -29,7 +29,7 @@ pub(super) fn doubt(empty_rows: Option<u32>) -> Option<String> {
 }
 
 /// `have_values` begins with the latest row.
-pub(super) fn counted(before: Option<u32>, have_values: impl Iterator<Item = bool>) -> Option<u32> {
+fn counted(before: Option<u32>, have_values: impl Iterator<Item = bool>) -> Option<u32> {
     let mut empty = 0;
     for has_value in have_values {
         if has_value || empty == DOUBTFUL {

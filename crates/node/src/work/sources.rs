@@ -1,12 +1,9 @@
 //! What the tasks of sources know beside the state. An idle source writes nothing, so only the leader knows that it is current.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::atomic::AtomicU64,
-    time::Instant,
-};
+use std::{collections::BTreeMap, sync::atomic::AtomicU64, time::Instant};
 
-use lineate_types::{Name, TimestampUs, ViewId};
+use lineate_state::command::SeenFields;
+use lineate_types::{Name, TimestampUs};
 use parking_lot::{Mutex, MutexGuard};
 
 /// What the task of a source has seen.
@@ -26,30 +23,8 @@ pub struct Observation {
     pub of_reader: Vec<String>,
     /// The notices about its last rows.
     pub of_rows: Vec<String>,
-    pub(crate) absent_fields: AbsentFields,
-}
-
-/// Which features the messages of a topic lack, and which fields they have instead.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct AbsentFields {
-    /// The version of the view that this is about.
-    pub(crate) view: Option<ViewId>,
-    /// The fields that were left out.
-    pub(crate) unknown_fields: BTreeSet<String>,
-    pub(crate) features: BTreeMap<Name, FeatureAbsence>,
-}
-
-/// How regularly messages have the field of a feature.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct FeatureAbsence {
-    /// How many of the latest rows lack it. `None` if it has never come.
-    pub(crate) absent_rows: Option<u32>,
-    /// The rows since the last batch in which one lacked it.
-    pub(crate) present_rows: usize,
-    /// The number of unknown fields when a long sequence of rows last had it. `None` if none has, so it may be optional.
-    pub(crate) unknown_while_regular: Option<usize>,
-    /// Whether its `from` looks like a path into an unknown field.
-    pub(crate) is_nested: bool,
+    /// What its messages have shown about their fields, and in which start of the source. This can be ahead of what is stored.
+    pub(crate) fields: Option<(u32, SeenFields)>,
 }
 
 impl Observation {

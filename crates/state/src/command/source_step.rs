@@ -35,6 +35,9 @@ pub struct SourceStep {
     /// How many of the latest rows of a topic have no value in any feature afterwards. Since level 11.
     #[n(7)]
     pub empty_rows: Option<u32>,
+    /// What is known about the fields of its data afterwards. Since level 15.
+    #[n(8)]
+    pub fields: Option<super::SeenFields>,
 }
 
 /// Whether a source runs.

@@ -12,7 +12,7 @@ use crate::{
     Error, Position, Refusal, Result,
     catalog::{Resolved, sources::Source, watches::Watch},
     codec,
-    command::{KnownFile, SourceMode, SourcePosition, SourceStep},
+    command::{KnownFile, SeenFields, SourceMode, SourcePosition, SourceStep},
     level::Level,
     scan::scan_kind,
 };
@@ -47,6 +47,9 @@ pub struct StoredSource {
     /// How many of the latest rows of a topic have no value in any feature. `None` before the first one. Since level 11.
     #[n(7)]
     pub empty_rows: Option<u32>,
+    /// What is known about the fields of its data. Since level 15.
+    #[n(8)]
+    pub fields: Option<SeenFields>,
 }
 
 #[derive(Debug, Default)]
@@ -72,6 +75,9 @@ impl Meta {
     /// The source has made other steps meanwhile, or is gone.
     pub(crate) fn check_source_step(&self, view: ViewId, step: &SourceStep, has_rows: bool) -> Result<Key> {
         self.check_level(Level::SOURCES, "a source")?;
+        if step.fields.is_some() {
+            self.check_level(Level::FEEDS, "counting the fields of a source")?;
+        }
         if step.empty_rows.is_some() {
             self.check_level(Level::RANKING_FEATURES, "counting the empty rows of a source")?;
         }
@@ -124,6 +130,9 @@ impl Meta {
         self.change_source(key, batch, |stored| {
             stored.complete_until = step.complete_until.or(stored.complete_until);
             stored.empty_rows = step.empty_rows.or(stored.empty_rows);
+            if step.fields.is_some() {
+                stored.fields.clone_from(&step.fields);
+            }
             if let Some(mode) = &step.mode {
                 stored.mode = mode.clone();
             }
@@ -159,6 +168,7 @@ impl Meta {
             complete_until: None,
             start: 1,
             empty_rows: None,
+            fields: None,
         };
         let stored = match self.sources.stored.remove(&key) {
             None => new,

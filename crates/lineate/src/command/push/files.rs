@@ -124,10 +124,12 @@ impl PushedFiles {
             && notices
                 .chunk_by(|one, next| one.file == next.file)
                 .any(|of_file| of_file.len() > limits::NOTICES);
-        if spare.is_empty() && !tries_all {
+        // No notice says which nested fields are left out.
+        let has_paths = self.schema.fields().iter().any(|field| field.name().contains('.'));
+        if spare.is_empty() && !tries_all && !has_paths {
             return Ok((self, unread));
         }
-        let is_spare = |name: &str| tries_all || spare.contains(&folded(name));
+        let is_spare = |name: &str| tries_all || name.contains('.') || spare.contains(&folded(name));
         // Each attempt reads the files, so none is repeated for versions with the same columns.
         let mut tried: Vec<ViewDefinition> = Vec::new();
         for version in (1..self.view.version).rev().take(EARLIER_VERSIONS) {

@@ -108,6 +108,15 @@ impl Applying {
             }
             replica.commands.check_space()?;
             replica.require_level(plan.resolved.level()).await?;
+            // An earlier release would store nulls for a path. The state cannot refuse one, since old logs have names with dots.
+            let has_paths = plan
+                .resolved
+                .views
+                .iter()
+                .any(|view| view.sources.iter().flatten().any(|(_, from)| from.contains('.')));
+            if has_paths {
+                replica.require_level(Level::FEEDS).await?;
+            }
             let outcome = if awaited.is_empty() {
                 match self.define(plan, &updates).await {
                     Ok(answered) if answered.repeated => return Ok(repeated),

@@ -95,7 +95,7 @@ pub struct Feature {
     /// The name of the feature in the previous version, if it was renamed. The feature keeps its values.
     #[cfg_attr(test, schemars(with = "Option<schema::Name>"))]
     pub was: Option<Name>,
-    /// The name of its column in the data, if it is another one.
+    /// The name of its column in the data, if it is another one, or a path such as `price.amount`.
     pub from: Option<String>,
     /// A description for people.
     pub description: Option<String>,

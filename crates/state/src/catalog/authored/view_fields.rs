@@ -37,7 +37,7 @@ pub(super) struct ViewFields {
     retention: Option<String>,
     /// `utc` reads times without a zone as UTC. Without it, they are refused.
     naive_times: Option<NaiveTimes>,
-    /// Keys and times that have another name in the data, such as `{customer_id: Customer}`.
+    /// Keys and times that have another name or a path in the data, such as `{customer_id: Customer}`.
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "BTreeMap<String, String>"))]
     from: BTreeMap<Name, String>,

@@ -1,0 +1,184 @@
+//! Finds each feature of a source whose field never came, or stopped coming while an unknown one appeared.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use lineate_intake::{Intake, Notice, NoticeKind};
+use lineate_state::command::{FieldPresence, SeenFields};
+use lineate_types::{Hash, Name, ViewDefinition, limits};
+
+/// Where counts of rows stop. So many rows in sequence make a field regular, and are too long a gap for any field.
+const MANY_ROWS: u32 = 1_000;
+/// An optional field has stopped once its gap is so many times its longest one.
+const GAP_FACTOR: u32 = 10;
+/// An optional field is not missed until it has come so often.
+const RARE_ROWS: u32 = 10;
+/// The most features that a doubt names.
+const NAMED_FEATURES: usize = 8;
+
+/// Counts a batch or a file. `unknown` and `absent` are the columns of its notices. `rows_of` returns, for a feature and its position
+/// among the features, whether each row has its field.
+pub(crate) fn count(
+    seen: &mut SeenFields,
+    view: &ViewDefinition,
+    unknown: &BTreeSet<String>,
+    absent: &BTreeSet<String>,
+    rows_of: impl Fn(&Name, usize) -> Vec<bool>,
+) {
+    let unknown_before = seen.unknown.len() as u32;
+    for field in unknown.iter().filter(|field| !field.is_empty()) {
+        if seen.unknown.len() < limits::NOTICES {
+            seen.unknown.insert(fingerprint(field) as u16);
+        }
+    }
+    // What the view no longer reads is forgotten.
+    let earlier = std::mem::take(&mut seen.features);
+    for (position, feature) in view.features.iter().enumerate() {
+        let key = key_of(view, &feature.name);
+        let mut presence = earlier.get(&key).copied().unwrap_or_default();
+        count_rows(
+            &mut presence,
+            &rows_of(&feature.name, position),
+            unknown_before,
+            seen.unknown.len() as u32,
+        );
+        presence.has_other_fields = absent.contains(&format!("{}.*", feature.name));
+        seen.features.insert(key, presence);
+    }
+}
+
+/// Counts files by the notices of their reading, in the order of `names`.
+pub(crate) fn count_files<'a>(
+    seen: &mut SeenFields,
+    view: &ViewDefinition,
+    names: impl Iterator<Item = &'a str>,
+    notices: &[Notice],
+) {
+    let mut by_file: BTreeMap<&str, Vec<&Notice>> = BTreeMap::new();
+    for notice in notices {
+        by_file.entry(notice.file.as_str()).or_default().push(notice);
+    }
+    for name in names {
+        let of_file = by_file.remove(name).unwrap_or_default();
+        let columns = |kind: NoticeKind| -> BTreeSet<String> {
+            of_file.iter().filter(|notice| notice.kind == kind).map(|notice| notice.column.clone()).collect()
+        };
+        let absent = columns(NoticeKind::Empty);
+        // That notice says that the file has no rows.
+        if absent.contains("") {
+            continue;
+        }
+        count(seen, view, &columns(NoticeKind::Ignored), &absent, |feature, _| {
+            let is_absent = of_file.iter().any(|notice| {
+                notice.column == feature.as_str() && notice.message == Intake::ABSENT_FROM_FILE
+            });
+            vec![!is_absent]
+        });
+    }
+}
+
+/// Why some features of a view may have missed values.
+pub(crate) fn doubt(seen: &SeenFields, view: &ViewDefinition) -> Option<String> {
+    let named = |is_meant: &dyn Fn(&FieldPresence) -> bool| {
+        let all = view.features.iter().map(|feature| &feature.name);
+        let mut meant = all.filter(|name| seen.features.get(&key_of(view, name)).is_some_and(is_meant));
+        let names: Vec<String> =
+            meant.by_ref().take(NAMED_FEATURES).map(|name| format!("`{name}`")).collect();
+        match meant.count() {
+            0 => (!names.is_empty()).then(|| names.join(", ")),
+            more => Some(format!("{} and {more} more", names.join(", "))),
+        }
+    };
+    let reasons = [
+        named(&has_never_come).map(|names| format!("no row so far has a field for {names}")),
+        named(&|presence: &FieldPresence| seems_renamed(presence, seen.unknown.len() as u32))
+            .map(|names| format!("its latest rows have no field for {names}, while a new field is left out")),
+        named(&|presence: &FieldPresence| presence.has_other_fields).map(|names| {
+            format!("the latest values of {names} lack a field of their type, and have another one")
+        }),
+    ];
+    let reasons: Vec<String> = reasons.into_iter().flatten().collect();
+    (!reasons.is_empty()).then(|| {
+        format!(
+            "{}; if a field has another name or path, say so with `from` in its feature",
+            reasons.join("; ")
+        )
+    })
+}
+
+/// `rows` says whether each row has the field, the earliest first. The numbers of unknown fields are those before and after all of them.
+fn count_rows(presence: &mut FieldPresence, rows: &[bool], unknown_before: u32, unknown_after: u32) {
+    let one_more = |count: u32| count.saturating_add(1).min(MANY_ROWS);
+    let mut has_come = false;
+    for has_field in rows {
+        if *has_field {
+            presence.longest_gap = presence.longest_gap.max(presence.gap);
+            presence.present = one_more(presence.present);
+            presence.run = one_more(presence.run);
+            presence.gap = 0;
+            presence.was_regular |= presence.run == MANY_ROWS;
+            // While producers are replaced one by one, a regular field still comes now and then beside its successor.
+            has_come |= presence.run == MANY_ROWS || !presence.was_regular;
+        } else {
+            presence.run = 0;
+            presence.gap = one_more(presence.gap);
+        }
+    }
+    if has_come {
+        // If these rows end without the field, their new fields can have appeared after it.
+        let still_comes = presence.gap == 0 && (presence.run == MANY_ROWS || !presence.was_regular);
+        presence.unknown_before = if still_comes { unknown_after } else { unknown_before };
+    }
+}
+
+fn has_never_come(presence: &FieldPresence) -> bool {
+    presence.present == 0 && presence.gap > 0
+}
+
+fn seems_renamed(presence: &FieldPresence, unknown: u32) -> bool {
+    let least_rows = if presence.longest_gap == 0 { 1 } else { RARE_ROWS };
+    let usual_gap = presence.longest_gap.saturating_mul(GAP_FACTOR).min(MANY_ROWS - 1);
+    presence.present >= least_rows && presence.gap > usual_gap && unknown > presence.unknown_before
+}
+
+fn key_of(view: &ViewDefinition, feature: &Name) -> u64 {
+    fingerprint(view.source_of(feature).unwrap_or(feature.as_str()))
+}
+
+fn fingerprint(name: &str) -> u64 {
+    Hash::of(name.as_bytes()).as_bytes().first_chunk().map_or(0, |first| u64::from_le_bytes(*first))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each batch has `x` for a row with the field and `-` for one without, and `+` if it has a new unknown field.
+    fn is_doubt_after(batches: &str) -> bool {
+        let mut presence = FieldPresence::default();
+        let mut unknown = 0;
+        for batch in batches.split(' ') {
+            let rows: Vec<bool> = batch.chars().filter(|row| *row != '+').map(|row| row == 'x').collect();
+            let before = unknown;
+            unknown += u32::from(batch.contains('+'));
+            count_rows(&mut presence, &rows, before, unknown);
+        }
+        has_never_come(&presence) || seems_renamed(&presence, unknown)
+    }
+
+    #[test]
+    fn a_field_is_missed_if_it_never_came_or_gave_way_to_a_new_one() {
+        let optional = "-x".repeat(10);
+        let regular = "x".repeat(1_000);
+        let gone = "-".repeat(11);
+        for batches in ["-", "x -+", "xx--+", "x - -+"] {
+            assert!(is_doubt_after(batches), "{batches}");
+        }
+        for batches in ["", "- x", "x -", "x+ -", "x -+ x"] {
+            assert!(!is_doubt_after(batches), "{batches}");
+        }
+        assert!(!is_doubt_after(&format!("-x {gone}+")));
+        assert!(!is_doubt_after(&format!("{optional} ---+")));
+        assert!(is_doubt_after(&format!("{optional} {gone}+")));
+        assert!(is_doubt_after(&format!("{regular} x-x+ -x {gone}")));
+    }
+}

@@ -1,0 +1,44 @@
+//! What a source has learned about the fields of its data. Its check finds renamed fields with this. Since level 15.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use minicbor::{Decode, Encode};
+
+/// Which features the rows of a source lack, and which fields they have instead. Internal.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
+pub struct SeenFields {
+    /// The fields that were left out. A name can be personal data, so only 16 bits of its hash are kept.
+    #[n(0)]
+    pub unknown: BTreeSet<u16>,
+    /// By the hash of the feature's name in the data.
+    #[n(1)]
+    pub features: BTreeMap<u64, FieldPresence>,
+}
+
+/// How regularly the field of a feature comes. A file counts as one row, and counts of rows stop at 1,000. Internal.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
+pub struct FieldPresence {
+    /// How many rows have had it.
+    #[n(0)]
+    pub present: u32,
+    /// How many of the latest rows have it.
+    #[n(1)]
+    pub run: u32,
+    /// How many of the latest rows lack it.
+    #[n(2)]
+    pub gap: u32,
+    /// The longest gap after which it has come.
+    #[n(3)]
+    pub longest_gap: u32,
+    /// Whether 1,000 rows in sequence have had it.
+    #[n(4)]
+    pub was_regular: bool,
+    /// The number of unknown fields when it last came, or last came regularly if it ever has.
+    #[n(5)]
+    pub unknown_before: u32,
+    /// Whether a struct in the latest rows both lacks a field and has an unknown one.
+    #[n(6)]
+    pub has_other_fields: bool,
+}
