@@ -17,7 +17,8 @@ use lineate_sources::{
 };
 
 /// The readers of this crate.
-pub const CONNECTORS: Connectors = Connectors { read, skip_gap, decode: kafka::decode };
+pub const CONNECTORS: Connectors =
+    Connectors { read, skip_gap, decode: kafka::decode, decode_keys: kafka::decode_keys };
 
 fn read(request: &Request, sink: &mut Sink) -> Failure {
     let Err(failure) = match request.source.origin {

@@ -194,6 +194,9 @@ impl Connection {
             (Origin::Topic { format: MessageFormat::Avro, .. }, System::Kafka { registry: None, .. }) => {
                 return Err("has no `registry`, which `format: avro` needs".into());
             }
+            (Origin::Topic { format: MessageFormat::Protobuf, .. }, System::Kafka { registry: None, .. }) => {
+                return Err("has no `registry`, which `format: protobuf` needs".into());
+            }
             (Origin::Topic { topic: name, .. }, System::Kafka { .. })
             | (Origin::Table { table: name, .. }, System::Postgresql) => name,
             (_, System::Objects { .. }) => {

@@ -1,30 +1,36 @@
-//! Collects the messages of one commit, and turns runs of them into what the sink takes.
+//! Collects the messages of one commit.
 
 use std::mem;
 
 use bytes::{Bytes, BytesMut};
-use lineate_sources::reader::{Content, Envelope, Messages, Offsets};
+use lineate_sources::reader::{Envelope, Failure, Offsets};
+use lineate_storage::catch_panic;
 use lineate_types::TimestampUs;
-use rdkafka::{Message as _, message::BorrowedMessage};
+use rdkafka::{
+    Message as _,
+    message::{BorrowedMessage, Headers},
+};
 
-use super::position::Mark;
+use super::{
+    decoder::Decoder,
+    framing::unframe,
+    position::Mark,
+    runs::{Message, Payload},
+};
 
 /// Keys and values are copied into buffers of this size, so that they need no allocation each.
 const BUFFER_BYTES: usize = 256 * 1024;
-/// Why a tombstone is rejected.
-pub(super) const NULL_VALUE: &str =
-    "the message has no value; to delete a row, send its key and time with `__deleted`";
-
-pub(super) struct Message {
-    pub(super) envelope: Envelope,
-    pub(super) value: Option<Bytes>,
-}
+/// The headers in which Confluent's serializers can put what they otherwise write before a key or a value.
+const KEY_SCHEMA_ID: &str = "__key_schema_id";
+const VALUE_SCHEMA_ID: &str = "__value_schema_id";
 
 /// The messages since the last commit.
 #[derive(Default)]
 pub(super) struct Batch {
     buffer: BytesMut,
     messages: Vec<Message>,
+    /// The value of the last message as Kafka has it, if it was decoded.
+    last_encoded: Option<Bytes>,
     bytes: usize,
     offsets: Offsets,
 }
@@ -38,28 +44,47 @@ impl Batch {
         !self.is_empty() && (self.messages.len() >= most_messages || self.bytes >= most_bytes)
     }
 
-    /// Copies a message. Its value counts as `decoded_bytes` if these are more.
-    pub(super) fn add(&mut self, message: &BorrowedMessage<'_>, decoded_bytes: usize) {
+    /// Copies and decodes a message. After a failure, the batch does not have it.
+    pub(super) fn add(
+        &mut self,
+        message: &BorrowedMessage<'_>,
+        decoder: &mut Decoder,
+    ) -> Result<(), Failure> {
         let (partition, offset) = (message.partition(), message.offset());
-        let key = message.key().map(|key| self.copy(key));
-        let value = message.payload().map(|value| self.copy(value));
-        self.bytes +=
-            key.as_ref().map_or(0, Bytes::len) + value.as_ref().map_or(0, Bytes::len).max(decoded_bytes);
-        let envelope = Envelope {
-            place: String::new(),
-            time: time_of(message),
-            offset: Some((partition, offset)),
-            key,
-            is_inserted: false,
-        };
-        self.messages.push(Message { envelope, value });
+        let mut envelope =
+            Envelope { time: time_of(message), offset: Some((partition, offset)), ..Envelope::default() };
+        // An id from a header is put before the bytes. So a rejected message keeps it for a retry.
+        if let Some(key) = message.key() {
+            let id = if decoder.decodes_keys() { schema_id(message, KEY_SCHEMA_ID) } else { &[] };
+            let mut key = self.copy(id, key);
+            envelope.decoded_key = decoder.key(&key)?;
+            if let Some(Ok(json)) = &envelope.decoded_key {
+                self.bytes += json.len();
+                key = key.slice(id.len()..);
+            }
+            self.bytes += key.len();
+            envelope.key = Some(key);
+        }
+        let id = if decoder.decodes_values() { schema_id(message, VALUE_SCHEMA_ID) } else { &[] };
+        let value = message.payload().map(|value| self.copy(id, value));
+        let encoded =
+            value.as_ref().filter(|_| decoder.decodes_values()).map(|value| value.slice(id.len()..));
+        let decoded = decoder.message(envelope, value)?;
+        self.last_encoded = encoded;
+        self.bytes += decoded.payload.bytes().max(message.payload_len());
+        self.messages.push(decoded);
         self.offsets.entry(partition).or_insert((offset, offset)).1 = offset;
+        Ok(())
     }
 
     /// The mark of its last message.
     pub(super) fn mark(&self) -> Option<Mark> {
-        let Message { envelope, value } = self.messages.last()?;
-        Some(Mark::new(envelope.offset?, envelope.time, value.as_deref()))
+        let Message { envelope, payload } = self.messages.last()?;
+        let value = match (&self.last_encoded, payload) {
+            (Some(value), _) | (None, Payload::Json(value)) => Some(&value[..]),
+            (None, _) => None,
+        };
+        Some(Mark::new(envelope.offset?, envelope.time, value))
     }
 
     /// Empties it. The next batch is probably as long.
@@ -69,10 +94,12 @@ impl Batch {
         (mem::replace(&mut self.messages, next), mem::take(&mut self.offsets))
     }
 
-    fn copy(&mut self, bytes: &[u8]) -> Bytes {
-        if self.buffer.capacity() < bytes.len() {
-            self.buffer = BytesMut::with_capacity(bytes.len().max(BUFFER_BYTES));
+    fn copy(&mut self, prefix: &[u8], bytes: &[u8]) -> Bytes {
+        let length = prefix.len() + bytes.len();
+        if self.buffer.capacity() < length {
+            self.buffer = BytesMut::with_capacity(length.max(BUFFER_BYTES));
         }
+        self.buffer.extend_from_slice(prefix);
         self.buffer.extend_from_slice(bytes);
         self.buffer.split().freeze()
     }
@@ -82,23 +109,12 @@ pub(super) fn time_of(message: &BorrowedMessage<'_>) -> Option<TimestampUs> {
     message.timestamp().to_millis()?.checked_mul(1000).map(TimestampUs)
 }
 
-/// The runs of messages that should be JSON. Moves their content out.
-pub(super) fn json_runs(messages: &mut [Message]) -> Vec<Messages> {
-    let of_run = |run: &mut [Message]| {
-        let mut values = Vec::with_capacity(run.len());
-        values.extend(run.iter_mut().filter_map(|message| message.value.take()));
-        if values.is_empty() { unreadable(run, NULL_VALUE) } else { with_content(run, Content::Json(values)) }
-    };
-    messages.chunk_by_mut(|one, next| one.value.is_some() == next.value.is_some()).map(of_run).collect()
-}
-
-/// Rejects some messages. Moves their content out.
-pub(super) fn unreadable(run: &mut [Message], why: &str) -> Messages {
-    let rejected = run.iter_mut().map(|message| (why.to_owned(), message.value.take())).collect();
-    with_content(run, Content::Unreadable(rejected))
-}
-
-/// Moves the envelopes of some messages out.
-pub(super) fn with_content(run: &mut [Message], content: Content) -> Messages {
-    Messages { envelopes: run.iter_mut().map(|message| mem::take(&mut message.envelope)).collect(), content }
+/// The id of a schema in the last header with a name. Empty if there is none.
+fn schema_id<'m>(message: &'m BorrowedMessage<'_>, name: &str) -> &'m [u8] {
+    let Some(headers) = message.headers() else { return &[] };
+    // `rdkafka` panics at a name that is not UTF-8.
+    let mut readable =
+        (0..headers.count()).filter_map(|at| catch_panic(|| headers.try_get(at)).ok().flatten());
+    let id = readable.rfind(|header| header.key == name).and_then(|header| header.value);
+    id.filter(|id| unframe(id).is_some()).unwrap_or_default()
 }

@@ -5,9 +5,10 @@
 
 use std::{
     collections::BTreeMap,
+    error::Error,
     mem,
     sync::{
-        Mutex, OnceLock, PoisonError,
+        Arc, Mutex, OnceLock, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     thread,
@@ -17,11 +18,14 @@ use std::{
 use lineate_sources::reader::Failure;
 use rdkafka::{
     ClientConfig, ClientContext, Offset, TopicPartitionList,
+    client::OAuthToken,
     config::RDKafkaLogLevel,
     consumer::{BaseConsumer, Consumer, ConsumerContext},
     error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code},
     message::BorrowedMessage,
 };
+
+use super::oauth::{self, OAuth};
 
 /// How long one request waits for its answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
@@ -30,6 +34,8 @@ const RETRY_FOR: Duration = Duration::from_secs(6);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// The longest name that Kafka allows for a topic.
 const NAME_BYTES: usize = 249;
+/// By how many of its first bytes a token is recognised in an error.
+const TOKEN_START_BYTES: usize = 16;
 /// What librdkafka prints for a topic without an id.
 const NO_ID: &str = "AAAAAAAAAAAAAAAAAAAAAA";
 
@@ -70,6 +76,7 @@ const ALIASES: [&str; 2] = ["metadata.broker.list", "topic.auto.offset.reset"];
 pub(super) struct Topic {
     pub(super) name: String,
     config: ClientConfig,
+    oauth: Option<Arc<OAuth>>,
 }
 
 /// A connection to the brokers of a topic.
@@ -97,6 +104,9 @@ struct Reports {
     /// The text of the last error or lost connection.
     reason: Mutex<String>,
     count: AtomicU64,
+    oauth: Option<Arc<OAuth>>,
+    /// The last two tokens. A broker can repeat one when it refuses it.
+    tokens: Mutex<[String; 2]>,
 }
 
 impl Topic {
@@ -120,7 +130,11 @@ impl Topic {
             config.set(setting, value);
         }
         config.set("bootstrap.servers", brokers).set_log_level(RDKafkaLogLevel::Debug);
-        Ok(Self { name: name.to_owned(), config })
+        Ok(Self { name: name.to_owned(), config, oauth: None })
+    }
+
+    pub(super) fn with_oauth(self, oauth: Option<OAuth>) -> Self {
+        Self { oauth: oauth.map(Arc::new), ..self }
     }
 
     /// A client for partitions and offsets. It has its own connections, because a broker answers nothing else on one while a fetch waits.
@@ -128,7 +142,12 @@ impl Topic {
         let mut config = self.config.clone();
         // Its ends include open transactions, so the messages that wait behind one are lag. It never fetches.
         config.remove("group.id").set("isolation.level", "read_uncommitted");
-        self.client(&config, None)
+        let observer = self.client(&config, None)?;
+        // librdkafka asks for the first token in a report, and does not connect without one.
+        if self.oauth.is_some() {
+            observer.take_reports()?;
+        }
+        Ok(observer)
     }
 
     /// A client that fetches some partitions, each from an offset on. It fails before the first message of a topic with another id.
@@ -148,7 +167,7 @@ impl Topic {
         openssl_sys::init();
         let id = id.map_or_else(OnceLock::new, |id| OnceLock::from(id.to_owned()));
         let created: KafkaResult<BaseConsumer<Reports>> =
-            config.create_with_context(Reports { id, ..Reports::default() });
+            config.create_with_context(Reports { id, oauth: self.oauth.clone(), ..Reports::default() });
         let consumer = created.map_err(|error| {
             let why = match error {
                 // The error also has the value, which can be a secret.
@@ -284,7 +303,7 @@ impl Client {
     fn outage(&self, error: &KafkaError) -> Failure {
         let topic = &self.topic;
         let reason = Some(self.consumer.context().replace_reason("")).filter(|reason| !reason.is_empty());
-        let reason = reason.unwrap_or_else(|| error.to_string());
+        let reason = self.consumer.context().without_tokens(reason.unwrap_or_else(|| error.to_string()));
         Failure::Outage(match error.rdkafka_error_code() {
             Some(Code::AutoOffsetReset) => return self.changed(),
             Some(Code::UnknownTopicOrPartition | Code::UnknownTopic) => {
@@ -308,12 +327,39 @@ impl Client {
 }
 
 impl Reports {
+    fn without_tokens(&self, text: String) -> String {
+        let tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
+        // librdkafka cuts long texts, so the start of a token is enough.
+        let starts = tokens
+            .iter()
+            .filter(|token| !token.is_empty())
+            .map(|token| token.get(..TOKEN_START_BYTES).unwrap_or(token));
+        let first = starts.filter_map(|start| text.find(start)).min();
+        match first {
+            Some(at) => format!("{}***", &text[..at]),
+            None => text,
+        }
+    }
+
     fn replace_reason(&self, reason: &str) -> String {
         mem::replace(&mut *self.reason.lock().unwrap_or_else(PoisonError::into_inner), reason.to_owned())
     }
 }
 
 impl ClientContext for Reports {
+    const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
+
+    fn generate_oauth_token(&self, _: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
+        self.count.fetch_add(1, Ordering::Relaxed);
+        let provider =
+            self.oauth.as_ref().ok_or_else(|| format!("OAuth needs the option `{}`", oauth::URL))?;
+        let new = provider.token()?;
+        let mut tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
+        tokens.swap(0, 1);
+        tokens[0].clone_from(&new.token);
+        Ok(new)
+    }
+
     fn log(&self, _: RDKafkaLogLevel, facility: &str, text: &str) {
         self.count.fetch_add(1, Ordering::Relaxed);
         // A broker that hangs up, as it does without the right `security.protocol`, causes no error with a reason.

@@ -10,12 +10,13 @@ use lineate_types::TimestampUs;
 use rdkafka::Message as _;
 
 use super::{
-    avro::Avro,
-    batch::{Batch, json_runs, time_of},
+    batch::{Batch, time_of},
     client::{Client, Polled, Topic},
+    decoder::Decoder,
     lag::Lag,
     obstacle::{self, Extent},
     position::TopicPosition,
+    runs::{grouped, runs},
 };
 
 /// The time between two samples, unless a caller begins to wait for the source.
@@ -33,8 +34,7 @@ pub(super) struct Follower<'a> {
     request: &'a Request,
     sink: &'a mut Sink,
     topic: Topic,
-    /// `None` for JSON.
-    avro: Option<Avro>,
+    decoder: Decoder,
     observer: Client,
     consumer: Client,
     batch: Batch,
@@ -53,7 +53,7 @@ impl<'a> Follower<'a> {
         request: &'a Request,
         sink: &'a mut Sink,
         topic: Topic,
-        avro: Option<Avro>,
+        decoder: Decoder,
         stored: Option<TopicPosition>,
     ) -> Result<Self, Failure> {
         let observer = topic.observer()?;
@@ -76,7 +76,7 @@ impl<'a> Follower<'a> {
             request,
             sink,
             topic,
-            avro,
+            decoder,
             observer,
             position,
             committed: stored.unwrap_or_default(),
@@ -158,13 +158,12 @@ impl<'a> Follower<'a> {
                 *next = offset.saturating_add(1);
                 continue;
             }
-            let decoded_bytes =
-                self.avro.as_mut().map_or(Ok(0), |avro| avro.decoded_bytes(message.payload()))?;
+            let is_first = self.batch.is_empty();
+            self.batch.add(&message, &mut self.decoder)?;
             *next = offset.saturating_add(1);
-            if self.batch.is_empty() {
+            if is_first {
                 (wait_until, latest) = (self.committed_at + COMMIT_PAUSE, Instant::now() + COMMIT_DELAY);
             }
-            self.batch.add(&message, decoded_bytes);
         }
     }
 
@@ -177,11 +176,9 @@ impl<'a> Follower<'a> {
             self.position.last = Some(last);
             self.committed_at = Instant::now();
         }
-        let (mut messages, offsets) = self.batch.take();
-        let messages = match &mut self.avro {
-            Some(avro) => avro.decode(&mut messages)?,
-            None => json_runs(&mut messages),
-        };
+        let (messages, offsets) = self.batch.take();
+        let messages = runs(grouped(messages));
+        self.decoder.forget_unusable();
         let topic = self.position.name(&self.topic.name);
         let origin = format!("topic {topic} of {}", self.request.source.connection);
         let end = Commit { position: self.position.to_stored(), origin, offsets, snapshot: None };

@@ -9,31 +9,40 @@
 mod avro;
 mod batch;
 mod client;
+mod decimal;
+mod decoder;
 mod follower;
+mod framing;
+mod http;
 mod lag;
+mod oauth;
 mod obstacle;
 mod position;
+mod protobuf;
+mod registry;
+mod runs;
 
 use std::convert::Infallible;
 
 use bytes::Bytes;
 use lineate_sources::{
     System,
-    reader::{Decoded, Envelope, Failure, Gap, MessageFormat, Origin, Request, Sink},
+    reader::{Content, Decoded, Envelope, Failure, Gap, Messages, Origin, Request, Sink},
 };
 
 use self::{
-    avro::Avro, batch::Message, client::Topic, follower::Follower, obstacle::Extent, position::TopicPosition,
+    client::Topic, decoder::Decoder, follower::Follower, oauth::OAuth, obstacle::Extent,
+    position::TopicPosition,
 };
 
-/// Options with this prefix are for the schema registry. All others go to librdkafka.
+/// Options with this prefix are for the schema registry. All others go to librdkafka, except those for OAuth.
 const REGISTRY_PREFIX: &str = "registry.";
 
 pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Failure> {
     let mut stored = request.position.as_deref().map(TopicPosition::parse).transpose()?;
     loop {
-        let (topic, avro) = settings(request)?;
-        stored = Some(Follower::start(request, sink, topic, avro, stored)?.run()?);
+        let (topic, decoder) = settings(request)?;
+        stored = Some(Follower::start(request, sink, topic, decoder, stored)?.run()?);
     }
 }
 
@@ -50,34 +59,46 @@ pub(crate) fn skip_gap(request: &Request) -> Result<Option<Gap>, Failure> {
 }
 
 pub(crate) fn decode(request: &Request, values: &[Bytes]) -> Decoded {
-    let (_, avro) = settings(request)?;
-    let mut avro = avro.ok_or_else(|| Failure::Outage(format!("{} is not Avro", request.source)))?;
+    let (_, mut decoder) = settings(request)?;
     let (mut messages, mut bytes) = (Vec::new(), 0);
     for value in values {
-        bytes += avro.decoded_bytes(Some(&value[..]))?;
-        messages.push(Message { envelope: Envelope::default(), value: Some(value.clone()) });
+        let message = decoder.message(Envelope::default(), Some(value.clone()))?;
+        bytes += message.payload.bytes();
+        messages.push(message);
         if bytes >= request.most_bytes {
             break;
         }
     }
-    avro.decode(&mut messages)
+    Ok(runs::runs(messages))
+}
+
+pub(crate) fn decode_keys(request: &Request, keys: &[Bytes]) -> Decoded {
+    let (_, mut decoder) = settings(request)?;
+    let mut envelopes = Vec::new();
+    let mut bytes = 0;
+    for key in keys {
+        let decoded_key = decoder.key(key)?;
+        bytes += decoded_key.iter().flatten().map(Bytes::len).sum::<usize>();
+        envelopes.push(Envelope { decoded_key, ..Envelope::default() });
+        if bytes >= request.most_bytes {
+            break;
+        }
+    }
+    let content = Content::Json(vec![Bytes::new(); envelopes.len()]);
+    Ok(vec![Messages { envelopes, content }])
 }
 
 /// Reads the settings and secrets of a source. Connects to nothing.
-fn settings(request: &Request) -> Result<(Topic, Option<Avro>), Failure> {
+fn settings(request: &Request) -> Result<(Topic, Decoder), Failure> {
     let (Origin::Topic { topic, format }, System::Kafka { brokers, registry }) =
         (&request.source.origin, &request.connection.system)
     else {
         return Err(Failure::Outage(format!("connection `{}` is not one to Kafka", request.connection.name)));
     };
     let options = request.connection.read_options().map_err(Failure::Outage)?;
-    let (for_registry, for_brokers) =
+    let (for_registry, mut for_brokers) =
         options.into_iter().partition(|(name, _)| name.starts_with(REGISTRY_PREFIX));
-    let avro = match format {
-        MessageFormat::Json => None,
-        MessageFormat::Avro | MessageFormat::Protobuf => {
-            Some(Avro::new(registry.as_deref().unwrap_or_default(), for_registry, request.runtime.clone())?)
-        }
-    };
-    Ok((Topic::new(topic, brokers, for_brokers)?, avro))
+    let decoder = Decoder::new(request, *format, registry.as_deref(), for_registry)?;
+    let oauth = OAuth::take_from(&mut for_brokers, &request.runtime).map_err(Failure::Outage)?;
+    Ok((Topic::new(topic, brokers, for_brokers)?.with_oauth(oauth), decoder))
 }

@@ -15,6 +15,10 @@ pub(crate) fn decode(_: &Request, _: &[Bytes]) -> Decoded {
     Err(Failure::Outage(UNSUPPORTED.into()))
 }
 
+pub(crate) fn decode_keys(_: &Request, _: &[Bytes]) -> Decoded {
+    Err(Failure::Outage(UNSUPPORTED.into()))
+}
+
 pub(crate) fn skip_gap(_: &Request) -> Result<Option<Gap>, Failure> {
     Err(Failure::Outage(UNSUPPORTED.into()))
 }

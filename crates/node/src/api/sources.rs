@@ -1,5 +1,7 @@
 //! What the readers of sources hand over, and what is known about a source.
 
+use std::sync::Arc;
+
 use arrow::array::RecordBatch;
 use bytes::Bytes;
 pub use lineate_replica::api::{SourceState, SourceStatus};
@@ -37,6 +39,10 @@ pub struct Envelope {
     pub offset: Option<(i32, i64)>,
     /// Its key, if it is from a topic and has one.
     pub key: Option<Bytes>,
+    /// If the source needs the key, and that names a schema of a registry: its JSON, or why it cannot be decoded.
+    pub decoded_key: Option<Result<Bytes, String>>,
+    /// The name of its record of Avro or its message of Protobuf, without the namespace.
+    pub schema: Option<Arc<str>>,
     /// Whether it is a row that a version of a Delta table adds, and that replaces none.
     pub is_inserted: bool,
 }

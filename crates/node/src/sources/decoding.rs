@@ -1,4 +1,4 @@
-//! Decodes rejected messages of Avro again, such as those whose schema the registry lacked.
+//! Decodes the values and keys of rejected messages again, such as those whose schema the registry lacked.
 //!
 //! One that decodes stays rejected, with its row in place of its bytes. So a retry then treats it like one that did not fit its view.
 
@@ -28,8 +28,15 @@ const PAYLOAD_BYTES_COLUMN: usize = 4;
 const DECODED: &str = "it is decoded now; `lineate source retry` converts it";
 const TOO_LARGE: &str = "it decodes now, but is too large to be retried; send its bytes to the topic again";
 
+/// What is decoded of a message.
+#[derive(Clone, Copy)]
+enum Part {
+    Value,
+    Key,
+}
+
 impl SourceWriter<'_> {
-    /// Decodes the rejected messages that begin like Avro from a schema registry. `decode` blocks, and returns what some values are, in their
+    /// Decodes the rejected messages that begin like those from a schema registry. `decode` blocks, and returns what some values are, in their
     /// order. It can leave out all but the first.
     ///
     /// # Errors
@@ -38,28 +45,51 @@ impl SourceWriter<'_> {
         &mut self,
         decode: impl Fn(&[Bytes]) -> Result<Vec<Messages>> + Clone + Send + 'static,
     ) -> Result<()> {
-        for keys in self.undecoded_groups().await? {
-            let mut left = self.undecoded_at(keys.clone()).await?;
+        self.decode_part(Part::Value, decode).await
+    }
+
+    /// The same for their keys, which `decode` returns in envelopes. Internal.
+    ///
+    /// # Errors
+    /// Those of [`Self::decode_rejected`].
+    #[doc(hidden)]
+    pub async fn decode_rejected_keys(
+        &mut self,
+        decode: impl Fn(&[Bytes]) -> Result<Vec<Messages>> + Clone + Send + 'static,
+    ) -> Result<()> {
+        self.decode_part(Part::Key, decode).await
+    }
+
+    async fn decode_part(
+        &mut self,
+        part: Part,
+        decode: impl Fn(&[Bytes]) -> Result<Vec<Messages>> + Clone + Send + 'static,
+    ) -> Result<()> {
+        for keys in self.undecoded_groups(part).await? {
+            let mut left = self.undecoded_at(part, keys.clone()).await?;
             while !left.is_empty() {
                 let decode = decode.clone();
                 let decoding = tokio::task::spawn_blocking(move || {
-                    let changed = decode_some(&mut left, decode)?;
+                    let changed = match part {
+                        Part::Value => decode_some(&mut left, decode)?,
+                        Part::Key => decode_some_keys(&mut left, decode)?,
+                    };
                     Ok::<_, Error>((changed, left))
                 });
                 let changed;
                 (changed, left) = decoding.await??;
-                self.replace_undecoded(keys.clone(), changed).await?;
+                self.replace_undecoded(part, keys.clone(), changed).await?;
             }
         }
         Ok(())
     }
 
     /// The keys of the undecoded messages, in groups that fit into memory.
-    async fn undecoded_groups(&self) -> Result<Vec<Vec<EntityKey>>> {
+    async fn undecoded_groups(&self, part: Part) -> Result<Vec<Vec<EntityKey>>> {
         // The ids of schemas in the messages of an earlier topic can be those of another registry.
         let start = self.start_of_places();
         let add = move |groups: &mut Vec<(usize, Vec<EntityKey>)>, rows: RecordBatch| {
-            for one in undecoded(&rows)?.iter().filter(|one| one.envelope.place.starts_with(&start)) {
+            for one in undecoded(&rows, part)?.iter().filter(|one| one.envelope.place.starts_with(&start)) {
                 if groups.last().is_none_or(|(bytes, keys)| *bytes >= GROUP_BYTES || keys.len() >= MESSAGES) {
                     groups.push((0, Vec::new()));
                 }
@@ -76,9 +106,9 @@ impl SourceWriter<'_> {
         Ok(groups.into_iter().map(|(_, keys)| keys).collect())
     }
 
-    async fn undecoded_at(&self, keys: Vec<EntityKey>) -> Result<Vec<Rejected>> {
-        let add = |all: &mut Vec<Rejected>, rows: RecordBatch| {
-            all.extend(undecoded(&rows)?);
+    async fn undecoded_at(&self, part: Part, keys: Vec<EntityKey>) -> Result<Vec<Rejected>> {
+        let add = move |all: &mut Vec<Rejected>, rows: RecordBatch| {
+            all.extend(undecoded(&rows, part)?);
             Ok(())
         };
         let present = rejected::read_point(self.node).await?;
@@ -86,8 +116,13 @@ impl SourceWriter<'_> {
     }
 
     /// Commits what became of some messages of a group, except those that were erased or discarded while the registry answered.
-    async fn replace_undecoded(&mut self, group: Vec<EntityKey>, mut changed: Vec<Rejected>) -> Result<()> {
-        let present = self.undecoded_at(group).await?;
+    async fn replace_undecoded(
+        &mut self,
+        part: Part,
+        group: Vec<EntityKey>,
+        mut changed: Vec<Rejected>,
+    ) -> Result<()> {
+        let present = self.undecoded_at(part, group).await?;
         let present: BTreeSet<String> = present.into_iter().map(|one| one.envelope.place).collect();
         changed.retain(|one| present.contains(&one.envelope.place));
         if changed.is_empty() {
@@ -104,16 +139,57 @@ impl SourceWriter<'_> {
     }
 }
 
-/// The messages among rows of the rejected view that have only bytes, which begin with a zero. These are their payload.
-fn undecoded(rows: &RecordBatch) -> Result<Vec<Rejected>> {
+/// The messages among rows of the rejected view in which a part begins like the id of a schema. Such a value is their payload.
+fn undecoded(rows: &RecordBatch, part: Part) -> Result<Vec<Rejected>> {
     let all = Rejected::of_rows(rows)?;
     // `of_rows` has checked its type.
     let values = rows.column(PAYLOAD_BYTES_COLUMN).as_binary::<i32>();
-    let with_bytes = |(one, value): (Rejected, Option<&[u8]>)| {
-        let value = value.filter(|value| one.payload.is_none() && value.starts_with(&[0]))?;
-        Some(Rejected { payload: Some(Bytes::copy_from_slice(value)), ..one })
+    let is_framed = |bytes: &[u8]| matches!(bytes, [0 | 1, ..]);
+    let selected = |(one, value): (Rejected, Option<&[u8]>)| match part {
+        Part::Value => {
+            let payload = one
+                .payload
+                .as_deref()
+                .or(value)
+                .filter(|value| is_framed(value))
+                .map(Bytes::copy_from_slice)?;
+            Some(Rejected { payload: Some(payload), ..one })
+        }
+        Part::Key => {
+            // A message that has only bytes is not retried, and would lose them if it were written again here.
+            let is_whole = one.payload.is_some() || value.is_none();
+            let is_undecoded =
+                one.envelope.decoded_key.is_none() && one.envelope.key.as_deref().is_some_and(is_framed);
+            (is_whole && is_undecoded).then_some(one)
+        }
     };
-    Ok(all.into_iter().zip(values).filter_map(with_bytes).collect())
+    Ok(all.into_iter().zip(values).filter_map(selected).collect())
+}
+
+/// Takes the first messages out of `left`, at least one. Returns those of them whose keys are decoded now.
+fn decode_some_keys(
+    left: &mut Vec<Rejected>,
+    decode: impl Fn(&[Bytes]) -> Result<Vec<Messages>>,
+) -> Result<Vec<Rejected>> {
+    let keys: Vec<Bytes> = left.iter().map(|one| one.envelope.key.clone().unwrap_or_default()).collect();
+    let envelopes = decode(&keys)?.into_iter().flat_map(|some| some.envelopes);
+    let mut changed = Vec::new();
+    let mut bytes = 0;
+    let mut taken = 0_usize;
+    for (old, envelope) in left.iter().zip(envelopes) {
+        taken += 1;
+        let mut new = old.clone();
+        new.envelope.decoded_key = envelope.decoded_key;
+        if matches!(new.envelope.decoded_key, Some(Ok(_))) && kept_bytes(&new) <= DECODED_BYTES {
+            bytes += kept_bytes(&new);
+            changed.push(new);
+        }
+        if bytes >= GROUP_BYTES {
+            break;
+        }
+    }
+    left.drain(..taken.max(1));
+    Ok(changed)
 }
 
 /// Takes the first messages out of `left`, at least one. Returns those of them that are decoded now, or have another error.
@@ -123,17 +199,19 @@ fn decode_some(
 ) -> Result<Vec<Rejected>> {
     let values: Vec<Bytes> = left.iter().map(|one| one.payload.clone().unwrap_or_default()).collect();
     let decoded = decode(&values)?;
-    let contents =
-        decoded.iter().flat_map(|some| (0..some.envelopes.len()).map(move |at| (&some.content, at)));
+    let contents = decoded.iter().flat_map(|some| {
+        some.envelopes.iter().enumerate().map(move |(at, envelope)| (&some.content, at, envelope))
+    });
     let (mut changed, mut bytes, mut taken) = (Vec::new(), 0, 0_usize);
-    for (old, (content, at)) in left.iter().zip(contents) {
+    for (old, (content, at, envelope)) in left.iter().zip(contents) {
         let because = |error: &str| Rejected { error: error.to_owned(), ..old.clone() };
-        let new = match content {
+        let mut new = match content {
             Content::Unreadable(all) => all.get(at).map_or_else(|| old.clone(), |(why, _)| because(why)),
             Content::Json(_) | Content::Arrow(_) => Some(because(DECODED).with_content(content, at)?)
                 .filter(|new| kept_bytes(new) <= DECODED_BYTES)
                 .unwrap_or_else(|| because(TOO_LARGE)),
         };
+        new.envelope.schema.clone_from(&envelope.schema);
         taken += 1;
         if new.error != old.error {
             bytes += kept_bytes(&new);
@@ -148,5 +226,6 @@ fn decode_some(
 }
 
 fn kept_bytes(one: &Rejected) -> usize {
-    one.payload.iter().chain(&one.decoded).chain(&one.envelope.key).map(Bytes::len).sum()
+    let keys = one.envelope.key.iter().chain(one.envelope.decoded_key.iter().flatten());
+    one.payload.iter().chain(&one.decoded).chain(keys).map(Bytes::len).sum()
 }

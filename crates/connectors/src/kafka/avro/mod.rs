@@ -1,187 +1,204 @@
-//! Decodes Avro in Confluent's framing: a zero, the id of a schema in four bytes, and one record.
+//! Decodes Avro by a schema of a registry.
 //!
 //! `arrow-avro` trusts its input, and reads a stream of messages without their bounds. So `shape` first checks each message alone.
 
-mod registry;
+mod connect;
 mod schema;
 mod shape;
 
-use std::{
-    collections::{BTreeMap, btree_map::Entry},
-    mem,
-};
+use std::{cell::Cell, rc::Rc, sync::Arc};
 
 use arrow::{
     array::{Array, RecordBatch, RecordBatchOptions},
+    datatypes::{DataType, Schema},
     error::ArrowError,
 };
 use arrow_avro::{
     errors::AvroError,
     reader::{Decoder, ReaderBuilder},
-    schema::{AvroSchema, Fingerprint, FingerprintAlgorithm, SchemaStore},
+    schema::{AvroSchema as SchemaText, Fingerprint, FingerprintAlgorithm, SchemaStore},
 };
-use lineate_sources::reader::{Content, Decoded, Failure, Messages};
+use bytes::Bytes;
+use lineate_intake::values;
 use lineate_storage::catch_panic;
-use tokio::runtime::Handle;
+use serde_json::{Value, json};
 
-use self::{
-    registry::{Missing, Registry},
-    shape::Shape,
-};
-use super::batch::{Message, NULL_VALUE, unreadable, with_content};
+use self::shape::Shape;
+use super::framing::{SchemaId, take_index};
 
-/// The most schemas that are kept.
-const MOST_SCHEMAS: usize = 64;
-const NOT_FRAMED: &str =
-    "the message is not Avro from a schema registry: it does not begin with a zero and the id of a schema";
+/// What `arrow-avro` expects before each record. Each of its decoders has one schema, with the id 1.
+const DECODER_PREFIX: &[u8] = b"\0\0\0\0\x01";
 
-pub(super) struct Avro {
-    registry: Registry,
-    /// By id. An error says why the messages with that id are rejected.
-    schemas: BTreeMap<u32, Result<Schema, String>>,
+/// The id of a schema, and the number of a branch of its union.
+pub(super) type RecordTypeId = (SchemaId, usize);
+
+pub(super) struct AvroSchema {
+    id: SchemaId,
+    is_union: bool,
+    /// The only type, or one for each branch of the union.
+    types: Vec<Rc<RecordType>>,
 }
 
-struct Schema {
-    id: u32,
+struct RecordType {
+    id: RecordTypeId,
+    /// Without its namespace. `None` if the type is not a record. Then it is decoded as the only field of one.
+    name: Option<Arc<str>>,
     text: String,
     shape: Shape,
-    /// `None` after a failure, which leaves a part of a record in it.
-    decoder: Option<Decoder>,
+    has_empty_records: bool,
+    has_variable_decimals: bool,
+    /// `None` before the first use, and after a failure, which leaves a part of a record in it.
+    decoder: Cell<Option<Decoder>>,
 }
 
-impl Avro {
-    pub(super) fn new(
-        url: &str,
-        options: BTreeMap<String, String>,
-        runtime: Handle,
-    ) -> Result<Self, Failure> {
-        let registry = Registry::new(url, options, runtime).map_err(Failure::Outage)?;
-        Ok(Self { registry, schemas: BTreeMap::new() })
-    }
-
-    /// About how many bytes the row of a value takes, which can be many times its own. 0 if it will be rejected.
-    pub(super) fn decoded_bytes(&mut self, value: Option<&[u8]>) -> Result<usize, Failure> {
-        let Ok((id, record)) = unframe(value) else { return Ok(0) };
-        Ok(self.schema(id)?.as_ref().map_or(0, |schema| schema.shape.decoded_bytes(record).unwrap_or(0)))
-    }
-
-    /// Returns the runs of messages in their order. Moves their content out.
-    pub(super) fn decode(&mut self, messages: &mut [Message]) -> Decoded {
-        let mut runs = Vec::new();
-        let schema_id = |message: &Message| unframe(message.value.as_deref()).map(|(id, _)| id);
-        for run in messages.chunk_by_mut(|one, next| schema_id(one) == schema_id(next)) {
-            match run.first().map_or(Err(NOT_FRAMED), schema_id) {
-                Ok(id) => match self.schema(id)? {
-                    Ok(schema) => schema.emit(run, &mut runs),
-                    Err(why) => runs.push(unreadable(run, &format!("schema {id} cannot be used: {why}"))),
-                },
-                Err(why) => runs.push(unreadable(run, why)),
-            }
-        }
-        // An unknown id may be registered before the next commit.
-        self.schemas.retain(|_, schema| schema.is_ok());
-        Ok(runs)
-    }
-
-    fn schema(&mut self, id: u32) -> Result<&mut Result<Schema, String>, Failure> {
-        if self.schemas.len() >= MOST_SCHEMAS && !self.schemas.contains_key(&id) {
-            self.schemas.pop_first();
-        }
-        Ok(match self.schemas.entry(id) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(unknown) => unknown.insert(match self.registry.schema(id) {
-                Ok(texts) => Schema::new(id, &texts),
-                Err(Missing::Unusable(why)) => Err(why),
-                Err(Missing::Outage(why)) => {
-                    return Err(Failure::Outage(format!("the schema registry {why}")));
-                }
-            }),
-        })
-    }
+/// A value that has the shape of its schema.
+pub(super) struct Record {
+    record_type: Rc<RecordType>,
+    /// With the id of its schema.
+    pub(super) framed: Bytes,
+    /// Where its first field begins.
+    start: usize,
+    /// About what its row takes, which can be many times its own bytes.
+    pub(super) decoded_bytes: usize,
 }
 
-impl Schema {
+impl AvroSchema {
     /// The last text is the schema. Those before it define names that it uses.
-    fn new(id: u32, texts: &[String]) -> Result<Self, String> {
-        let (text, shape) = schema::self_contained(texts)?;
-        Ok(Self { id, decoder: Some(decoder(id, &text)?), text, shape })
-    }
-
-    /// Adds the runs of messages that all have this schema.
-    fn emit(&mut self, messages: &mut [Message], runs: &mut Vec<Messages>) {
-        let misfit_of = |message: &Message| {
-            unframe(message.value.as_deref()).and_then(|(_, record)| self.shape.decoded_bytes(record)).err()
+    pub(super) fn new(id: SchemaId, texts: &[String], has_connect_types: bool) -> Result<Self, String> {
+        let (schema, shape) = schema::self_contained(texts, has_connect_types)?;
+        let is_union = schema.is_array();
+        let branches: Vec<(Value, Shape)> = match (schema, shape) {
+            (Value::Array(schemas), Shape::Union { branches, .. }) => {
+                schemas.into_iter().zip(branches).collect()
+            }
+            only => vec![only],
         };
-        let misfits: Vec<Option<&'static str>> = messages.iter().map(misfit_of).collect();
-        let mut rest = messages;
-        for alike in misfits.chunk_by(|one, next| one == next) {
-            let (run, later) = mem::take(&mut rest).split_at_mut(alike.len());
-            rest = later;
-            match alike.first() {
-                Some(Some(why)) => runs.push(unreadable(run, &self.misfit(why))),
-                _ => self.emit_checked(run, runs),
-            }
-        }
+        let types = branches.into_iter().enumerate().map(|(branch, (schema, shape))| {
+            Rc::new(RecordType::new((id, branch), &schema, shape, has_connect_types))
+        });
+        Ok(Self { id, is_union, types: types.collect() })
     }
 
-    /// Decodes messages as one batch. If one of them fails that, such as with text that is not UTF-8, halving finds it.
-    fn emit_checked(&mut self, messages: &mut [Message], runs: &mut Vec<Messages>) {
-        let half = messages.len() / 2;
-        match self.decode(messages) {
-            Ok(batch) => runs.push(with_content(messages, Content::Arrow(batch))),
-            Err(why) if half == 0 => runs.push(unreadable(messages, &self.misfit(&why))),
-            Err(_) => {
-                let (first, second) = messages.split_at_mut(half);
-                self.emit_checked(first, runs);
-                self.emit_checked(second, runs);
-            }
+    /// Checks a value, which ends with `body`. Returns `None` if it is the null of a union.
+    pub(super) fn check(&self, framed: &Bytes, mut body: &[u8]) -> Result<Option<Record>, String> {
+        let record_type = self.take_type(&mut body).map_err(|why| self.id.misfit(why))?;
+        let decoded_bytes = record_type.shape.decoded_bytes(body).map_err(|why| self.id.misfit(why))?;
+        if self.is_union && matches!(record_type.shape, Shape::Null) {
+            return Ok(None);
         }
+        if record_type.name.is_none() {
+            return Err(self.id.unusable("it is not a record"));
+        }
+        let start = framed.len() - body.len();
+        Ok(Some(Record { record_type: Rc::clone(record_type), framed: framed.clone(), start, decoded_bytes }))
     }
 
-    fn decode(&mut self, messages: &[Message]) -> Result<RecordBatch, String> {
-        let mut decoder = self.decoder.take().map_or_else(|| decoder(self.id, &self.text), Ok)?;
+    /// Decodes a key, which need not be a record.
+    pub(super) fn json(&self, mut body: &[u8]) -> Result<Bytes, String> {
+        let record_type = self.take_type(&mut body)?;
+        record_type.shape.decoded_bytes(body)?;
+        let row = record_type.decode(&[body])?;
+        let schema = row.schema_ref();
+        // Arrow writes the value of such a union together with the name of its type.
+        if schema.flattened_fields().iter().any(|field| matches!(field.data_type(), DataType::Union(..))) {
+            return Err("a field of a key cannot be a union of several types".into());
+        }
+        let columns = schema.fields().iter().zip(row.columns());
+        let mut members =
+            columns.map(|(field, column)| (field.name().clone(), values::json(field, column, 0)));
+        let json = if record_type.name.is_some() {
+            Value::Object(members.collect())
+        } else {
+            members.next().map_or(Value::Null, |(_, value)| value)
+        };
+        Ok(Bytes::from(json.to_string()))
+    }
+
+    /// The type of a value. In a union, its number is taken from the start of the value.
+    fn take_type(&self, body: &mut &[u8]) -> Result<&Rc<RecordType>, &'static str> {
+        let branch = if self.is_union { take_index(body) } else { Some(0) };
+        branch.and_then(|branch| self.types.get(branch)).ok_or("it names a branch that its union lacks")
+    }
+}
+
+impl Record {
+    pub(super) fn name(&self) -> Option<Arc<str>> {
+        self.record_type.name.clone()
+    }
+
+    pub(super) fn record_type_id(&self) -> RecordTypeId {
+        self.record_type.id
+    }
+}
+
+/// Decodes records of one type, at least one.
+pub(super) fn decode(records: &[&Record]) -> Result<RecordBatch, String> {
+    let record_type = &records.first().ok_or("there is no record")?.record_type;
+    let bodies: Vec<&[u8]> = records.iter().map(|record| &record.framed[record.start..]).collect();
+    let (schema_id, _) = record_type.id;
+    let batch = record_type.decode(&bodies).map_err(|why| schema_id.misfit(&why))?;
+    without_spare_room(batch).map_err(|cause| cause.to_string())
+}
+
+impl RecordType {
+    fn new(id: RecordTypeId, schema: &Value, shape: Shape, has_connect_types: bool) -> Self {
+        let full_name = schema["name"].as_str().filter(|_| matches!(shape, Shape::Record(_)));
+        let name = full_name.and_then(|name| name.rsplit('.').next()).map(Arc::<str>::from);
+        let text = if name.is_some() {
+            schema.to_string()
+        } else {
+            json!({"type": "record", "name": "lineate.Key", "fields": [{"name": "key", "type": schema}]})
+                .to_string()
+        };
+        let has_variable_decimals = has_connect_types && text.contains(connect::VARIABLE_DECIMAL);
+        let has_empty_records = text.contains(schema::FILLER);
+        Self { id, name, text, shape, has_empty_records, has_variable_decimals, decoder: Cell::new(None) }
+    }
+
+    fn decode(&self, bodies: &[&[u8]]) -> Result<RecordBatch, String> {
+        // A type without any value takes no bytes, and `arrow-avro` would wait for more.
+        if bodies.iter().all(|body| body.is_empty()) {
+            let options = RecordBatchOptions::new().with_row_count(Some(bodies.len()));
+            let batch = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &options);
+            return batch.map_err(|cause| cause.to_string());
+        }
+        let mut decoder = self.decoder.take().map_or_else(|| decoder(&self.text), Ok)?;
         let decoded = catch_panic(|| -> Result<Option<RecordBatch>, AvroError> {
-            for bytes in messages.iter().filter_map(|message| message.value.as_deref()) {
-                if decoder.decode(bytes)? != bytes.len() {
+            let mut framed = DECODER_PREFIX.to_vec();
+            for body in bodies {
+                framed.truncate(DECODER_PREFIX.len());
+                if self.has_empty_records {
+                    self.shape
+                        .append_filled(body, &mut framed)
+                        .map_err(|why| AvroError::SchemaError(why.to_owned()))?;
+                } else {
+                    framed.extend_from_slice(body);
+                }
+                if decoder.decode(&framed)? != framed.len() {
                     return Ok(None);
                 }
             }
             decoder.flush()
         });
         let batch =
-            decoded?.map_err(|cause| cause.to_string())?.filter(|batch| batch.num_rows() == messages.len());
+            decoded?.map_err(|cause| cause.to_string())?.filter(|batch| batch.num_rows() == bodies.len());
         let batch = batch.ok_or("it is not one record")?;
-        self.decoder = Some(decoder);
-        without_spare_room(batch).map_err(|cause| cause.to_string())
-    }
-
-    fn misfit(&self, why: &str) -> String {
-        format!("the message does not fit schema {}: {why}", self.id)
+        self.decoder.set(Some(decoder));
+        if self.has_variable_decimals { connect::with_decimals_as_text(batch) } else { Ok(batch) }
     }
 }
 
-/// The id of the schema, and the record.
-fn unframe(value: Option<&[u8]>) -> Result<(u32, &[u8]), &'static str> {
-    match value.ok_or(NULL_VALUE)?.split_first_chunk::<5>() {
-        // Ids are signed. A registry would answer a negative one like a wrong URL, and so the message would block its source.
-        Some((&[0, first @ 0..=0x7f, second, third, fourth], record)) => {
-            Ok((u32::from_be_bytes([first, second, third, fourth]), record))
-        }
-        _ => Err(NOT_FRAMED),
-    }
-}
-
-/// The decoder leaves room for a thousand rows in each column. If schemas alternate, a commit has thousands of batches with one row.
+/// The decoder leaves room for a thousand rows in each column.
 fn without_spare_room(batch: RecordBatch) -> Result<RecordBatch, ArrowError> {
     let (schema, mut columns, rows) = batch.into_parts();
     columns.iter_mut().for_each(Array::shrink_to_fit);
     RecordBatch::try_new_with_options(schema, columns, &RecordBatchOptions::new().with_row_count(Some(rows)))
 }
 
-fn decoder(id: u32, schema: &str) -> Result<Decoder, String> {
+fn decoder(schema: &str) -> Result<Decoder, String> {
     let built = catch_panic(|| -> Result<Decoder, ArrowError> {
         let mut store = SchemaStore::new_with_type(FingerprintAlgorithm::Id);
-        store.set(Fingerprint::Id(id), AvroSchema::new(schema.to_owned()))?;
+        store.set(Fingerprint::Id(1), SchemaText::new(schema.to_owned()))?;
         ReaderBuilder::new().with_batch_size(usize::MAX).with_writer_schema_store(store).build_decoder()
     });
     built?.map_err(|cause| cause.to_string())
@@ -190,9 +207,10 @@ fn decoder(id: u32, schema: &str) -> Result<Decoder, String> {
 #[cfg(test)]
 mod tests {
     use arrow::util::display::array_value_to_string;
-    use lineate_sources::reader::Envelope;
+    use lineate_sources::reader::{Content, Envelope, Messages};
 
     use super::*;
+    use crate::kafka::runs::{Message, Payload, runs};
 
     const SHOP: &str =
         r#"{"type": "record", "name": "bank.Shop", "fields": [{"name": "name", "type": "string"}]}"#;
@@ -203,13 +221,25 @@ mod tests {
         {"name": "flags", "type": {"type": "array", "items": "null"}}]}"#;
     const GOOD: &[u8] = b"\x02a\x02\x02\x02b\x00";
 
-    /// A line for each chunk: its first row, or its first error.
+    fn compiled(texts: &[&str]) -> AvroSchema {
+        let texts: Vec<String> = texts.iter().copied().map(str::to_owned).collect();
+        AvroSchema::new(SchemaId::Number(7), &texts, true).unwrap()
+    }
+
     fn chunks(records: &[&[u8]]) -> Vec<String> {
-        let framed = |record: &&[u8]| Message {
-            envelope: Envelope::default(),
-            value: Some([b"\0\0\0\0\x07".as_slice(), *record].concat().into()),
+        chunks_of(&compiled(&[SHOP, PAYMENT]), records)
+    }
+
+    /// A line for each chunk: its first row, or its first error.
+    fn chunks_of(schema: &AvroSchema, records: &[&[u8]]) -> Vec<String> {
+        let checked = |record: &&[u8]| {
+            let bytes = Bytes::copy_from_slice(record);
+            let payload = match schema.check(&bytes, record) {
+                Ok(record) => record.map_or(Payload::Tombstone, Payload::Avro),
+                Err(why) => Payload::Unreadable(why, bytes),
+            };
+            Message { envelope: Envelope::default(), payload }
         };
-        let mut messages: Vec<Message> = records.iter().map(framed).collect();
         let line = |messages: Messages| {
             let first = match messages.content {
                 Content::Arrow(batch) => {
@@ -227,9 +257,41 @@ mod tests {
             };
             format!("{} x {first}", messages.envelopes.len())
         };
-        let mut runs = Vec::new();
-        Schema::new(7, &[SHOP.into(), PAYMENT.into()]).unwrap().emit(&mut messages, &mut runs);
-        runs.into_iter().map(line).collect()
+        runs(records.iter().map(checked).collect()).into_iter().map(line).collect()
+    }
+
+    #[test]
+    fn the_records_of_a_union_keep_their_order() {
+        let empty = r#"{"type": "record", "name": "Ping", "fields": []}"#;
+        let with_empty = r#"{"type": "record", "name": "Visit", "fields": [
+            {"name": "id", "type": "long"}, {"name": "ping", "type": ["null", "Ping"]}]}"#;
+        let schema = compiled(&[SHOP, empty, with_empty, r#"["bank.Shop", "Visit", "Ping"]"#]);
+        assert_eq!(
+            chunks_of(&schema, &[b"\0\x02a", b"\x02\x06\0", b"\x02\x08\x02", b"\0\x02b", b"\x04", b"\x06"]),
+            ["1 x a", "2 x 3 ", "1 x b", "1 x ", "1 x it names a branch that its union lacks"]
+        );
+        let shop = Bytes::from_static(b"\0\x02a");
+        assert_eq!(schema.check(&shop, &shop).unwrap().unwrap().name().as_deref(), Some("Shop"));
+    }
+
+    #[test]
+    fn a_key_can_have_any_type() {
+        assert_eq!(compiled(&[r#""string""#]).json(b"\x04u1").unwrap(), r#""u1""#);
+        assert_eq!(compiled(&[r#"["null", "long"]"#]).json(b"\x02\x0e").unwrap(), "7");
+        assert_eq!(compiled(&[SHOP]).json(b"\x02a").unwrap(), r#"{"name":"a"}"#);
+    }
+
+    #[test]
+    fn the_types_of_debezium_are_dates_times_and_decimals() {
+        let row = r#"{"type": "record", "name": "Value", "fields": [
+            {"name": "day", "type": {"type": "int", "connect.name": "io.debezium.time.Date"}},
+            {"name": "at", "type": {"type": "long", "connect.name": "io.debezium.time.MicroTimestamp"}},
+            {"name": "sum", "type": {"type": "record", "name": "io.debezium.data.VariableScaleDecimal", "fields": [
+                {"name": "scale", "type": "int"}, {"name": "value", "type": "bytes"}]}}]}"#;
+        assert_eq!(
+            compiled(&[row]).json(b"\x02\x02\x04\x04\x04\xd2").unwrap(),
+            r#"{"day":"1970-01-02","at":"1970-01-01T00:00:00.000001Z","sum":"12.34"}"#
+        );
     }
 
     #[test]
@@ -257,13 +319,16 @@ mod tests {
 
     #[test]
     fn a_schema_that_cannot_be_decoded_says_why() {
-        let refusal = |texts: &[String]| Schema::new(1, texts).err().unwrap();
+        let refusal = |texts: &[String]| AvroSchema::new(SchemaId::Number(1), texts, false).err().unwrap();
         let pair = |name: &str, of: &str| {
             let fields =
                 [("a", of), ("b", of)].map(|(name, of)| serde_json::json!({"name": name, "type": of}));
             serde_json::json!({"type": "record", "name": name, "fields": fields}).to_string()
         };
-        assert_eq!(refusal(&[r#""string""#.into()]), "it is not a record");
+        assert_eq!(
+            chunks_of(&compiled(&[r#""string""#]), &[b"\x02a"]),
+            ["1 x schema 7 cannot be used: it is not a record"]
+        );
         assert_eq!(refusal(&[PAYMENT.into()]), "it does not define the type `Shop`");
         assert!(refusal(&[pair("Tree", "Tree")]).starts_with("it is recursive"));
         let mut doubling = vec![pair("T0", "int")];

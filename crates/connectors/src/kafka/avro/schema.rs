@@ -6,13 +6,15 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::shape::Shape;
+use super::{connect, shape::Shape};
 
 /// The deepest nesting of records, unions, arrays, maps and uses of names.
 const MOST_DEPTH: usize = 40;
 /// The size of a rewritten schema, in which each type counts as [`TYPE_BYTES`] and its names.
 const MOST_BYTES: usize = 2 * 1024 * 1024;
 const TYPE_BYTES: usize = 100;
+/// The field that a record without fields gets. [`Shape::append_filled`] adds its value, which is null.
+pub(super) const FILLER: &str = "__empty";
 
 /// A rewritten type.
 type Inlined = Result<(Value, Shape), String>;
@@ -21,22 +23,20 @@ struct Inliner<'a> {
     /// By full name: a definition, and the namespace around it.
     defined: BTreeMap<String, (&'a Value, String)>,
     bytes_left: usize,
+    has_connect_types: bool,
 }
 
 /// Returns the last of some schemas as JSON, and its shape. The others define names, each before its use.
-pub(super) fn self_contained(texts: &[String]) -> Result<(String, Shape), String> {
+pub(super) fn self_contained(texts: &[String], has_connect_types: bool) -> Inlined {
     let schemas: Result<Vec<Value>, _> = texts.iter().map(|text| serde_json::from_str(text)).collect();
     let schemas = schemas.map_err(|cause| format!("it is not JSON: {cause}"))?;
-    let mut inliner = Inliner { defined: BTreeMap::new(), bytes_left: 0 };
+    let mut inliner = Inliner { defined: BTreeMap::new(), bytes_left: 0, has_connect_types };
     let mut last = None;
     for schema in &schemas {
         inliner.bytes_left = MOST_BYTES;
         last = Some(inliner.inline(schema, "", 0)?);
     }
-    match last {
-        Some((schema, shape @ Shape::Record(_))) => Ok((schema.to_string(), shape)),
-        _ => Err("it is not a record".into()),
-    }
+    last.ok_or_else(|| "it is empty".to_owned())
 }
 
 impl<'a> Inliner<'a> {
@@ -46,6 +46,12 @@ impl<'a> Inliner<'a> {
         }
         self.spend(TYPE_BYTES + namespace.len())?;
         let depth = outer + 1;
+        if self.has_connect_types
+            && let Some(logical) = connect::as_logical_type(schema)
+        {
+            let (_, shape) = self.inline(&schema["type"], namespace, depth)?;
+            return Ok((logical, shape));
+        }
         match (schema, schema["type"].as_str()) {
             (Value::String(name), _) => self.by_name(name, namespace, depth),
             (Value::Array(branches), _) => {
@@ -119,6 +125,10 @@ impl<'a> Inliner<'a> {
                     let field_name = self.name_of(field)?;
                     fields.push(json!({"name": field_name, "type": inlined}));
                     shapes.push(shape);
+                }
+                // `arrow-avro` cannot count the rows of a record without fields.
+                if fields.is_empty() {
+                    fields.push(json!({"name": FILLER, "type": ["null", "boolean"]}));
                 }
                 Ok((json!({"type": kind, "name": name, "fields": fields}), Shape::Record(shapes)))
             }

@@ -32,6 +32,8 @@ struct Walk<'a> {
     rest: &'a [u8],
     /// The decoded bytes that are still allowed.
     budget: usize,
+    /// For each record without fields, how many bytes follow it.
+    empty_records: Vec<usize>,
 }
 
 impl Shape {
@@ -43,9 +45,24 @@ impl Shape {
     pub(super) fn decoded_bytes(&self, record: &[u8]) -> Result<usize, &'static str> {
         let budget = record.len().saturating_mul(MOST_EXPANSION).saturating_add(limits::ROW_BYTES);
         let budget = budget.min(limits::INTAKE_BATCH_BYTES);
-        let mut walk = Walk { rest: record, budget };
+        let mut walk = Walk { rest: record, budget, empty_records: Vec::new() };
         walk.value(self)?;
         if walk.rest.is_empty() { Ok(budget - walk.budget) } else { Err("bytes are left after its record") }
+    }
+
+    /// Appends a checked record, with a null in each record without fields.
+    pub(super) fn append_filled(&self, record: &[u8], filled: &mut Vec<u8>) -> Result<(), &'static str> {
+        let mut walk = Walk { rest: record, budget: limits::INTAKE_BATCH_BYTES, empty_records: Vec::new() };
+        walk.value(self)?;
+        let mut rest = record;
+        for following in walk.empty_records {
+            let (before, after) = rest.split_at(rest.len() - following);
+            filled.extend_from_slice(before);
+            filled.push(0);
+            rest = after;
+        }
+        filled.extend_from_slice(rest);
+        Ok(())
     }
 
     /// What its columns take for a null.
@@ -72,6 +89,10 @@ impl Walk<'_> {
             Shape::Fixed(size) => self.skip(*size),
             Shape::Bytes => self.length().and_then(|length| self.skip(length)),
             Shape::Blocks(item) => self.blocks(item),
+            Shape::Record(fields) if fields.is_empty() => {
+                self.empty_records.push(self.rest.len());
+                Ok(())
+            }
             Shape::Record(fields) => fields.iter().try_for_each(|field| self.value(field)),
             Shape::Union { branches, null_bytes } => {
                 match usize::try_from(self.number()?).ok().and_then(|branch| branches.get(branch)) {

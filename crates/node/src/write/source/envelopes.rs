@@ -4,16 +4,18 @@ use std::sync::Arc;
 
 use arrow::{
     array::{
-        ArrayRef, BinaryArray, Int32Array, Int64Array, RecordBatch, RecordBatchOptions, StringArray,
+        ArrayRef, Int32Array, Int64Array, RecordBatch, RecordBatchOptions, StringArray,
         TimestampMicrosecondArray,
     },
     datatypes::{Field, FieldRef, Schema},
 };
 use bytes::Bytes;
 use lineate_intake::values;
-use lineate_state::catalog::sources::{KEY, OFFSET, PARTITION, TIMESTAMP};
-use lineate_types::{DataType, ViewDefinition};
+use lineate_state::catalog::sources::{KEY, OFFSET, PARTITION, SCHEMA, TIMESTAMP};
+use lineate_types::ViewDefinition;
+use serde_json::Value;
 
+use super::message_keys::{self, path_in_key};
 use crate::{Error, Result, api::Envelope};
 
 /// About what a column of the envelope adds to a line.
@@ -38,9 +40,14 @@ impl EnvelopeColumns {
                 }
                 PARTITION => Arc::new(all().map(|one| Some(one.offset?.0)).collect::<Int32Array>()),
                 OFFSET => Arc::new(all().map(|one| Some(one.offset?.1)).collect::<Int64Array>()),
-                KEY => {
+                // A message of JSON has no schema, but can have a field with this name.
+                SCHEMA if all().any(|one| one.schema.is_some()) => {
+                    Arc::new(all().map(|one| one.schema.as_deref()).collect::<StringArray>())
+                }
+                from if from == KEY || path_in_key(from).is_some() => {
                     let data_type = view.stored_column(name.as_str()).map(|(_, data_type)| data_type);
-                    keys(envelopes, data_type, view.keys.iter().any(|key| key.name == *name))?
+                    let is_entity_key = view.keys.iter().any(|key| key.name == *name);
+                    message_keys::column(envelopes, path_in_key(from), data_type, is_entity_key)?
                 }
                 _ => continue,
             };
@@ -53,7 +60,9 @@ impl EnvelopeColumns {
     ///
     /// # Errors
     /// It has another number of rows.
-    pub(super) fn add_to(self, rows: &RecordBatch) -> Result<RecordBatch> {
+    pub(super) fn add_to(mut self, rows: &RecordBatch) -> Result<RecordBatch> {
+        // Debezium can add a field with this name, for the schema of its table.
+        self.0.retain(|(field, _)| field.name() != SCHEMA || rows.column_by_name(SCHEMA).is_none());
         let own = rows.schema_ref().fields().iter().cloned().zip(rows.columns().iter().cloned());
         let (fields, columns): (Vec<_>, Vec<_>) = own.chain(self.0).unzip();
         let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
@@ -65,7 +74,8 @@ impl EnvelopeColumns {
     /// # Errors
     /// A message is not a JSON object.
     pub(super) fn lines(&self, messages: &[Bytes]) -> Result<Bytes> {
-        let names: Vec<String> = self.0.iter().map(|(field, _)| format!("\"{}\":", field.name())).collect();
+        let names: Vec<String> =
+            self.0.iter().map(|(field, _)| format!("{}:", Value::from(field.name().as_str()))).collect();
         let line_bytes = |message: &Bytes| message.len() + names.len() * FIELD_BYTES + 1;
         let mut text = Vec::with_capacity(messages.iter().map(line_bytes).sum());
         for (row, message) in messages.iter().enumerate() {
@@ -125,75 +135,34 @@ fn not_an_object() -> Error {
     Error::Invalid("expected one JSON object, which begins with `{`".into())
 }
 
-/// The keys of messages for a column: their bytes, or else their text.
-fn keys(envelopes: &[Envelope], data_type: Option<DataType>, is_entity_key: bool) -> Result<ArrayRef> {
-    let keys = envelopes.iter().map(|one| one.key.as_deref());
-    if data_type == Some(DataType::Bytes) {
-        return Ok(Arc::new(keys.collect::<BinaryArray>()));
-    }
-    let texts = keys.map(|key| key.map(|key| key_text(key, is_entity_key)).transpose());
-    let texts: Vec<Option<&str>> = texts.collect::<Result<_>>()?;
-    if !matches!(data_type, Some(DataType::Int32 | DataType::Int64)) {
-        return Ok(Arc::new(StringArray::from(texts)));
-    }
-    let number = |text: Option<&str>| {
-        text.map(str::parse::<i64>).transpose().map_err(|_| wrong_key("is not a whole number in digits"))
-    };
-    Ok(Arc::new(texts.into_iter().map(number).collect::<Result<Int64Array>>()?))
+/// The key of a message as JSON. `None` if it has none.
+///
+/// # Errors
+/// The key cannot be decoded, or is not JSON.
+pub(super) fn key_json(envelope: &Envelope) -> Result<Option<Value>> {
+    message_keys::json_text(envelope)?.map(message_keys::parse_json).transpose()
 }
 
-/// The text of the key of a message. Lookups must find the key of an entity, so that must have nothing of a serializer around it.
-fn key_text(key: &[u8], is_entity_key: bool) -> Result<&str> {
-    let text = std::str::from_utf8(key).map_err(|_| wrong_key("is not text"))?;
-    if !is_entity_key {
-        return Ok(text);
-    }
-    // The header of a schema registry and a small binary number are valid UTF-8, but begin with a zero.
-    if text.starts_with('\0') {
-        return Err(wrong_key("is not text, but binary, such as a key from a schema registry"));
-    }
-    // The second form is that of Kafka Connect's `StringConverter`.
-    if is_json_object(key) || (text.starts_with("Struct{") && text.ends_with('}')) {
-        return Err(wrong_key("is a record, not a single value"));
-    }
-    // Stored rows and erasures can have this key with its quotes. Without them, it would be another entity.
-    if text.starts_with('"') && serde_json::from_str::<String>(text).is_ok() {
-        return Err(wrong_key("is in the quotes of JSON"));
-    }
-    Ok(text)
+/// What an envelope has at a path. `None` if the path leads into the content of its message.
+pub(super) fn envelope_value(envelope: &Envelope, path: &str) -> Option<Result<Value>> {
+    Some(match path {
+        TIMESTAMP => Ok(Value::from(envelope.time.map(|time| time.to_string()))),
+        PARTITION => Ok(Value::from(envelope.offset.map(|(partition, _)| partition))),
+        OFFSET => Ok(Value::from(envelope.offset.map(|(_, offset)| offset))),
+        SCHEMA => Ok(Value::from(envelope.schema.as_deref()?)),
+        KEY if envelope.decoded_key.is_some() => key_json(envelope).map(Option::unwrap_or_default),
+        KEY => message_keys::value_at(envelope, None),
+        _ => message_keys::value_at(envelope, Some(path_in_key(path)?)),
+    })
 }
 
-fn is_json_object(bytes: &[u8]) -> bool {
+pub(super) fn is_json_object(bytes: &[u8]) -> bool {
     bytes.trim_ascii_start().starts_with(b"{") && serde_json::from_slice::<serde_json::Value>(bytes).is_ok()
-}
-
-fn wrong_key(why: &str) -> Error {
-    Error::Invalid(format!(
-        "the key of the message {why}; take the column from a field of the value instead of `{KEY}`, or send keys as plain text; a \
-         column of `bytes` takes any key"
-    ))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_key_of_an_entity_must_be_plain_text() {
-        for (key, is_plain) in [
-            ("u1", true),
-            ("{6B29-FC40}", true),
-            ("shop\0u1", true),
-            ("\"ada\"@example.com", true),
-            ("\"u1\"", false),
-            ("{\"id\":3}", false),
-            ("Struct{id=3}", false),
-            ("\0\0\0\0\x01\x04u1", false),
-        ] {
-            assert_eq!(key_text(key.as_bytes(), true).ok(), is_plain.then_some(key), "{key:?}");
-            assert_eq!(key_text(key.as_bytes(), false).ok(), Some(key), "{key:?}");
-        }
-    }
 
     #[test]
     fn a_message_is_one_line_whatever_line_breaks_it_has() {
