@@ -76,7 +76,7 @@ impl Obstacle {
             }
             Self::Replaced(_) => {
                 let generation = Some(stored.generation.unwrap_or(1).saturating_add(1));
-                TopicPosition { next: extent.starts, id: extent.id, last: None, generation }
+                TopicPosition { next: extent.starts, id: extent.id, last: None, generation, truncation: None }
             }
         }
     }
@@ -185,6 +185,7 @@ mod tests {
             id: Some("a".into()),
             last: Some(mark(4, 1, "x")),
             generation: None,
+            truncation: None,
         }
     }
 
@@ -224,7 +225,13 @@ mod tests {
         let second = Obstacle::Replaced(String::new()).skip(stored(), extent(Some("b"), &[3], &[9]));
         assert_eq!(
             second,
-            TopicPosition { next: vec![3], id: Some("b".into()), last: None, generation: Some(2) }
+            TopicPosition {
+                next: vec![3],
+                id: Some("b".into()),
+                last: None,
+                generation: Some(2),
+                truncation: None
+            }
         );
     }
 }

@@ -2,17 +2,12 @@
 
 use std::time::Duration;
 
-use arrow::array::RecordBatch;
 use lineate_segment::run::batch_bytes;
 use lineate_state::command::SourceStep;
 use tokio::time::{Instant, sleep};
 
 use super::{SourceWriter, absent_fields};
-use crate::{
-    Result,
-    api::Messages,
-    write::{Converted, Rejected},
-};
+use crate::{Result, api::Messages, write::Converted};
 
 /// A backlog costs nothing while it is in its topic. So batches of at least this size wait for sealing long before pushes do.
 const BACKLOG_BYTES: usize = 256 * 1024;
@@ -24,10 +19,9 @@ const SEALING_POLL: Duration = Duration::from_millis(5);
 
 /// The messages of one commit, as rows.
 pub struct ConvertedBatch {
-    /// For each version.
-    rows: Vec<RecordBatch>,
-    /// The other messages, with their positions.
-    rejected: Vec<(usize, Rejected)>,
+    converted: Converted,
+    /// The name of their topic in places.
+    topic: String,
 }
 
 impl SourceWriter<'_> {
@@ -38,13 +32,7 @@ impl SourceWriter<'_> {
     pub async fn convert_batch(&self, topic: &str, messages: Vec<Messages>) -> Result<ConvertedBatch> {
         let converted = self.convert(messages).await?;
         self.count_absent_fields(&converted);
-        let Converted { rows, mut rejected, .. } = converted;
-        for (_, one) in &mut rejected {
-            if let Some((partition, offset)) = one.envelope.offset {
-                one.envelope.place = format!("{topic}/{partition}/{offset}");
-            }
-        }
-        Ok(ConvertedBatch { rows, rejected })
+        Ok(ConvertedBatch { converted, topic: topic.to_owned() })
     }
 
     /// Commits messages as streamed rows, with a step. Returns false if they are too large for one command. Then nothing was committed.
@@ -52,7 +40,9 @@ impl SourceWriter<'_> {
     /// # Errors
     /// The step is outdated, the disk is full, or this node does not lead.
     pub async fn write(&mut self, batch: ConvertedBatch, step: SourceStep) -> Result<bool> {
-        let ConvertedBatch { rows, mut rejected } = batch;
+        let ConvertedBatch { mut converted, topic } = batch;
+        self.reconcile(&mut converted, false).await?;
+        let Converted { rows, mut rejected, filtered, .. } = converted;
         let (bytes, since) = (rows.iter().map(batch_bytes).sum::<usize>(), Instant::now());
         while bytes >= BACKLOG_BYTES && self.is_sealing_behind() && since.elapsed() < SEALING_WAIT {
             sleep(SEALING_POLL).await;
@@ -61,9 +51,16 @@ impl SourceWriter<'_> {
         let now = self.node.time().now();
         for (_, one) in &mut rejected {
             one.rejected_at = now;
+            if let Some((partition, offset)) = one.envelope.offset {
+                one.envelope.place = format!("{topic}/{partition}/{offset}");
+            }
         }
         let additions = self.additions(rejected);
-        self.write_rows(rows, &additions, step).await
+        let is_written = self.write_rows(rows, &additions, step).await?;
+        if is_written {
+            self.count_filtered(filtered);
+        }
+        Ok(is_written)
     }
 
     fn count_absent_fields(&self, batch: &Converted) {

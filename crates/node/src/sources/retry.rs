@@ -177,22 +177,27 @@ impl SourceWriter<'_> {
     }
 
     async fn retry_some(&mut self, old: Vec<Rejected>, up_to: TimestampUs) -> Result<u64> {
-        let Converted { rows, rejected, .. } =
-            self.convert(old.iter().map(Rejected::message).collect::<Result<_>>()?).await?;
+        let mut converted = self.convert(old.iter().map(Rejected::message).collect::<Result<_>>()?).await?;
+        self.reconcile(&mut converted, true).await?;
+        let Converted { rows, rejected, positions, .. } = converted;
         let mut errors: BTreeMap<usize, String> =
             rejected.into_iter().map(|(at, one)| (at, one.error)).collect();
-        let mut written = match rows.first() {
-            Some(rows) => self.last_written(rows, up_to).await?.into_iter(),
-            None => Vec::new().into_iter(),
+        let written = match rows.first() {
+            Some(rows) => self.last_written(rows, up_to).await?,
+            None => Vec::new(),
         };
-        let (mut changes, mut stays, mut offsets) = (Vec::new(), Vec::new(), Offsets::new());
+        // A message can have no row or several. If one of them is superseded, all stay out.
+        for (at, time) in positions.iter().zip(written) {
+            if old.get(*at).is_some_and(|one| time >= Some(one.rejected_at)) {
+                errors.insert(*at, superseded(&self.targets.newest));
+            }
+        }
+        let stays: Vec<bool> = positions.iter().map(|at| !errors.contains_key(at)).collect();
+        let repaired = old.len().saturating_sub(errors.len());
+        let mut changes = Vec::new();
+        let mut offsets = Offsets::new();
         for (at, one) in old.into_iter().enumerate() {
-            let error = errors.remove(&at).or_else(|| {
-                let is_superseded = written.next().flatten().is_some_and(|time| time >= one.rejected_at);
-                stays.push(!is_superseded);
-                is_superseded.then(|| superseded(&self.targets.newest))
-            });
-            match error {
+            match errors.remove(&at) {
                 Some(error) if error == one.error => {}
                 Some(error) => changes.push(RejectedChange::Add(Rejected { error, ..one })),
                 None => {
@@ -217,7 +222,7 @@ impl SourceWriter<'_> {
         let streamed =
             Some(StreamedFrom { origin: format!("retried messages of {}", self.stored.source), offsets });
         match self.write_rows(rows, &changes, SourceStep { streamed, ..SourceStep::default() }).await? {
-            true => Ok(stays.true_count() as u64),
+            true => Ok(repaired as u64),
             false => Err(Error::ResourceExhausted(
                 "the rows of some rejected messages are too large for one command".into(),
             )),

@@ -1,7 +1,13 @@
 //! Converts messages to the rows of all versions that get them. Those that do not fit one of them, or break a rule with `reject`, are
 //! found by halving.
 
-use std::{collections::BTreeSet, ops::Range, sync::Arc};
+mod changes;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    sync::Arc,
+};
 
 use arrow::{
     array::{ArrayRef, AsArray, RecordBatch, TimestampMicrosecondArray, UInt64Array},
@@ -13,11 +19,13 @@ use bytes::Bytes;
 use lineate_intake::{Intake, Notice, NoticeKind, Reading, values};
 use lineate_replica::{ErasedEntities, Replica, rules::Rules};
 use lineate_segment::schema::ViewSchema;
-use lineate_state::catalog::sources::{Known, Origin, Source};
+use lineate_state::catalog::sources::{Changes, Known, Origin, Source};
 use lineate_types::{TimestampUs, ViewDefinition, limits};
 
+use self::changes::SentMessages;
 use super::{
-    Rejected,
+    FilterCounts, Rejected, RowChange,
+    conditions::MessageConditions,
     envelopes::{EnvelopeColumns, framed_json},
     placeholders,
 };
@@ -40,6 +48,10 @@ pub(crate) struct Converter {
     rules: Option<Arc<Rules>>,
     known: Known,
     is_topic: bool,
+    conditions: MessageConditions,
+    has_second_keys: bool,
+    /// Only for a topic.
+    changes: Option<Changes>,
     /// For snapshots and Delta tables: the newest version without anything but its keys and event time.
     keys: Option<Target>,
 }
@@ -48,6 +60,12 @@ pub(crate) struct Converter {
 pub(crate) struct Converted {
     /// The canonical rows for each version, in the order of the messages. Rules have not held any yet.
     pub(crate) rows: Vec<RecordBatch>,
+    /// For each row, the position of its message.
+    pub(crate) positions: Vec<usize>,
+    /// For each row, what it does. Like the next two fields, it is empty unless the source is a topic with conditions or changes.
+    pub(crate) changes: Vec<RowChange>,
+    pub(crate) sent: SentMessages,
+    pub(crate) filtered: FilterCounts,
     /// The other messages, with their positions.
     pub(crate) rejected: Vec<(usize, Rejected)>,
     /// For snapshots and Delta tables: the positions of those that have a key, with it and the event time as first columns.
@@ -80,10 +98,15 @@ impl Converter {
             target(&Receiver { view, earlier: None, second_keys: Vec::new() })
         });
         let is_topic = matches!(source.origin, Origin::Topic { .. });
+        let changes = if is_topic { source.changes } else { None };
         Ok(Self {
             targets: receivers.iter().map(target).collect(),
             rules,
-            known: source.known,
+            // By its arrival, an old change that is delivered again would replace later ones.
+            known: if changes.is_some() { Known::Source } else { source.known },
+            conditions: MessageConditions::of(source),
+            has_second_keys: receivers.iter().any(|receiver| !receiver.second_keys.is_empty()),
+            changes,
             is_topic,
             keys,
         })
@@ -101,12 +124,23 @@ impl Converter {
     /// # Errors
     /// It does not.
     pub(crate) fn check_columns(&self, table: SchemaRef) -> Result<()> {
+        self.conditions.check_columns(&table)?;
         let rows = RecordBatch::new_empty(table);
         self.targets.iter().try_for_each(|Target { view, intake, earlier }| {
             let rows = EnvelopeColumns::of(view, &[])?.add_to(&rows)?;
             let checked = intake.anew().allowing_absent_fields(false).check_schema(rows.schema_ref());
             checked.map_err(|error| EarlierVersion::explain(earlier.as_ref(), error.into()))
         })
+    }
+
+    /// Applies `where` and `deleted` to rows of a table. For a topic, [`Self::convert`] does that.
+    ///
+    /// # Errors
+    /// A path leads into text that is not JSON.
+    pub(crate) fn select_rows(&self, messages: Messages) -> Result<(Messages, FilterCounts)> {
+        let mut counts = FilterCounts::default();
+        let selected = self.conditions.select_rows(messages, &mut counts)?;
+        Ok((selected, counts))
     }
 
     /// Converts the messages of one commit. `erased` is for the newest version, and `now` is the time of day.
@@ -119,6 +153,24 @@ impl Converter {
         erased: &ErasedEntities,
         now: TimestampUs,
     ) -> Result<Converted> {
+        let mut converted = if self.changes.is_some() || (self.is_topic && !self.conditions.is_empty()) {
+            self.convert_changes(all, erased, now)?
+        } else {
+            self.convert_rows(all, erased, now)?
+        };
+        converted.unknown_fields.retain(|field| !self.conditions.reads(field));
+        converted
+            .notices
+            .retain(|notice| notice.kind != NoticeKind::Ignored || !self.conditions.reads(&notice.column));
+        if self.is_topic && all.len() > 1 {
+            converted.sort_by_offset(all)?;
+        }
+        Ok(converted)
+    }
+
+    /// Converts messages that are one row each.
+    fn convert_rows(&self, all: &[Messages], erased: &ErasedEntities, now: TimestampUs) -> Result<Converted> {
+        let mut positions = Vec::new();
         let (mut pieces, mut rejected, mut notices) =
             (vec![Vec::new(); self.targets.len()], Vec::new(), BTreeSet::new());
         let (mut before, mut rejected_keys) = (0, Vec::new());
@@ -130,6 +182,7 @@ impl Converter {
                 match self.rows_of(messages, range.clone(), erased, now) {
                     Ok((rows, noticed)) => {
                         pieces.iter_mut().zip(rows).for_each(|(pieces, rows)| pieces.push(rows));
+                        positions.extend(before + range.start..before + range.end);
                         add_columns(&mut absent_features, &noticed, NoticeKind::Empty);
                         add_columns(&mut unknown_fields, &noticed, NoticeKind::Ignored);
                         notices.extend(noticed.into_iter().take(NOTICES.saturating_sub(notices.len())));
@@ -155,6 +208,10 @@ impl Converter {
             rows: joined.collect::<Result<_>>()?,
             rejected,
             rejected_keys,
+            positions,
+            changes: Vec::new(),
+            sent: SentMessages::default(),
+            filtered: FilterCounts::default(),
             notices,
             absent_features,
             unknown_fields,
@@ -225,6 +282,45 @@ impl Converter {
             placeholders::check(view, intake.schema(), rows, content, first)
                 .map_err(|error| EarlierVersion::explain(earlier.as_ref(), error))
         })
+    }
+}
+
+impl Converted {
+    /// Keeps these rows, in this order.
+    ///
+    /// # Errors
+    /// They are too large for one batch.
+    pub(crate) fn take_rows(&mut self, order: &[usize]) -> Result<()> {
+        if order.iter().copied().eq(0..self.positions.len()) {
+            return Ok(());
+        }
+        let indices = UInt64Array::from_iter_values(order.iter().map(|row| *row as u64));
+        for rows in &mut self.rows {
+            *rows = take_record_batch(rows, &indices)?;
+        }
+        self.positions = order.iter().filter_map(|row| self.positions.get(*row).copied()).collect();
+        self.changes = order.iter().filter_map(|row| self.changes.get(*row).copied()).collect();
+        Ok(())
+    }
+
+    /// Restores the order of each partition, if the reader has grouped messages by their schemas. Those of a retry have places, and
+    /// keep their order.
+    fn sort_by_offset(&mut self, all: &[Messages]) -> Result<()> {
+        let envelopes = all.iter().flat_map(|messages| &messages.envelopes);
+        let offsets: Vec<Option<(i32, i64)>> = envelopes
+            .map(|envelope| if envelope.place.is_empty() { envelope.offset } else { None })
+            .collect();
+        let mut last: BTreeMap<i32, i64> = BTreeMap::new();
+        if offsets
+            .iter()
+            .flatten()
+            .all(|(partition, offset)| last.insert(*partition, *offset) < Some(*offset))
+        {
+            return Ok(());
+        }
+        let mut order: Vec<usize> = (0..self.positions.len()).collect();
+        order.sort_by_key(|row| offsets.get(self.positions[*row]).copied());
+        self.take_rows(&order)
     }
 }
 

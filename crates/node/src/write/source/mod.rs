@@ -1,9 +1,15 @@
 //! The rows of sources: how their messages become rows or are rejected, one by one.
 
+mod change_reader;
+mod conditions;
+mod connect_values;
 mod convert;
 mod envelopes;
+mod json_fields;
 mod placeholders;
 mod rejected;
 
+pub(crate) use crate::work::sources::FilterCounts;
+pub(crate) use change_reader::{ChangeKind, RowChange, is_keyed_by_entity};
 pub(crate) use convert::{Converted, Converter};
 pub(crate) use rejected::{Rejected, RejectedChange, rejected_rows};

@@ -13,6 +13,11 @@ use crate::{Error, Result, api::Content};
 
 /// Stands for a long value that an update has not changed.
 const UNAVAILABLE: &str = "__debezium_unavailable_value";
+/// How it begins in JSON as bytes, and as an array of numbers.
+const UNAVAILABLE_STARTS: [&str; 2] =
+    ["\"X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1Z", "[95,95,100,101,98,101,122,105,117,109,95,"];
+/// What makes PostgreSQL log the whole old row.
+pub(super) const FULL_IDENTITY_ADVICE: &str = "set `REPLICA IDENTITY FULL` on the table";
 /// How far from zero the start of 1970 can be, if it is read in a time zone.
 const ZONE_OFFSET_US: u64 = 14 * 3_600 * 1_000_000;
 
@@ -58,14 +63,39 @@ pub(super) fn check(
         let is_served = |row: usize| !deleted.value(row) && has_unavailable(values.slice(row, 1).as_ref());
         // The whole column comes first, because that is much faster than a slice for each row.
         if has_unavailable(values.as_ref()) && (0..rows.num_rows()).any(is_served) {
-            return Err(Error::Invalid(format!(
-                "`{}` is `{UNAVAILABLE}`, which Debezium sends for a long value that has not changed; set `REPLICA IDENTITY FULL` on the \
-                 table, and update the row again",
-                feature.name
-            )));
+            return Err(unavailable(feature.name.as_str()));
         }
     }
     Ok(())
+}
+
+/// Checks the JSON of a field before it is decoded, compared, or searched by a path.
+///
+/// # Errors
+/// It is the placeholder for a long value.
+pub(super) fn check_available(field: &str, json: &str) -> Result<()> {
+    let is_text = json.trim_start_matches(['[', '{', '"', '\\']).starts_with(UNAVAILABLE);
+    if is_text || UNAVAILABLE_STARTS.into_iter().any(|start| json.starts_with(start)) {
+        return Err(unavailable(field));
+    }
+    Ok(())
+}
+
+/// Whether the JSON of a key is what Debezium sends for an unknown one.
+pub(super) fn is_blank(json: &str) -> bool {
+    matches!(json, "0" | "\"\"" | "\"00000000-0000-0000-0000-000000000000\"")
+}
+
+/// The same for a time, which can also be absent.
+pub(super) fn is_unknown_time(json: Option<&str>) -> bool {
+    json.is_none_or(|json| json == "null" || is_blank(json) || json.starts_with("\"1970-01-01"))
+}
+
+fn unavailable(field: &str) -> Error {
+    Error::Invalid(format!(
+        "`{field}` is `{UNAVAILABLE}`, which Debezium sends for a long value that has not changed; {FULL_IDENTITY_ADVICE}, and update the \
+         row again"
+    ))
 }
 
 /// Whether `__deleted` is text in the message at a position, as Debezium writes it. Other producers can mean the time 1970-01-01.

@@ -9,6 +9,7 @@ mod queries;
 mod service;
 mod size;
 mod source;
+mod source_changes;
 mod steps;
 mod view;
 mod view_change;

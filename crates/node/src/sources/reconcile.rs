@@ -1,0 +1,224 @@
+//! Completes the changes of a batch with what its view has, just before they are written. `row_versions` has the rules.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
+
+use arrow::{
+    array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, TimestampMicrosecondArray},
+    datatypes::TimestampMicrosecondType,
+};
+use lineate_intake::values;
+use lineate_replica::{ErasedEntities, read::WantedRows};
+use lineate_segment::{
+    schema::{EntityKeys, ViewSchema},
+    segment::TimeRange,
+};
+use lineate_state::catalog::sources::{Changes, TIMESTAMP};
+use lineate_types::{EntityKey, KeyType, TimestampUs, ViewDefinition, limits};
+
+use super::{
+    SourceWriter, rejected,
+    row_versions::{RowVersion, RowVersions},
+};
+use crate::{
+    Error, Result,
+    write::{ChangeKind, Converted, RowChange, is_keyed_by_entity},
+};
+
+const UNKNOWN_ROW: &str = "it changes a row that the view does not have under these keys, and lacks the old values that would find it; \
+                           if it is from Debezium, set `REPLICA IDENTITY FULL` on the table; push this change yourself, and discard it here";
+
+/// The keys of a row, and the ids of its event.
+type RowName = (EntityKey, Vec<serde_json::Value>);
+
+impl SourceWriter<'_> {
+    /// Gives changes the times at which they replace their rows. Leaves out or rejects those that have nothing to replace. All earlier
+    /// batches must be committed. The messages of a retry are older than what the view has, so they are not made to win.
+    pub(super) async fn reconcile(&self, batch: &mut Converted, is_retry: bool) -> Result<()> {
+        if batch.changes.iter().all(|change| change.kind == ChangeKind::Plain) {
+            return Ok(());
+        }
+        let Some(rows) = batch.rows.first() else { return Ok(()) };
+        let view = &self.targets.newest;
+        let erased = self.node.replica().erased_keys().await?.of_entity(&view.project, &view.entity);
+        let rows = named_versions(&rows.project(&compared_columns(view))?, view)?;
+        let mut known = self.known_versions(&rows, &batch.changes, &erased).await?;
+
+        let changes = self.stored.source.changes;
+        let is_debezium = changes == Some(Changes::Debezium);
+        let is_event = view.identity.is_some();
+        let may_move_states = changes.is_some() && !is_retry && !is_timed_by_source(view);
+        let now = self.node.time().now();
+        let mut order: Vec<usize> = Vec::with_capacity(rows.len());
+        let mut edits: Vec<(RowVersion, RowVersion)> = Vec::with_capacity(rows.len());
+        let origins = batch.changes.iter().copied().zip(batch.positions.iter().copied());
+        for (at, ((name, row), (change, position))) in rows.into_iter().zip(origins).enumerate() {
+            let mut unknown = RowVersions::default();
+            let versions = known.get_mut(&name).unwrap_or(&mut unknown);
+
+            // Only a new row brings an erased key back. Events have their own times, by which the writer leaves them out.
+            if let Some(erasure) = erased.get(name.0.as_bytes()) {
+                let is_back = versions
+                    .latest()
+                    .is_some_and(|latest| !erasure.covers_late(TimestampUs(latest.event_time)));
+                let is_old =
+                    change.kind == ChangeKind::Update || (change.kind == ChangeKind::Read && !is_event);
+                if !is_back && (is_old || change.kind.deletes()) {
+                    continue;
+                }
+            }
+            if change.must_be_known && change.kind != ChangeKind::Leave && versions.latest().is_none() {
+                batch.rejected.push((position, batch.sent.reject(position, UNKNOWN_ROW.to_owned(), now)?));
+                continue;
+            }
+
+            let must_count = |latest: RowVersion| {
+                let is_only_row =
+                    || batch.sent.envelope(position).is_some_and(|sent| is_keyed_by_entity(view, sent));
+                may_move_states && (row.is_deleted || latest.is_deleted || (is_debezium && is_only_row()))
+            };
+            let written = if change.kind == ChangeKind::Plain {
+                vec![row]
+            } else if is_event {
+                versions.of_event(row, change, changes.is_some())
+            } else {
+                Vec::from_iter(versions.of_state(row, change, must_count))
+            };
+            batch.filtered.skipped += u64::from(written.is_empty());
+            for version in written {
+                versions.add_new(version);
+                order.push(at);
+                edits.push((row, version));
+            }
+        }
+
+        batch.take_rows(&order)?;
+        for (view, rows) in self.views().zip(&mut batch.rows) {
+            *rows = edited(rows, &ViewSchema::of(view), &edits)?;
+        }
+        Ok(())
+    }
+
+    /// The stored versions of those rows whose changes depend on them.
+    async fn known_versions(
+        &self,
+        rows: &[(RowName, RowVersion)],
+        changes: &[RowChange],
+        erased: &ErasedEntities,
+    ) -> Result<HashMap<RowName, RowVersions>> {
+        let view = &self.targets.newest;
+        let is_event = view.identity.is_some();
+        let has_own_times = !is_event && !is_timed_by_source(view);
+        let mut known: HashMap<RowName, RowVersions> = HashMap::new();
+        let mut since = TimestampUs::MAX;
+        for ((name, row), change) in
+            rows.iter().zip(changes).filter(|(_, change)| change.kind != ChangeKind::Plain)
+        {
+            let needs_all = change.kind == ChangeKind::Leave
+                || change.must_be_known
+                || (is_event && change.may_have_moved)
+                || erased.get(name.0.as_bytes()).is_some();
+            // A deletion can tie with a row of the same millisecond whose created time has microseconds.
+            let may_tie = !is_event && row.is_deleted && row.created_time.is_some();
+            if needs_all || has_own_times || may_tie {
+                since = since.min(if needs_all { TimestampUs::MIN } else { TimestampUs(row.event_time) });
+                known.entry(name.clone()).or_default();
+            }
+        }
+        if known.is_empty() {
+            return Ok(known);
+        }
+        let up_to = rejected::read_point(self.node).await?;
+        if self.node.rows().read().history(view.history).is_none() {
+            return Ok(known);
+        }
+        let keys: BTreeSet<EntityKey> = known.keys().map(|(key, _)| key.clone()).collect();
+        let wanted = WantedRows {
+            keys: Some(keys.into_iter().collect()),
+            event_times: TimeRange { min: since, max: TimestampUs::MAX },
+            ..WantedRows::EVERYTHING
+        };
+        let view = Arc::new(view.clone());
+        let stored = self.node.reads().open_rows(view.clone(), up_to, wanted, Arc::default()).await?;
+        let reading = tokio::task::spawn_blocking(move || {
+            let mut columns = compared_columns(&view);
+            // The commit time follows the tombstone mark.
+            columns.push(ViewSchema::of(&view).deleted() + 1);
+            stored.read(0..limits::BUCKETS, &columns, None, &mut |batch| {
+                let commits = batch.column(columns.len() - 1).as_primitive::<TimestampMicrosecondType>();
+                for ((name, version), commit) in
+                    named_versions(&batch, &view)?.into_iter().zip(commits.values())
+                {
+                    if let Some(versions) = known.get_mut(&name) {
+                        versions.add_stored(version, *commit);
+                    }
+                }
+                Ok(())
+            })?;
+            Ok::<_, Error>(known)
+        });
+        reading.await?
+    }
+}
+
+fn is_timed_by_source(view: &ViewDefinition) -> bool {
+    view.source_of(&view.event_time) == Some(TIMESTAMP)
+}
+
+/// The positions of the keys, the times, the ids and the tombstone mark among the canonical columns.
+fn compared_columns(view: &ViewDefinition) -> Vec<usize> {
+    let schema = ViewSchema::of(view);
+    let ids = view.id_features().unwrap_or_default();
+    let features = view.features.iter().zip(schema.features());
+    let of_ids = features.filter(|(feature, _)| ids.contains(&&feature.name)).map(|(_, position)| position);
+    (0..schema.features().start).chain(of_ids).chain([schema.deleted()]).collect()
+}
+
+/// Reads rows that begin with the [`compared_columns`].
+fn named_versions(rows: &RecordBatch, view: &ViewDefinition) -> Result<Vec<(RowName, RowVersion)>> {
+    let schema = ViewSchema::of(view);
+    let ids = schema.features().start..compared_columns(view).len() - 1;
+    let keys: Vec<(&ArrayRef, KeyType)> =
+        rows.columns().iter().zip(view.keys.iter().map(|key| key.key_type)).collect();
+    let times_at = |position: usize| rows.column(position).as_primitive::<TimestampMicrosecondType>();
+    let event_times = times_at(schema.event_time());
+    let created_times = schema.created_time().map(times_at);
+    let deleted = rows.column(ids.end).as_boolean();
+    let mut all = Vec::with_capacity(rows.num_rows());
+    for (row, key) in EntityKeys::of_rows(&keys, rows.num_rows())?.all()?.into_iter().enumerate() {
+        let key = key.ok_or_else(|| Error::Internal("a canonical row has no key".into()))?;
+        let id = ids.clone().map(|at| values::json(rows.schema_ref().field(at), rows.column(at), row));
+        let version = RowVersion {
+            event_time: event_times.value(row),
+            created_time: created_times.filter(|times| times.is_valid(row)).map(|times| times.value(row)),
+            is_deleted: deleted.value(row),
+        };
+        all.push(((key, id.collect()), version));
+    }
+    Ok(all)
+}
+
+/// Changes the rows of one version of a view as those of the newest one were changed: from the first of each pair to the second.
+fn edited(
+    rows: &RecordBatch,
+    schema: &ViewSchema,
+    edits: &[(RowVersion, RowVersion)],
+) -> Result<RecordBatch> {
+    let edited_times = |position: usize, time_of: fn(&RowVersion) -> Option<i64>| -> ArrayRef {
+        let own = rows.column(position).as_primitive::<TimestampMicrosecondType>().iter();
+        let times = own
+            .zip(edits)
+            .map(|(own, (old, new))| if time_of(old) == time_of(new) { own } else { time_of(new) });
+        Arc::new(times.collect::<TimestampMicrosecondArray>().with_timezone("UTC"))
+    };
+    let mut columns = rows.columns().to_vec();
+    columns[schema.event_time()] = edited_times(schema.event_time(), |row| Some(row.event_time));
+    if let Some(position) = schema.created_time() {
+        columns[position] = edited_times(position, |row| row.created_time);
+    }
+    let deletions: Vec<bool> = edits.iter().map(|(_, new)| new.is_deleted).collect();
+    columns[schema.deleted()] = Arc::new(BooleanArray::from(deletions));
+    Ok(RecordBatch::try_new(rows.schema(), columns)?)
+}

@@ -1,0 +1,168 @@
+//! Decides what a change must write, given the versions that the view has of its row.
+//!
+//! A view ranks versions by their times, while a topic of changes means that the last one counts. These rules make the two agree.
+
+use std::collections::BTreeMap;
+
+use crate::write::{ChangeKind, RowChange};
+
+/// The most event times that are kept of one row. Earlier ones are forgotten.
+const MOST_TIMES: usize = 64;
+/// The times of messages are whole milliseconds.
+const MILLISECOND: i64 = 1_000;
+
+/// The times of one version of a row, in microseconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct RowVersion {
+    pub(super) event_time: i64,
+    /// `None` if the view has none, or if the row is known from its commit.
+    pub(super) created_time: Option<i64>,
+    pub(super) is_deleted: bool,
+}
+
+/// By event time, the version that counts of one entity's state, or of one event, with its commit time.
+#[derive(Debug, Default)]
+pub(super) struct RowVersions(BTreeMap<i64, (RowVersion, i64)>);
+
+impl RowVersions {
+    /// Adds a stored version. The order inside a commit is not known, so a tie is taken for a row that is still there.
+    pub(super) fn add_stored(&mut self, version: RowVersion, commit_time: i64) {
+        let rank = |(version, commit): (RowVersion, i64)| {
+            (version.created_time.unwrap_or(commit), commit, !version.is_deleted)
+        };
+        let known = self.0.entry(version.event_time).or_insert((version, commit_time));
+        if rank(*known) < rank((version, commit_time)) {
+            *known = (version, commit_time);
+        }
+        if self.0.len() > MOST_TIMES {
+            self.0.pop_first();
+        }
+    }
+
+    /// Adds a version that is about to be written.
+    pub(super) fn add_new(&mut self, version: RowVersion) {
+        let known = self.0.entry(version.event_time).or_insert((version, i64::MAX));
+        if version.created_time.is_none() || known.0.created_time <= version.created_time {
+            known.0 = version;
+        }
+    }
+
+    pub(super) fn latest(&self) -> Option<RowVersion> {
+        self.0.last_key_value().map(|(_, (version, _))| *version)
+    }
+
+    /// The versions that a change of an event writes. Unless `ids_are_unique`, an id can have other events at other times.
+    pub(super) fn of_event(
+        &self,
+        row: RowVersion,
+        change: RowChange,
+        ids_are_unique: bool,
+    ) -> Vec<RowVersion> {
+        let is_there = self.at(row.event_time).is_some_and(|known| !known.is_deleted);
+        let mut written = Vec::new();
+        if change.may_have_moved && (ids_are_unique || !is_there) {
+            for (known, _) in
+                self.0.values().filter(|(known, _)| !known.is_deleted && known.event_time != row.event_time)
+            {
+                let deletion = RowVersion { event_time: known.event_time, is_deleted: true, ..row };
+                written.push(outranking(deletion, Some(*known), change));
+            }
+        }
+        if row.is_deleted && !is_there && (change.kind == ChangeKind::Leave || !written.is_empty()) {
+            return written;
+        }
+        // A moved event appears when its old place is given up.
+        let moved_at = written.iter().filter_map(|deletion| deletion.created_time).max();
+        let row = RowVersion { created_time: row.created_time.max(moved_at), ..row };
+        let replaced = self.at(row.event_time).or(if ids_are_unique { self.latest() } else { None });
+        written.push(outranking(row, replaced, change));
+        written
+    }
+
+    /// The version that a change of a state writes. `must_count` says whether it has to win although its own time is earlier.
+    pub(super) fn of_state(
+        &self,
+        mut row: RowVersion,
+        change: RowChange,
+        must_count: impl FnOnce(RowVersion) -> bool,
+    ) -> Option<RowVersion> {
+        if change.kind == ChangeKind::Leave && self.latest().is_none_or(|latest| latest.is_deleted) {
+            return None;
+        }
+        if let Some(latest) = self.latest().filter(|latest| latest.event_time > row.event_time) {
+            let is_made_since = change.made_at.0 > latest.event_time.saturating_sub(MILLISECOND);
+            // A row can be dated ahead of its deletion. But a deletion that is stored already is only delivered again.
+            let is_new_deletion =
+                row.is_deleted && self.at(row.event_time).is_none_or(|known| !known.is_deleted);
+            if (is_made_since || is_new_deletion) && must_count(latest) {
+                row.event_time = latest.event_time.max(change.made_at.0);
+                row.created_time = row.created_time.max(latest.created_time);
+            }
+        }
+        Some(outranking(row, self.at(row.event_time), change))
+    }
+
+    fn at(&self, event_time: i64) -> Option<RowVersion> {
+        self.0.get(&event_time).map(|(version, _)| *version)
+    }
+}
+
+/// A version whose created time has not advanced beyond that of the one that it replaces is known when the change was made.
+fn outranking(row: RowVersion, replaced: Option<RowVersion>, change: RowChange) -> RowVersion {
+    let Some((own, other)) = row.created_time.zip(replaced.and_then(|replaced| replaced.created_time)) else {
+        return row;
+    };
+    if own > other {
+        return row;
+    }
+    let made_at = own.max(change.made_at.0);
+    // An old change that is delivered again must lose. A deletion without its row cannot have the created time of that.
+    let is_later =
+        other.saturating_sub(made_at) < MILLISECOND || (change.kind.deletes() && change.may_have_moved);
+    RowVersion { created_time: Some(if is_later { made_at.max(other) } else { made_at }), ..row }
+}
+
+#[cfg(test)]
+mod tests {
+    use lineate_types::TimestampUs;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        /// The oracle is the last change. Rows have any earlier times, and several changes are made in one millisecond.
+        #[test]
+        fn the_last_change_counts_from_when_it_was_made(
+            is_event in any::<bool>(),
+            steps in prop::collection::vec((any::<bool>(), 0..3_i64, 0..2_i64), 1..20),
+        ) {
+            let mut versions = RowVersions::default();
+            let mut written: Vec<(RowVersion, usize)> = Vec::new();
+            let mut now = 10 * MILLISECOND;
+            for (step, (is_deleted, time, pause)) in steps.into_iter().enumerate() {
+                now += pause * MILLISECOND;
+                let kind = if is_deleted { ChangeKind::Delete } else { ChangeKind::Upsert };
+                let change = RowChange { may_have_moved: true, ..RowChange::new(kind, TimestampUs(now)) };
+                let (event_time, created_time) = if is_deleted { (now, now) } else { (time, 5) };
+                let row = RowVersion { event_time, created_time: Some(created_time), is_deleted };
+                let new = if is_event {
+                    versions.of_event(row, change, true)
+                } else {
+                    Vec::from_iter(versions.of_state(row, change, |_| true))
+                };
+                for version in new {
+                    let replaces = written.iter().any(|(old, _)| old.event_time == version.event_time);
+                    prop_assert!(!replaces || version.created_time == Some(now));
+                    versions.add_new(version);
+                    written.push((version, step));
+                }
+                written.sort_by_key(|(version, _)| (version.event_time, version.created_time));
+                let rivals = written.chunk_by(|one, next| !is_event || one.0.event_time == next.0.event_time);
+                let counting = rivals.filter_map(|all| all.last()).filter(|(version, _)| !version.is_deleted);
+                let served: Vec<usize> = counting.map(|(_, step)| *step).collect();
+                let expected = Vec::from_iter((!is_deleted).then_some(step));
+                prop_assert_eq!(served, expected);
+            }
+        }
+    }
+}

@@ -1,0 +1,261 @@
+//! `where` and `deleted` of a source: compares fields of messages with constants, before they are converted.
+
+use std::{borrow::Cow, sync::Arc};
+
+use arrow::{
+    array::{Array, ArrayRef, BooleanArray, RecordBatch},
+    compute::filter_record_batch,
+    datatypes::{DataType, Field, Schema},
+};
+use lineate_intake::{paths, values};
+use lineate_segment::schema::DELETED_COLUMN;
+use lineate_state::catalog::sources::{FieldCondition, KEY, Source, is_in_envelope};
+use serde_json::Value;
+
+use super::{FilterCounts, envelopes::envelope_value};
+use crate::{
+    Error, Result,
+    api::{Content, Envelope, Messages},
+};
+
+/// The conditions of a source.
+pub(super) struct MessageConditions {
+    filter: Vec<FieldCondition>,
+    deleted: Vec<FieldCondition>,
+}
+
+/// What the conditions say about a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Selection {
+    Kept,
+    Deleted,
+    /// Its value does not meet `where`.
+    Outside,
+    /// Its key does not meet `where`, so no other version of its row can.
+    OtherKey,
+}
+
+/// The columns of a batch that conditions read, with their paths.
+pub(super) struct ComparedColumns(Vec<(Field, ArrayRef)>);
+
+impl MessageConditions {
+    pub(super) fn of(source: &Source) -> Self {
+        Self {
+            filter: source.filter.clone().unwrap_or_default(),
+            deleted: source.deleted.clone().unwrap_or_default(),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.filter.is_empty() && self.deleted.is_empty()
+    }
+
+    /// The paths that lead into the content of a message.
+    pub(super) fn paths(&self) -> impl Iterator<Item = &str> {
+        let all = self.filter.iter().chain(&self.deleted).map(|condition| condition.path.as_str());
+        all.filter(|path| !is_in_envelope(path))
+    }
+
+    /// Whether a condition reads a field, or something inside it.
+    pub(super) fn reads(&self, field: &str) -> bool {
+        self.paths().any(|path| paths::roots(path).any(|root| root == field))
+    }
+
+    /// Compares one message. `json_at` returns the JSON at a path of its content.
+    ///
+    /// # Errors
+    /// Its key is needed, and cannot be decoded.
+    pub(super) fn select<'j>(
+        &self,
+        envelope: &Envelope,
+        json_at: impl Fn(&str) -> Option<Cow<'j, str>>,
+        counts: &mut FilterCounts,
+    ) -> Result<Selection> {
+        counts.has_compared = true;
+        let mut holds = |condition: &FieldCondition| -> Result<bool> {
+            let found = match envelope_value(envelope, &condition.path).transpose()? {
+                Some(Value::Null) => None,
+                Some(value) => Some(Cow::Owned(value.to_string())),
+                None => json_at(&condition.path),
+            };
+            if found.is_some() && !counts.found_paths.contains(&condition.path) {
+                counts.found_paths.insert(condition.path.clone());
+            }
+            let json = found.as_deref().unwrap_or("null");
+            Ok(condition.values.iter().any(|constant| equals(json, constant)) != condition.is_negated)
+        };
+        // No condition is left out, so that each path has a chance to be found.
+        let mut is_deleted = !self.deleted.is_empty();
+        for condition in &self.deleted {
+            is_deleted &= holds(condition)?;
+        }
+        let mut selection = if is_deleted { Selection::Deleted } else { Selection::Kept };
+        for condition in &self.filter {
+            if !holds(condition)? && selection != Selection::OtherKey {
+                selection = if is_of_key(condition) { Selection::OtherKey } else { Selection::Outside };
+            }
+        }
+        Ok(selection)
+    }
+
+    /// Finds the columns that it reads, and `__deleted`.
+    ///
+    /// # Errors
+    /// A path leads into text that is not JSON.
+    pub(super) fn columns_of(&self, rows: &RecordBatch) -> Result<ComparedColumns> {
+        let mut columns = Vec::new();
+        for path in self.paths().chain([DELETED_COLUMN]) {
+            if let Some(column) = paths::in_batch(rows, path)? {
+                // The field of a whole column can say that its bytes are uuids.
+                let whole = rows.schema_ref().field_with_name(path).ok().cloned();
+                let field = whole.filter(|field| field.data_type() == column.data_type());
+                columns.push((
+                    field.unwrap_or_else(|| Field::new(path, column.data_type().clone(), true)),
+                    column,
+                ));
+            }
+        }
+        Ok(ComparedColumns(columns))
+    }
+
+    /// Checks that a table has the columns that it reads.
+    ///
+    /// # Errors
+    /// It does not.
+    pub(super) fn check_columns(&self, table: &Schema) -> Result<()> {
+        match self.paths().find(|path| paths::roots(path).all(|root| table.index_of(root).is_err())) {
+            Some(path) => Err(Error::Invalid(format!(
+                "the table has no column `{path}`; correct it in `where` or `deleted` of the source"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// The rows of a table that meet `where`, with `__deleted` in those that meet `deleted`.
+    ///
+    /// # Errors
+    /// A path leads into text that is not JSON.
+    pub(super) fn select_rows(&self, messages: Messages, counts: &mut FilterCounts) -> Result<Messages> {
+        let Content::Arrow(rows) = &messages.content else { return Ok(messages) };
+        let columns = self.columns_of(rows)?;
+        let mut envelopes = Vec::new();
+        let mut stays = Vec::with_capacity(rows.num_rows());
+        let mut deletions = Vec::new();
+        for (row, envelope) in messages.envelopes.iter().enumerate() {
+            let selection = self.select(envelope, |path| columns.json_at(path, row), counts)?;
+            let is_selected = matches!(selection, Selection::Kept | Selection::Deleted);
+            stays.push(is_selected);
+            if is_selected {
+                envelopes.push(envelope.clone());
+                deletions.push(selection == Selection::Deleted || columns.is_deletion(row));
+            } else {
+                counts.skipped += 1;
+            }
+        }
+        let rows = filter_record_batch(rows, &BooleanArray::from(stays))?;
+        Ok(Messages { envelopes, content: Content::Arrow(with_deletions(rows, deletions)?) })
+    }
+}
+
+impl ComparedColumns {
+    pub(super) fn json_at(&self, path: &str, row: usize) -> Option<Cow<'_, str>> {
+        let (field, column) = self.0.iter().find(|(field, _)| field.name() == path)?;
+        match paths::json_texts(column) {
+            Some(texts) => {
+                (column.is_valid(row) && texts.is_valid(row)).then(|| Cow::Borrowed(texts.value(row)))
+            }
+            None => Some(Cow::Owned(values::json(field, column, row).to_string())),
+        }
+    }
+
+    pub(super) fn is_deletion(&self, row: usize) -> bool {
+        self.json_at(DELETED_COLUMN, row).is_some_and(|json| is_true(&json))
+    }
+}
+
+/// Whether some JSON is `true`, also as text.
+pub(super) fn is_true(json: &str) -> bool {
+    json.trim_matches('"').eq_ignore_ascii_case("true")
+}
+
+/// The same rows with these values of `__deleted`, if one is true.
+pub(super) fn with_deletions(rows: RecordBatch, deletions: Vec<bool>) -> Result<RecordBatch> {
+    if !deletions.contains(&true) {
+        return Ok(rows);
+    }
+    let all = rows.schema_ref().fields().iter().cloned().zip(rows.columns().iter().cloned());
+    let (mut fields, mut columns): (Vec<_>, Vec<ArrayRef>) =
+        all.filter(|(field, _)| field.name() != DELETED_COLUMN).unzip();
+    fields.push(Arc::new(Field::new(DELETED_COLUMN, DataType::Boolean, false)));
+    columns.push(Arc::new(BooleanArray::from(deletions)));
+    Ok(RecordBatch::try_new(Arc::new(Schema::new(fields)), columns)?)
+}
+
+fn is_of_key(condition: &FieldCondition) -> bool {
+    condition.path.split('.').next() == Some(KEY)
+}
+
+/// Compares two values of JSON. Quotes do not matter, since keys and decimals are text in one format, and numbers in another.
+fn equals(json: &str, constant: &str) -> bool {
+    if json == "null" || constant == "null" {
+        return json == constant;
+    }
+    let text = unquoted(json);
+    if text == unquoted(constant) {
+        return true;
+    }
+    // A float does not tell large integers apart.
+    if let (Ok(one), Ok(other)) = (text.parse::<i128>(), constant.parse::<i128>()) {
+        return one == other;
+    }
+    constant.parse::<f64>().is_ok_and(|number| text.parse::<f64>() == Ok(number))
+}
+
+/// The text of a string of JSON. Any other value stays as it is written.
+pub(super) fn unquoted(json: &str) -> Cow<'_, str> {
+    match json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        Some(text) if !text.contains('\\') => Cow::Borrowed(text),
+        Some(_) => serde_json::from_str::<String>(json).map_or(Cow::Borrowed(json), Cow::Owned),
+        None => Cow::Borrowed(json),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use arrow::array::{AsArray, StringArray};
+
+    use super::*;
+
+    #[test]
+    fn values_are_compared_whatever_their_spelling() {
+        for (json, constant, expected) in [
+            (r#""caf\u00e9""#, r#""café""#, true),
+            (r#""12.50""#, "12.5", true),
+            (r#""true""#, "true", true),
+            ("1.0", "1", true),
+            (r#""007""#, r#""7""#, false),
+            (r#""null""#, "null", false),
+            ("9007199254740993", "9007199254740992", false),
+        ] {
+            assert_eq!(equals(json, constant), expected, "{json} {constant}");
+        }
+    }
+
+    #[test]
+    fn rows_of_a_table_are_skipped_or_marked() {
+        let condition = |value: &str, is_negated| {
+            vec![FieldCondition { path: "state".into(), values: vec![value.into()], is_negated }]
+        };
+        let conditions =
+            MessageConditions { filter: condition("null", true), deleted: condition("\"closed\"", false) };
+        let states: ArrayRef = Arc::new(StringArray::from(vec![Some("open"), None, Some("closed")]));
+        let content = Content::Arrow(RecordBatch::try_from_iter([("state", states)]).unwrap());
+        let messages = Messages { envelopes: vec![Envelope::default(); 3], content };
+        let mut counts = FilterCounts::default();
+        let selected = conditions.select_rows(messages, &mut counts).unwrap();
+        let Content::Arrow(rows) = selected.content else { panic!("expected Arrow") };
+        assert_eq!(rows.column(1).as_boolean(), &BooleanArray::from(vec![false, true]));
+        assert_eq!((selected.envelopes.len(), counts.skipped), (2, 1));
+        assert!(conditions.check_columns(&Schema::empty()).is_err());
+    }
+}

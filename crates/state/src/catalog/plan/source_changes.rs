@@ -1,0 +1,57 @@
+//! Which views can follow a topic of changes, or a source with `where` or `deleted`.
+
+use lineate_types::{EventIdentity, Name, ViewDefinition};
+
+use crate::catalog::sources::{Changes, KEY, Known, OFFSET, Origin, Source, TIMESTAMP};
+
+pub(super) fn is_topic_of_changes(source: &Source) -> bool {
+    matches!(source.changes, Some(Changes::Upsert | Changes::Debezium))
+}
+
+/// Refuses a view that updates or deletions would leave with wrong values.
+pub(super) fn check_view(view: &ViewDefinition, source: &Source) -> Result<(), String> {
+    let has_row_identity = view.identity == Some(EventIdentity::Row);
+    if has_row_identity && (is_topic_of_changes(source) || source.deleted.is_some()) {
+        return Err("with `identity: row`, nothing says which event an update or deletion means; name the features that identify an \
+                    event, as in `identity: [payment_id]`"
+            .into());
+    }
+    if let Some(ids) = view.id_features()
+        && is_topic_of_changes(source)
+    {
+        let mut identifying = ids.into_iter().chain([&view.event_time]);
+        if let Some(column) =
+            identifying.find(|column| matches!(view.source_of(column), Some(TIMESTAMP | OFFSET)))
+        {
+            return Err(format!(
+                "each update or deletion has another `{TIMESTAMP}` and `{OFFSET}` than its event; take `{column}` from a field of the row"
+            ));
+        }
+    }
+    let has_cursor = matches!(source.origin, Origin::Table { cursor: Some(_), .. });
+    let keeps_rows = has_row_identity || source.changes == Some(Changes::Append);
+    if has_cursor && source.filter.is_some() && source.compare.is_none() && !keeps_rows {
+        return Err("with a `cursor`, a row would stay in the view when an update moves it out of `where`; add `compare: 1d` to remove \
+                    such rows, name them in `deleted` instead, or say `changes: append` to keep them"
+            .into());
+    }
+    Ok(())
+}
+
+/// `states_known` says whether the definition has `known`.
+pub(super) fn warnings(view: &ViewDefinition, source: &Source, states_known: bool) -> Vec<String> {
+    let mut warnings: Vec<&str> = Vec::new();
+    if is_topic_of_changes(source) && states_known && source.known == Known::Arrival {
+        warnings.push("`known: arrival` has no effect, since a change is known when it was made");
+    }
+    let is_in_key = |column: &Name| view.source_of(column).is_some_and(|from| from.starts_with(KEY));
+    let has_conditions = source.filter.is_some() || source.deleted.is_some();
+    if view.identity.is_some() && !view.keys.iter().all(|key| is_in_key(&key.name)) {
+        if source.changes == Some(Changes::Upsert) {
+            warnings.push("an event counts twice if an update gives it to another entity; take the keys from `__key` if they are there");
+        } else if source.changes == Some(Changes::Debezium) && has_conditions {
+            warnings.push("without `REPLICA IDENTITY FULL` on the table, an event counts twice if an update gives it to another entity");
+        }
+    }
+    warnings.into_iter().map(str::to_owned).collect()
+}

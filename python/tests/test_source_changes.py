@@ -1,0 +1,163 @@
+"""Filters and topics of changes, on the mock broker of librdkafka."""
+
+import datetime
+import json
+import random
+
+import lineate
+import pytest
+from program import DEADLINE_S
+
+confluent_kafka = pytest.importorskip("confluent_kafka")
+pytestmark = [pytest.mark.long, pytest.mark.filterwarnings("ignore::lineate.DataWarning")]
+
+START_MS = 1_704_067_200_000
+DEFINITIONS = """
+project: main
+entities: [{name: customer, keys: [{name: id, type: int64}]}]
+views:
+  - {name: v, entity: customer, event_time: made, created_time: known, VIEW source: {connection: c, topic: t, SOURCE},
+     features: [{name: number, type: int64}, {name: amount, type: float64}]}
+services: [{name: s, features: [v.amount]}]
+"""
+EVENTS = "identity: [number],"
+
+
+def time(second):
+    return datetime.datetime.fromtimestamp(START_MS / 1000 + second, datetime.timezone.utc)
+
+
+def row(key, amount, second=0, number=1, **more):
+    return {
+        "id": key,
+        "made": time(second).isoformat(),
+        "known": time(second).isoformat(),
+        "number": number,
+        "amount": amount,
+    } | more
+
+
+class Topic:
+    def __init__(self, producer, store):
+        self.producer = producer
+        self.store = store
+
+    def follow(self, source, view=""):
+        self.store.apply(DEFINITIONS.replace("VIEW", view).replace("SOURCE", source), quiet=True)
+
+    def send(self, value, second, key=None):
+        self.producer.produce("t", value and json.dumps(value), key, partition=0, timestamp=START_MS + second * 1000)
+
+    def change(self, op, second, before=None, after=None):
+        self.send({"before": before, "after": after, "source": {"ts_ms": START_MS + second * 1000}, "op": op}, 10_000)
+
+    def wait(self):
+        assert self.producer.flush(DEADLINE_S) == 0
+        return self.store.wait_for_source("v", timeout=DEADLINE_S)
+
+    def rows(self, statement):
+        return sorted(tuple(one.values()) for one in self.store.sql(statement).to_arrow().to_pylist())
+
+    def served(self, *keys, **options):
+        return self.store.get("s", {"id": list(keys)}, **options).to_dict()["v__amount"]
+
+
+@pytest.fixture
+def topic(tmp_path):
+    producer = confluent_kafka.Producer({"test.mock.num.brokers": 1, "log_level": 0})
+    [broker] = producer.list_topics("t", timeout=DEADLINE_S).brokers.values()
+    connection = {"name": "c", "projects": ["main"], "kafka": f"{broker.host}:{broker.port}", "allow": ["t"]}
+    with lineate.open(tmp_path / "store", connections=[connection]) as store:
+        yield Topic(producer, store)
+
+
+def test_conditions_skip_messages_and_cancel_events(topic):
+    topic.follow("where: {type: [paid, cancelled]}, deleted: {type: cancelled}", EVENTS)
+    topic.send({"kind": "click"}, 0)
+    assert "`type`" in topic.wait().doubt
+    topic.send(row(1, 5, type="paid"), 1)
+    topic.send(row(1, 7, number=2, type="paid"), 2)
+    topic.send(row(1, None, second=3, type="cancelled"), 3)
+    status = topic.wait()
+    assert not status.doubt and status.rejected == 0
+    assert any("skipped 1 message " in notice for notice in status.notices)
+    assert topic.rows("SELECT amount FROM v__events") == [(7,)]
+
+
+def test_upserts_delete_leave_and_return(topic):
+    topic.follow("changes: upsert, where: {amount: {not: 0}}")
+    for key in range(1, 5):
+        topic.send(row(key, key), 1)
+    topic.wait()
+    topic.send(None, 10, key="1")
+    topic.send(row(2, 9, made="1970-01-01T00:00:00Z") | {"__deleted": "true"}, 10)
+    topic.send(row(3, 0), 10)
+    topic.send(None, 10, key='{"id": 4}')
+    topic.send(row(4, 8), 10)
+    topic.send(row(5, 0), 10)
+    assert topic.wait().rejected == 0
+    assert topic.served(1, 2, 3, 4) == [None, None, None, 8]
+    assert topic.served(1, 2, 3, 4, at=time(9)) == [1, 2, 3, 4]
+    assert topic.rows("SELECT id FROM v__history WHERE id = 5") == []
+
+
+def test_events_of_debezium_equal_their_table(topic):
+    topic.follow("changes: debezium, where: {amount: {not: 0}}", EVENTS)
+    chance = random.Random(1)
+    table = {}
+    for second in range(10, 15):
+        earlier = topic.served(1, 2, at=time(second - 1))
+        for _ in range(20):
+            number = chance.randint(1, 6)
+            before = table.pop(number, None)
+            if before and chance.random() < 0.3:
+                topic.change("d", second, before)
+                topic.send(None, second)
+            else:
+                table[number] = row(chance.randint(1, 2), chance.randrange(4), chance.randrange(2), number)
+                topic.change("u" if before else "c", second, before, table[number])
+        assert topic.wait().rejected == 0
+        expected = sorted((one["number"], one["id"], one["amount"]) for one in table.values() if one["amount"])
+        assert topic.rows("SELECT number, id, amount FROM v__events") == expected
+        assert topic.served(1, 2, at=time(second - 1)) == earlier
+
+
+def test_incomplete_changes_are_rejected_as_they_were_sent(topic):
+    topic.follow("changes: debezium", EVENTS)
+    topic.change("r", 5, after=row(1, 5))
+    topic.change("u", 6, after=row(1, 6, second=1))
+    topic.change("u", 7, after=row(2, 6))
+    topic.change("d", 8, before=row(0, 0, made=0))
+    topic.change("c", 9, after=row(3, "BNI=", number=2))
+    assert topic.wait().rejected == 3
+    assert topic.rows("SELECT id, amount FROM v__events") == [(1, 6)]
+    errors = {
+        json.loads(payload)["op"]: error for payload, error in topic.rows("SELECT payload, error FROM v_rejected")
+    }
+    assert "REPLICA IDENTITY FULL" in errors["u"] and "REPLICA IDENTITY FULL" in errors["d"]
+    assert "decimal.handling.mode" in errors["c"]
+    topic.follow("changes: debezium, where: {id: {not: 3}}", EVENTS)
+    topic.store.retry_source("v")
+    assert topic.wait().rejected == 1
+
+
+def test_a_truncation_stops_the_source_until_it_is_accepted(topic):
+    topic.follow("changes: debezium")
+    topic.change("c", 1, after=row(1, 5))
+    topic.change("t", 2)
+    topic.change("c", 3, after=row(2, 7))
+    with pytest.raises(lineate.LineateError, match="truncated at offset 1"):
+        topic.wait()
+    assert topic.served(1, 2) == [5, None]
+    topic.store.resume_source("v", accept_gap=True)
+    assert topic.wait().rejected == 0
+    assert topic.served(1, 2) == [5, 7]
+
+
+def test_views_that_cannot_take_changes_are_refused(topic):
+    for view, advice in [
+        ("identity: row,", "identify an event"),
+        (EVENTS + " from: {made: __timestamp},", "from a field"),
+    ]:
+        with pytest.raises(lineate.LineateError, match=advice):
+            topic.follow("changes: debezium", view)
