@@ -9,8 +9,11 @@ from concurrent.futures import ThreadPoolExecutor
 import lineate as ln
 import loaded_before
 import pandas as pd
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
-from program import DEADLINE_S, Lineate, serving
+from deltalake import DeltaTable
+from program import DEADLINE_S, serving
 from shop import ask
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
@@ -82,17 +85,31 @@ def test_a_backfilled_correction_can_be_corrected(store):
     assert then_and_now(store, "filled") == [10, 30]
 
 
-def test_a_repeated_first_version_loses_to_its_stated_correction(store, inbox):
+def test_a_change_back_to_the_first_values_wins(store, inbox):
     define(store, "reread", source={"connection": "inbox", "files": "*.csv"})
     store.push("reread", [row(user, 10) for user in (1, 2, 3)])
     store.push("reread", [row(user, 20, known_at=STATED) for user in (1, 2, 3)])
     pd.DataFrame([row(1, 10), row(2, 30)]).to_csv(inbox / "written", index=False)
     (inbox / "written").rename(inbox / "rows.csv")
     store.wait_for_source("reread", timeout=60)
-    assert [then_and_now(store, "reread", user) for user in (1, 2)] == [[20, 20], [20, 30]]
-    with pytest.warns(ln.DataWarning, match="repeat a first version"):
-        store.push("reread", row(3, 10))
-    assert then_and_now(store, "reread", 3) == [20, 20]
+    assert [then_and_now(store, "reread", user) for user in (1, 2)] == [[20, 10], [20, 30]]
+    store.push("reread", row(3, 10))
+    assert then_and_now(store, "reread", 3) == [20, 10]
+
+
+@pytest.mark.parametrize(("name", "known_at"), [("sooner", PAID), ("later", STATED)])
+def test_a_migration_is_refused_if_a_correction_would_leak(store, name, known_at):
+    define(store, name)
+    store.push(name, row(1, 10, known_at=known_at))
+    define(store, name, created_time="ts + 2m")
+    applied = store.get(f"of_{name}", {"id": 1}).as_of
+    store.push(name, row(1, 20))
+    with pytest.raises(ln.InvalidError, match="would reach earlier labels; withdraw"):
+        store.fill(name)
+    store.withdraw(f"view:{name}", since=applied, yes=True)
+    store.fill(name)
+    store.push(name, row(1, 20))
+    assert then_and_now(store, name) == [10, 20]
 
 
 def test_a_correction_before_the_migration_counts_from_its_push(store):
@@ -127,14 +144,36 @@ def test_a_correction_during_a_backfill_wins(store):
             assert store.get("of_raced", {"id": user})[0]["raced__amount"] == 30
 
 
-def test_a_delta_table_of_a_view_with_a_delay_comes_with_a_warning(tmp_path):
-    with ln.open(tmp_path / "store") as opened:
-        define(opened, "tabled")
-        opened.push("tabled", row(1, 10))
-    for place in (["--output", "table"], ["--in-place"]):
-        run = Lineate(tmp_path).run("export", "tabled", "--as", "delta", *place)
-        assert run.code == 0
-        assert "reach earlier labels" in run.stderr
+def test_a_delta_table_has_the_times_from_which_corrections_count(tmp_path):
+    with serving(tmp_path) as server, ln.connect(server.address) as served:
+        command = ("export", "tabled", "--as", "delta")
+
+        def written_and_joined():
+            report = server.client.json(*command, "--output", tmp_path / "table")
+            rows = pa.concat_tables(map(pq.read_table, DeltaTable(tmp_path / "table").file_uris())).to_pandas()
+            rows = rows.sort_values(["__rank_time", "__commit_time", "__ordinal"])
+            joined = [rows[rows.known_at <= LABELLED].amount.iloc[-1], rows.amount.iloc[-1]]
+            assert joined == then_and_now(served, "tabled")
+            return report["written_rows"], joined
+
+        define(served, "tabled")
+        first = served.ingest("tabled", [row(1, 10)])
+        linked = server.client.run(*command, "--in-place")
+        assert linked.code == 0
+        assert "reach earlier labels" in linked.stderr
+        assert written_and_joined() == (1, [10, 10])
+
+        served.push("tabled", row(1, 20))
+        assert written_and_joined() == (1, [10, 20])
+        refused = server.client.run(*command, "--in-place")
+        assert refused.code != 0
+        assert "cannot have a table in place" in refused.stderr
+
+        repair = served.ingest("tabled", [row(1, 30)])
+        assert written_and_joined() == (1, [30, 30])
+        for load in (first, repair):
+            served.withdraw(load, yes=True)
+        assert written_and_joined() == (1, [20, 20])
 
 
 def correct_two_and_repair_one(store, name):
@@ -188,8 +227,20 @@ def test_only_a_correction_that_states_the_delay_gets_a_warning(store):
     with warnings.catch_warnings(action="error", category=ln.DataWarning):
         store.push("warned", stated)
         store.push("warned", row(1, 20))
-    with pytest.warns(ln.DataWarning, match="to repair the past"):
+    with pytest.warns(ln.DataWarning, match="equals the delay"):
         store.push("warned", stated)
+
+
+def test_a_correction_that_states_the_delay_reaches_earlier_labels(store):
+    define(store, "equal", rules=[ln.Rule("small", "amount < 50", "hold")])
+    delay = PAID + pd.Timedelta(minutes=1)
+    store.push("equal", [row(user, 10) for user in (1, 2, 3)])
+    changes = [(1, 99, delay), (2, 20, None), (3, 20, delay), (4, 20, delay)]
+    store.push("equal", [row(user, amount, known_at=known_at) for user, amount, known_at in changes])
+    assert [then_and_now(store, "equal", user) for user in (1, 2, 3)] == [[10, 10], [10, 20], [20, 20]]
+    assert store.get("of_equal", {"id": 4}, at=delay, mode="known")[0]["equal__amount"] == 20
+    store.push("equal", row(3, 30))
+    assert then_and_now(store, "equal", 3) == [20, 30]
 
 
 def test_a_training_set_verifies_after_its_first_version_is_withdrawn(store):

@@ -386,6 +386,32 @@ def test_corrections_with_a_delay_equal_the_model():
     assert [effect for effect in wanted if not run.effects[effect]] == []
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("has_delay", [False, True])
+def test_migrated_events_equal_the_model(has_delay):
+    shape = {"has_created": True, "has_extra": True, "has_delay": has_delay}
+    setup = runs.Setup(shape, shape | {"identity": "id"}, "pay__events", "256MiB")
+    push = OPERATIONS["Push"]
+
+    def paid(card, amount, **more):
+        return {"card": card, "shop": 71, "time": -4, "pid": "a", "amount": amount} | more
+
+    operations = [
+        push("pay", [*(paid(card, 10 + card) for card in (1, 2, 3, 4)), paid(1, 5, pid=None)]),
+        push("pay", [paid(1, 21, shop=72), paid(2, None, deleted=True), paid(3, 23, created=-2)]),
+        OPERATIONS["ChangeSchema"]("pay", "removed"),
+        push("pay", [paid(4, 24, shop=73), paid(1, 6, pid="b")]),
+        OPERATIONS["MigrateEvents"](),
+        push("pay", [paid(1, 11)]),
+        OPERATIONS["Compare"](0, ["lookups", "tables", "exports", "training_sets"]),
+    ]
+
+    run = runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
+
+    assert run.error is None
+    assert run.effects["MigrateEvents", "repeated a correction"] == 1
+
+
 def effects_of(kinds) -> list[tuple[str, str]]:
     return [(kind.__name__, effect) for kind in kinds for effect in kind.effects]
 

@@ -64,8 +64,13 @@ impl LateChanges {
 
     /// Whether a row was found to be a late change. The rank must have its ordinal.
     #[inline]
-    pub(crate) fn contains(&self, rank: &Rank) -> bool {
+    pub fn contains(&self, rank: &Rank) -> bool {
         self.found.as_ref().is_some_and(|found| found.contains_key(rank))
+    }
+
+    /// The ranks of the late changes that were found.
+    pub fn ranks(&self) -> impl Iterator<Item = &Rank> {
+        self.found.iter().flat_map(|found| found.keys())
     }
 
     /// The least created time for a loaded copy of a late change. That is its commit, unless it would then overtake a greater version of its

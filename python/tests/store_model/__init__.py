@@ -7,6 +7,7 @@
 - `serving`: lookups by model, and the log of predictions. `watched_files`: the operations on a source.
 - `origins`: which writes a prediction depends on. `predictions`: the operations that log, explain and recall them.
 - `parts`: the operations that make a training set in parts. `backfills`: `fill` of events.
+- `migrations`: the fill that copies events to a new history.
 - `delays`: the created times of corrections. `corrections`: what follows each write for them.
 - `gates`: evaluations and promotions. `skew`: what a monitor measures. `upgrades`: stores of the last release.
 - `runs`: drawing, replaying and shrinking sequences.

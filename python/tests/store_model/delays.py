@@ -14,19 +14,28 @@ def needs_its_time(view, row) -> bool:
     if not answers.is_streamed_undated(view, row):
         return False
     same = _versions_of(view, row, answers.history(view))
-    if _repeats_first_version(row, [one for one in same if one.commit < row.commit]):
-        return False
     stated = [(one.commit, one.ordinal) for one in same if row.created < one.created <= row.commit]
     return any(one.commit < row.commit for one in same) and bool(stated) and max(stated) < (row.commit, row.ordinal)
 
 
-def _repeats_first_version(row, stored: list) -> bool:
-    """Whether a row equals a first version whose correction states a time. Copies count as neither."""
-    written = [one for one in stored if one.original is None]
-    first_commit = min((one.commit for one in stored), default=None)
-    first = [one for one in written if (one.commit, one.created, one.deleted) == (first_commit, row.created, False)]
-    is_repeat = any(all(one.values.get(name) == value for name, value in row.values.items()) for one in first)
-    return is_repeat and not row.deleted and any(row.created < one.created <= row.commit for one in written)
+def keep_stated_delays(view, commit: int, pushed: list) -> None:
+    """Adds a microsecond to the corrections of a push that state the time of the delay."""
+    rows = [row for row in view.history.rows if row.commit == commit and pushed[row.ordinal].created == row.delayed]
+    for row in rows:
+        if row.created <= commit and answers.is_late_change(view, row, Point(answers.NEWEST)):
+            row.created = row.known = row.created + 1
+
+
+def refuses_fill(view, source) -> bool:
+    """Whether `view` has a streamed first version that corrects a row of `source`, and that a fill cannot date."""
+    for row in answers.history(source):
+        own = _versions_of(view, row, answers.history(view))
+        first = min(own, key=lambda one: (one.commit, one.created or 0), default=None)
+        if first and all(one.is_streamed for one in own) and answers.is_streamed_undated(view, first):
+            is_correction = max(row.commit, first.created) < first.commit
+            if is_correction and not corrects_before_fill(view, source, row):
+                return True
+    return False
 
 
 def corrects_before_fill(view, source, row) -> bool:
@@ -39,7 +48,14 @@ def corrects_before_fill(view, source, row) -> bool:
     if not all(answers.is_streamed_undated(view, one) and one.created < one.commit for one in own):
         return False
     winner = max(earlier, key=lambda one: (one.created, one.commit))
-    return winner.commit in commits and any(one.commit < min(commits) for one in earlier)
+    hiding = [one for one in earlier if one.commit < min(commits) and stated(source, one).created == one.delayed]
+    return winner.commit in commits and bool(hiding)
+
+
+def in_delta_table(view, row):
+    """A row with the created time from which it counts."""
+    is_late = answers.is_late_change(view, row, Point(answers.NEWEST))
+    return replace(row, created=max(row.created, row.commit)) if is_late else row
 
 
 def stated(view, row):

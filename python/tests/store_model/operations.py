@@ -19,7 +19,7 @@ from lineate import _push, _wire
 from lineate._times import from_us
 from program import Lineate
 
-from . import answers, claims, comparisons, corrections, gates, serving
+from . import answers, claims, comparisons, corrections, delays, gates, serving
 from .comparisons import Difference, expect
 from .definitions import CARDS, INPUTS, SHOPS, WRITTEN, Rules
 from .model import Reading, SetInParts, View, Write
@@ -277,19 +277,24 @@ class Fill:
         model = session.model
         earlier = model.histories("limits")[-2::-1]
         sources = earlier if self.age is None else earlier[self.age : self.age + 1]
-        if self.age is None and sources and not any(self.rejects(model, answers.history(one)) for one in sources):
+        newest = model.view("limits")
+        may_fail = any(self.rejects(model, answers.history(one)) or delays.refuses_fill(newest, one) for one in sources)
+        if self.age is None and sources and not may_fail:
             yield from self.fill(session, sources, None)
             return
         # An error does not say when the histories before it were committed, so each gets its own request.
         for source in sources:
-            is_rejected = self.rejects(model, model.missing(source))
+            causes = {
+                REFUSALS["rejected"]: self.rejects(model, model.missing(source)),
+                "reach earlier labels": delays.refuses_fill(newest, source),
+            }
             try:
                 yield from self.fill(session, [source], source.reference)
             except lineate.InvalidError as error:
-                if not is_rejected or REFUSALS["rejected"] not in str(error):
+                if not any(applies and words in str(error) for words, applies in causes.items()):
                     raise
             else:
-                expect("refusals", f"the fill from {source.reference}", False, is_rejected)
+                expect("refusals", f"the fill from {source.reference}", False, any(causes.values()))
 
     @staticmethod
     def rejects(model, rows):
@@ -514,6 +519,13 @@ class ExportDelta:
         session.server.client.json("export", self.view, "--as", "delta", "--output", path)
         files = [pq.read_table(file).drop_columns("__ordinal") for file in DeltaTable(path).file_uris()]
         rows = comparisons.shown(view, answers.history(view), as_history=True)
+        if files and view.shape.has_delay and view.shape.revision >= 6:
+            table = pa.concat_tables(files)
+            files = [table.drop_columns("__rank_time")]
+            stored = files[0].set_column(table.column_names.index("known_at"), "known_at", table["__rank_time"])
+            comparisons.expect_table("Delta table", f"the order of {self.view}", stored, rows)
+            dated = [delays.in_delta_table(view, row) for row in answers.history(view)]
+            rows = comparisons.shown(view, dated, as_history=True)
         comparisons.expect_table("Delta table", self.view, pa.concat_tables(files or [pa.table({})]), rows)
         if rows:
             yield "exported"
@@ -809,6 +821,8 @@ def _write(session: Session, kind: str, name: str, cells: list[dict], send):
     session.changed_at(commit)
     if len(histories) > 1 and "written" in verdicts:
         yield "fed an earlier history"
+    for version in model.histories(name):
+        delays.keep_stated_delays(version, commit, rows)
     yield from corrections.follow(session, name, commit)
 
 

@@ -13,6 +13,7 @@ from random import Random
 from . import comparisons
 from .backfills import FillEvents
 from .definitions import WRITTEN, Shape
+from .migrations import MigrateEvents
 from .operations import (
     OPERATIONS,
     Certify,
@@ -160,7 +161,7 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
     of_parts = Random(f"parts {seed}")
     of_corrections = Random(f"corrections {seed}")
     apart = BEFORE_COMPARING + AFTER_COMPARING + AT_THE_END + OF_SOURCES + OF_PREDICTIONS + OF_PARTS + AFTER_PARTS
-    apart += (Correct, FillEvents, MeasureSkew, UpgradeStore)
+    apart += (Correct, FillEvents, MeasureSkew, MigrateEvents, UpgradeStore)
     kinds = [kind for kind in OPERATIONS.values() if kind not in apart]
     weights = [kind.weight * random.choice([1, 1, 3]) for kind in kinds]
     longest_step = random.choice([1, 3, 6, 6])
@@ -188,6 +189,8 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
         yield from [CommitParts(), UpgradeStore.draw(session, random), Verify()]
         return
     if seed >= SOURCES_FROM:
+        if migration := MigrateEvents.draw(session, of_corrections):
+            yield from [migration, Compare.draw(session, of_corrections)]
         yield from [BeginParts(seed, "cards", of_parts.choice(comparisons.MODES)), JoinPart(), Expire()]
     yield from [CommitParts(), VerifyParts(), Verify()]
 

@@ -13,14 +13,7 @@
 mod early_corrections;
 mod events;
 
-use std::{
-    collections::BTreeMap,
-    ops::Range,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use arrow::{
     array::{
@@ -220,8 +213,6 @@ struct Reader {
     late_changes: LateChanges,
     /// The rule of the new version.
     own_late_changes: LateChanges,
-    /// The rows that were left out for a pushed row, which counts from the delay instead.
-    hidden_rows: AtomicU64,
     corrections: ClockCorrections,
     /// An erasure may not have reached the earlier version yet.
     erased: ErasedEntities,
@@ -254,7 +245,6 @@ impl Reader {
             created_times,
             late_changes,
             own_late_changes,
-            hidden_rows: AtomicU64::new(0),
             corrections,
             erased,
             own_erased,
@@ -292,13 +282,15 @@ impl Reader {
         let early = match self.own_late_changes.rule() {
             Some(rule) if !own.0.is_empty() => Some(EarlyCorrections {
                 rule,
-                clock: &self.corrections,
+                reader: self,
+                late: &late,
                 earlier: present(from)?,
                 own: &own,
                 up_to,
             }),
             _ => None,
         };
+        let would_leak = std::cell::Cell::new(false);
         let no_rows = Present(Vec::new(), snapshot.withdrawn(to));
         let is_erased = |key: KeyRef<'_>, rank: &Rank| {
             let erased = self.erased.get(key.bytes);
@@ -317,8 +309,8 @@ impl Reader {
             let rivals = if later.is_some_and(|later| later.are_repeated) { &no_rows } else { &own };
             let is_known =
                 rank.commit_time <= up_to && self.is_known(rivals, held.as_ref(), key, rank, &late, up_to);
-            if is_known && later.is_some() {
-                self.hidden_rows.fetch_add(1, Ordering::Relaxed);
+            if later.is_some_and(|later| !later.are_repeated) && !is_erased(key, rank) {
+                would_leak.set(true);
             }
             left_out.set(left_out.get() + u64::from(is_known));
             rank.commit_time <= up_to && !is_known && !is_erased(key, rank)
@@ -331,6 +323,13 @@ impl Reader {
             let rows = self.named(&batch, &late).and_then(|rows| Ok(self.intake.convert(&rows, 0)?));
             take(&rows.map_err(|error| self.explain(error))?)
         })?;
+        if would_leak.get() {
+            return Err(Error::Invalid(format!(
+                "{to} cannot be filled from {from}: a push or a source has written rows to it that may correct the missing ones, and \
+                 that would reach earlier labels; withdraw what was written since `apply` (`lineate withdraw`), fill it, and then \
+                 write those rows again"
+            )));
+        }
         if let Some(early) = &early {
             let is_repeated = |key: KeyRef<'_>, rank: &Rank| {
                 rank.commit_time <= up_to
@@ -540,19 +539,6 @@ impl Reader {
                      labels, ingest the files again if they have this column (`--again`), or use `--mode event`"
                 ),
                 rows: 0,
-            });
-        }
-        let hidden_rows = self.hidden_rows.load(Ordering::Relaxed);
-        if hidden_rows > 0 {
-            notices.push(Notice {
-                kind: NoticeKind::Replaced,
-                file: String::new(),
-                column: String::new(),
-                message: format!(
-                    "rows of {from} were left out for rows that were pushed to {to}, which count from the delay; if those are \
-                     corrections, they reach earlier labels, so withdraw them, fill again, and push them with `known_at`"
-                ),
-                rows: hidden_rows,
             });
         }
         let unknown = to.features.iter().filter(|feature| same_feature(from, to, feature).is_none());

@@ -26,7 +26,7 @@ pub use on_demand::{OnDemandColumn, OnDemandInput, OnDemandPlan};
 pub use pending::outranked_rows;
 pub use pending::{ChangedValues, MatchedValues, ValueFiles, changed_values};
 #[doc(hidden)]
-pub use pending::{CorrectionDates, TiedRows};
+pub use pending::{CorrectionDates, TiedRows, ranks_of};
 pub use recorded_rows::recorded_schema;
 pub use removed_rows::removed_rows;
 pub use row_counts::{RowRange, count_rows, count_rows_without};

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use arrow_flight::IpcMessage;
-use lineate_node::{RowRange, api::Freshness, ranked_history_schema};
+use lineate_node::{RowRange, ViewRows, api::Freshness};
 use lineate_proto::v1::{self, RowCounts};
 use lineate_types::{Hash, ViewDefinition};
 
@@ -39,7 +39,8 @@ pub async fn count(app: &App, name: &str, ranges: &[v1::RowRange]) -> Result<Row
     let ranges = ranges.iter().map(range).collect::<Result<Vec<_>>>()?;
     app.note_summary(&view.project, &format!("view:{}/{view}", view.project));
     let rows = app.node().reads().count_rows(view.history, ranges).await?;
-    let IpcMessage(schema) = schema_message(&ranked_history_schema(&view))?;
+    let IpcMessage(schema) = schema_message(&super::rows::Columns::Ranked.schema(&view))?;
+    let withdrawn = app.node().meta().read().withdrawn(view.history);
     Ok(RowCounts {
         rows,
         up_to_us: up_to.0,
@@ -48,15 +49,18 @@ pub async fn count(app: &App, name: &str, ranges: &[v1::RowRange]) -> Result<Row
         project: view.project.to_string(),
         view: view.name.to_string(),
         view_id: view.id.0,
-        content: content(&view, app.node().time().clock_corrections().len()),
+        content: content(&view, app.node().time().clock_corrections().len(), withdrawn.spans().len()),
         schema,
     })
 }
 
 /// Identifies what the rows of a view look like. Features can be renamed and added, and corrections of the clock change the commit times
-/// that are shown.
-fn content(view: &ViewDefinition, clock_corrections: usize) -> String {
+/// that are shown. With a delay, a withdrawal can make a correction the first version, which has another created time.
+fn content(view: &ViewDefinition, clock_corrections: usize, withdrawals: usize) -> String {
     let mut text = format!("{} {clock_corrections}", view.history);
+    if ViewRows::dated_table_schema(view).is_some() {
+        text = format!("{text} {withdrawals}");
+    }
     for feature in &view.features {
         let written = write!(text, "\n{} {} {}", feature.name, feature.column, feature.data_type);
         written.expect("invariant: a string takes everything");

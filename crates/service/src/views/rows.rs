@@ -21,7 +21,7 @@ use crate::{
 pub enum Columns {
     /// The user-facing columns.
     Shown,
-    /// The same, and the position of each row in its commit.
+    /// The same, and the position of each row in its commit. With a delay, also the time by which versions are ordered.
     Ranked,
     /// Those to which the records of loads and seals commit.
     Recorded,
@@ -32,7 +32,7 @@ impl Columns {
     pub fn schema(self, view: &ViewDefinition) -> SchemaRef {
         match self {
             Self::Shown => history_schema(view),
-            Self::Ranked => ranked_history_schema(view),
+            Self::Ranked => ViewRows::dated_table_schema(view).unwrap_or_else(|| ranked_history_schema(view)),
             Self::Recorded => recorded_schema(view),
         }
     }
@@ -158,14 +158,18 @@ impl ViewPart {
         let (schema, loads) = (columns.schema(&view), loads(app, view.history));
         let upgraded_until = app.node().meta().read().ledger().upgraded_until();
         let withdrawn = app.node().meta().read().withdrawn(view.history);
-        let rows = app.node().reads().open_row_range(view, &range).await?;
+        let mut opened = range.clone();
+        if columns == Columns::Ranked && ViewRows::dated_table_schema(&view).is_some() {
+            // Only the earlier rows tell which ones are corrections.
+            opened.after = TimestampUs::MIN;
+        }
+        let rows = app.node().reads().open_row_range(view, &opened).await?;
         // A copy elsewhere asks for earlier ranges again, to lose the rows that were withdrawn since.
         let rows = if columns == Columns::Ranked { rows.without(withdrawn) } else { rows };
         let all: Vec<usize> = (0..schema.fields().len()).collect();
         Ok(read_rows(app, permit, schema, move |send| match columns {
             Columns::Shown => Ok(rows.read_dated(range.buckets, &all, send)?),
-            // A table only gets new rows. A repair would lose there to a correction that was exported with a later time.
-            Columns::Ranked => Ok(rows.read(range.buckets, &all, None, send)?),
+            Columns::Ranked => Ok(rows.read_for_table(range.after, range.buckets, send)?),
             Columns::Recorded => {
                 Ok(rows.read_recorded_of_upgraded(range.buckets, &loads, upgraded_until, send)?)
             }

@@ -222,12 +222,6 @@ impl Meta {
         loads.find(|load| load.fills_values() && self.withdrawn_at(load).is_none())
     }
 
-    /// The commit times of the fills and releases into a history. Internal.
-    #[doc(hidden)]
-    pub fn fill_commits(&self, history: HistoryId) -> BTreeSet<TimestampUs> {
-        self.fills_of(history).map(|(load, _)| load.commit_time).collect()
-    }
-
     /// The last fill or release into a history. Internal.
     #[doc(hidden)]
     pub fn last_fill(&self, history: HistoryId) -> Option<LoadId> {

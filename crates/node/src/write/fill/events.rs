@@ -9,12 +9,11 @@ use std::{
 };
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, TimestampMicrosecondArray},
+    array::{ArrayRef, BooleanArray, RecordBatch, TimestampMicrosecondArray},
     compute::filter_record_batch,
-    datatypes::{Int64Type, TimestampMicrosecondType},
 };
 use lineate_bulk::same_feature;
-use lineate_replica::read::Snapshot;
+use lineate_replica::read::{Snapshot, ranks_of};
 use lineate_segment::{
     Rank,
     late_changes::LateChanges,
@@ -354,20 +353,4 @@ impl<'a> EventFill<'a> {
         let scan = Scan { runs: &runs, keys, schema: &stored, first_rows: usize::MAX };
         scan.versions(is_wanted, take)
     }
-}
-
-/// The ranks of stored rows. The commit time and the ordinal follow the canonical columns.
-fn ranks_of(rows: &RecordBatch, schema: &ViewSchema) -> Vec<Rank> {
-    let times = |column: usize| rows.column(column).as_primitive::<TimestampMicrosecondType>();
-    let event_times = times(schema.event_time());
-    let commit_times = times(schema.deleted() + 1);
-    let created_times = schema.created_time().map(times);
-    let ordinals = rows.column(schema.deleted() + 2).as_primitive::<Int64Type>();
-    let rank = |row: usize| Rank {
-        event_time: TimestampUs(event_times.value(row)),
-        created_time: created_times.filter(|all| all.is_valid(row)).map(|all| TimestampUs(all.value(row))),
-        commit_time: TimestampUs(commit_times.value(row)),
-        ordinal: ordinals.value(row),
-    };
-    (0..rows.num_rows()).map(rank).collect()
 }

@@ -19,7 +19,6 @@ use super::sources::Source;
 use crate::{
     Result,
     api::{OnProgress, Progress},
-    write::push::corrections::notice_of_repeats,
 };
 
 /// The files of a load, and how they are read.
@@ -58,7 +57,6 @@ struct Counted {
     held: u64,
     untimed: u64,
     erased: u64,
-    repeats: u64,
     breaches: Breaches,
 }
 
@@ -88,19 +86,12 @@ impl Files<'_> {
             let read = batch.num_rows() as u64;
             let Screened { kept, held, breaches } = screen.next(batch, &mut stopped)?;
             let (mut rows, erased) = erased.leave_out(kept, schema)?;
-            let mut repeats = 0;
             if let Some((dates, replica)) = dates {
-                rows = dates.dated(replica, &rows, replica.commands.now(), &mut repeats)?.unwrap_or(rows);
+                rows = dates.dated(replica, &rows, replica.commands.now())?.unwrap_or(rows);
             }
             hasher.update(&rows)?;
-            let counted = Counted {
-                read,
-                held: 0,
-                untimed: without_created_time(schema, &rows),
-                erased,
-                repeats,
-                breaches,
-            };
+            let counted =
+                Counted { read, held: 0, untimed: without_created_time(schema, &rows), erased, breaches };
             Ok((slicer.slice(&rows)?, held, counted))
         };
         let opened = files.iter().map(|file| match file.may_lack_created_times {
@@ -129,7 +120,6 @@ impl Files<'_> {
                     read_as.push(SourceDraft::recorded_facts(facts, files.len()));
                     notices.extend(notice_of_untimed(schema, path, counted.untimed));
                     notices.extend(notice_of_erased(path, counted.erased));
-                    notices.extend(notice_of_repeats(counted.repeats));
                     notices.extend(rules.iter().flat_map(|rules| rules.notices(&counted.breaches, path)));
                     bytes_before += upload.info.bytes;
                     source_rows.push(writer.rows() - replace(&mut rows_before, writer.rows()));
@@ -160,7 +150,6 @@ impl Counted {
         self.read += batch.read;
         self.untimed += batch.untimed;
         self.erased += batch.erased;
-        self.repeats += batch.repeats;
     }
 }
 

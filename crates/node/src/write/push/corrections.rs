@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use arrow::array::RecordBatch;
+use arrow::array::{ArrayRef, RecordBatch};
 use bytes::Bytes;
 use lineate_intake::{Intake, Notice, NoticeKind};
 use lineate_replica::read::CorrectionDates;
@@ -24,17 +24,8 @@ const SEARCHES: usize = 8;
 /// Keeps fills and other writers of the same events waiting.
 type CorrectionTurns<'r> = (RwLockReadGuard<'r, ()>, (RwLockReadGuard<'r, bool>, WriteTurns));
 
-/// Returns the notice about a number of rows that lose because they repeat a first version.
-pub(in crate::write) fn notice_of_repeats(rows: u64) -> Option<Notice> {
-    (rows > 0).then(|| Notice {
-        kind: NoticeKind::Replaced,
-        file: String::new(),
-        column: String::new(),
-        message: "rows repeat a first version, so its correction with a later `known_at` still counts; to return to the first \
-                  values, state `known_at`".to_owned(),
-        rows,
-    })
-}
+/// The created times as the writer gave them, for each part of a push in which one equals the delay, with the position of that part.
+pub(super) type StatedDelays = Vec<(usize, ArrayRef)>;
 
 impl Pusher {
     /// Like [`complete_push`], but first dates the corrections. Batches must come in the order in which they are queued.
@@ -51,12 +42,11 @@ impl Pusher {
                 .map(|part| PreparedPart { view: part.view, bytes: part.bytes, rows: part.rows.clone() })
                 .collect();
             let fills = self.last_fills();
-            let repeats = self.date_corrections(command, write).await?;
+            self.date_corrections(command, write).await?;
             let turns = complete_push(&self.replica, &self.principal, command, write).await?;
             let before_fills = self.replica.event_turns.fill_commit.read().await;
             if self.last_fills() == fills {
                 turns.1.check(&self.replica)?;
-                self.repeats.fetch_add(repeats, Ordering::Relaxed);
                 return Ok((before_fills, turns));
             }
             // The copies of a fill state times, too, so the search is outdated.
@@ -73,20 +63,13 @@ impl Pusher {
         self.targets.iter().map(|target| meta.last_fill(target.view.history)).collect()
     }
 
-    /// Returns the notice about the repeats of first versions that were queued since the last call.
-    pub(super) fn notice_of_repeats(&self) -> Option<Notice> {
-        notice_of_repeats(self.repeats.swap(0, Ordering::Relaxed))
-    }
-
-    /// Gives the current time to the rows that would lose. Returns how many still lose, because they repeat a first version.
-    async fn date_corrections(&self, command: &mut Bytes, write: &mut PreparedWrite) -> Result<u64> {
-        let mut most_repeats: u64 = 0;
+    /// Gives the current time to the rows that would lose.
+    async fn date_corrections(&self, command: &mut Bytes, write: &mut PreparedWrite) -> Result<()> {
         let mut has_stated = false;
         for (position, prepared) in write.parts.iter_mut().enumerate() {
             let Some(dates) = self.dates.iter().find(|dates| dates.view() == prepared.view) else { continue };
             has_stated |= dates.has_stated(prepared.rows.batch(), self.replica.commands.now());
-            let (changed, repeats) = self.dated(dates, prepared.rows.batch()).await?;
-            most_repeats = most_repeats.max(repeats);
+            let changed = self.dated(dates, prepared.rows.batch()).await?;
             if let Some(rows) = changed {
                 let (encoded, dated) = part(prepared.view, rows, dates.schema())?;
                 *command = with_write(command, position, encoded)?;
@@ -94,13 +77,13 @@ impl Pusher {
             }
         }
         self.has_queued_stated.fetch_or(has_stated, Ordering::Relaxed);
-        Ok(most_repeats)
+        Ok(())
     }
 
-    async fn dated(&self, dates: &CorrectionDates, rows: &RecordBatch) -> Result<(Option<RecordBatch>, u64)> {
+    async fn dated(&self, dates: &CorrectionDates, rows: &RecordBatch) -> Result<Option<RecordBatch>> {
         let commands = &self.replica.commands;
         if !dates.has_overdue(rows, commands.now()) {
-            return Ok((None, 0));
+            return Ok(None);
         }
         // The search must find the stated times of this writer's earlier batches, and those that an earlier leader has acknowledged.
         let status = commands.status();
@@ -111,38 +94,47 @@ impl Pusher {
         }
         let now = commands.now();
         if !dates.may_lose(&self.replica, rows, now) {
-            return Ok((None, 0));
+            return Ok(None);
         }
         let search = dates.clone();
         let replica = self.replica.clone();
         let batch = rows.clone();
         // Not with low priority, because it locks the rows.
-        let searching = spawn_blocking(move || {
-            let mut repeats = 0;
-            let changed = search.dated(&replica, &batch, now, &mut repeats)?;
-            Ok::<_, Error>((changed, repeats))
-        });
-        let dated = searching.await??;
+        let dated = spawn_blocking(move || search.dated(&replica, &batch, now)).await??;
         self.wait_while_paused(Instant::now()).await;
         Ok(dated)
     }
 
-    /// Removes the notice about stated times that equal the delay, unless the batch corrects stored rows.
-    pub(super) async fn check_stated_delays(&self, push: &mut Push) -> Result<()> {
-        let Some(position) = push.notices.iter().position(|notice| notice.message == Intake::STATED_DELAY)
-        else {
-            return Ok(());
-        };
-        let notice = push.notices.remove(position);
-        let Some((dates, rows)) = self.dates.first().cloned().zip(push.rows().cloned()) else {
-            return Ok(());
-        };
-        let replica = self.replica.clone();
-        let now = replica.commands.now();
-        if dates.has_overdue(&rows, now)
-            && spawn_blocking(move || dates.has_corrections(&replica, &rows, now)).await??
-        {
-            push.notices.push(notice);
+    /// Keeps readers from dating the corrections that state the time of the delay. Batches must come in the order in which they are queued.
+    pub(super) async fn keep_stated_delays(&self, push: &mut Push) -> Result<()> {
+        let commands = &self.replica.commands;
+        for (position, stated) in std::mem::take(&mut push.stated_delays) {
+            let Some(prepared) = push.write.parts.get_mut(position) else { continue };
+            let Some(dates) = self.dates.iter().find(|dates| dates.view() == prepared.view) else { continue };
+            let rows = prepared.rows.batch().clone();
+            let now = commands.now();
+            if !dates.has_overdue(&rows, now) {
+                continue;
+            }
+            // The search must find the first versions that are only queued.
+            commands.propose(&self.principal, None, Command::Freeze(Vec::new())).await?;
+            let search = dates.clone();
+            let replica = self.replica.clone();
+            let searching =
+                spawn_blocking(move || search.with_stated_delays(&replica, &rows, stated.as_ref(), now));
+            let Some(changed) = searching.await?? else { continue };
+            let (encoded, dated) = part(prepared.view, changed, dates.schema())?;
+            push.command = with_write(&push.command, position, encoded)?;
+            *prepared = dated;
+            if position == 0 {
+                push.notices.push(Notice {
+                    kind: NoticeKind::Converted,
+                    file: String::new(),
+                    column: String::new(),
+                    message: Intake::STATED_DELAY.to_owned(),
+                    rows: 0,
+                });
+            }
         }
         Ok(())
     }

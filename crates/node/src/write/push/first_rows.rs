@@ -156,6 +156,8 @@ impl Pusher {
             command: command.into(),
             write: PreparedWrite { agent, position, erasures, parts },
             notices,
+            // No corrections are left.
+            stated_delays: Vec::new(),
             ..push
         })
     }

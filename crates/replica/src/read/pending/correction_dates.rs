@@ -14,8 +14,8 @@ use lineate_intake::{Calendar, CreatedTimeRule};
 use lineate_segment::{
     Rank,
     matcher::Spine,
-    merge::{Scan, ScannedKeys},
-    run::{EncodedKeys, KeyRef, RowSource},
+    merge::ScannedKeys,
+    run::{EncodedKeys, KeyRef},
     schema::ViewSchema,
     segment::{SegmentInfo, TimeRange},
     versions::{has_late_changes, id_fields},
@@ -24,7 +24,7 @@ use lineate_state::{catalog::watches::holds_rows_of, meta::Meta};
 use lineate_types::{EntityKey, Revision, TimestampUs, ViewDefinition, ViewId};
 
 use super::{
-    stored_versions::{event_ids, ranks_of},
+    stored_versions::{event_ids, for_each_version},
     value_files::event_name,
 };
 use crate::{
@@ -38,8 +38,6 @@ use crate::{
 const SEARCHED_ROWS: usize = 16_384;
 /// After so many rows, a batch leaves further unknown segments to later ones, and only searches its keys in them.
 const LISTED_ROWS: u64 = 1 << 20;
-/// The rows that are searched for a notice.
-const SAMPLED_ROWS: usize = 64;
 
 /// Dates the corrections of one view version with a delay. All batches are its canonical rows. Internal.
 #[derive(Clone)]
@@ -55,15 +53,6 @@ struct PastRow {
     row: usize,
     event_time: TimestampUs,
     created: TimestampUs,
-}
-
-/// What the stored versions of an event have in common.
-struct StoredEvent {
-    first_commit: TimestampUs,
-    /// The last created time that has passed.
-    last_created: TimestampUs,
-    /// The same without the copies of fills, which also state times that no writer has stated.
-    last_stated: TimestampUs,
 }
 
 impl CorrectionDates {
@@ -105,8 +94,7 @@ impl CorrectionDates {
         self.has_stated(rows, now) || !self.contested_times(replica, &self.overdue(rows, now)).0.is_empty()
     }
 
-    /// Returns the rows with the created time `now` for those that would lose, or `None` if none would. Repeats of first versions are
-    /// meant to lose, and are added to `repeats`. Blocks.
+    /// Returns the rows with the created time `now` for those that would lose, or `None` if none would. Blocks.
     ///
     /// # Errors
     /// A segment is missing or damaged.
@@ -115,9 +103,7 @@ impl CorrectionDates {
         replica: &Replica,
         rows: &RecordBatch,
         now: TimestampUs,
-        repeats: &mut u64,
     ) -> Result<Option<RecordBatch>> {
-        let Some(column) = self.schema.created_time() else { return Ok(None) };
         let mut overdue = self.overdue(rows, now);
         self.list_unknown_segments(replica, &overdue)?;
         let (contested, _) = self.contested_times(replica, &overdue);
@@ -147,47 +133,62 @@ impl CorrectionDates {
             let Some(event) = event(row) else { return false };
             stored
                 .get(&event)
-                .is_some_and(|found| found.last_created > row.created || last_stated.contains_key(&event))
+                .is_some_and(|last_created| *last_created > row.created || last_stated.contains_key(&event))
         });
+        self.with_created_times(rows, &overdue, |_| now)
+    }
 
-        // So does a first version that arrives again after its stated correction.
-        let fills = replica.meta().fill_commits(self.view.history);
-        let first_commit = |row: &PastRow| {
-            let found = stored.get(&event(row)?)?;
-            (found.last_stated > row.created && !fills.contains(&found.first_commit))
-                .then_some(found.first_commit)
-        };
-        let repeated = self.repeated_rows(replica, rows, &keys, &overdue, first_commit)?;
-        *repeats += repeated.len() as u64;
-        overdue.retain(|row| !repeated.contains(&row.row));
-        if overdue.is_empty() {
+    /// Adds a microsecond to the corrections and deletions that state the time of the delay, since readers would take that for left out.
+    /// `stated` has the created times as the writer gave them. Returns `None` if there is no such row. Blocks.
+    ///
+    /// # Errors
+    /// A segment is missing or damaged.
+    pub fn with_stated_delays(
+        &self,
+        replica: &Replica,
+        rows: &RecordBatch,
+        stated: &dyn Array,
+        now: TimestampUs,
+    ) -> Result<Option<RecordBatch>> {
+        let mut changes = self.overdue(rows, now);
+        changes.retain(|row| stated.is_valid(row.row));
+        let encoded = EncodedKeys::of(rows, &self.schema)?;
+        let keys: Vec<KeyRef<'_>> = encoded.iter().collect();
+        let ids = event_ids(rows, &id_fields(&self.view).unwrap_or_default())?;
+        let event = |row: &PastRow| ids.get(row.row).map(|id| event_name(keys[row.row], row.event_time, id));
+
+        // A first write that brings values counts from the delay anyway.
+        let stored = self.stored_events(replica, &keys, &changes, now)?;
+        let deleted = rows.column(self.schema.deleted()).as_boolean();
+        let with_values: HashSet<Vec<u8>> = self
+            .past_rows(rows, TimestampUs::MAX)
+            .filter(|row| !deleted.value(row.row))
+            .filter_map(|row| event(&row))
+            .collect();
+        changes.retain(|row| {
+            event(row).is_some_and(|event| stored.contains_key(&event) || !with_values.contains(&event))
+        });
+        self.with_created_times(rows, &changes, |row| TimestampUs(row.created.0.saturating_add(1)))
+    }
+
+    /// Returns a batch with other created times in some rows, or `None` if there are no such rows.
+    fn with_created_times(
+        &self,
+        rows: &RecordBatch,
+        changed: &[PastRow],
+        time_of: impl Fn(&PastRow) -> TimestampUs,
+    ) -> Result<Option<RecordBatch>> {
+        let Some(column) = self.schema.created_time() else { return Ok(None) };
+        if changed.is_empty() {
             return Ok(None);
         }
         let mut times = rows.column(column).as_primitive::<TimestampMicrosecondType>().values().to_vec();
-        for row in overdue {
-            times[row.row] = now.0;
+        for row in changed {
+            times[row.row] = time_of(row).0;
         }
         let mut columns = rows.columns().to_vec();
         columns[column] = Arc::new(TimestampMicrosecondArray::from(times).with_timezone("UTC"));
         Ok(Some(RecordBatch::try_new(rows.schema(), columns)?))
-    }
-
-    /// Whether a sample of the rows whose delay has passed has a further version of a stored event. Blocks.
-    ///
-    /// # Errors
-    /// A segment is missing or damaged.
-    pub fn has_corrections(&self, replica: &Replica, rows: &RecordBatch, now: TimestampUs) -> Result<bool> {
-        let overdue = self.overdue(rows, now);
-        let step = overdue.len().div_ceil(SAMPLED_ROWS).max(1);
-        let sample: Vec<PastRow> = overdue.into_iter().step_by(step).collect();
-        let encoded = EncodedKeys::of(rows, &self.schema)?;
-        let keys: Vec<KeyRef<'_>> = encoded.iter().collect();
-        let ids = event_ids(rows, &id_fields(&self.view).unwrap_or_default())?;
-        let stored = self.stored_events(replica, &keys, &sample, now)?;
-        Ok(sample.iter().any(|row| {
-            ids.get(row.row)
-                .is_some_and(|id| stored.contains_key(&event_name(keys[row.row], row.event_time, id)))
-        }))
     }
 
     fn past_rows(&self, rows: &RecordBatch, now: TimestampUs) -> impl Iterator<Item = PastRow> {
@@ -263,82 +264,16 @@ impl CorrectionDates {
         Ok(())
     }
 
-    /// Returns the positions of those `candidates` that equal a stored row of the commit that `first_commit` gives them.
-    fn repeated_rows(
-        &self,
-        replica: &Replica,
-        rows: &RecordBatch,
-        keys: &[KeyRef<'_>],
-        candidates: &[PastRow],
-        first_commit: impl Fn(&PastRow) -> Option<TimestampUs>,
-    ) -> Result<HashSet<usize>> {
-        let ids = event_ids(rows, &id_fields(&self.view).unwrap_or_default())?;
-        let deleted = rows.column(self.schema.deleted()).as_boolean();
-        let mut searched = Vec::new();
-        let mut positions: HashMap<(Vec<u8>, TimestampUs), Vec<usize>> = HashMap::new();
-        for row in candidates.iter().filter(|row| !deleted.value(row.row)) {
-            let Some((id, commit)) = ids.get(row.row).zip(first_commit(row)) else { continue };
-            positions
-                .entry((event_name(keys[row.row], row.event_time, id), commit))
-                .or_default()
-                .push(row.row);
-            searched.push(*row);
-        }
-        let mut repeated = HashSet::new();
-        self.for_each_version(replica, &self.schema, keys, &searched, |event, rank, stored, stored_row| {
-            for &row in positions.get(&(event, rank.commit_time)).into_iter().flatten() {
-                // Stored rows begin with the canonical columns.
-                let mut columns = rows.columns().iter().zip(stored.columns());
-                if columns.all(|(new, old)| new.slice(row, 1).to_data() == old.slice(stored_row, 1).to_data())
-                {
-                    repeated.insert(row);
-                }
-            }
-        })?;
-        Ok(repeated)
-    }
-
-    /// Returns the stored events with the keys and event times of some rows. `keys` are those of the whole batch.
+    /// Returns the stored events with the keys and event times of some rows, each with its last created time that has passed. `keys` are
+    /// those of the whole batch.
     fn stored_events(
         &self,
         replica: &Replica,
         keys: &[KeyRef<'_>],
         rows: &[PastRow],
         now: TimestampUs,
-    ) -> Result<HashMap<Vec<u8>, StoredEvent>> {
-        let mut narrow = self.view.as_ref().clone();
-        let id_columns = id_fields(&narrow).unwrap_or_default();
-        narrow.features.retain(|feature| id_columns.iter().any(|id| id.name() == feature.column.as_str()));
-        let fills = replica.meta().fill_commits(self.view.history);
-        let mut events: HashMap<Vec<u8>, StoredEvent> = HashMap::new();
-        self.for_each_version(replica, &ViewSchema::of(&narrow), keys, rows, |name, rank, _, _| {
-            let event = events.entry(name).or_insert(StoredEvent {
-                first_commit: rank.commit_time,
-                last_created: TimestampUs::MIN,
-                last_stated: TimestampUs::MIN,
-            });
-            event.first_commit = event.first_commit.min(rank.commit_time);
-            if let Some(created) = rank.created_time.filter(|created| *created <= now) {
-                event.last_created = event.last_created.max(created);
-                if !fills.contains(&rank.commit_time) {
-                    event.last_stated = event.last_stated.max(created);
-                }
-            }
-        })?;
-        Ok(events)
-    }
-
-    /// Reads the stored rows with the keys and event times of some rows. `take` gets the event, rank, batch and position of each.
-    fn for_each_version(
-        &self,
-        replica: &Replica,
-        schema: &ViewSchema,
-        keys: &[KeyRef<'_>],
-        rows: &[PastRow],
-        mut take: impl FnMut(Vec<u8>, Rank, &RecordBatch, usize),
-    ) -> Result<()> {
-        let id_columns = id_fields(&self.view).unwrap_or_default();
-        let columns = schema.stored(true);
+    ) -> Result<HashMap<Vec<u8>, TimestampUs>> {
+        let mut events: HashMap<Vec<u8>, TimestampUs> = HashMap::new();
         for rows in rows.chunks(SEARCHED_ROWS) {
             let Some(event_times) = period_of(rows) else { continue };
             let mut places: HashMap<&[u8], HashSet<TimestampUs>> = HashMap::new();
@@ -355,24 +290,24 @@ impl CorrectionDates {
             };
             let stored =
                 ViewRows::open(replica, self.view.clone(), TimestampUs::MAX, wanted, &Arc::default())?;
-            let runs: Vec<&dyn RowSource> = stored.runs().iter().map(AsRef::as_ref).collect();
             let is_wanted = |key: KeyRef<'_>, rank: &Rank| {
                 places.get(key.bytes).is_some_and(|times| times.contains(&rank.event_time))
                     && !stored.withdrawals().has(rank.commit_time)
             };
-            let note = |batch: &RecordBatch| -> Result<()> {
-                let found = EncodedKeys::of(batch, schema)?;
-                let ids = event_ids(batch, &id_columns)?;
-                for (row, (key, rank)) in found.iter().zip(ranks_of(batch, schema)).enumerate() {
-                    let Some(id) = ids.get(row) else { continue };
-                    take(event_name(key, rank.event_time, id), rank, batch, row);
-                }
-                Ok(())
-            };
-            Scan { runs: &runs, keys: ScannedKeys::Listed(&spine), schema: &columns, first_rows: usize::MAX }
-                .versions(is_wanted, note)?;
+            for_each_version(
+                &self.view,
+                stored.runs(),
+                ScannedKeys::Listed(&spine),
+                is_wanted,
+                |event, rank| {
+                    let last_created = events.entry(event).or_insert(TimestampUs::MIN);
+                    if let Some(created) = rank.created_time.filter(|created| *created <= now) {
+                        *last_created = created.max(*last_created);
+                    }
+                },
+            )?;
         }
-        Ok(())
+        Ok(events)
     }
 }
 

@@ -16,7 +16,7 @@ use lineate_types::TimestampUs;
 pub use changed_values::{ChangedValues, changed_values};
 pub use correction_dates::CorrectionDates;
 pub use outranked_rows::outranked_rows;
-pub(super) use stored_versions::ranks_of;
+pub use stored_versions::ranks_of;
 pub use tied_rows::TiedRows;
 pub use value_files::{MatchedValues, ValueFiles};
 

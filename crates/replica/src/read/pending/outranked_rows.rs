@@ -8,22 +8,16 @@ use std::{
     sync::Arc,
 };
 
-use arrow::array::RecordBatch;
 use lineate_segment::{
     Rank,
-    merge::{Scan, ScannedKeys},
-    run::{EncodedKeys, KeyRef, RowSource, RunKeys, WantedTimes},
-    schema::ViewSchema,
+    merge::ScannedKeys,
+    run::{KeyRef, RunKeys, WantedTimes},
     segment::{SegmentInfo, TimeRange},
-    versions::{RowOrder, id_fields},
+    versions::RowOrder,
 };
 use lineate_types::{ClockCorrections, EventIdentity, TimestampUs, ViewDefinition, limits};
 
-use super::{
-    open, overlapping,
-    stored_versions::{event_ids, ranks_of},
-    value_files::event_name,
-};
+use super::{open, overlapping, stored_versions::for_each_version};
 use crate::{
     Cancellation, Result,
     read::{HistoryRuns, ViewRows, WantedRows},
@@ -137,30 +131,17 @@ impl LoadComparison<'_> {
         }
 
         // There, compare the last loaded version of each event with its last stored one.
-        let mut narrow = self.stored.view().clone();
-        let ids = id_fields(&narrow).unwrap_or_default();
-        narrow.features.retain(|feature| ids.iter().any(|id| id.name() == feature.column.as_str()));
-        let schema = ViewSchema::of(&narrow);
-        let columns = schema.stored(true);
         let mut last_loaded: HashMap<Vec<u8>, TimestampUs> = HashMap::new();
         let mut last_stored: HashMap<Vec<u8>, TimestampUs> = HashMap::new();
         for (runs, last) in [(&loaded, &mut last_loaded), (stored, &mut last_stored)] {
-            let runs: Vec<&dyn RowSource> = runs.iter().map(AsRef::as_ref).collect();
             let keys = ScannedKeys::Buckets(buckets.clone());
             let is_wanted = |key: KeyRef<'_>, rank: &Rank| {
                 self.counts(rank) && contested.contains(&(key, rank.event_time))
             };
-            let note = |batch: &RecordBatch| -> Result<()> {
-                let keys = EncodedKeys::of(batch, &schema)?;
-                let ids = event_ids(batch, &ids)?;
-                for (row, (key, rank)) in keys.iter().zip(ranks_of(batch, &schema)).enumerate() {
-                    let Some(id) = ids.get(row) else { continue };
-                    let time = last.entry(event_name(key, rank.event_time, id)).or_insert(TimestampUs::MIN);
-                    *time = self.ranks_at(rank).max(*time);
-                }
-                Ok(())
-            };
-            Scan { runs: &runs, keys, schema: &columns, first_rows: usize::MAX }.versions(is_wanted, note)?;
+            for_each_version(self.stored.view(), runs, keys, is_wanted, |event, rank| {
+                let time = last.entry(event).or_insert(TimestampUs::MIN);
+                *time = self.ranks_at(rank).max(*time);
+            })?;
         }
         Ok(last_loaded.iter().filter(|(event, time)| last_stored.get(*event) > Some(*time)).count() as u64)
     }

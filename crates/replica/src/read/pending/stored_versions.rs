@@ -1,6 +1,6 @@
 //! Finds the rank of stored rows, and the time from which each counts, for all definitions that read their history.
 
-use std::ops::Range;
+use std::{ops::Range, sync::Arc};
 
 use arrow::{
     array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch},
@@ -9,13 +9,17 @@ use arrow::{
 use lineate_segment::{
     Rank,
     matcher::Visibility,
-    run::{KeyRef, RowSource},
+    merge::{Scan, ScannedKeys},
+    run::{EncodedKeys, KeyRef, RowSource},
     schema::ViewSchema,
     versions::{EventIds, RowOrder, id_fields},
 };
 use lineate_types::{MatchMode, Revision, TimestampUs, ViewDefinition};
 
-use super::copy_order::{RowVersion, remove_replaced};
+use super::{
+    copy_order::{RowVersion, remove_replaced},
+    value_files::event_name,
+};
 use crate::{
     Result,
     read::{HistoryRuns, ViewRows, late_change_rule::readers_in_use, late_changes},
@@ -141,8 +145,35 @@ impl StoredVersions<'_> {
     }
 }
 
-/// The ranks of rows with the columns of `schema.stored(true)`.
-pub(in crate::read) fn ranks_of(rows: &RecordBatch, schema: &ViewSchema) -> Vec<Rank> {
+/// Passes the event and the rank of some stored rows to `take`. Reads no features but the ids, and skips the rows that lack one.
+pub(super) fn for_each_version(
+    view: &ViewDefinition,
+    runs: &[Arc<dyn RowSource>],
+    keys: ScannedKeys<'_>,
+    is_wanted: impl Fn(KeyRef<'_>, &Rank) -> bool,
+    mut take: impl FnMut(Vec<u8>, Rank),
+) -> Result<()> {
+    let id_columns = id_fields(view).unwrap_or_default();
+    let mut narrow = view.clone();
+    narrow.features.retain(|feature| id_columns.iter().any(|id| id.name() == feature.column.as_str()));
+    let schema = ViewSchema::of(&narrow);
+    let columns = schema.stored(true);
+    let runs: Vec<&dyn RowSource> = runs.iter().map(AsRef::as_ref).collect();
+    let note = |batch: &RecordBatch| -> Result<()> {
+        let found = EncodedKeys::of(batch, &schema)?;
+        let ids = event_ids(batch, &id_columns)?;
+        for (row, (key, rank)) in found.iter().zip(ranks_of(batch, &schema)).enumerate() {
+            let Some(id) = ids.get(row) else { continue };
+            take(event_name(key, rank.event_time, id), rank);
+        }
+        Ok(())
+    };
+    let scan = Scan { runs: &runs, keys, schema: &columns, first_rows: usize::MAX };
+    scan.versions(is_wanted, note)
+}
+
+/// The ranks of rows with the columns of `schema.stored(true)`. Internal.
+pub fn ranks_of(rows: &RecordBatch, schema: &ViewSchema) -> Vec<Rank> {
     let event_times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
     let commit_times = rows.column(schema.deleted() + 1).as_primitive::<TimestampMicrosecondType>();
     let ordinals = rows.column(schema.deleted() + 2).as_primitive::<Int64Type>();
