@@ -271,7 +271,8 @@ def test_messages_without_any_feature_fail_the_check_until_one_has_a_value(world
     topic = world.broker.topic()
     misnamed = json.dumps({"id": 1, "paid_at": DAY.isoformat(), "sum": 1.5})
     world.follow(topic)
-    for message, state in [(misnamed, "failed"), (payment(2), "passed"), (misnamed, "passed")]:
+    whole = json.dumps(json.loads(payment(2)) | {"channel": "web"})
+    for message, state in [(misnamed, "failed"), (payment(2), "failed"), (whole, "passed"), (misnamed, "passed")]:
         world.send(topic, [message])
         world.wait(topic)
         # A new task knows nothing but what is stored.
@@ -312,8 +313,8 @@ def test_one_feature_is_a_doubt_if_its_field_seems_to_have_another_name(world):
         world.send(topic, [json.dumps({"id": 1, "paid_at": DAY.isoformat(), "amount": 1.5} | fields)] * count)
         return world.wait(topic).doubt or ""
 
-    # A rare feature is no doubt, whatever other fields come.
-    assert not doubt_after(1, trace="a")
+    assert "no row so far has a field for `channel`;" in doubt_after(1, trace="a")
+    # A rare feature is no doubt once it has come, whatever other fields come.
     assert not doubt_after(1, channel="web")
     assert not doubt_after(1000, span="b")
     # A regular one is, once a new field has come in its place.
@@ -323,10 +324,13 @@ def test_one_feature_is_a_doubt_if_its_field_seems_to_have_another_name(world):
     assert not doubt_after(1, channel=None)
 
 
-def test_a_feature_from_a_nested_field_is_a_doubt_at_once(world):
+def test_a_feature_from_a_nested_field_is_read_and_missed_when_it_is_renamed(world):
     topic = world.broker.topic()
     world.send(topic, [json.dumps({"id": 1, "paid_at": DAY.isoformat(), "amount": 1.5, "more": {"channel": "web"}})])
     nested = DEFINITIONS.replace("type: string", "type: string, from: more.channel")
     nested = nested.replace("SOURCE", "{connection: events, topic: TOPIC}")
     world.store.apply(nested.replace("TOPIC", topic), quiet=True)
+    assert not world.wait(topic).doubt
+    assert world.rows(f"SELECT channel FROM {topic}__history") == [("web",)]
+    world.send(topic, [json.dumps({"id": 1, "paid_at": DAY.isoformat(), "amount": 1.5, "more": {"medium": "web"}})])
     assert "no field for `channel`, while" in (world.wait(topic).doubt or "")

@@ -17,10 +17,10 @@ use lineate_node::{
     sources::{ConvertedBatch, SourceWriter, SpooledRows},
 };
 use lineate_state::{
-    catalog::sources::ENVELOPE,
+    catalog::sources::{ENVELOPE, KEY},
     command::{SourceStep, StreamedFrom},
 };
-use lineate_types::{EventIdentity, Name, TimestampUs, ViewDefinition};
+use lineate_types::{DataType, EventIdentity, Name, TimestampUs, ViewDefinition};
 use tokio::{
     runtime::Handle,
     sync::{mpsc, oneshot},
@@ -92,6 +92,9 @@ pub(crate) async fn follow(task: &Task, writer: &mut SourceWriter<'_>) -> Result
                 return Err(ended.await.unwrap_or_else(|_| Failure::Outage("its reader has crashed".into())));
             }
             Ok(Some(Event::Alive)) => {}
+            Ok(Some(Event::SurveyNeed(answer))) => {
+                answer.send(writer.survey_need()).map_err(|_| Failure::Closed)?
+            }
             Ok(Some(Event::Columns(table))) => writer.check_columns(table)?,
             Ok(Some(Event::Progress(progress))) => report(task, progress),
             Ok(Some(Event::Rows(messages))) => {
@@ -124,10 +127,14 @@ pub(crate) async fn skip_gap(task: &Task, writer: &SourceWriter<'_>) -> Result<O
     answer.unwrap_or_else(|| Err(Failure::Outage("its reader got no answer".into())))
 }
 
-/// Returns a function that decodes values of Avro, and blocks. Wrong settings are its error, so they only matter if it is called.
+/// One of the decoders of [`Connectors`].
+type Decode = fn(&Request, &[Bytes]) -> Result<Vec<Messages>, Failure>;
+
+/// Returns a function that decodes values or keys, and blocks. Wrong settings are its error, so they only matter if it is called.
 pub(crate) fn decoder(
     task: &Task,
     writer: &SourceWriter<'_>,
+    select: fn(Connectors) -> Decode,
 ) -> impl Fn(&[Bytes]) -> Result<Vec<Messages>, Error> + Clone + Send + use<> {
     let reader = connectors(task).and_then(|connectors| Ok((connectors, request(task, writer)?)));
     let refused = |failure: Failure| -> Error {
@@ -136,7 +143,7 @@ pub(crate) fn decoder(
     };
     move |values: &[Bytes]| {
         let (connectors, request) = reader.clone().map_err(refused)?;
-        (connectors.decode)(&request, values).map_err(|failure| match failure {
+        select(connectors)(&request, values).map_err(|failure| match failure {
             Failure::Outage(why) => refused(Failure::Outage(request.connection.without_secrets(&why))),
             other => refused(other),
         })
@@ -193,7 +200,7 @@ pub(crate) fn request(task: &Task, writer: &SourceWriter<'_>) -> Result<Request,
         source: stored.source.clone(),
         connection: task.connection(&stored.source)?.clone(),
         position: stored.position.as_ref().map(|position| position.state.clone()),
-        columns: columns(&writer.views().collect::<Vec<_>>()),
+        columns: columns(&writer.views().collect::<Vec<_>>()).with_conditions(&stored.source),
         most_messages: (writer.most_messages() >> task.control.halvings.load(Ordering::Relaxed)).max(1),
         most_bytes: BATCH_BYTES / writer.views().count().max(1),
         runtime: Handle::current(),
@@ -234,12 +241,24 @@ pub(crate) fn columns(views: &[&ViewDefinition]) -> Columns {
         Some(EventIdentity::Row) => Identity::Row,
     };
     Columns {
+        reads_key: views.iter().copied().any(reads_key),
         used: used.into_iter().collect(),
         keys_and_time: identifying.into_iter().collect(),
         ids,
         created_time,
         identity,
+        is_timed_by_source: views
+            .iter()
+            .all(|view| view.source_of(&view.event_time) == Some(lineate_state::catalog::sources::TIMESTAMP)),
+        shortest_ttl: views.iter().filter_map(|view| view.ttl).min(),
     }
+}
+
+fn reads_key(view: &ViewDefinition) -> bool {
+    view.sources.iter().flatten().any(|(name, from)| {
+        let is_bytes = matches!(view.stored_column(name.as_str()), Some((_, DataType::Bytes)));
+        from.strip_prefix(KEY).is_some_and(|path| path.starts_with('.') || (path.is_empty() && !is_bytes))
+    })
 }
 
 impl Ahead {

@@ -21,6 +21,7 @@ mod operations;
 #[doc(hidden)]
 pub mod reader;
 mod removals;
+mod replay;
 mod rewrites;
 mod task;
 

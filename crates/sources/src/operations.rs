@@ -185,9 +185,14 @@ impl Sources {
         // The task cannot commit meanwhile. It starts again afterwards.
         let turn = control.turn.lock().await;
         let mut writer = SourceWriter::open(node, project, view).await?;
-        if matches!(writer.stored().source.origin, Origin::Topic { format: MessageFormat::Avro, .. }) {
-            let decode = following::decoder(&self.task(node, project, view), &writer);
-            writer.decode_rejected(decode).await?;
+        if let Origin::Topic { format, .. } = writer.stored().source.origin {
+            let task = self.task(node, project, view);
+            if format != MessageFormat::Json {
+                let decode = following::decoder(&task, &writer, |connectors| connectors.decode);
+                writer.decode_rejected(decode).await?;
+            }
+            let decode_keys = following::decoder(&task, &writer, |connectors| connectors.decode_keys);
+            writer.decode_rejected_keys(decode_keys).await?;
         }
         if !matches!(writer.stored().source.origin, Origin::Files { .. }) {
             let repaired = writer.retry().await?;

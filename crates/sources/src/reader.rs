@@ -17,9 +17,13 @@ use lineate_intake::folded;
 use lineate_types::TimestampUs;
 use tokio::{runtime::Handle, sync::mpsc::Sender};
 
-pub use lineate_node::api::{Content, Envelope, Messages};
+pub use lineate_node::{
+    api::{Content, Envelope, Messages, RowHistory, RowTiming},
+    sources::SurveyNeed,
+};
+pub use lineate_state::catalog::sources::Changes as ChangeMode;
 pub use lineate_state::{
-    catalog::sources::{MessageFormat, Origin, Source},
+    catalog::sources::{Changes, MessageFormat, Origin, Source},
     command::{Offsets, SourcePosition as Position},
 };
 
@@ -39,11 +43,13 @@ pub struct Connectors {
     pub read: fn(&Request, &mut Sink) -> Failure,
     /// Returns the position at which a stopped source can go on, and says what is lost by that. `None` if nothing is in its way. Blocks.
     pub skip_gap: fn(&Request) -> Result<Option<Gap>, Failure>,
-    /// Decodes values of a topic of Avro, in their order. It leaves out those after [`Request::most_bytes`] of rows. Blocks.
+    /// Decodes values of a topic by its registry, in their order. It leaves out those after [`Request::most_bytes`] of rows. Blocks.
     pub decode: fn(&Request, &[Bytes]) -> Decoded,
+    /// The same for keys. It returns them as [`Envelope::decoded_key`], without any content.
+    pub decode_keys: fn(&Request, &[Bytes]) -> Decoded,
 }
 
-/// What some values of a topic are. Their envelopes are empty.
+/// What some values of a topic are. Their envelopes have only the names of their schemas.
 pub type Decoded = Result<Vec<Messages>, Failure>;
 
 /// What to read.
@@ -78,6 +84,22 @@ pub struct Columns {
     pub created_time: Vec<Vec<String>>,
     /// What tells its rows apart.
     pub identity: Identity,
+    /// Whether the event time of all versions is that of the envelope.
+    pub is_timed_by_source: bool,
+    /// The shortest `ttl` of the versions.
+    pub shortest_ttl: Option<lineate_types::DurationUs>,
+    /// Whether a column takes the key of a message, or a part of it, other than as its bytes.
+    pub reads_key: bool,
+}
+
+impl Columns {
+    /// The same with the columns that `where` and `deleted` read.
+    pub(crate) fn with_conditions(mut self, source: &Source) -> Self {
+        for condition in source.filter.iter().chain(&source.deleted).flatten() {
+            self.used.push(lineate_intake::paths::roots(&condition.path).map(str::to_owned).collect());
+        }
+        self
+    }
 }
 
 /// What tells the rows of a view apart.
@@ -121,7 +143,7 @@ pub struct Commit {
 pub struct Batch {
     /// The name of the topic in the places of rejected messages.
     pub topic: String,
-    /// In their order. Without any, only the position moves.
+    /// In their order, or grouped by their schemas. Without any, only the position moves.
     pub messages: Vec<Messages>,
     /// Their position and origin.
     pub end: Commit,
@@ -156,6 +178,7 @@ pub(crate) enum Event {
     Batch(Batch),
     Progress(Progress),
     Alive,
+    SurveyNeed(tokio::sync::oneshot::Sender<SurveyNeed>),
 }
 
 /// Takes what a reader has read. Its methods block while the store is busy, and fail with [`Failure::Closed`] when the reader should end.
@@ -194,6 +217,13 @@ impl Sink {
     pub fn progress(&mut self, progress: Progress) -> Result<(), Failure> {
         self.complete_until = progress.complete_until.unwrap_or(self.complete_until);
         self.send(Event::Progress(progress))
+    }
+
+    /// Asks whether erasures call for a look at the whole table. Waits for the commits so far.
+    pub fn survey_need(&mut self) -> Result<SurveyNeed, Failure> {
+        let (answer, answered) = tokio::sync::oneshot::channel();
+        self.send(Event::SurveyNeed(answer))?;
+        answered.blocking_recv().map_err(|_| Failure::Closed)
     }
 
     /// Shows that the reader has not stalled, and checks that it should go on.

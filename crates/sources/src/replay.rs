@@ -120,6 +120,8 @@ async fn read_messages(
     let mut request = following::request(task, writer).map_err(|failure| unreadable(task, failure))?;
     request.source = source;
     request.position = None;
+    // A renewal would send the rows of a mirror twice.
+    request.columns.shortest_ttl = None;
     if let ReplayTarget::History(replay) = &target {
         for column in following::columns(&replay.views()).used {
             if !request.columns.used.contains(&column) {
@@ -134,6 +136,12 @@ async fn read_messages(
         let all: Vec<Messages> =
             match reader.next_event().await.map_err(|failure| unreadable(task, failure))? {
                 Event::Progress(reached) if reached.complete_until.is_some() => return Ok(()),
+                Event::SurveyNeed(answer) => {
+                    // If the reader has ended, the next event says why.
+                    let _ =
+                        answer.send(crate::reader::SurveyNeed { first_erasure: None, has_old_rows: false });
+                    continue;
+                }
                 Event::Rows(messages) => vec![messages],
                 Event::Batch(batch) => batch.messages,
                 Event::Columns(table) => {

@@ -286,8 +286,10 @@ impl ComparisonPass<'_> {
         let is_unchanged =
             |name: &str| before.field(name) == after.field(name) && after.field(name) == latest.field(name);
         let names = self.changed.keys.iter().map(String::as_str);
-        let mut columns: Vec<SoughtValues<'_>> =
-            names.filter(|name| is_unchanged(name)).map(SoughtValues::new).collect();
+        let mut columns: Vec<SoughtValues<'_>> = names
+            .filter(|name| latest.field(*name).is_some() && is_unchanged(name))
+            .map(SoughtValues::new)
+            .collect();
         for side in std::iter::once(Side::Old).chain(self.changed.ranks_by_created_time.then_some(Side::New))
         {
             version.read_side(side, self.changed.keys, &mut |batch| {

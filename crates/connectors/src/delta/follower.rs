@@ -79,7 +79,15 @@ impl<'a> Round<'a> {
     ) -> Result<Self, Failure> {
         let schema = latest.schema();
         let in_table: Vec<&str> = schema.fields().map(|field| field.name.as_str()).collect();
-        let read = tables::selected(&request.columns.used, &in_table);
+        let mut read = tables::selected(&request.columns.used, &in_table);
+        // Nested keys and times become columns of their own, since the other fields of their struct do not identify a row.
+        let compared = [&request.columns.keys_and_time, &request.columns.ids, &request.columns.created_time];
+        for path in compared.into_iter().flatten().flatten() {
+            let has_root = lineate_intake::paths::roots(path).any(|root| in_table.contains(&root));
+            if has_root && !read.contains(&path.as_str()) {
+                read.push(path.as_str());
+            }
+        }
         let names: Vec<String> = read.iter().copied().map(String::from).collect();
         let identifying = [request.columns.keys_and_time.as_slice(), request.columns.ids.as_slice()].concat();
         let keys = tables::selected(&identifying, &read).into_iter().map(String::from).collect();

@@ -14,6 +14,7 @@ use delta_kernel::{
     scan::state::DvInfo,
     schema::{DataType, PrimitiveType, SchemaRef, StructField, StructType},
 };
+use lineate_intake::paths;
 use lineate_sources::reader::Failure;
 
 use super::{
@@ -47,6 +48,8 @@ pub(super) struct Projection<'a> {
 enum Values {
     /// At this position of the physical schema.
     InFile(usize),
+    /// At a path into the column with this position and name.
+    Nested(usize, String),
     /// In the log, under this physical name.
     Partition(String, DataType),
     /// The version does not have the column.
@@ -54,7 +57,7 @@ enum Values {
 }
 
 impl<'a> Projection<'a> {
-    /// For files that belong to the version `then`. `names` are columns of `latest`.
+    /// For files that belong to the version `then`. `names` are columns of `latest`, or paths into them.
     pub(super) fn new(
         table: &'a Table,
         then: &Snapshot,
@@ -71,13 +74,22 @@ impl<'a> Projection<'a> {
         let mut logical: Vec<StructField> = Vec::new();
         let mut columns = Vec::new();
         for name in names {
-            let values = match earlier_field(then, latest, name) {
-                Some(field) if is_partition(&field) => {
+            let root = paths::roots(name).find(|root| latest.schema().field(*root).is_some());
+            let root = root.unwrap_or(name.as_str());
+            let values = match earlier_field(then, latest, root) {
+                Some(field) if is_partition(&field) && root == name.as_str() => {
                     Values::Partition(field.physical_name(mode).to_owned(), field.data_type.clone())
                 }
                 Some(field) if !is_void(&field) => {
-                    logical.push(field);
-                    Values::InFile(logical.len() - 1)
+                    let at = logical.iter().position(|read| read.name == field.name).unwrap_or(logical.len());
+                    if at == logical.len() {
+                        logical.push(field);
+                    }
+                    if root == name.as_str() {
+                        Values::InFile(at)
+                    } else {
+                        Values::Nested(at, root.to_owned())
+                    }
                 }
                 _ => Values::Null,
             };
@@ -150,6 +162,14 @@ impl<'a> Projection<'a> {
                     let all = partition_values
                         .ok_or_else(|| KernelError::MissingData("partition values".into()))?;
                     partition_value(all.get(physical_name), data_type)?.to_array(length)?
+                }
+                Values::Nested(position, root) => {
+                    let outer = RecordBatch::try_from_iter([(root, in_file.column(*position).clone())])
+                        .map_err(KernelError::Arrow)?;
+                    match paths::in_batch(&outer, name).map_err(KernelError::generic)? {
+                        Some(values) => values,
+                        None => Arc::new(NullArray::new(length)),
+                    }
                 }
                 Values::Null => Arc::new(NullArray::new(length)),
             };

@@ -17,6 +17,7 @@ use super::{
     obstacle::{self, Extent},
     position::TopicPosition,
     runs::{grouped, runs},
+    truncation,
 };
 
 /// The time between two samples, unless a caller begins to wait for the source.
@@ -60,6 +61,7 @@ impl<'a> Follower<'a> {
         let extent = Extent::of(&observer)?;
         let mut position = match &stored {
             Some(stored) => {
+                truncation::check(&request.source, stored)?;
                 check(request, &topic, stored, &extent)?;
                 stored.clone()
             }
@@ -179,11 +181,14 @@ impl<'a> Follower<'a> {
         let (messages, offsets) = self.batch.take();
         let messages = runs(grouped(messages));
         self.decoder.forget_unusable();
+        let (messages, offsets) =
+            truncation::cut_batch(&self.request.source, messages, offsets, &mut self.position)?;
         let topic = self.position.name(&self.topic.name);
         let origin = format!("topic {topic} of {}", self.request.source.connection);
         let end = Commit { position: self.position.to_stored(), origin, offsets, snapshot: None };
         self.sink.batch(reader::Batch { topic, messages, end })?;
         self.committed.clone_from(&self.position);
+        truncation::check(&self.request.source, &self.committed)?;
         if self.lag.reaches_sample(&self.committed.next) {
             self.sink.progress(self.lag.progress_at(&self.committed.next))?;
         }

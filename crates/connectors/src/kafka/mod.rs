@@ -21,6 +21,7 @@ mod position;
 mod protobuf;
 mod registry;
 mod runs;
+mod truncation;
 
 use std::convert::Infallible;
 
@@ -50,6 +51,9 @@ pub(crate) fn skip_gap(request: &Request) -> Result<Option<Gap>, Failure> {
     let Some(stored) = request.position.as_deref().map(TopicPosition::parse).transpose()? else {
         return Ok(None);
     };
+    if let Some(gap) = truncation::skip(&request.source, &stored) {
+        return Ok(Some(gap));
+    }
     let (topic, _) = settings(request)?;
     let extent = Extent::of(&topic.observer()?)?;
     Ok(obstacle::find(&topic, &stored, &extent)?.map(|obstacle| Gap {

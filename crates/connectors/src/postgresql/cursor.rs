@@ -17,6 +17,7 @@ use super::{
     position::{CursorPosition, TableId, YEAR_ONE, start_of},
     session::{Session, Time, get},
     snapshots::send_all_rows,
+    survey::ErasureSurvey,
     table::{Table, TableKind, ValueKind},
 };
 use crate::tables::{self, Heartbeat};
@@ -56,6 +57,7 @@ impl Cursor<'_> {
     pub(super) fn follow(&self, settle: DurationUs, sink: &mut Sink) -> Result<Infallible, Failure> {
         let mut stored = tables::stored::<CursorPosition>(self.request)?;
         let mut counted: Option<Instant> = None;
+        let mut survey = ErasureSurvey::new(self.request);
         let mut doubt: Option<String> = None;
         loop {
             let session = Session::open(&self.request.connection, sink)?;
@@ -89,6 +91,9 @@ impl Cursor<'_> {
             // The source counts as reached from its first rows on, so a doubt must be known before them.
             if doubt.is_some() {
                 sink.progress(progress.clone())?;
+            }
+            if !is_rebuilt {
+                survey.run_if_due(&session, &opened.table, &opened.cursor, position.to_position(), sink)?;
             }
             self.read(&opened, &mut position, bound.cursor, &progress, sink)?;
             let mut compared = None;

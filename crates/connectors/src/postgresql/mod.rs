@@ -10,6 +10,7 @@ mod position;
 mod session;
 mod settings;
 mod snapshots;
+mod survey;
 mod table;
 mod tls;
 

@@ -15,6 +15,7 @@ mod batches;
 mod detect;
 mod handle;
 mod hashed;
+mod mirrored;
 mod parquet;
 mod parquet_types;
 mod pipe;

@@ -35,7 +35,7 @@ impl Intake {
     }
 
     /// Returns the same intake for a source, whose producer can change its schema at any time. A struct can have further fields or lack
-    /// some, and some files can lack features. Data that both lacks a name and has an unknown one is still refused.
+    /// some, and files can lack features. The notices tell the check of the source what may have been renamed.
     #[doc(hidden)]
     #[must_use]
     pub fn allowing_schema_changes(self) -> Self {
@@ -133,6 +133,12 @@ impl Intake {
         let is_optional = |survey: &Arc<Survey>| {
             let wanted = self.columns().iter().filter(|column| column.nullable && !column.is_derived);
             let wanted: Vec<&str> = wanted.map(|column| column.name.as_str()).collect();
+            if dialect.allows_schema_changes {
+                if survey.file_has_column(&column.name, &wanted) {
+                    return true;
+                }
+                self.notices().add(NoticeKind::Empty, &column.name, Self::ABSENT_FROM_FILE);
+            }
             survey.has_column(&column.name, &wanted)
                 || (dialect.allows_schema_changes && self.whole_file_may_lack(column, survey, &wanted))
         };
@@ -145,12 +151,8 @@ impl Intake {
 
     /// Whether a file of a source can lack a feature in all its rows.
     fn whole_file_may_lack(&self, column: &Column, survey: &Survey, features: &[&str]) -> bool {
-        // Writers of JSON leave out nulls. In other formats the values are unknown, so nulls must not replace those of earlier rows.
-        if !survey.is_json() && !self.only_adds_events() {
-            return false;
-        }
-        // Without their ids, events would replace each other. Any unused column can be the feature under another name.
-        if self.is_event_id(column) || survey.has_unused_name() {
+        // Without their ids, events would replace each other.
+        if self.is_event_id(column) {
             return false;
         }
         // A file without any feature is probably a list of keys.

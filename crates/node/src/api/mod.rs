@@ -27,7 +27,7 @@ pub use rows::{
     LoadWithOptions, LoadedFile, PlannedLoad, RowsOfView, UploadInfo,
 };
 #[doc(hidden)]
-pub use sources::{Content, Envelope, Messages, SourceState, SourceStatus};
+pub use sources::{Content, Envelope, Messages, RowHistory, RowTiming, SourceState, SourceStatus};
 pub use status::{AcceptedClock, Fault, FileStatus, NodeStatus, ObjectStatus, StoreCheck, Unfinished};
 
 /// Options for opening a node.

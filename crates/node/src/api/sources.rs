@@ -27,6 +27,36 @@ pub enum Content {
     Unreadable(Vec<(String, Option<Bytes>)>),
 }
 
+/// What a table had of a row before. It tells old rows of an erased key from new ones. Internal.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum RowHistory {
+    /// Nothing that the reader knows of.
+    #[default]
+    Unknown,
+    /// It is the result of an update, or the deletion of what that replaces.
+    Updated,
+    /// The table had exactly this row.
+    Repeated,
+    /// It is the deletion of a row that the table no longer has.
+    Removed,
+    /// It is not written, and only shows which erased keys the table has.
+    Surveyed,
+}
+
+/// When a row keeps the created time that it states, instead of getting the time of its envelope. Internal.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum RowTiming {
+    /// Always.
+    #[default]
+    Stated,
+    /// If it is later than all stored versions of the row.
+    Latest,
+    /// The same, but there must be one.
+    Changed,
+}
+
 /// What a source knows about a message beside its content.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Envelope {
@@ -45,4 +75,8 @@ pub struct Envelope {
     pub schema: Option<Arc<str>>,
     /// Whether it is a row that a version of a Delta table adds, and that replaces none.
     pub is_inserted: bool,
+    /// What its table had of it before.
+    pub history: RowHistory,
+    /// Whether the created time that it states can be used.
+    pub timing: RowTiming,
 }

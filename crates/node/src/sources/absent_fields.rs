@@ -2,8 +2,14 @@
 
 use arrow::array::AsArray;
 use lineate_intake::Notice;
+use lineate_intake::Notice;
 use lineate_segment::schema::ViewSchema;
-use lineate_state::{catalog::sources::Origin, command::SeenFields, level::Level};
+use lineate_state::{
+    catalog::sources::Origin,
+    catalog::sources::{Changes, Origin},
+    command::SeenFields,
+    level::Level,
+};
 
 use super::SourceWriter;
 use crate::{work::seen_fields, write::Converted};
@@ -52,6 +58,27 @@ impl SourceWriter<'_> {
         if let Some(observation) = self.node.observations().lock().get_mut(&key) {
             observation.fields = Some((self.stored.start, seen));
         }
+    }
+
+    /// Counts a file of a mirror by the notices about it. Other files are counted by their loads.
+    pub(super) fn count_fields_of_file(&self, name: &str, notices: &[Notice]) {
+        if self.stored.source.changes == Some(Changes::Mirror) {
+            let mut seen = self.counted_fields().or_else(|| self.stored.fields.clone()).unwrap_or_default();
+            seen_fields::count_files(&mut seen, &self.targets.newest, std::iter::once(name), notices);
+            self.observe_fields(seen);
+        }
+    }
+
+    /// Begins to count anew, because all files are read again.
+    pub fn forget_fields(&self) {
+        self.observe_fields(SeenFields::default());
+    }
+
+    fn observe_fields(&self, seen: SeenFields) {
+        let counted = Some((self.stored.start, seen));
+        self.node.sources().observe(&self.stored.project, &self.stored.source.view, |observation| {
+            observation.fields = counted
+        });
     }
 
     /// The counts for the next step, unless they are stored already.

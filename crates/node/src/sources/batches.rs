@@ -6,7 +6,7 @@ use lineate_segment::run::batch_bytes;
 use lineate_state::command::SourceStep;
 use tokio::time::{Instant, sleep};
 
-use super::{SourceWriter, absent_fields};
+use super::SourceWriter;
 use crate::{Result, api::Messages, write::Converted};
 
 /// A backlog costs nothing while it is in its topic. So batches of at least this size wait for sealing long before pushes do.
@@ -31,7 +31,6 @@ impl SourceWriter<'_> {
     /// The rows are too large for one batch.
     pub async fn convert_batch(&self, topic: &str, messages: Vec<Messages>) -> Result<ConvertedBatch> {
         let converted = self.convert(messages).await?;
-        self.count_absent_fields(&converted);
         Ok(ConvertedBatch { converted, topic: topic.to_owned() })
     }
 
@@ -61,13 +60,6 @@ impl SourceWriter<'_> {
             self.count_filtered(filtered);
         }
         Ok(is_written)
-    }
-
-    fn count_absent_fields(&self, batch: &Converted) {
-        let key = (self.stored.project.clone(), self.stored.source.view.clone());
-        if let Some(observation) = self.node.observations().lock().get_mut(&key) {
-            absent_fields::count(&mut observation.absent_fields, &self.targets.newest, batch);
-        }
     }
 
     fn is_sealing_behind(&self) -> bool {

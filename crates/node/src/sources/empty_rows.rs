@@ -2,7 +2,7 @@
 
 use arrow::array::{ArrayRef, AsArray, RecordBatch};
 use lineate_segment::schema::ViewSchema;
-use lineate_state::catalog::sources::ENVELOPE;
+use lineate_state::catalog::sources::is_in_envelope;
 use lineate_types::{Name, ViewDefinition};
 
 /// So many empty rows in sequence are a doubt.
@@ -12,7 +12,7 @@ const DOUBTFUL: u32 = 1_000;
 /// yet, a single row counts as that many. Deletions and the columns of envelopes do not count.
 pub(super) fn after(before: Option<u32>, view: &ViewDefinition, rows: &RecordBatch) -> Option<u32> {
     let schema = ViewSchema::of(view);
-    let is_in_content = |name: &Name| view.source_of(name).is_none_or(|from| !ENVELOPE.contains(&from));
+    let is_in_content = |name: &Name| view.source_of(name).is_none_or(|from| !is_in_envelope(from));
     let own = view.features.iter().zip(schema.features()).filter(|(feature, _)| is_in_content(&feature.name));
     let features: Vec<&ArrayRef> = own.map(|(_, position)| rows.column(position)).collect();
     let deleted = rows.column(schema.deleted()).as_boolean();

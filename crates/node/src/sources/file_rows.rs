@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Reads one file for all versions of a view at once, since each can need other columns. Blocks.
-struct FileReader {
+pub(super) struct FileReader {
     /// The newest first.
     versions: Vec<VersionReader>,
     most_rows: usize,
@@ -113,7 +113,7 @@ impl<'a> SourceWriter<'a> {
         Ok(self.node.replica().erased_keys().await?.erasures().begun())
     }
 
-    async fn open_file(&self, file: &SourceFile) -> Result<FileReader> {
+    pub(super) async fn open_file(&self, file: &SourceFile) -> Result<FileReader> {
         let targets = self.targets.clone();
         let file = file.clone();
         let most_rows = self.most_messages();
@@ -137,7 +137,7 @@ impl<'a> SourceWriter<'a> {
 
 impl FileReader {
     /// The next rows, with the columns of all versions.
-    fn next_rows(&mut self) -> Result<Option<RecordBatch>> {
+    pub(super) fn next_rows(&mut self) -> Result<Option<RecordBatch>> {
         // The batches of the versions can end at different rows.
         let mut count = self.most_rows;
         for version in &mut self.versions {

@@ -3,14 +3,20 @@
 mod absent_fields;
 mod advice;
 mod batches;
+mod change_times;
+mod comparison;
 mod decoding;
 mod empty_rows;
 mod erased_rows;
 mod file_rows;
+mod filters;
 mod leader;
 mod lingering_keys;
+mod reconcile;
 mod rejected;
+mod replay;
 mod retry;
+mod row_versions;
 mod spool;
 mod writer;
 
@@ -29,8 +35,10 @@ use crate::{
 };
 pub use crate::{work::sources::Observation, write::SourceFile};
 pub use batches::ConvertedBatch;
+pub use lingering_keys::SurveyNeed;
+pub use replay::{HistoryReplay, ReplayOptions, ReplayedRows, StateReplay};
 pub use retry::Retried;
-pub use spool::SpooledRows;
+pub use spool::{SpooledRows, last_comparison};
 pub use writer::{FileOutcome, RejectedFile, SourceWriter};
 
 /// The sources of views. Returned by [`Node::sources`].
@@ -182,7 +190,10 @@ fn status_of(
         DurationUs(i64::try_from(since.elapsed().as_micros()).unwrap_or(i64::MAX))
     };
     let newest = stored_in(meta, project, &source.view).ok();
-    let of_features = newest.and_then(|(newest, _)| absent_fields::doubt(&seen.absent_fields, newest));
+    let counted = seen.fields.as_ref().filter(|(start, _)| *start == stored.start);
+    let fields = counted.map(|(_, fields)| fields).or(stored.fields.as_ref());
+    let of_features = newest
+        .and_then(|(newest, _)| crate::work::seen_fields::doubt(fields?, meta.catalog().view_by_id(newest)?));
     SourceStatus {
         project: project.clone(),
         view: source.view.clone(),
@@ -198,7 +209,11 @@ fn status_of(
         rejected: 0,
         error,
         retrying_for: failure.map(|(_, since)| microseconds(since)),
-        doubt: seen.doubt.or(of_features).or_else(|| empty_rows::doubt(stored.empty_rows)),
-        notices: [seen.of_reader, seen.of_rows].concat(),
+        doubt: seen
+            .doubt
+            .or_else(|| filters::doubt(&seen.filtered, source))
+            .or(of_features)
+            .or_else(|| empty_rows::doubt(stored.empty_rows)),
+        notices: [seen.of_reader, filters::notices(&seen.filtered, source), seen.of_rows].concat(),
     }
 }

@@ -40,6 +40,7 @@ impl SourceWriter<'_> {
         if batch.changes.iter().all(|change| change.kind == ChangeKind::Plain) {
             return Ok(());
         }
+        self.skip_erased_second_keys(batch).await?;
         let Some(rows) = batch.rows.first() else { return Ok(()) };
         let view = &self.targets.newest;
         let erased = self.node.replica().erased_keys().await?.of_entity(&view.project, &view.entity);

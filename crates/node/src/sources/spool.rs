@@ -84,6 +84,7 @@ impl<'a> SourceWriter<'a> {
     /// # Errors
     /// The disk is full.
     pub async fn spool(&self, load: &mut SpooledRows<'a>, messages: Messages) -> Result<()> {
+        let messages = self.select_rows(messages)?;
         load.has_unreadable |= matches!(messages.content, Content::Unreadable(_));
         load.rejected_keys.covers_all |= load.has_unreadable;
         let latest = messages.envelopes.iter().filter_map(|envelope| envelope.time).max();
@@ -153,19 +154,20 @@ impl<'a> SourceWriter<'a> {
         snapshot: Option<TimestampUs>,
         mut step: SourceStep,
     ) -> Result<()> {
-        if let Some(at) = snapshot {
-            if self.stores_whole_snapshots() {
-                let up_to = rejected::read_point(self.node).await?;
-                self.delete_vanished(&mut load, at, up_to).await?;
-                self.delete_rejected(&mut load.rejected, up_to).await?;
-            }
-            if load.has_unreadable {
-                // This snapshot shows the absence of no key.
-                load.lingering = self.lingering_keys();
-            }
-            if let Some(position) = &mut step.position {
-                position.state = load.lingering.added_to(&position.state);
-            }
+        if let Some(at) = snapshot
+            && self.stores_whole_snapshots()
+        {
+            let up_to = rejected::read_point(self.node).await?;
+            self.delete_vanished(&mut load, at, up_to).await?;
+            self.delete_rejected(&mut load.rejected, up_to).await?;
+        }
+        if let Some(position) = &mut step.position {
+            position.state = self.lingering_keys().position_after(
+                &load.lingering,
+                &position.state,
+                snapshot,
+                load.has_unreadable,
+            );
         }
         let comparison = self.comparison_of(&load, snapshot, &step);
         let files = finish_all(load.rows, origin).await?;

@@ -262,6 +262,7 @@ impl<'a> SourceWriter<'a> {
         }
         if converted.rows.iter().any(|rows| rows.num_rows() > 0) {
             self.show(&converted.notices);
+            self.count_fields(&converted);
         }
         Ok(converted)
     }
@@ -330,7 +331,7 @@ impl<'a> SourceWriter<'a> {
     }
 
     fn next(&self, step: SourceStep) -> SourceStep {
-        SourceStep { expected: Some(self.stored.number), ..step }
+        SourceStep { expected: Some(self.stored.number), fields: self.fields_to_store(), ..step }
     }
 
     /// The number of empty rows that a step stores with these rows of the newest version, if it changes. Only messages can lack columns.

@@ -23,8 +23,20 @@ pub struct Observation {
     pub of_reader: Vec<String>,
     /// The notices about its last rows.
     pub of_rows: Vec<String>,
+    pub(crate) filtered: FilterCounts,
     /// What its messages have shown about their fields, and in which start of the source. This can be ahead of what is stored.
     pub(crate) fields: Option<(u32, SeenFields)>,
+}
+
+/// What `where` and `deleted` have seen in some messages.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct FilterCounts {
+    /// The messages that `where` has left out.
+    pub(crate) skipped: u64,
+    /// Whether any message was compared.
+    pub(crate) has_compared: bool,
+    /// The paths that some message has had.
+    pub(crate) found_paths: std::collections::BTreeSet<String>,
 }
 
 impl Observation {

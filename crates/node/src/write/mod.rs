@@ -31,7 +31,10 @@ pub(crate) use push::KeyClaims;
 pub use push::{InputRows, LATER_ROW, Push, Pusher, Written};
 pub use recent_notices::RecentNotices;
 pub(crate) use release::release;
-pub(crate) use source::{Converted, Converter, Rejected, RejectedChange, rejected_rows};
+pub(crate) use source::{
+    ChangeKind, Converted, Converter, FilterCounts, Rejected, RejectedChange, RowChange, is_keyed_by_entity,
+    rejected_rows,
+};
 pub use uploads::{Upload, UploadSink, Uploads};
 pub use withdraw::WithdrawRequest;
 pub(crate) use withdraw::withdraw;

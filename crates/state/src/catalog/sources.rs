@@ -26,6 +26,15 @@ pub const PARTITION: &str = "__partition";
 pub const OFFSET: &str = "__offset";
 /// The names in `from` for what is not in the content of a message.
 pub const ENVELOPE: [&str; 4] = [TIMESTAMP, KEY, PARTITION, OFFSET];
+/// The name of the record of Avro or the message of Protobuf. Other data can have a field with this name. Internal.
+#[doc(hidden)]
+pub const SCHEMA: &str = "__schema";
+
+/// Whether a topic has what a `from` names beside the value of a message. Internal.
+#[doc(hidden)]
+pub fn is_in_envelope(from: &str) -> bool {
+    ENVELOPE.contains(&from) || from == SCHEMA || from.split('.').next() == Some(KEY)
+}
 
 /// The source of a view. Since level 10.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]

@@ -176,7 +176,10 @@ fn a_source_cannot_leave_its_connection_or_have_fields_without_effect() {
         (json!({"delta": "s3://other/table"}), "no URL"),
         (json!({"topic": "^pay.*"}), "not the name of a topic"),
         (json!({"table": "SELECT 1"}), "make a view in the database"),
-        (json!({"table": "public.t"}), "from: {at: __timestamp}"),
+        (
+            json!({"table": "public.t", "cursor": "at", "compare": "1d", "since": "2024-03-01T00:00:00Z"}),
+            "before `since`",
+        ),
         (json!({"topic": "t", "files": "f"}), "exactly one"),
         (json!({"topic": "t", "every": "1m"}), "`every` is only for"),
         (json!({"files": "f", "every": "10ms"}), "at least 1s"),
@@ -211,7 +214,12 @@ fn a_plan_warns_if_updates_of_a_table_would_give_wrong_values() {
         let plan =
             host.store.meta.catalog().plan(&read(json!({"project": "p", "views": [view]}))).expect("plans");
         let change = plan.changes.iter().find(|change| change.what == "source").expect("has a source");
-        assert_eq!(change.details.iter().any(|line| line.starts_with("warning: ")), warns, "{view}");
+        let warnings = change.details.iter().filter(|line| line.starts_with("warning: "));
+        let (of_labels, others): (Vec<_>, Vec<_>) =
+            warnings.partition(|line| line.contains("has no created time"));
+        assert_eq!(!others.is_empty(), warns, "{view}");
+        let keeps_past = view["identity"] == "row" || view["source"]["cursor"] == event_time;
+        assert_eq!(of_labels.is_empty(), keeps_past, "{view}");
     }
 }
 

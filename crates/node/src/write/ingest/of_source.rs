@@ -152,6 +152,10 @@ impl SourceLoad {
         let noticed = written.first().map(|written| written.rows.notices.clone()).unwrap_or_default();
         let newest = written.first().filter(|written| written.view == view.id);
         let count: u64 = newest.map_or(0, |written| written.rows.source_rows.iter().sum());
+        let step = match &rows {
+            SourceRows::Files(files) if count > 0 => with_seen_fields(step, replica, view, files, &noticed),
+            _ => step,
+        };
         if let Some((receiver, sources)) = &of_rejected {
             written.extend(loading.write(receiver, sources, &mut None).await?);
         }
@@ -168,7 +172,25 @@ impl SourceLoad {
     }
 }
 
-fn request_for(view: &ViewDefinition, files: &[SourceFile]) -> LoadWithOptions {
+/// The same step, which also stores which fields some files have.
+fn with_seen_fields(
+    step: SourceStep,
+    replica: &Replica,
+    view: &ViewDefinition,
+    files: &[SourceFile],
+    notices: &[Notice],
+) -> SourceStep {
+    if replica.meta().level() < lineate_state::level::Level::FEEDS {
+        return step;
+    }
+    let stored = replica.meta().source(&view.project, &view.name).and_then(|source| source.fields.clone());
+    let mut seen = stored.unwrap_or_default();
+    let names = files.iter().map(|file| file.name.as_str());
+    crate::work::seen_fields::count_files(&mut seen, view, names, notices);
+    SourceStep { fields: Some(seen), ..step }
+}
+
+pub(super) fn request_for(view: &ViewDefinition, files: &[SourceFile]) -> LoadWithOptions {
     let file =
         |file: &SourceFile| LoadFile { path: file.name.clone(), upload: file.upload.info.id, hash: None };
     let (project, view) =
@@ -177,7 +199,11 @@ fn request_for(view: &ViewDefinition, files: &[SourceFile]) -> LoadWithOptions {
     LoadRequest { project, view, files, again: false, run: None, reading: Reading::default() }.into()
 }
 
-async fn sources_of(replica: &Replica, view: &ViewDefinition, files: &[SourceFile]) -> Result<Sources> {
+pub(super) async fn sources_of(
+    replica: &Replica,
+    view: &ViewDefinition,
+    files: &[SourceFile],
+) -> Result<Sources> {
     let uploads = files.iter().map(|file| Ok(file.upload.clone())).collect();
     Sources::of(replica, &request_for(view, files), view, uploads).await
 }

@@ -54,6 +54,8 @@ pub(crate) struct Converter {
     changes: Option<Changes>,
     /// For snapshots and Delta tables: the newest version without anything but its keys and event time.
     keys: Option<Target>,
+    /// The same with the time of the envelope, for rows whose own event time does not fit.
+    untimed_keys: Option<Target>,
 }
 
 /// What became of some messages.
@@ -91,10 +93,19 @@ impl Converter {
             Target { intake: intake.allowing_absent_fields(true), ..target }
         };
         let rules = newest.map(|view| replica.rules_of(view)).transpose()?.flatten();
-        let needs_keys = source.reads_snapshots() || matches!(source.origin, Origin::Delta { .. });
-        let keys = newest.filter(|_| needs_keys).map(|view| {
+        let needs_keys = matches!(source.origin, Origin::Table { .. } | Origin::Delta { .. });
+        let is_compared = source.compare.is_some() || source.changes == Some(Changes::Mirror);
+        let keys = newest.filter(|_| needs_keys || is_compared).map(|view| {
             let view =
                 ViewDefinition { features: Vec::new(), created_time: None, identity: None, ..view.clone() };
+            target(&Receiver { view, earlier: None, second_keys: Vec::new() })
+        });
+        let untimed_keys = keys.as_ref().map(|keys| {
+            let mut view = ViewDefinition::clone(&keys.view);
+            let timestamp = lineate_state::catalog::sources::TIMESTAMP;
+            let sources = view.sources.get_or_insert_default();
+            sources.retain(|_, from| from.as_str() != timestamp);
+            sources.insert(view.event_time.clone(), timestamp.to_owned());
             target(&Receiver { view, earlier: None, second_keys: Vec::new() })
         });
         let is_topic = matches!(source.origin, Origin::Topic { .. });
@@ -109,6 +120,7 @@ impl Converter {
             changes,
             is_topic,
             keys,
+            untimed_keys,
         })
     }
 
@@ -219,8 +231,10 @@ impl Converter {
     }
 
     fn key_of(&self, messages: &Messages, one: Range<usize>) -> Option<RecordBatch> {
-        let Target { view, intake, .. } = self.keys.as_ref()?;
-        canonical(&intake.anew(), view, &messages.content, messages.envelopes.get(one.clone())?, one).ok()
+        let envelopes = messages.envelopes.get(one.clone())?;
+        self.keys.iter().chain(&self.untimed_keys).find_map(|Target { view, intake, .. }| {
+            canonical(&intake.anew(), view, &messages.content, envelopes, one.clone()).ok()
+        })
     }
 
     /// The rows of some messages for each version, and the notices of the newest one.

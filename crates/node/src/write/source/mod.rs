@@ -6,6 +6,8 @@ mod connect_values;
 mod convert;
 mod envelopes;
 mod json_fields;
+mod kept_envelopes;
+mod message_keys;
 mod placeholders;
 mod rejected;
 

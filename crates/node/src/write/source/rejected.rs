@@ -18,7 +18,7 @@ use lineate_segment::schema::ViewSchema;
 use lineate_state::level::Level;
 use lineate_types::{TimestampUs, ViewDefinition, limits};
 
-use super::envelopes::framed_json;
+use super::{envelopes::framed_json, kept_envelopes};
 use crate::{
     Error, Result,
     api::{Content, Envelope, Messages},
@@ -98,7 +98,7 @@ impl Rejected {
                             time: time.map(TimestampUs),
                             offset: place.and_then(offset_in),
                             key: key.map(Bytes::copy_from_slice),
-                            is_inserted: false,
+                            ..Envelope::default()
                         },
                         error: error.unwrap_or_default().to_owned(),
                         payload: payload
@@ -108,7 +108,7 @@ impl Rejected {
                         rejected_at: TimestampUs(rejected_at.unwrap_or(*sent_at)),
                     }
                 });
-            Some(all.collect())
+            Some(all.map(kept_envelopes::restored).collect())
         };
         read().ok_or_else(other_columns)
     }
@@ -166,8 +166,9 @@ pub(crate) fn rejected_rows(
     changes: &[RejectedChange],
     level: Level,
 ) -> Result<RecordBatch> {
+    let changes = kept_envelopes::stored(changes, level);
     let mut rows = Vec::with_capacity(2 * changes.len());
-    for change in changes {
+    for change in &changes {
         match change {
             RejectedChange::Add(rejected) => rows.extend(rejected.rows(rejected.sent_at(), level)),
             RejectedChange::AddAt(rejected, sent_at) => rows.extend(rejected.rows(*sent_at, level)),

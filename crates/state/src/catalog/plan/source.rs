@@ -2,7 +2,7 @@
 
 use lineate_types::{EventIdentity, Revision, ViewDefinition};
 
-use super::{ChangeKind, Planner};
+use super::{ChangeKind, Planner, source_changes};
 use crate::{
     Error,
     catalog::{
@@ -17,18 +17,21 @@ impl Planner<'_> {
     pub(super) fn source(&mut self, authored: &authored::View, view: &ViewDefinition) -> Result<(), Error> {
         let name = watch_name(&view.name);
         if let Some(written) = &authored.source {
-            let source = written.resolve(&view.name)?;
+            let source = self.with_default_changes(written.resolve(&view.name)?);
             check_view(view, &source, written.known.is_some())
+                .and_then(|()| source_changes::check_view(view, &source))
                 .map_err(|why| Error::Invalid(format!("source: {why}")))?;
             let (shown, consequences) = (format!("{} from {source}", view.name), consequences(view, &source));
             let warning = warning_about_updates(view, &source);
             let of_labels = warning_about_earlier_labels(view, &source);
             self.warn_of_unread_features(view, &source);
+            let of_changes = source_changes::warnings(view, &source, written.known.is_some());
             let (kind, details) = self.set_watch(name, Some(Watch::Source(source)));
             let consequences = if kind == ChangeKind::Unchanged { Vec::new() } else { consequences };
             let details =
                 if kind == ChangeKind::New { details.into_iter().skip(1).collect() } else { details };
             self.push_change(kind, "source", shown, details, consequences);
+            self.warn(of_changes, None);
             self.warn(warning.into_iter().chain(of_labels).collect(), None);
         } else if let (ChangeKind::Changed, details) = self.set_watch(name, None) {
             let ends = "it is not read any more; its position stays, in case it is defined again".to_owned();
@@ -40,16 +43,15 @@ impl Planner<'_> {
         if authored.source.is_some() || has_rejected { self.rejected_view(authored) } else { Ok(()) }
     }
 
-    /// Warns if a view gains features that its table may have in rows that are not read again.
+    /// Names the replay if a new version lacks values that its source may still have.
     fn warn_of_unread_features(&mut self, view: &ViewDefinition, source: &Source) {
-        let reads_changes =
-            matches!(source.origin, Origin::Delta { .. } | Origin::Table { cursor: Some(_), .. });
         let keeps_position = self
             .before
             .source(&self.project, &view.name)
             .is_some_and(|earlier| earlier.shares_position(source));
         let Some(previous) = self.before.view_versions(&self.project, &view.name).pop() else { return };
-        if !reads_changes || !keeps_position || previous.history != view.history {
+        if !keeps_position || previous.id == view.id || (source.reads_snapshots() && view.identity.is_none())
+        {
             return;
         }
         // A renamed feature keeps its stored column.
@@ -61,14 +63,49 @@ impl Planner<'_> {
             .filter(|feature| !stored.contains(&view.stored_column(feature.name.as_str())));
         let position = self.view_changes.get(&view.to_string());
         if let Some(change) = position.and_then(|position| self.changes.get_mut(*position)) {
+            let replay = format!("`lineate source replay {}`", view.name);
+            if previous.history != view.history {
+                change
+                    .details
+                    .push(format!("{replay} reads what the source still has; if you `fill`, do that first"));
+                return;
+            }
+            let keys = previous
+                .keys
+                .iter()
+                .map(|key| &key.name)
+                .chain([&previous.event_time])
+                .chain(&previous.created_time);
+            let features = previous.features.iter().map(|feature| &feature.name);
+            let mut columns = keys.chain(features.filter(|name| view.feature(name.as_str()).is_some()));
+            if previous.files != view.files
+                || columns.any(|name| previous.source_of(name) != view.source_of(name))
+            {
+                change.details.push(format!("earlier rows stay as they were read, until you run {replay}"));
+            }
             change.details.extend(added.map(|feature| {
                 format!(
-                    "warning: the source does not read earlier rows again, so `{}` is null in them; if the table has these values, \
-                     export them, and load them with `lineate fill`",
+                    "warning: the source does not read earlier rows again, so `{}` is null in them until you run {replay}",
                     feature.name
                 )
             }));
         }
+    }
+
+    /// Snapshots store only their differences, unless the view stored whole ones before, and is not upgraded.
+    fn with_default_changes(&self, source: Source) -> Source {
+        let leaves_choice = |source: &Source| {
+            source.changes.is_none() && matches!(source.origin, Origin::Table { cursor: None, .. })
+        };
+        if !leaves_choice(&source) {
+            return source;
+        }
+        let mirrors = match self.before.source(&self.project, &source.view) {
+            Some(earlier) if earlier.changes == Some(Changes::Mirror) => true,
+            Some(earlier) if leaves_choice(earlier) => self.revising.can_mirror && self.revising.upgrade,
+            _ => self.revising.can_mirror,
+        };
+        Source { changes: mirrors.then_some(Changes::Mirror), ..source }
     }
 
     fn rejected_view(&mut self, of: &authored::View) -> Result<(), Error> {
@@ -104,6 +141,7 @@ fn check_view(view: &ViewDefinition, source: &Source, states_known: bool) -> Res
     let provided: &[&str] = match source.origin {
         Origin::Topic { .. } => &ENVELOPE,
         Origin::Table { .. } | Origin::Delta { .. } => &[TIMESTAMP],
+        Origin::Files { .. } if is_mirrored_folder(source) => &[TIMESTAMP],
         Origin::Files { .. } => &[],
     };
     let mut wanted = view.sources.iter().flatten().map(|(_, from)| from.as_str());
@@ -111,22 +149,29 @@ fn check_view(view: &ViewDefinition, source: &Source, states_known: bool) -> Res
     if let Some(from) = wanted.find(is_lacking) {
         return Err(format!(
             "a column is taken from `{from}`, which only a topic has{}",
-            if from == TIMESTAMP { ", or a table" } else { "" }
+            if from == TIMESTAMP { ", or a table, or files with `changes: mirror`" } else { "" }
         ));
     }
-    if source.reads_snapshots() && view.identity.is_some() {
+    check_comparison(view, source)?;
+    if stores_whole_snapshots(source) && view.identity.is_some() {
         return Err(
             "each snapshot of a table would repeat its events; name a `cursor`, or remove `identity`".into(),
         );
     }
     let is_timed_by_source = view.source_of(&view.event_time) == Some(TIMESTAMP);
+    if is_mirrored_folder(source) && is_timed_by_source && view.identity.is_some() {
+        return Err(format!(
+            "each reading of mirrored files has another `{TIMESTAMP}`, so their events would move; take the event time from a column, or \
+             remove `identity`"
+        ));
+    }
     if matches!(source.origin, Origin::Delta { .. }) && view.id_features().is_some() && is_timed_by_source {
         return Err(format!(
             "an update or deletion in a Delta table has another `{TIMESTAMP}` than its event, so it would not replace that; take the event \
              time from a column, or say `identity: row` if rows are only added"
         ));
     }
-    if source.reads_snapshots() && !is_timed_by_source {
+    if stores_whole_snapshots(source) && !is_timed_by_source {
         return Err(format!(
             "without a `cursor`, each period reads the whole table, and its rows have the time of that snapshot; say so with \
              `from: {{{}: {TIMESTAMP}}}` in the view, or name a `cursor`",
@@ -136,10 +181,45 @@ fn check_view(view: &ViewDefinition, source: &Source, states_known: bool) -> Res
     Ok(())
 }
 
+/// Checks that a table of a database can be compared with its view, if its source does so.
+fn check_comparison(view: &ViewDefinition, source: &Source) -> Result<(), String> {
+    let has_no_ids = view.identity == Some(EventIdentity::Row);
+    let is_mirror = source.reads_snapshots() && source.changes == Some(Changes::Mirror);
+    if source.reads_snapshots()
+        && view.identity.is_some()
+        && view.source_of(&view.event_time) == Some(TIMESTAMP)
+    {
+        return Err(format!(
+            "each snapshot of a table would repeat its events with another `{TIMESTAMP}`; take the event time from a column, name a \
+             `cursor`, or remove `identity`"
+        ));
+    }
+    if has_no_ids && (is_mirror || source.compare.is_some()) {
+        return Err(
+            "a comparison cannot change or delete events with `identity: row`; name their id in `identity`, or, if rows are only added, \
+             name a `cursor` without `compare`"
+                .into(),
+        );
+    }
+    if source.compare.is_some() && source.since.is_some() {
+        return Err(
+            "`compare` reads the whole table, also the rows before `since`; remove one of them".into()
+        );
+    }
+    Ok(())
+}
+
+fn stores_whole_snapshots(source: &Source) -> bool {
+    source.reads_snapshots() && source.changes.is_none()
+}
+
 /// Says how updates of a table would give wrong values, if its definition suggests that it has some.
 fn warning_about_updates(view: &ViewDefinition, source: &Source) -> Option<String> {
     let event_time = view.source_of(&view.event_time).unwrap_or(view.event_time.as_str());
     match (&source.origin, &view.identity) {
+        (Origin::Files { .. }, Some(EventIdentity::Row)) if is_mirrored_folder(source) => Some(
+            "events with `identity: row` cannot be deleted, so the source stops if one changes or vanishes; name their id in `identity`".to_owned(),
+        ),
         (Origin::Table { cursor: Some(cursor), .. }, Some(identity)) => {
             let is_timed_by_cursor = event_time == TIMESTAMP || event_time.eq_ignore_ascii_case(cursor);
             let repeats_events = match identity {
@@ -183,6 +263,10 @@ fn warning_about_earlier_labels(view: &ViewDefinition, source: &Source) -> Optio
     })
 }
 
+fn is_mirrored_folder(source: &Source) -> bool {
+    matches!(source.origin, Origin::Files { .. }) && source.changes == Some(Changes::Mirror)
+}
+
 /// Whether a column has a name like `updated_at`.
 fn names_last_change(column: &str) -> bool {
     let column = column.to_ascii_lowercase();
@@ -196,7 +280,8 @@ fn consequences(view: &ViewDefinition, source: &Source) -> Vec<String> {
     let corrections = (sets_created_times && ranks_undated_lowest && !source.reads_snapshots()).then_some(
         "its rows always get a created time, so a correction that you write needs a later one; with null there, it loses",
     );
-    let arrival = (source.known == Known::Arrival && sets_created_times).then_some(
+    let is_known_on_arrival = source.known == Known::Arrival && !source_changes::is_topic_of_changes(source);
+    let arrival = (is_known_on_arrival && sets_created_times).then_some(
         "rows without a created time count as known from their commit, so earlier labels do not see the past that is read now; \
          `known: source` trusts the times of the source instead",
     );
@@ -204,13 +289,22 @@ fn consequences(view: &ViewDefinition, source: &Source) -> Vec<String> {
         && view.source_of(&view.event_time) != Some(TIMESTAMP)
         && source.changes != Some(Changes::Append);
     let of_origin = match &source.origin {
+        Origin::Files { .. } if is_mirrored_folder(source) => {
+            Some("rows that the files lack are deleted, also those of files that were moved away")
+        }
         Origin::Delta { .. } if deletes_facts => Some(
             "if the latest row of a key is deleted, the key is absent, even if it has earlier rows; `identity: []` and the aggregate \
              `last_k` give the latest row that is left",
         ),
+        Origin::Table { .. } if source.changes == Some(Changes::Append) => {
+            Some("rows that vanish from the table stay in the view")
+        }
+        Origin::Table { .. } if source.compare.is_some() => Some(
+            "each comparison deletes the rows that the table lacks, also those that were pushed or loaded",
+        ),
         Origin::Table { cursor: Some(_), .. } => Some(
-            "deletions are not seen; on a replica, with prepared transactions, or if the application sets the cursor by its own clock, \
-             only `settle` protects against late commits",
+            "deletions are not seen unless you add `compare: 1d`; on a replica, with prepared transactions, or if the application sets \
+             the cursor by its own clock, only `settle` protects against late commits",
         ),
         Origin::Table { .. } => {
             Some("keys that vanish from the table are deleted, and callers cannot write to the view")
@@ -218,10 +312,12 @@ fn consequences(view: &ViewDefinition, source: &Source) -> Vec<String> {
         _ => None,
     };
     let has_cursor = matches!(source.origin, Origin::Table { cursor: Some(_), .. });
-    let moved_events = (has_cursor && view.id_features().is_some())
+    let keeps_old_events =
+        (has_cursor && source.compare.is_none()) || source.changes == Some(Changes::Append);
+    let moved_events = (keeps_old_events && view.id_features().is_some())
         .then_some("an event counts twice if an update changes its keys or its event time");
-    let growth = source.reads_snapshots().then_some(
-        "each period stores all rows again, even unchanged ones; for a large table, name a `cursor` or a longer `every`",
+    let growth = stores_whole_snapshots(source).then_some(
+        "each period stores all rows again, even unchanged ones; with `changes: mirror`, it stores only the differences",
     );
     arrival
         .into_iter()
