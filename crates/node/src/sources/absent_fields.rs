@@ -2,10 +2,8 @@
 
 use arrow::array::AsArray;
 use lineate_intake::Notice;
-use lineate_intake::Notice;
 use lineate_segment::schema::ViewSchema;
 use lineate_state::{
-    catalog::sources::Origin,
     catalog::sources::{Changes, Origin},
     command::SeenFields,
     level::Level,
@@ -43,21 +41,7 @@ impl SourceWriter<'_> {
                 vec![true; if shows_nothing { 0 } else { written.len() }]
             },
         );
-        self.keep_fields(seen);
-    }
-
-    /// Counts a file of a mirrored folder by the notices of its reading.
-    pub(super) fn count_fields_of_file(&self, name: &str, notices: &[Notice]) {
-        let mut seen = self.counted_fields().or_else(|| self.stored.fields.clone()).unwrap_or_default();
-        seen_fields::count_files(&mut seen, &self.targets.newest, std::iter::once(name), notices);
-        self.keep_fields(seen);
-    }
-
-    fn keep_fields(&self, seen: SeenFields) {
-        let key = (self.stored.project.clone(), self.stored.source.view.clone());
-        if let Some(observation) = self.node.observations().lock().get_mut(&key) {
-            observation.fields = Some((self.stored.start, seen));
-        }
+        self.observe_fields(seen);
     }
 
     /// Counts a file of a mirror by the notices about it. Other files are counted by their loads.
