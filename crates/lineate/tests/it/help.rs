@@ -4,7 +4,7 @@ use std::{path::Path, process::Command};
 
 use crate::program::{run_command, run_in};
 
-const COMMANDS: [&str; 85] = [
+const COMMANDS: [&str; 86] = [
     "demo",
     "tutorial",
     "init",
