@@ -37,10 +37,12 @@ class System(abc.ABC):
     """Then no row is appended twice."""
     is_delayed = False
     """Whether a change can reach the view after `source wait` has returned."""
+    created_time: str | None = "known_at"
+    """That of the view. If the table has this column, updates leave it as it is."""
 
     @abc.abstractmethod
     def query(self) -> list[Row]:
-        """All its rows, as its own reader returns them."""
+        """All its rows, as its own reader returns them. Added columns are only checked if they are included."""
 
     @abc.abstractmethod
     def insert(self, rows: list[Row]) -> None:
@@ -91,6 +93,8 @@ def follow_random_changes(
                 if action == "kill":
                     table.change("overwrite")
                     view.kill_while_reading(random.uniform(0.001, 0.3))
+                elif action == "add_column":
+                    view.add_feature(table.add_column())
                 elif action == "erase":
                     view.erase(table.choose_erased_key())
                 else:
@@ -107,6 +111,7 @@ class RandomTable:
         self.random = random
         self.erased: set[int] = set()
         self.checkpoints: list[Any] = []
+        self.events_before_column: dict[str, set[int]] = {}
         self.last_number = 0
         self.start = dt.datetime.now(dt.UTC).replace(microsecond=0)
 
@@ -136,11 +141,18 @@ class RandomTable:
             self.system.overwrite([self._changed(first), *others, *self._new_rows(2)])
         elif kind == "restore" and len(self.checkpoints) > 1:
             self.system.restore(self.random.choice(self.checkpoints[:-1]))
-        elif kind == "add_column":
-            self.system.add_column(f"added_{self._number()}")
-            self.insert(1)
         else:
             self.insert(2)
+
+    def add_column(self) -> str:
+        """Adds a column and a row that has it, and returns its name."""
+        name = f"added_{self._number()}"
+        self.events_before_column[name] = {row["event"] for row in self.rows()}
+        self.system.add_column(name)
+        # Restoring an earlier table would drop the column.
+        self.checkpoints.clear()
+        self.change("insert")
+        return name
 
     def choose_erased_key(self) -> int:
         """Half of the keys are never erased."""
@@ -185,6 +197,7 @@ class CheckedView:
         self.directory = directory
         self.features = ["followed.amount"] if shape == "states" else ["recent.total_30d", "recent.count_30d"]
         self.labels: dict[tuple[int, dt.datetime], tuple] = {}
+        self.added_features: list[str] = []
         self.running = contextlib.ExitStack()
 
     def start(self) -> None:
@@ -197,11 +210,12 @@ class CheckedView:
         self.running.close()
 
     def define(self) -> None:
+        added = [{"name": name, "type": "int64"} for name in self.added_features]
         view = {
             "name": "followed",
             "entity": "thing",
-            "created_time": "known_at",
-            "features": [{"name": "event", "type": "int64"}, {"name": "amount", "type": "int64"}],
+            "created_time": self.system.created_time,
+            "features": [{"name": "event", "type": "int64"}, {"name": "amount", "type": "int64"}, *added],
             "source": {"connection": "other", **self.system.source},
         }
         if self.shape == "states":
@@ -218,6 +232,14 @@ class CheckedView:
             "services": [{"name": "served", "features": self.features}],
         }
         self.server.client.json("apply", "-", "--yes", stdin=json.dumps(document))
+
+    def add_feature(self, column: str) -> None:
+        """The source first reads the rows without it, so that the replay has something to fill."""
+        self.system.query()  # A connector between the table and the source catches up here.
+        self.store.wait_for_source("followed", timeout=DEADLINE_S)
+        self.added_features.append(column)
+        self.define()
+        self.store.replay_source("followed")
 
     def kill_while_reading(self, seconds: float) -> None:
         with contextlib.suppress(lineate.TimedOutError):
@@ -236,8 +258,8 @@ class CheckedView:
 
         # Lookups equal the table.
         deadline = time.monotonic() + (DEADLINE_S if self.system.is_delayed else 0)
-        while (served := self._caught_up()) != expected or not self._has_times_of(rows):
-            assert time.monotonic() < deadline, f"{served} instead of {expected} for {rows}; {self.store.sources()}"
+        while (found := (self._caught_up(), self._wrong_rows(table))) != (expected, []):
+            assert time.monotonic() < deadline, f"lookups: {found} instead of {expected}; {rows} {self.store.sources()}"
 
         # So do labels of this moment, and all earlier ones have kept their values.
         now = dt.datetime.now(dt.UTC)
@@ -255,12 +277,20 @@ class CheckedView:
         self.store.wait_for_source("followed", timeout=DEADLINE_S)
         return self._features_in(self.store.get("served", {"id": list(KEYS)}).to_dict())
 
-    def _has_times_of(self, rows: list[Row]) -> bool:
-        """The windows do not show whether an event has moved within them."""
-        if self.shape == "states":
-            return True
-        events = self.store.sql('SELECT event, "at" FROM followed__events ORDER BY event').to_arrow().to_pylist()
-        return events == [{"event": row["event"], "at": row["at"]} for row in rows]
+    def _wrong_rows(self, table: RandomTable) -> list[Row]:
+        """The view's rows that the table lacks. Lookups show neither added features nor a move within a window."""
+        in_table = [row for row in self.system.query() if row["id"] not in table.erased]
+        columns = ["event", *self.added_features, *(["at"] if self.shape == "events" else [])]
+        # No message of a topic says that earlier rows have got the default of a new column.
+        unsent = table.events_before_column if "topic" in self.system.source else {}
+
+        def equals(stored: Row, row: Row) -> bool:
+            known = [name for name in columns if name in row and row["event"] not in unsent.get(name, ())]
+            return all(stored[name] == row[name] for name in known)
+
+        view = "followed__events" if self.shape == "events" else "followed"
+        in_view = self.store.sql(f"SELECT * FROM {view}").to_arrow().to_pylist()
+        return [stored for stored in in_view if not any(equals(stored, row) for row in in_table)]
 
     def _features_in(self, columns: dict[str, list]) -> list[tuple]:
         return list(zip(*(columns[feature.replace(".", "__")] for feature in self.features), strict=True))

@@ -18,8 +18,13 @@ INSERT = "INSERT INTO followed (event, id, at, amount) VALUES (%(event)s, %(id)s
 UPDATE = "UPDATE followed SET id = %(id)s, at = %(at)s, amount = %(amount)s, updated_at = now() WHERE event = %(event)s"
 
 
+def with_added_columns(rows: list[Row], schema: pa.Schema) -> pa.Table:
+    """They get the value 1 where a row lacks them."""
+    return pa.Table.from_pylist([dict.fromkeys(schema.names, 1) | row for row in rows], schema)
+
+
 class PostgresqlTable(System):
-    """`public.followed`, which also has the column `updated_at`."""
+    """`public.followed`, which also has the columns `updated_at` and `created_at`."""
 
     def __init__(self, uri: str, **source: Any) -> None:
         self.uri = uri
@@ -29,7 +34,7 @@ class PostgresqlTable(System):
         self.is_delayed = "compare" in source
         event = "event int8 PRIMARY KEY" if self.has_primary_key else "event int8"
         others = "id int8, at timestamptz, amount int8, updated_at timestamptz DEFAULT now()"
-        self.execute(f"CREATE TABLE followed ({event}, {others})")
+        self.execute(f"CREATE TABLE followed ({event}, {others}, created_at timestamptz DEFAULT now())")
 
     def execute(self, statement: str, values: Row | None = None) -> None:
         with psycopg.connect(self.uri) as session:
@@ -79,7 +84,7 @@ class DeltaTable(System):
         return deltalake.DeltaTable(self.path)
 
     def _with_all_columns(self, rows: list[Row]) -> pa.Table:
-        return pa.Table.from_pylist(rows, pa.schema(self._table().schema().to_arrow()))
+        return with_added_columns(rows, pa.schema(self._table().schema().to_arrow()))
 
     def query(self) -> list[Row]:
         rows = deltalake.QueryBuilder().register("followed", self._table()).execute("SELECT * FROM followed")
@@ -132,7 +137,7 @@ class MirroredFolder(System):
 
     def insert(self, rows: list[Row]) -> None:
         for start in range(0, len(rows), 3):
-            some = pa.Table.from_pylist(rows[start : start + 3], self.schema)
+            some = with_added_columns(rows[start : start + 3], self.schema)
             pq.write_table(some, self.path / f"part-{uuid.uuid4()}.parquet")
 
     def update(self, row: Row) -> None:

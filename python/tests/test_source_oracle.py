@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import lineate
 import pytest
 from source_oracle import Shape, System, follow_random_changes
 from source_oracle_systems import DeltaTable, MirroredFolder, PostgresqlTable
@@ -16,7 +17,14 @@ ONE_OF_EACH = [
     ("mirrored_delta", "states"),
     ("folder", "events"),
 ]
-OTHER_SHAPES = [("delta", "states"), ("mirrored_delta", "events"), ("folder", "states")]
+OTHER_SHAPES = [
+    ("snapshots", "events"),
+    ("cursor", "states"),
+    ("cursor_with_created_time", "events"),
+    ("delta", "states"),
+    ("mirrored_delta", "events"),
+    ("folder", "states"),
+]
 
 
 @pytest.fixture
@@ -31,7 +39,12 @@ def system(request: pytest.FixtureRequest, tmp_path: Path) -> System:
     uri = request.getfixturevalue("postgresql").database()
     if request.param == "snapshots":
         return PostgresqlTable(uri)
-    return PostgresqlTable(uri, cursor="updated_at", settle="1s", every="1s", compare="1s")
+    if request.param == "cursor":
+        return PostgresqlTable(uri, cursor="updated_at", settle="1s", every="1s", compare="1s")
+    # With rarer comparisons, the cursor is the first to see most changes.
+    table = PostgresqlTable(uri, cursor="updated_at", settle="1s", every="1s", compare="4s")
+    table.created_time = "created_at"
+    return table
 
 
 @pytest.mark.parametrize(("system", "shape"), ONE_OF_EACH, indirect=["system"])
@@ -44,3 +57,20 @@ def test_a_view_equals_its_table_after_each_kind_of_change(system: System, shape
 @pytest.mark.parametrize(("system", "shape"), ONE_OF_EACH + OTHER_SHAPES, indirect=["system"])
 def test_a_view_equals_its_table_after_many_changes(system: System, shape: Shape, tmp_path: Path, seed: int) -> None:
     follow_random_changes(system, shape, tmp_path, seed, steps=18, changes_per_step=seed)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("fault", "failure"),
+    [("no deletions", "lookups: "), ("no created time", "the label"), ("no replay", r"'added_\d+': None")],
+)
+def test_the_oracle_notices_a_fault(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: str, failure: str) -> None:
+    table = DeltaTable(tmp_path / "lake")
+    if fault == "no deletions":
+        table.source["changes"] = "append"
+    elif fault == "no created time":
+        table.created_time = None
+    else:
+        monkeypatch.setattr(lineate.Store, "replay_source", lambda *_: None)
+    with pytest.raises(AssertionError, match=failure):
+        follow_random_changes(table, "events", tmp_path, seed=1, steps=9)

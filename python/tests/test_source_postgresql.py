@@ -7,6 +7,7 @@ import struct
 from decimal import Decimal
 from uuid import UUID
 
+import lineate
 import psycopg
 import pytest
 from followed import Followed, store_with
@@ -215,6 +216,48 @@ def test_a_comparison_finds_what_a_cursor_cannot(database):
             in_table = database.run("SELECT id, n FROM orders ORDER BY n").fetchall()
             assert [(event["id"], event["n"]) for event in events] == in_table
             assert view.status().doubt is None
+        with pytest.raises(lineate.LineateError, match="only that source writes"):
+            database.store.push("orders", [{"id": 6, "at": dt.datetime.now(UTC), "known_at": None, "n": 60}])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("table", "identity", "change", "remedy"),
+    [
+        ("shrunk", {}, "DELETE FROM shrunk", {"changes": "append"}),
+        ("moved", {"identity": ["n"]}, "UPDATE moved SET id = 3, updated = now()", {"compare": "1d"}),
+    ],
+)
+def test_a_cursor_doubts_a_view_with_more_rows_than_its_table(database, table, identity, change, remedy):
+    database.run(f"CREATE TABLE {table} ({KEYS}, n int4, updated timestamptz DEFAULT now())")
+    database.run(f"INSERT INTO {table} (id, n) VALUES (1, 10), (2, 20)")
+    with database.by_cursor(table, {"n": "int32"}, {"cursor": "updated"}, **identity) as view:
+        view.wait()
+        with view.paused():
+            database.run(f"UPDATE {table} SET updated = now()")
+        assert view.wait().doubt is None
+        database.run(f"{change} WHERE id = 1")
+        view.wait()
+        # A new reader counts, however long the last count took.
+        with view.paused():
+            pass
+        assert "more rows than the table" in view.wait().doubt
+        view.source |= remedy
+        view.define({"n": "int32"})
+        assert view.wait().doubt is None
+
+
+@pytest.mark.long
+def test_a_first_comparison_leaves_out_an_erased_key_whose_cursor_is_null(database):
+    database.run("CREATE TABLE unstamped (id int8, n int4, updated timestamptz); CREATE VIEW second AS TABLE unstamped")
+    database.run("INSERT INTO unstamped VALUES (9005, 5, NULL), (9006, 6, NULL)")
+    source = {"cursor": "updated", "compare": "1s"}
+    with database.by_cursor("unstamped", {"n": "int32"}, source, **SNAPSHOTS) as view:
+        assert view.values("n", [9005, 9006]) == [5, 6]
+        view.erase(9005)
+        assert view.values("n", [9005, 9006]) == [None, 6]
+    with database.by_cursor("second", {"n": "int32"}, source, **SNAPSHOTS) as view:
+        assert view.values("n", [9005, 9006]) == [None, 6]
 
 
 @pytest.mark.long

@@ -17,6 +17,7 @@ use super::{
     position::{CursorPosition, TableId, YEAR_ONE, start_of},
     session::{Session, Time, get},
     snapshots::send_all_rows,
+    surplus::SurplusCount,
     survey::ErasureSurvey,
     table::{Table, TableKind, ValueKind},
 };
@@ -58,6 +59,7 @@ impl Cursor<'_> {
         let mut stored = tables::stored::<CursorPosition>(self.request)?;
         let mut counted: Option<Instant> = None;
         let mut survey = ErasureSurvey::new(self.request);
+        let mut surplus = SurplusCount::default();
         let mut doubt: Option<String> = None;
         loop {
             let session = Session::open(&self.request.connection, sink)?;
@@ -81,13 +83,17 @@ impl Cursor<'_> {
             }
             sink.columns(opened.table.schema(&self.request.columns))?;
 
-            let period = if doubt.is_some() { DOUBTED_RECOUNT_PERIOD } else { RECOUNT_PERIOD };
+            let period = recount_period(doubt.is_some());
             if !is_rebuilt && counted.is_none_or(|counted| counted.elapsed() >= period) {
                 doubt = self.recount(&opened, &mut position, sink)?;
                 counted = Some(Instant::now());
             }
             let notices = bound.notices.iter().chain(&opened.notices).cloned().collect();
-            let progress = Progress { doubt: doubt.clone(), notices, ..Progress::default() };
+            let progress = Progress {
+                doubt: doubt.as_ref().or(surplus.doubt.as_ref()).cloned(),
+                notices,
+                ..Progress::default()
+            };
             // The source counts as reached from its first rows on, so a doubt must be known before them.
             if doubt.is_some() {
                 sink.progress(progress.clone())?;
@@ -101,13 +107,14 @@ impl Cursor<'_> {
                 compared = Some(self.send_whole_table(&opened, &mut position, sink)?);
                 doubt = None;
             }
+            surplus.run_if_due(&session, &opened.table, bound.in_store, sink)?;
             session.close();
             if let Some(commit) = compared {
                 sink.commit(commit)?;
             }
             sink.progress(Progress {
                 complete_until: Some(bound.in_store),
-                doubt: doubt.clone(),
+                doubt: doubt.as_ref().or(surplus.doubt.as_ref()).cloned(),
                 ..progress
             })?;
             let pause = tables::period(self.request).min(self.until_comparison(&position, sink));
@@ -378,4 +385,8 @@ impl Cursor<'_> {
     fn since(&self) -> Option<TimestampUs> {
         self.request.source.since.filter(|since| *since >= YEAR_ONE)
     }
+}
+
+pub(super) fn recount_period(has_doubt: bool) -> Duration {
+    if has_doubt { DOUBTED_RECOUNT_PERIOD } else { RECOUNT_PERIOD }
 }

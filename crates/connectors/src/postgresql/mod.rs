@@ -10,6 +10,7 @@ mod position;
 mod session;
 mod settings;
 mod snapshots;
+mod surplus;
 mod survey;
 mod table;
 mod tls;

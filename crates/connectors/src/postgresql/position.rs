@@ -39,7 +39,7 @@ pub(super) struct CursorPosition {
     pub(super) table: TableId,
     /// How often it was set back. It keeps the places of rows unique.
     pub(super) pass: u32,
-    /// All rows with a lower cursor are read.
+    /// All rows with a lower cursor are read. The node reads this field, too.
     next: Option<i64>,
     /// From this hour on, `rows` is complete.
     first_hour: i64,

@@ -224,6 +224,7 @@ impl<'a> SourceWriter<'a> {
             let earliest = min(rows.column(position).as_primitive::<TimestampMicrosecondType>());
             column != TIMESTAMP
                 && !column.eq_ignore_ascii_case(cursor)
+                && !self.is_timed_by_cursor(view)
                 && view.known_after().is_none()
                 && view.identity != Some(EventIdentity::Row)
                 && earliest.is_some_and(|earliest| earliest < latest.0)

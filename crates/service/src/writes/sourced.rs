@@ -1,4 +1,4 @@
-//! Keeps callers from writing rows that belong to a source: those of a table that is read in snapshots, and rejected messages.
+//! Keeps callers from writing rows that belong to a source: those of a table that is mirrored or read in snapshots, and rejected messages.
 
 use arrow::array::{AsArray, RecordBatch};
 use lineate_state::catalog::{Catalog, sources::rejects_of};
@@ -42,7 +42,11 @@ pub(super) fn check_batch(app: &App, view: &ViewDefinition, rows: &RecordBatch) 
 }
 
 fn check_snapshots(catalog: &Catalog, project: &Name, view: &Name) -> Result<()> {
-    match catalog.source(project, view).filter(|source| source.reads_snapshots()) {
+    match catalog.source(project, view).filter(|source| source.deletes_vanished_rows()) {
+        Some(source) if !source.reads_snapshots() => Err(Error::Invalid(format!(
+            "each comparison with {source} would undo other writes to `{view}`, so only that source writes to it; change the rows \
+             there, or give the source `changes: append`"
+        ))),
         Some(source) => Err(Error::Invalid(format!(
             "each snapshot of {source} replaces the rows of `{view}`, so only that source writes to it; change the table, or give the \
              source a `cursor`"

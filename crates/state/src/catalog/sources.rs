@@ -213,6 +213,18 @@ impl Source {
             || matches!(self.origin, Origin::Topic { format: MessageFormat::Protobuf, .. })
     }
 
+    /// Whether it reads its whole table again and again. Internal.
+    #[doc(hidden)]
+    pub fn rereads_table(&self) -> bool {
+        self.reads_snapshots() || self.compare.is_some() || self.changes == Some(Changes::Mirror)
+    }
+
+    /// Whether it then deletes all rows of its view that the table lacks. Internal.
+    #[doc(hidden)]
+    pub fn deletes_vanished_rows(&self) -> bool {
+        self.rereads_table() && self.changes != Some(Changes::Append)
+    }
+
     /// Whether each period reads all rows, and deletes the keys that have vanished.
     pub fn reads_snapshots(&self) -> bool {
         matches!(self.origin, Origin::Table { cursor: None, .. })

@@ -4,6 +4,7 @@ use expect_test::expect;
 use lineate_ledger::{Record, record::PreviousLog};
 use lineate_state::{
     Refusal, RunNumber,
+    catalog::{CheckedExpression, ExpressionEngine, Revising},
     command::{
         Command, Define, KnownFile, Reply, RunKey, Seal, SourceMode, SourcePosition, SourceStep,
         StreamedFrom, Write,
@@ -12,7 +13,7 @@ use lineate_state::{
     meta::{StoredSource, begin_new_log},
 };
 use lineate_storage::kv::OrderedKv;
-use lineate_types::{HistoryId, TimestampUs, ViewId};
+use lineate_types::{DataType, HistoryId, Revision, TimestampUs, ViewId};
 use serde_json::{Value, json};
 
 use crate::{
@@ -176,6 +177,7 @@ fn a_source_cannot_leave_its_connection_or_have_fields_without_effect() {
         (json!({"delta": "s3://other/table"}), "no URL"),
         (json!({"topic": "^pay.*"}), "not the name of a topic"),
         (json!({"table": "SELECT 1"}), "make a view in the database"),
+        (json!({"table": "public.t"}), "from: {at: __timestamp}"),
         (
             json!({"table": "public.t", "cursor": "at", "compare": "1d", "since": "2024-03-01T00:00:00Z"}),
             "before `since`",
@@ -307,5 +309,52 @@ fn settings_for_feeds_need_level_15_and_are_described_as_they_were_written() {
     ] {
         let error = resolve(written).expect_err("invalid").to_string();
         assert!(error.contains(advice), "{error}");
+    }
+}
+
+struct WithoutExpressions;
+
+impl ExpressionEngine for WithoutExpressions {
+    fn check(&self, _: Revision, text: &str, _: &[(String, DataType)]) -> Result<CheckedExpression, String> {
+        Err(text.to_owned())
+    }
+
+    fn is_corrected(&self, _: &str, _: &[(String, DataType)]) -> bool {
+        false
+    }
+
+    fn warnings(&self, _: &str, _: &[(String, DataType)]) -> Vec<String> {
+        Vec::new()
+    }
+}
+
+#[test]
+fn existing_snapshots_stay_whole_until_they_are_upgraded() {
+    let mut host = with_source();
+    let mut view =
+        json!({"entity": "thing", "event_time": "at", "features": [{"name": "x", "type": "int64"}]});
+    view["source"] = json!({"connection": "c", "table": "s.t"});
+    let mut of_events = view.clone();
+    of_events["identity"] = json!(["x"]);
+    assert!(define(&mut host, of_events).expect_err("is refused").contains("would repeat its events"));
+    view["from"] = json!({"at": "__timestamp"});
+    assert_eq!(define(&mut host, view.clone()), Ok(Reply::Done));
+
+    for (view_name, level, upgrade, mirrors) in [
+        ("one", Level::FEEDS, false, false),
+        ("one", Level::FEEDS, true, true),
+        ("one", Level::SKEW, true, false),
+        ("added", Level::FEEDS, false, true),
+        ("added", Level::SKEW, false, false),
+    ] {
+        view["name"] = view_name.into();
+        let file = read(json!({"project": "p", "views": [view]}));
+        let revising = Revising::at(level, upgrade);
+        let plan =
+            host.store.meta.catalog().plan_revising(&file, &WithoutExpressions, revising).expect("plans");
+        let change = plan.changes.iter().find(|change| change.what == "source").expect("has a source");
+        let details = change.details.concat();
+        assert_eq!(details.contains("changes: mirror"), mirrors, "{details}");
+        assert_eq!(details.contains("--upgrade"), !mirrors, "{details}");
     }
 }

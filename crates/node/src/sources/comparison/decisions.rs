@@ -31,6 +31,10 @@ pub(super) struct DecisionRules {
     pub(super) holds_rows: bool,
     /// Unchanged rows that the source has stamped up to then are written again.
     pub(super) renews_until: Option<i64>,
+    /// Rows with earlier event times are beyond the `ttl`.
+    pub(super) expired_before: Option<i64>,
+    /// A cursor has read the rows that were created before then. So if such a row seems new, an update has changed its keys or time.
+    pub(super) moved_before: Option<i64>,
 }
 
 /// A row of the table to write, or a row of the view to delete.
@@ -192,13 +196,15 @@ impl DifferenceFinder {
         let Some(stored) = self.group.unmatched.take() else { return };
         let latest = self.group.latest_in_table;
         let is_unknown = stored.is_stopped || latest.is_some_and(|row| row.is_stopped);
+        // The later event time must not revive an expired row.
+        let latest = latest.filter(|row| Some(row.event_time) >= self.rules.expired_before);
         if is_unknown || stored.values == latest.map_or(0, |row| row.values) {
             return;
         }
         self.vanished += u64::from(!stored.is_deleted);
         let DecisionRules { at, deletes, restores_latest, has_created_time, is_timed_by_source, .. } =
             self.rules;
-        if deletes || (restores_latest && latest.is_some()) {
+        if deletes || (restores_latest && self.group.latest_in_table.is_some()) {
             // A created time keeps the write from earlier labels. Then it can keep the event time, and hides no row that comes later.
             let keeps_event_time = has_created_time && !is_timed_by_source;
             let event_time = if keeps_event_time { stored.event_time } else { at.max(stored.event_time) };
@@ -223,7 +229,12 @@ impl DifferenceFinder {
         // A first version keeps its times, unless it turns out to have moved.
         let Some(stored) = slot.stored else {
             let deletes_nothing = row.is_deleted && (has_events || is_present);
-            if writes_all || !deletes_nothing {
+            if deletes_nothing && !writes_all {
+                return;
+            }
+            if row.known != OWN_TIME && Some(row.known) < self.rules.moved_before {
+                self.write(row, OWN_TIME, at);
+            } else {
                 self.group.new_rows.push(row.position);
             }
             if self.group.new_rows.len() >= WAITING_ROWS {
@@ -387,6 +398,39 @@ mod tests {
             assert_eq!(compare(&mut stored, &table, rules), written);
             assert_eq!(answer(&stored, at, false), [2]);
         }
+    }
+
+    #[test]
+    fn an_older_row_takes_the_place_of_a_deleted_one_until_it_expires() {
+        let older = ModelRow { time: 1, created: 1, value: 7 };
+        let mut stored = vec![older, ModelRow { time: 8, created: 8, value: 9 }];
+        for (at, written, values) in [(10, 1, vec![7]), (12, 1, vec![]), (13, 0, vec![])] {
+            let rules = DecisionRules {
+                at,
+                deletes: true,
+                has_created_time: true,
+                expired_before: Some(at - 10),
+                ..DecisionRules::default()
+            };
+            assert_eq!(compare(&mut stored, &[older], rules), written);
+            assert_eq!(answer(&stored, at, false), values);
+        }
+    }
+
+    #[test]
+    fn a_cursor_keeps_a_moved_event_from_earlier_labels() {
+        let mut stored = Vec::new();
+        let rules = DecisionRules {
+            at: 10,
+            has_events: true,
+            has_created_time: true,
+            moved_before: Some(5),
+            ..DecisionRules::default()
+        };
+        let moved = ModelRow { time: 2, created: 1, value: 7 };
+        compare(&mut stored, &[moved, ModelRow { time: 3, created: 6, value: 8 }], rules);
+        assert_eq!(answer(&stored, 9, true), [8]);
+        assert_eq!(answer(&stored, 10, true), [8, 7]);
     }
 
     #[test]

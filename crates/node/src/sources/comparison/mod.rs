@@ -11,10 +11,11 @@ mod version;
 
 use std::sync::Arc;
 
+use arrow::array::AsArray;
 use lineate_replica::read::{WantedRows, WantedVersions};
-use lineate_segment::schema::ViewSchema;
-use lineate_state::catalog::sources::Origin;
-use lineate_types::{DurationUs, TimestampUs, ViewDefinition};
+use lineate_segment::{schema::ViewSchema, segment::TimeRange};
+use lineate_state::{catalog::sources::Origin, level::Level};
+use lineate_types::{DurationUs, TimestampUs, ViewDefinition, limits};
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::digests::RejectedKeys;
@@ -56,6 +57,40 @@ impl SourceWriter<'_> {
     /// The age at which a comparison writes unchanged rows again, so that they do not expire. `None` if it never does.
     pub fn renewal_period(&self) -> Option<DurationUs> {
         self.views().filter_map(|view| self.renewal_period_of(view)).min_by_key(|period| period.0)
+    }
+
+    /// Counts the keys or events that the view has now, for a cursor that does not compare them. `None` if the definition says what becomes
+    /// of deleted rows, or cannot say so.
+    ///
+    /// # Errors
+    /// A segment is damaged, or this node does not lead.
+    pub async fn count_view_rows(&self) -> Result<Option<u64>> {
+        let source = &self.stored.source;
+        if source.compare.is_some() || source.changes.is_some() || self.level() < Level::FEEDS {
+            return Ok(None);
+        }
+        let view = Arc::new(self.targets.newest.clone());
+        let has_events = view.identity.is_some();
+        let columns = [ViewSchema::of(&view).deleted()];
+        let up_to = rejected::read_point(self.node).await?;
+        let now = self.node.time().now().max(self.node.time().time_of(up_to));
+        let versions = if has_events { WantedVersions::All } else { WantedVersions::LatestAt(now) };
+        // Earlier rows are usually loaded from elsewhere.
+        let event_times = TimeRange { min: source.since.unwrap_or(TimestampUs::MIN), max: TimestampUs::MAX };
+        let wanted = WantedRows { versions, keys: None, event_times };
+        let stored = self.node.reads().open_rows(view, up_to, wanted, Arc::default()).await?;
+        let stored = if has_events { stored.events_at(now) } else { stored };
+        let stop = CancellationToken::new();
+        let _stopping = stop.clone().drop_guard();
+        let counting = tokio::task::spawn_blocking(move || {
+            let mut count: u64 = 0;
+            stored.read(0..limits::BUCKETS, &columns, None, &mut |rows| {
+                count += rows.column(0).as_boolean().false_count() as u64;
+                if stop.is_cancelled() { Err(Error::Cancelled) } else { Ok(()) }
+            })?;
+            Ok::<_, Error>(Some(count))
+        });
+        counting.await?
     }
 
     /// Compares a table with each version that gets rows. Commits nothing.
@@ -148,12 +183,33 @@ impl SourceWriter<'_> {
         }
     }
 
+    /// Whether each update of a row gives it a later event time.
+    pub(super) fn is_timed_by_cursor(&self, view: &ViewDefinition) -> bool {
+        let event_time = view.source_of(&view.event_time).unwrap_or(view.event_time.as_str());
+        self.cursor()
+            .is_some_and(|cursor| is_timed_by_source(view) || cursor.eq_ignore_ascii_case(event_time))
+    }
+
+    /// The least cursor value that is not read yet. `None` during the first read, which ends with a comparison.
+    fn next_cursor_value(&self) -> Option<i64> {
+        let fields: serde_json::Value = serde_json::from_str(&self.stored_position()?).ok()?;
+        fields.get("compared").and(fields.get("next"))?.as_i64()
+    }
+
+    /// The longest `ttl` with which a version's history can be read.
+    fn longest_ttl(&self, view: &ViewDefinition) -> Option<DurationUs> {
+        let meta = self.node.meta().read();
+        let mut longest = view.ttl?;
+        for version in meta.catalog().views_in(view.history) {
+            longest = longest.max(version.ttl?);
+        }
+        Some(longest)
+    }
+
     fn decision_rules(&self, view: &ViewDefinition, how: Comparison, is_whole: bool) -> DecisionRules {
         let source = &self.stored.source;
-        let event_time = view.source_of(&view.event_time).unwrap_or(view.event_time.as_str());
-        let is_timed_by_cursor = self
-            .cursor()
-            .is_some_and(|cursor| is_timed_by_source(view) || cursor.eq_ignore_ascii_case(event_time));
+        let is_timed_by_cursor = self.is_timed_by_cursor(view);
+        let can_miss_moves = !is_whole && !is_timed_by_cursor && source.deletes_vanished_rows();
         DecisionRules {
             at: how.at.0,
             deletes: how.deletes,
@@ -165,6 +221,8 @@ impl SourceWriter<'_> {
             is_timed_by_source: is_timed_by_source(view),
             holds_rows: view.id == self.targets.newest.id,
             renews_until: self.renewal_period_of(view).map(|period| how.at.saturating_sub(period).0),
+            expired_before: self.longest_ttl(view).map(|ttl| how.at.saturating_sub(ttl).0),
+            moved_before: if can_miss_moves { self.next_cursor_value() } else { None },
         }
     }
 

@@ -99,11 +99,11 @@ impl VersionComparison {
         // Sort the digests of both sides together.
         let schema = ViewSchema::of(&self.view);
         let mut digests = DigestSorter::new(&self.node);
-        let keys = self.digest_table(&schema, &mut digests)?;
-        self.digest_held(&schema, keys.clone(), &mut digests)?;
+        let (keys, times) = self.digest_table(&schema, &mut digests)?;
+        self.digest_held(&schema, keys.clone(), times, &mut digests)?;
         let versions =
             if self.needs_only_latest { WantedVersions::LatestAt(END_OF_TIME) } else { WantedVersions::All };
-        let stored = self.open(&self.view, versions, keys)?;
+        let stored = self.open(&self.view, versions, keys, times)?;
         self.read_stored(&stored, &schema, |rows, first| {
             self.add_digests(rows, &schema, (RowSide::View, first), None, &mut digests)
         })?;
@@ -136,12 +136,12 @@ impl VersionComparison {
         Ok((file, written, vanished))
     }
 
-    /// Returns the keys whose stored rows are needed, or `None` for all.
+    /// Returns the keys whose stored rows are needed, or `None` for all, and the event times of these rows.
     fn digest_table(
         &self,
         schema: &ViewSchema,
         digests: &mut DigestSorter<'_>,
-    ) -> Result<Option<Vec<EntityKey>>> {
+    ) -> Result<(Option<Vec<EntityKey>>, TimeRange)> {
         let mut table = SpoolReader::open(self.table.as_ref(), schema)?;
         let mut judged = match &self.holding {
             Some(holding) => {
@@ -150,6 +150,7 @@ impl VersionComparison {
             None => None,
         };
         let mut keys: Option<BTreeSet<EntityKey>> = (!self.is_whole_table).then(BTreeSet::new);
+        let mut earliest = i64::MAX;
         let mut first = 0;
         while let Some(rows) = table.next_batch()? {
             self.check_running()?;
@@ -162,6 +163,8 @@ impl VersionComparison {
             }
             self.add_digests(&rows, schema, (RowSide::Table, first), held.as_ref(), digests)?;
             first += rows.num_rows() as i64;
+            let event_times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
+            earliest = event_times.values().iter().copied().fold(earliest, i64::min);
             if let Some(keys) = &mut keys {
                 let columns: Vec<(&ArrayRef, KeyType)> =
                     rows.columns().iter().zip(self.view.keys.iter().map(|key| key.key_type)).collect();
@@ -169,7 +172,10 @@ impl VersionComparison {
             }
             keys = keys.filter(|keys| keys.len() <= LISTED_KEYS);
         }
-        Ok(keys.map(|keys| keys.into_iter().collect()))
+        // The rows of a cursor replace nothing before their own event times, so most segments are not read.
+        let from =
+            if self.is_whole_table { self.kept_from } else { self.kept_from.max(TimestampUs(earliest)) };
+        Ok((keys.map(|keys| keys.into_iter().collect()), TimeRange { min: from, max: TimestampUs::MAX }))
     }
 
     /// Adds all rows that were ever held, so that neither a waiting nor a discarded one is held again.
@@ -177,6 +183,7 @@ impl VersionComparison {
         &self,
         schema: &ViewSchema,
         keys: Option<Vec<EntityKey>>,
+        times: TimeRange,
         digests: &mut DigestSorter<'_>,
     ) -> Result<()> {
         let Some(held) = self.holding.as_ref().and_then(|holding| holding.rules.held_view()) else {
@@ -187,7 +194,7 @@ impl VersionComparison {
         }
         let held_schema = ViewSchema::of(held);
         let ranked = schema.stored(true);
-        self.read_stored(&self.open(held, WantedVersions::All, keys)?, &held_schema, |rows, first| {
+        self.read_stored(&self.open(held, WantedVersions::All, keys, times)?, &held_schema, |rows, first| {
             // In the columns of the view. Without created times, they rank in the order of their writes.
             let mut columns = rows.columns()[..=schema.event_time()].to_vec();
             let nulls = |position: usize| new_null_array(ranked.field(position).data_type(), rows.num_rows());
@@ -259,14 +266,11 @@ impl VersionComparison {
         view: &ViewDefinition,
         versions: WantedVersions,
         keys: Option<Vec<EntityKey>>,
+        event_times: TimeRange,
     ) -> Result<ViewRows> {
         // Also rows beyond the `ttl`, since other versions and windows can see them.
         let view = Arc::new(ViewDefinition { ttl: None, ..view.clone() });
-        let wanted = WantedRows {
-            versions,
-            keys,
-            event_times: TimeRange { min: self.kept_from, max: TimestampUs::MAX },
-        };
+        let wanted = WantedRows { versions, keys, event_times };
         ViewRows::open(self.node.replica(), view, self.up_to, wanted, &Arc::default())
     }
 

@@ -55,6 +55,7 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
     let loads: Vec<(LoadId, &LoadState)> =
         loads.filter(|(id, _)| meta.completed_refresh(*id).is_none()).collect();
     notices.extend(outdated_refreshes(&meta, &loads));
+    notices.extend(views.iter().filter_map(|view| reread_rows(&meta, view)));
     notices.extend(views.iter().filter_map(|view| unfilled_rows(&meta, view)));
     notices.extend(loads.iter().filter_map(|(id, load)| copied_rows(&meta, *id, load)).take(LISTED));
     let made = meta.models().map(|model| model.record).chain(meta.datasets().map(|dataset| dataset.record));
@@ -231,6 +232,17 @@ fn outdated_refreshes(meta: &Meta, loads: &[(LoadId, &LoadState)]) -> Vec<Notice
         )
     };
     projects.into_iter().map(|project| notice(NoticeKind::Replaced, message(project))).collect()
+}
+
+/// Says that the source of a view will write the rows again.
+fn reread_rows(meta: &Meta, view: &ViewDefinition) -> Option<Notice> {
+    meta.catalog().source(&view.project, &view.name).filter(|source| source.rereads_table())?;
+    let message = format!(
+        "the source of {view} reads all of its rows again, so those that it still has will return; correct them there, or run \
+         `lineate source pause {}/{}`",
+        view.project, view.name
+    );
+    Some(notice(NoticeKind::Replaced, message))
 }
 
 /// Says that a retention has removed rows that might win again.

@@ -26,12 +26,17 @@ impl Planner<'_> {
             let of_labels = warning_about_earlier_labels(view, &source);
             self.warn_of_unread_features(view, &source);
             let of_changes = source_changes::warnings(view, &source, written.known.is_some());
+            let outdated = stores_whole_snapshots(&source).then(|| {
+                "each period stores all rows again, even unchanged ones; once all nodes have release 0.15, `lineate apply --upgrade` makes \
+                 it store only the differences"
+                    .to_owned()
+            });
             let (kind, details) = self.set_watch(name, Some(Watch::Source(source)));
             let consequences = if kind == ChangeKind::Unchanged { Vec::new() } else { consequences };
             let details =
                 if kind == ChangeKind::New { details.into_iter().skip(1).collect() } else { details };
             self.push_change(kind, "source", shown, details, consequences);
-            self.warn(of_changes, None);
+            self.warn(of_changes, outdated);
             self.warn(warning.into_iter().chain(of_labels).collect(), None);
         } else if let (ChangeKind::Changed, details) = self.set_watch(name, None) {
             let ends = "it is not read any more; its position stays, in case it is defined again".to_owned();
@@ -155,7 +160,7 @@ fn check_view(view: &ViewDefinition, source: &Source, states_known: bool) -> Res
     check_comparison(view, source)?;
     if stores_whole_snapshots(source) && view.identity.is_some() {
         return Err(
-            "each snapshot of a table would repeat its events; name a `cursor`, or remove `identity`".into(),
+            "each snapshot of a table would repeat its events; add `changes: mirror`, name a `cursor`, or remove `identity`".into(),
         );
     }
     let is_timed_by_source = view.source_of(&view.event_time) == Some(TIMESTAMP);
@@ -174,7 +179,7 @@ fn check_view(view: &ViewDefinition, source: &Source, states_known: bool) -> Res
     if stores_whole_snapshots(source) && !is_timed_by_source {
         return Err(format!(
             "without a `cursor`, each period reads the whole table, and its rows have the time of that snapshot; say so with \
-             `from: {{{}: {TIMESTAMP}}}` in the view, or name a `cursor`",
+             `from: {{{}: {TIMESTAMP}}}` in the view, add `changes: mirror`, or name a `cursor`",
             view.event_time
         ));
     }
@@ -200,6 +205,14 @@ fn check_comparison(view: &ViewDefinition, source: &Source) -> Result<(), String
              name a `cursor` without `compare`"
                 .into(),
         );
+    }
+    if source.compare.is_some()
+        && view.identity.is_some()
+        && view.source_of(&view.event_time) == Some(TIMESTAMP)
+    {
+        return Err(format!(
+            "each comparison would give an event whose cursor is null another `{TIMESTAMP}`; take the event time from a column"
+        ));
     }
     if source.compare.is_some() && source.since.is_some() {
         return Err(
@@ -306,9 +319,7 @@ fn consequences(view: &ViewDefinition, source: &Source) -> Vec<String> {
             "deletions are not seen unless you add `compare: 1d`; on a replica, with prepared transactions, or if the application sets \
              the cursor by its own clock, only `settle` protects against late commits",
         ),
-        Origin::Table { .. } => {
-            Some("keys that vanish from the table are deleted, and callers cannot write to the view")
-        }
+        Origin::Table { .. } => Some("keys that vanish from the table are deleted"),
         _ => None,
     };
     let has_cursor = matches!(source.origin, Origin::Table { cursor: Some(_), .. });
@@ -316,15 +327,13 @@ fn consequences(view: &ViewDefinition, source: &Source) -> Vec<String> {
         (has_cursor && source.compare.is_none()) || source.changes == Some(Changes::Append);
     let moved_events = (keeps_old_events && view.id_features().is_some())
         .then_some("an event counts twice if an update changes its keys or its event time");
-    let growth = stores_whole_snapshots(source).then_some(
-        "each period stores all rows again, even unchanged ones; with `changes: mirror`, it stores only the differences",
-    );
+    let other_writes = source.deletes_vanished_rows().then_some("callers cannot write to the view");
     arrival
         .into_iter()
         .chain(corrections)
         .chain(of_origin)
         .chain(moved_events)
-        .chain(growth)
+        .chain(other_writes)
         .map(str::to_owned)
         .collect()
 }
