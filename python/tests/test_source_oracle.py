@@ -12,13 +12,13 @@ pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
 ONE_OF_EACH = [
     ("snapshots", "states"),
-    ("cursor", "events"),
     ("delta", "events"),
     ("mirrored_delta", "states"),
     ("folder", "events"),
 ]
 OTHER_SHAPES = [
     ("snapshots", "events"),
+    ("cursor", "events"),
     ("cursor", "states"),
     ("cursor_with_created_time", "events"),
     ("delta", "states"),

@@ -269,3 +269,15 @@ def test_a_soft_deletion_is_not_known_at_the_old_created_time(database):
         [deleted_at] = database.run("UPDATE soft SET __deleted = true, updated = now() RETURNING updated").fetchone()
         known = dict(view.history("__deleted", "made"))
         assert known[False] == dt.datetime(2024, 3, 1, tzinfo=UTC) and known[True] >= deleted_at
+
+
+@pytest.mark.long
+def test_an_event_that_a_cursor_finds_under_another_key_is_not_known_at_the_old_created_time(database):
+    database.run(f"CREATE TABLE given ({KEYS}, n int4, made timestamptz, updated timestamptz)")
+    database.run("INSERT INTO given VALUES (1, '2024-03-01Z', 10, '2024-03-01Z', '2024-03-01Z')")
+    source = {"cursor": "updated", "compare": "1d"}
+    with database.by_cursor("given", {"n": "int32"}, source, identity=["n"], created_time="made") as view:
+        view.wait()
+        [moved_at] = database.run("UPDATE given SET id = 2, updated = now() RETURNING updated").fetchone()
+        known = dict(view.history("id", "made"))
+        assert known[1] == dt.datetime(2024, 3, 1, tzinfo=UTC) and known[2] >= moved_at
