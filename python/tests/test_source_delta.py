@@ -3,6 +3,7 @@
 import contextlib
 import datetime as dt
 import json
+import shutil
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -372,3 +373,85 @@ def test_an_erased_event_stays_out_with_a_later_time(lake):
         lake.write("shifted", rows({9031: 2}, event=["new"], at=[now]))
         lake.table("shifted").update({"at": f"'{now.isoformat()}'"}, predicate="event = 'old'")
         assert view.history("event") == [("new",)]
+
+
+def day_of(key, day, value):
+    return rows({key: value}, at=[AT + dt.timedelta(days=day)])
+
+
+@pytest.mark.long
+def test_an_accepted_gap_deletes_nothing(lake):
+    lake.write("shared", rows({1: 10, 2: 20}))
+    with lake.follow("shared") as view:
+        view.wait()
+        lake.store.ingest("shared", rows({3: 30}))
+        with view.paused():
+            shutil.rmtree(lake.directory / "shared")
+            lake.write("shared", rows({1: 11}))
+        view.error("stopped")
+        assert "stay, even if the table lacks them" in view.accept_gap()
+        assert view.values("n", [1, 2, 3]) == [11, 20, 30]
+
+
+@pytest.mark.long
+def test_a_deletion_that_hides_earlier_rows_is_a_doubt_until_the_table_is_mirrored(lake):
+    lake.write(
+        "totals",
+        pa.concat_tables([*(day_of(1, day, day) for day in (0, 1, 2, 4)), day_of(2, 3, 20)]),
+        configuration=FEED,
+    )
+    with lake.follow("totals") as view:
+        view.wait()
+        lake.table("totals").delete("n IN (1, 20)")
+        assert not view.wait().doubt
+        lake.table("totals").delete("n = 4")
+        view.until(lambda status: "version 2 removed the latest row" in (status.doubt or ""))
+        lake.write("totals", day_of(1, 4, 4))
+        view.until(lambda status: not status.doubt)
+
+        view.source["changes"] = "mirror"
+        view.define(N)
+        view.wait()
+        lake.table("totals").delete("n = 4")
+        assert view.values("n", [1, 2]) == [2, None]
+        lake.write("totals", day_of(1, 3, 3))
+        assert view.values("n", [1]) == [3]
+        assert not view.status().doubt
+
+
+@pytest.mark.long
+def test_a_state_keeps_its_past_when_its_time_moves_forward(lake):
+    lake.write("advanced", day_of(1, 0, 10), configuration=FEED)
+    with lake.follow("advanced") as view:
+        view.wait()
+        lake.table("advanced").update({"n": "11", "at": f"'{(AT + dt.timedelta(days=1)).isoformat()}'"})
+        lake.write("advanced", day_of(1, 2, 12), mode="overwrite")
+        assert view.history("n", "__deleted") == [(10, False), (11, False), (12, False)]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["struct", "text"])
+def test_keys_and_created_times_can_be_nested(lake, kind):
+    name = f"nested_{kind}"
+
+    def write(values, mode):
+        known = AT.isoformat()
+        documents = [{"key": key, "known": known, "n": value} for key, value in values.items()]
+        if kind == "text":
+            documents = [*map(json.dumps, documents), "no JSON"]
+        lake.write(name, pa.table({"doc": documents, "at": [AT] * len(documents)}), mode=mode, configuration=FEED)
+
+    write({1: 10, 2: 20}, "append")
+    paths = {"from": {"id": "doc.key", "known": "doc.known", "n": "doc.n"}}
+    with lake.follow(name, created_time="known", identity=[], **paths) as view:
+        assert view.wait().rejected == int(kind == "text")
+        write({1: 11}, "overwrite")
+        assert view.values("n", [1, 2]) == [11, None]
+
+
+@pytest.mark.long
+def test_an_idle_mirror_renews_its_rows(lake):
+    lake.write("renewed", rows({1: 10}).drop_columns(["at"]))
+    with lake.follow("renewed", source={"changes": "mirror"}, ttl="4s", **{"from": {"at": "__timestamp"}}) as view:
+        view.until(lambda _: len(view.history("n")) > 1)
+        assert set(view.history("n", "__deleted")) == {(10, False)}

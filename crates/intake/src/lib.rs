@@ -55,6 +55,7 @@ mod spelled;
 mod spine;
 mod survey;
 mod text;
+mod text_times;
 mod unpacked;
 pub mod values;
 
@@ -72,4 +73,5 @@ pub use partitions::partitions_in;
 pub use rows::Intake;
 pub use spine::{SpineIntake, columns_among, columns_among_with};
 pub use text::{TYPED_LINE, typed_bytes};
+pub use text_times::times_in_text;
 pub use unpacked::unpacked_bytes;

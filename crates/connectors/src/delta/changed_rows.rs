@@ -1,5 +1,7 @@
 //! Finds out which row counts for each identity that a version changes, and sends that or a deletion.
 
+mod latest_rows;
+
 use std::{
     collections::{HashMap, HashSet},
     hash::{BuildHasher, RandomState},
@@ -13,6 +15,7 @@ use arrow::{
 };
 use delta_kernel::{Predicate, PredicateRef, Snapshot, SnapshotRef};
 use lineate_sources::reader::{Failure, Identity, RowHistory, RowTiming};
+use lineate_types::FileOptions;
 
 use super::{
     created_times::{CreatedTimes, RowIdentity},
@@ -40,6 +43,11 @@ pub(super) struct ChangedRows<'a> {
     /// Those with the keys, the event time and the id.
     pub(super) keys: &'a [String],
     pub(super) created_time: Option<&'a str>,
+    /// The one with the event time, if the view has no `identity`.
+    pub(super) event_time: Option<&'a str>,
+    /// `keys` without that one.
+    pub(super) entity_keys: &'a [String],
+    pub(super) file_options: &'a FileOptions,
     /// Whether the created time decides between the rows of different versions. It does not if their event time is that of the version.
     pub(super) ranks_by_created_time: bool,
     /// Whether no earlier version has removed a row.
@@ -49,6 +57,7 @@ pub(super) struct ChangedRows<'a> {
 /// What the position keeps of a version.
 pub(super) struct VersionOutcome {
     pub(super) removes_rows: bool,
+    pub(super) deletes_rows: bool,
     pub(super) lacks_files: bool,
 }
 
@@ -80,7 +89,8 @@ impl ChangedRows<'_> {
     /// Sends the changes. Returns whether rows were removed, and whether the search for their duplicates met lost files.
     pub(super) fn send(&self, sender: &mut RowSender<'_>) -> Result<VersionOutcome, Failure> {
         let removed = if self.identity == Identity::Row { 0 } else { self.count(Side::Old, sender)? };
-        let mut outcome = VersionOutcome { removes_rows: removed > 0, lacks_files: false };
+        let mut outcome =
+            VersionOutcome { removes_rows: removed > 0, deletes_rows: false, lacks_files: false };
         // After a change, the view has later created times than the table. So only the table can say whether an added row counts.
         let ranks_additions = self.ranks_by_created_time && (removed > 0 || !self.follows_appends);
         if removed == 0 && !ranks_additions {
@@ -95,9 +105,10 @@ impl ChangedRows<'_> {
             if ranks_additions || pass.has_vanished() {
                 // A later version would not do, since its rows were not known yet.
                 let snapshot = self.version.table.first_of(&[self.number], self.latest)?;
-                outcome.lacks_files |=
-                    snapshot.version() != self.number || !pass.find_duplicates(&snapshot, sender)?;
+                outcome.lacks_files |= snapshot.version() != self.number
+                    || !pass.find_duplicates(&snapshot, &self.version.changes.added, sender)?;
             }
+            outcome.deletes_rows |= pass.has_vanished();
             pass.send_deletions(sender)?;
             pass.send_new_rows(sender)?;
             pass.send_duplicates(self.version.after, sender)?;
@@ -109,11 +120,7 @@ impl ChangedRows<'_> {
     pub(super) fn send_current_rows(&self, sender: &mut RowSender<'_>) -> Result<(), Failure> {
         for mut pass in self.passes(self.count(Side::Old, sender)? + self.count(Side::New, sender)?) {
             pass.compare_sides(sender)?;
-            pass.remains.values_mut().for_each(|remains| *remains = Remains::Nothing);
-            pass.remaining_times = CreatedTimes::new(self.created_time);
-            if !pass.find_duplicates(self.latest, sender)? {
-                return Err(outage("a file of its latest version is missing"));
-            }
+            pass.search_latest_version(sender)?;
             pass.send_duplicates(self.latest, sender)?;
         }
         Ok(())
@@ -140,8 +147,8 @@ impl ChangedRows<'_> {
                 remainder,
                 passes,
                 remains: HashMap::new(),
-                old_times: CreatedTimes::new(self.created_time),
-                remaining_times: CreatedTimes::new(self.created_time),
+                old_times: CreatedTimes::new(self.created_time, self.file_options),
+                remaining_times: CreatedTimes::new(self.created_time, self.file_options),
                 with_duplicates: Vec::new(),
             })
             .collect()
@@ -177,6 +184,15 @@ impl ChangedRows<'_> {
         for nulls in self.key_columns(batch).iter().filter_map(|column| column.logical_nulls()) {
             rows.retain(|(row, _)| nulls.is_valid(*row));
         }
+    }
+
+    /// The statistics of a column that had another name or type would be those of other values.
+    fn has_statistics(&self, name: &str) -> bool {
+        let before = self.version.before.schema();
+        let after = self.version.after.schema();
+        let latest = self.version.latest.schema();
+        let field = latest.field(name);
+        field.is_some() && before.field(name) == field && after.field(name) == field
     }
 
     fn key_columns(&self, batch: &RecordBatch) -> Vec<ArrayRef> {
@@ -226,15 +242,27 @@ impl ComparisonPass<'_> {
         self.remains.get(identity).is_some_and(|remains| *remains != Remains::Addition)
     }
 
-    /// Searches a snapshot for rows that count instead of the removed and the new ones. Returns whether all of it could be read.
+    /// Forgets the new rows, and finds those that the latest version has of the identities.
+    fn search_latest_version(&mut self, sender: &mut RowSender<'_>) -> Result<(), Failure> {
+        let changed = self.changed;
+        self.remains.values_mut().for_each(|remains| *remains = Remains::Nothing);
+        self.remaining_times = CreatedTimes::new(changed.created_time, changed.file_options);
+        if !self.find_duplicates(changed.latest, &[], sender)? {
+            return Err(outage("a file of its latest version is missing"));
+        }
+        Ok(())
+    }
+
+    /// Searches a snapshot for rows that count instead of the removed and the `added` ones. Returns whether all of it could be read.
     fn find_duplicates(
         &mut self,
         snapshot: &SnapshotRef,
+        added: &[Part],
         sender: &mut RowSender<'_>,
     ) -> Result<bool, Failure> {
         let changed = self.changed;
         let table = changed.version.table;
-        let whole_files = changed.version.changes.added.iter().filter(|part| part.only.is_none());
+        let whole_files = added.iter().filter(|part| part.only.is_none());
         let searched: HashSet<&str> = whole_files.map(|part| part.path.as_str()).collect();
         let projection = changed.projection(snapshot, &changed.compared())?;
         let mut is_complete = true;
@@ -242,7 +270,7 @@ impl ComparisonPass<'_> {
         // Statistics that cannot be read must not stop the source.
         let parts = table.parts_where(snapshot, predicate).or_else(|_| table.parts(snapshot))?;
         for part in parts {
-            if snapshot.version() == changed.number && searched.contains(part.path.as_str()) {
+            if searched.contains(part.path.as_str()) {
                 continue;
             }
             let mut has_duplicates = false;
@@ -279,17 +307,9 @@ impl ComparisonPass<'_> {
     /// A condition that holds for the identities that are sought.
     fn predicate_of_sought(&self, sender: &mut RowSender<'_>) -> Result<Option<PredicateRef>, Failure> {
         let version = self.changed.version;
-        let before = version.before.schema();
-        let after = version.after.schema();
-        let latest = version.latest.schema();
-        // The statistics of a column with another name or type would be those of other values.
-        let is_unchanged =
-            |name: &str| before.field(name) == after.field(name) && after.field(name) == latest.field(name);
         let names = self.changed.keys.iter().map(String::as_str);
-        let mut columns: Vec<SoughtValues<'_>> = names
-            .filter(|name| latest.field(*name).is_some() && is_unchanged(name))
-            .map(SoughtValues::new)
-            .collect();
+        let mut columns: Vec<SoughtValues<'_>> =
+            names.filter(|name| self.changed.has_statistics(name)).map(SoughtValues::new).collect();
         for side in std::iter::once(Side::Old).chain(self.changed.ranks_by_created_time.then_some(Side::New))
         {
             version.read_side(side, self.changed.keys, &mut |batch| {
@@ -306,11 +326,12 @@ impl ComparisonPass<'_> {
 
     fn send_deletions(&self, sender: &mut RowSender<'_>) -> Result<(), Failure> {
         let changed = self.changed;
+        let superseded = self.superseded_rows(sender)?;
         for (side, history) in
             [(Side::Deleted, RowHistory::Removed), (Side::BeforeUpdate, RowHistory::Updated)]
         {
             changed.version.read_side(side, changed.names, &mut |batch| {
-                let rows = self.rows_where(&batch, |_| true)?;
+                let rows = self.rows_where(&batch, |identity| !superseded.contains(identity))?;
                 let (deleted, replaced): (Vec<_>, Vec<_>) = rows
                     .into_iter()
                     .partition(|(_, identity)| self.remains.get(identity) == Some(&Remains::Nothing));

@@ -5,11 +5,16 @@
 use std::{cmp::Ordering, collections::HashMap, sync::Arc};
 
 use arrow::{
-    array::{Array, AsArray, Int64Array, RecordBatch, StringArray, new_null_array},
-    compute::cast,
+    array::{
+        Array, ArrayRef, AsArray, Int64Array, RecordBatch, StringArray, StructArray, UInt64Array,
+        new_null_array,
+    },
+    compute::{cast, take},
     datatypes::{DataType, Field, Int64Type, Schema, TimeUnit, TimestampMicrosecondType},
 };
+use lineate_intake::{paths::json_texts, times_in_text};
 use lineate_sources::reader::Failure;
+use lineate_types::FileOptions;
 
 use super::table::outage;
 
@@ -21,20 +26,22 @@ pub(super) type RowIdentity = [u64; 2];
 enum StatedTime {
     Missing,
     Number(i64),
-    /// The number orders text in ISO 8601, floats and decimals. Other text is ordered by its characters.
+    /// Text, JSON, a float or a decimal, after the time that orders it.
     Text(i64, Box<str>),
 }
 
 /// The latest created time of each identity among some rows. It stays empty if the table states none.
 pub(super) struct CreatedTimes<'a> {
     column: Option<&'a str>,
+    /// How the view reads times in text.
+    options: &'a FileOptions,
     data_type: DataType,
     latest: HashMap<RowIdentity, StatedTime>,
 }
 
 impl<'a> CreatedTimes<'a> {
-    pub(super) fn new(column: Option<&'a str>) -> Self {
-        Self { column, data_type: DataType::Null, latest: HashMap::new() }
+    pub(super) fn new(column: Option<&'a str>, options: &'a FileOptions) -> Self {
+        Self { column, options, data_type: DataType::Null, latest: HashMap::new() }
     }
 
     /// Notes the times of some rows of a batch, which are given by their positions.
@@ -63,6 +70,11 @@ impl<'a> CreatedTimes<'a> {
         Ok(orders)
     }
 
+    /// How the latest time of an identity compares with that among other rows, if both have one.
+    pub(super) fn order(&self, other: &CreatedTimes<'_>, identity: &RowIdentity) -> Option<Ordering> {
+        Some(self.latest.get(identity)?.cmp(other.latest.get(identity)?))
+    }
+
     /// Gives each row the latest time of its identity. `selected` has only these rows.
     pub(super) fn set(
         &self,
@@ -74,14 +86,19 @@ impl<'a> CreatedTimes<'a> {
             return Ok(selected);
         };
         let times = rows.iter().map(|(_, identity)| self.latest.get(identity));
-        let column = if self.data_type == DataType::Null {
+        let column: ArrayRef = if self.data_type == DataType::Null {
             new_null_array(&DataType::Null, rows.len())
         } else if has_numbers(&self.data_type) {
             let numbers: Int64Array = times.map(|time| time.and_then(StatedTime::number)).collect();
             cast(&numbers, &self.data_type).map_err(outage)?
         } else {
             let texts: StringArray = times.map(|time| time.and_then(StatedTime::text)).collect();
-            cast(&texts, &self.data_type).map_err(outage)?
+            if let DataType::Struct(wrapper) = &self.data_type {
+                let json: ArrayRef = Arc::new(texts);
+                Arc::new(StructArray::try_new(wrapper.clone(), vec![json], None).map_err(outage)?)
+            } else {
+                cast(&texts, &self.data_type).map_err(outage)?
+            }
         };
         let mut fields = schema.fields().to_vec();
         let mut columns = selected.columns().to_vec();
@@ -94,22 +111,29 @@ impl<'a> CreatedTimes<'a> {
         let Some(column) = self.column.and_then(|name| batch.column_by_name(name)) else {
             return Ok(Vec::new());
         };
-        let form = if has_numbers(column.data_type()) { DataType::Int64 } else { DataType::Utf8 };
-        let values = cast(column, &form).map_err(outage)?;
-        let parsed = cast(column, &DataType::Timestamp(TimeUnit::Microsecond, None)).ok();
-        let parsed = parsed.as_ref().map(|times| times.as_primitive::<TimestampMicrosecondType>());
-        let time_at = |row: usize| {
-            if values.is_null(row) {
-                StatedTime::Missing
-            } else if let Some(numbers) = values.as_primitive_opt::<Int64Type>() {
-                StatedTime::Number(numbers.value(row))
-            } else {
-                let order =
-                    parsed.filter(|times| times.is_valid(row)).map_or(i64::MIN, |times| times.value(row));
-                StatedTime::Text(order, values.as_string::<i32>().value(row).into())
-            }
+        let positions = UInt64Array::from_iter_values(rows.iter().map(|(row, _)| *row as u64));
+        let column = take(column, &positions, None).map_err(outage)?;
+        if has_numbers(column.data_type()) {
+            let numbers = cast(&column, &DataType::Int64).map_err(outage)?;
+            let times = numbers.as_primitive::<Int64Type>().iter();
+            return Ok(times.map(|time| time.map_or(StatedTime::Missing, StatedTime::Number)).collect());
+        }
+        let texts: StringArray = match json_texts(&column) {
+            Some(json) => json.clone(),
+            None => cast(&column, &DataType::Utf8).map_err(outage)?.as_string::<i32>().clone(),
         };
-        Ok(rows.iter().map(|(row, _)| time_at(*row)).collect())
+        let orders: Vec<Option<i64>> = if column.data_type().is_numeric() {
+            let times = cast(&column, &DataType::Timestamp(TimeUnit::Microsecond, None)).map_err(outage)?;
+            times.as_primitive::<TimestampMicrosecondType>().iter().collect()
+        } else {
+            let unquoted: StringArray =
+                texts.iter().map(|text| text.map(|text| text.trim_matches('"'))).collect();
+            times_in_text(unquoted, self.options)
+        };
+        let times = texts.iter().zip(orders).map(|(text, order)| {
+            text.map_or(StatedTime::Missing, |text| StatedTime::Text(order.unwrap_or(i64::MIN), text.into()))
+        });
+        Ok(times.collect())
     }
 }
 
@@ -132,6 +156,30 @@ mod tests {
     use super::*;
 
     #[test]
+    fn text_and_json_are_ordered_as_the_view_reads_them() {
+        let mut options = FileOptions::default();
+        options.time_formats.push("%d.%m.%Y %H:%M".to_owned());
+        let times = ["31.03.2024 10:00", "01.04.2024 09:00", "unknown"];
+        let texts: ArrayRef = Arc::new(StringArray::from_iter_values(times));
+        let documents: ArrayRef =
+            Arc::new(StringArray::from_iter_values(times.map(|time| format!(r#"{{"at":"{time}"}}"#))));
+        let table = RecordBatch::try_from_iter([("doc", documents)]).expect("is a batch");
+        let json = lineate_intake::paths::in_batch(&table, "doc.at").expect("is JSON").expect("is a path");
+        for column in [texts, json] {
+            let batch = RecordBatch::try_from_iter([("known", column)]).expect("is a batch");
+            let rows: [(usize, RowIdentity); 3] = [(0, [7, 7]), (1, [7, 7]), (2, [7, 7])];
+            let mut latest = CreatedTimes::new(Some("known"), &options);
+            latest.note(&batch, &rows).expect("has times");
+            assert_eq!(
+                latest.compare(&batch, &rows),
+                Ok(vec![Ordering::Less, Ordering::Equal, Ordering::Less])
+            );
+            let raised = latest.set(batch, &rows).expect("has times");
+            assert_eq!(latest.compare(&raised, &rows), Ok(vec![Ordering::Equal; 3]));
+        }
+    }
+
+    #[test]
     fn the_latest_time_is_handed_on_in_the_type_of_its_column() {
         let zoned = DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into()));
         for data_type in [zoned, DataType::Date32, DataType::Int64, DataType::Float64, DataType::Utf8] {
@@ -141,7 +189,8 @@ mod tests {
             };
             let batch = batch_of(vec![Some(2), Some(1), None]);
             let rows: [(usize, RowIdentity); 3] = [(0, [7, 7]), (1, [7, 7]), (2, [8, 8])];
-            let mut times = CreatedTimes::new(Some("known"));
+            let options = FileOptions::default();
+            let mut times = CreatedTimes::new(Some("known"), &options);
             times.note(&batch, &rows).expect("has times");
             assert_eq!(
                 times.compare(&batch, &rows),

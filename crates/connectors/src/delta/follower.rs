@@ -8,7 +8,7 @@ use lineate_types::TimestampUs;
 
 use super::{
     changed_rows::ChangedRows,
-    gaps::{Pending, is_mirror, replacement},
+    gaps::{Pending, deletes_absent_rows, ignores_deletions, is_mirror, replacement},
     log::Changes,
     position::TablePosition,
     projection::{Files, Projection},
@@ -18,6 +18,10 @@ use super::{
     version::Version,
 };
 use crate::tables;
+
+/// A larger table is searched for erased keys only once an erasure is a day old, so that one read serves many erasures.
+const SMALL_TABLE_BYTES: u64 = 64 << 20;
+const DAY_US: i64 = 86_400_000_000;
 
 /// One look at the table.
 struct Round<'a> {
@@ -29,6 +33,9 @@ struct Round<'a> {
     keys: Vec<String>,
     /// The one with the created time, if the table has it.
     created_time: Option<String>,
+    /// The one with the event time, if the view has no `identity`, and `keys` without it.
+    event_time: Option<String>,
+    entity_keys: Vec<String>,
     notices: Vec<String>,
 }
 
@@ -52,6 +59,7 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
         }
         let round = Round::begin(request, &table, &latest, sink)?;
         if let Some(last) = position.version.filter(|last| *last < latest.version()) {
+            round.review_hidden_rows(&mut position, sink)?;
             round.read_versions(last + 1, &mut position, reached.take(), sink)?;
         }
         round.search_again(&mut position, sink)?;
@@ -63,7 +71,10 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
         if needs_renewal(request, &position, began) {
             round.read_snapshot(&latest, began.0 / 1_000, RowHistory::Unknown, &mut position, sink)?;
         }
-        sink.progress(Progress { complete_until: Some(began), ..round.progress(latest.version()) })?;
+        sink.progress(Progress {
+            complete_until: Some(began),
+            ..round.progress(latest.version(), &position)
+        })?;
         reached = Some(latest.clone());
         sink.sleep(tables::period(request))?;
     }
@@ -90,12 +101,18 @@ impl<'a> Round<'a> {
         }
         let names: Vec<String> = read.iter().copied().map(String::from).collect();
         let identifying = [request.columns.keys_and_time.as_slice(), request.columns.ids.as_slice()].concat();
-        let keys = tables::selected(&identifying, &read).into_iter().map(String::from).collect();
+        let keys: Vec<String> = tables::selected(&identifying, &read).into_iter().map(String::from).collect();
         let created_time =
             tables::selected(&request.columns.created_time, &read).first().copied().map(String::from);
+        let event_time = tables::selected(&request.columns.event_time, &read)
+            .first()
+            .copied()
+            .filter(|_| request.columns.identity == Identity::KeysAndTime)
+            .map(String::from);
+        let entity_keys = keys.iter().filter(|name| Some(*name) != event_time.as_ref()).cloned().collect();
         sink.columns(arrow_schema(latest, &names)?)?;
         let notices = tables::left_out(&in_table, &read).into_iter().collect();
-        Ok(Self { request, table, latest, names, keys, created_time, notices })
+        Ok(Self { request, table, latest, names, keys, created_time, event_time, entity_keys, notices })
     }
 
     /// Commits the whole table. Unless that is the first read of a source that is no mirror, only its differences are written.
@@ -119,6 +136,9 @@ impl<'a> Round<'a> {
         position.table = id_of(self.latest).to_owned();
         position.reread &= version < self.latest.version();
         position.unsearched = None;
+        if deletes_absent_rows(self.request) {
+            position.hiding = None;
+        }
         position.surveyed = position.time;
         position.compared = if is_mirror(self.request) { position.time } else { None };
         let mut sender = RowSender::new(self.request, sink, position, &name);
@@ -171,7 +191,11 @@ impl<'a> Round<'a> {
             return Ok(());
         }
         let time = changes.time_ms.saturating_mul(1_000);
-        let is_due = sink.survey_need()?.first_erasure.is_some_and(|erased_at| erased_at.0 < time);
+        let Some(erased_at) = sink.survey_need()?.first_erasure.filter(|erased_at| erased_at.0 < time) else {
+            return Ok(());
+        };
+        let bytes: u64 = self.table.parts(self.latest)?.iter().filter_map(|part| part.size).sum();
+        let is_due = bytes <= SMALL_TABLE_BYTES || time.saturating_sub(erased_at.0) >= DAY_US;
         if is_due
             && let Some(last) = position.version
             && let Some(snapshot) = self.readable_at(last, sink)?
@@ -184,33 +208,64 @@ impl<'a> Round<'a> {
         Ok(())
     }
 
+    /// Calls `look` with the rows of a version that was read before. Returns `None` if they are lost.
+    fn revisit<T>(
+        &self,
+        pending: &Pending<'_>,
+        version: u64,
+        sink: &mut Sink,
+        look: impl FnOnce(&Version<'_>, &mut Sink) -> Result<T, Failure>,
+    ) -> Result<Option<T>, Failure> {
+        let Some(mut changes) = pending.changes(version)? else { return Ok(None) };
+        if pending.drop_missing(&mut changes, sink)? {
+            return Ok(None);
+        }
+        let before = self.table.first_of(&[version - 1, version], self.latest)?;
+        let after = self.table.first_of(&[version], self.latest)?;
+        let files = Version {
+            table: self.table,
+            changes: &changes,
+            before: &before,
+            after: &after,
+            latest: self.latest,
+        };
+        look(&files, sink).map(Some)
+    }
+
     /// Finds the duplicates that were in vacuumed files. Reading the whole table again would also bring back withdrawn rows.
     fn search_again(&self, position: &mut TablePosition, sink: &mut Sink) -> Result<(), Failure> {
         let Some((first, last)) = position.unsearched else { return Ok(()) };
         let pending = Pending::list(self.request, self.table, self.latest, first)?;
         for version in first..=last {
-            let mut changes = pending.changes(version)?;
-            if let Some(changes) = &mut changes {
-                position.reread |= pending.drop_missing(changes, sink)?;
+            if position.reread {
+                break;
             }
-            let (Some(changes), false) = (changes, position.reread) else {
-                position.reread = true;
-                return Ok(());
-            };
-            let before = self.table.first_of(&[version - 1, version], self.latest)?;
-            let after = self.table.first_of(&[version], self.latest)?;
-            let files = Version {
-                table: self.table,
-                changes: &changes,
-                before: &before,
-                after: &after,
-                latest: self.latest,
-            };
-            position.advance(self.latest.version(), 0);
-            position.unsearched = (version < last).then_some((version + 1, last));
-            let mut sender = RowSender::new(self.request, sink, position, &format!("duplicates-{version}"));
-            self.changed_rows(&files, version, position).send_current_rows(&mut sender)?;
-            sender.commit(position, &format!("version {}", self.latest.version()), false)?;
+            let searched = self.revisit(&pending, version, sink, |files, sink| {
+                position.advance(self.latest.version(), 0);
+                position.unsearched = (version < last).then_some((version + 1, last));
+                let mut sender =
+                    RowSender::new(self.request, sink, position, &format!("duplicates-{version}"));
+                self.changed_rows(files, version, position).send_current_rows(&mut sender)?;
+                sender.commit(position, &format!("version {}", self.latest.version()), false)
+            })?;
+            position.reread = searched.is_none();
+        }
+        Ok(())
+    }
+
+    /// Ends the doubt about deletions whose keys have later rows again, or none. The next version commits that.
+    fn review_hidden_rows(&self, position: &mut TablePosition, sink: &mut Sink) -> Result<(), Failure> {
+        let Some((first, last)) = position.hiding else { return Ok(()) };
+        let pending = Pending::list(self.request, self.table, self.latest, first)?;
+        for version in first..=last {
+            let hides = self.revisit(&pending, version, sink, |files, sink| {
+                let mut sender = RowSender::new(self.request, sink, position, "review");
+                self.changed_rows(files, version, position).hides_earlier_rows(&mut sender)
+            })?;
+            if hides != Some(false) {
+                break;
+            }
+            position.hiding = (version < last).then_some((version + 1, last));
         }
         Ok(())
     }
@@ -246,7 +301,7 @@ impl<'a> Round<'a> {
                 let history = if changes.restores { RowHistory::Repeated } else { RowHistory::Unknown };
                 self.read_snapshot(&snapshot, changes.time_ms, history, position, sink)?;
                 reached = Some(snapshot);
-                sink.progress(self.progress(version))?;
+                sink.progress(self.progress(version, position))?;
                 continue;
             }
             if is_mirror(self.request) && pending.drop_missing(&mut changes, sink)? {
@@ -276,7 +331,7 @@ impl<'a> Round<'a> {
                 return Err(if is_lost { pending.stop_at_lost(version, position, sink) } else { failure });
             }
             reached = Some(after);
-            sink.progress(self.progress(version))?;
+            sink.progress(self.progress(version, position))?;
         }
         Ok(())
     }
@@ -300,8 +355,19 @@ impl<'a> Round<'a> {
         position.table = id_of(self.latest).to_owned();
         let mut sender = RowSender::new(self.request, sink, position, &version.to_string());
         let files = Version { table: self.table, changes, before, after, latest: self.latest };
-        let outcome = self.changed_rows(&files, version, position).send(&mut sender)?;
+        let changed = self.changed_rows(&files, version, position);
+        let outcome = changed.send(&mut sender)?;
         position.only_appends &= !outcome.removes_rows && !changes.restores;
+        if deletes_absent_rows(self.request) {
+            // A comparison brings back the row before a deleted one, under a later time. Only the next comparison can replace that.
+            let has_rows = !changes.feed.is_empty() || !changes.added.is_empty();
+            position.reread |= self.event_time.is_some() && has_rows && !position.only_appends;
+        } else if outcome.deletes_rows
+            && !ignores_deletions(self.request)
+            && changed.hides_earlier_rows(&mut sender)?
+        {
+            position.hiding = Some((position.hiding.map_or(version, |(first, _)| first), version));
+        }
         if outcome.lacks_files {
             position.unsearched = Some((position.unsearched.map_or(version, |(first, _)| first), version));
         }
@@ -326,6 +392,9 @@ impl<'a> Round<'a> {
             names: &self.names,
             keys: &self.keys,
             created_time: self.created_time.as_deref(),
+            event_time: self.event_time.as_deref(),
+            entity_keys: &self.entity_keys,
+            file_options: &columns.file_options,
             ranks_by_created_time: self.created_time.is_some()
                 && !columns.is_timed_by_source
                 && columns.identity != Identity::Row,
@@ -333,8 +402,16 @@ impl<'a> Round<'a> {
         }
     }
 
-    fn progress(&self, version: u64) -> Progress {
+    fn progress(&self, version: u64, position: &TablePosition) -> Progress {
+        let doubt = position.hiding.map(|(first, _)| {
+            format!(
+                "version {first} removed the latest row of a key, so the key is absent, although the table has earlier rows of it; add \
+                 `changes: mirror` to the source to serve these, or pause it and run {} to leave the key absent",
+                tables::accept_gap(self.request)
+            )
+        });
         Progress {
+            doubt,
             behind: Some(self.latest.version() - version),
             notices: self.notices.clone(),
             ..Progress::default()

@@ -52,10 +52,10 @@ pub(crate) fn skip_gap(request: &Request) -> Result<Option<Gap>, Failure> {
     let (source, has_no_identity) = (&request.source, request.columns.identity == Identity::Row);
     let of_absent = if has_no_identity {
         "the rows that were read stay, even if the table lacks them, and those that it has too count twice"
-    } else if ignores_deletions(request) {
-        "rows that the table lacks stay"
-    } else {
+    } else if deletes_absent_rows(request) {
         "rows that the table lacks are deleted, and withdrawn rows that it has return"
+    } else {
+        "the rows that were read stay, even if the table lacks them, unless you set `changes: mirror`; withdrawn rows that it has return"
     };
     if let Some(what) = replacement(&position, &table, &latest)? {
         let description = format!(
@@ -70,8 +70,8 @@ pub(crate) fn skip_gap(request: &Request) -> Result<Option<Gap>, Failure> {
     let of_lost = lost.last().map(|_| match has_no_identity {
         true => format!("the rows in the expired or vacuumed files of {lost} are lost"),
         false => format!(
-            "the intermediate values in the expired or vacuumed files of {lost} are lost; all current rows of the table are read again; \
-             {of_absent}"
+            "the deletions and intermediate values in the expired or vacuumed files of {lost} are lost; all current rows of the table are \
+             read again; {of_absent}"
         ),
     });
     let of_changed = changed.last().map(|_| match has_no_identity {
@@ -84,11 +84,13 @@ pub(crate) fn skip_gap(request: &Request) -> Result<Option<Gap>, Failure> {
              them are deleted; this loses nothing"
         ),
     });
+    let of_hidden =
+        position.hiding.take().map(|_| "keys whose latest rows were deleted stay absent".to_owned());
     position.reread |= lost.last().is_some() && !has_no_identity;
     (position.lost, position.changed) =
         (position.lost.max(lost.last()), position.changed.max(changed.last()));
     let description =
-        [of_lost, of_changed].into_iter().flatten().reduce(|one, other| format!("{one}; {other}"));
+        [of_lost, of_changed, of_hidden].into_iter().flatten().reduce(|one, other| format!("{one}; {other}"));
     Ok(description
         .map(|what| Gap { position: position.to_position(), description: format!("{source}: {what}") }))
 }
@@ -103,7 +105,12 @@ pub(super) fn is_mirror(request: &Request) -> bool {
     request.source.changes == Some(ChangeMode::Mirror) && can_compare(request)
 }
 
-fn ignores_deletions(request: &Request) -> bool {
+/// Whether a comparison deletes what the table lacks. After a gap of another source, that would surprise those who also ingest rows.
+pub(super) fn deletes_absent_rows(request: &Request) -> bool {
+    is_mirror(request) || (request.source.filter.is_some() && !ignores_deletions(request))
+}
+
+pub(super) fn ignores_deletions(request: &Request) -> bool {
     request.source.changes == Some(ChangeMode::Append)
 }
 

@@ -28,6 +28,9 @@ pub(super) struct TablePosition {
     /// The first and the last version for which vacuumed files could not be searched for duplicates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) unsearched: Option<(u64, u64)>,
+    /// The first and the last version whose deletions hide earlier rows that the table still has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) hiding: Option<(u64, u64)>,
     /// Tells the store that the rows of one commit were the whole table at this time. It removes the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) surveyed: Option<i64>,
@@ -90,12 +93,13 @@ mod tests {
             (
                 TablePosition {
                     unsearched: Some((2, 3)),
+                    hiding: Some((1, 2)),
                     surveyed: Some(4),
                     compared: Some(5),
                     only_appends: true,
                     ..TablePosition::default()
                 },
-                r#"{"table":"","pass":0,"version":null,"time":null,"unsearched":[2,3],"surveyed":4,"compared":5,"only_appends":true}"#,
+                r#"{"table":"","pass":0,"version":null,"time":null,"unsearched":[2,3],"hiding":[1,2],"surveyed":4,"compared":5,"only_appends":true}"#,
             ),
         ] {
             assert_eq!(position.to_position().state, golden);

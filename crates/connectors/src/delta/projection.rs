@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use arrow::{
     array::{ArrayRef, BooleanArray, NullArray, RecordBatch, RecordBatchOptions},
-    compute::filter_record_batch,
+    compute::{filter_record_batch, nullif},
     datatypes::{Field, Schema},
 };
 use delta_kernel::{
@@ -163,14 +163,7 @@ impl<'a> Projection<'a> {
                         .ok_or_else(|| KernelError::MissingData("partition values".into()))?;
                     partition_value(all.get(physical_name), data_type)?.to_array(length)?
                 }
-                Values::Nested(position, root) => {
-                    let outer = RecordBatch::try_from_iter([(root, in_file.column(*position).clone())])
-                        .map_err(KernelError::Arrow)?;
-                    match paths::in_batch(&outer, name).map_err(KernelError::generic)? {
-                        Some(values) => values,
-                        None => Arc::new(NullArray::new(length)),
-                    }
-                }
+                Values::Nested(position, root) => values_at(name, root, in_file.column(*position))?,
                 Values::Null => Arc::new(NullArray::new(length)),
             };
             fields.push(Field::new(name.clone(), column.data_type().clone(), true));
@@ -180,6 +173,21 @@ impl<'a> Projection<'a> {
         RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options)
             .map_err(KernelError::Arrow)
     }
+}
+
+/// The values at a path into the column `root`. A text that is not JSON yields null, so that it does not hold up the other rows.
+fn values_at(path: &str, root: &str, column: &ArrayRef) -> KernelResult<ArrayRef> {
+    let follow = |column: ArrayRef| -> KernelResult<ArrayRef> {
+        let outer = RecordBatch::try_from_iter([(root, column)]).map_err(KernelError::Arrow)?;
+        let absent: ArrayRef = Arc::new(NullArray::new(outer.num_rows()));
+        Ok(paths::in_batch(&outer, path).map_err(KernelError::generic)?.unwrap_or(absent))
+    };
+    if let Ok(values) = follow(column.clone()) {
+        return Ok(values);
+    }
+    let is_unreadable: BooleanArray =
+        (0..column.len()).map(|row| Some(follow(column.slice(row, 1)).is_err())).collect();
+    follow(nullif(column.as_ref(), &is_unreadable).map_err(KernelError::Arrow)?)
 }
 
 /// What a column was in an earlier version: the one with its physical name, or else one of its name that was dropped since.

@@ -66,6 +66,12 @@ impl<'a> SoughtValues<'a> {
         Some(Predicate::or_from(self.values.values().map(|value| self.between(value, value))))
     }
 
+    /// A condition that the values meet, and all smaller ones.
+    pub(super) fn up_to_greatest(&self) -> Option<Predicate> {
+        let (_, greatest) = self.values.last_key_value()?;
+        Some(Predicate::le(Expression::column([self.column]), Expression::literal(greatest.clone())))
+    }
+
     fn between(&self, least: &Scalar, greatest: &Scalar) -> Predicate {
         Predicate::and(
             Predicate::ge(Expression::column([self.column]), Expression::literal(least.clone())),

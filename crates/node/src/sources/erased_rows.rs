@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::{
-    array::{ArrayRef, AsArray, BooleanArray, RecordBatch, new_null_array},
+    array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, new_null_array},
     compute::{filter_record_batch, kernels::zip::zip},
     datatypes::TimestampMicrosecondType,
 };
@@ -38,6 +38,8 @@ struct ErasedMention {
     erased_at: TimestampUs,
     /// Whether the event time is before the erasure, so that every writer leaves the row out.
     is_covered: bool,
+    /// Whether the row states a created time before the erasure.
+    was_known: bool,
     is_own_key: bool,
     is_deletion: bool,
 }
@@ -308,7 +310,10 @@ impl ErasureJudge {
         match envelope.history {
             // Also for a person who has come back, the table can return to the values from before.
             RowHistory::Repeated => !self.returned.contains(&mention.content),
+            // Without an id, the name stands for all events of the key, also for those since its return.
+            _ if self.has_events && !self.has_ids && mention.was_known => true,
             _ if self.returned.contains(&mention.name) => false,
+            _ if self.has_events && mention.was_known => true,
             RowHistory::Updated | RowHistory::Removed => true,
             // Without a time of its own, a second row beside the old one can be its copy.
             _ if envelope.is_inserted => self.renews_times && !self.has_events && may_linger,
@@ -332,6 +337,7 @@ fn mentions_in(
     }
     let keys = entity_keys(rows, view)?;
     let times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
+    let created = schema.created_time().map(|at| rows.column(at).as_primitive::<TimestampMicrosecondType>());
     let deleted = rows.column(schema.deleted()).as_boolean();
     let identifying: Vec<usize> = schema.key_columns().chain(id_positions(view)).collect();
     let features: Vec<usize> = schema.features().collect();
@@ -348,6 +354,7 @@ fn mentions_in(
             content: hash_with(name, rows, &features, row),
             erased_at: erasure.until,
             is_covered: erasure.covers_late(TimestampUs(times.value(row))),
+            was_known: created.is_some_and(|times| times.is_valid(row) && times.value(row) < erasure.until.0),
             is_own_key,
             is_deletion: deleted.value(row),
         });
