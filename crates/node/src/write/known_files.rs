@@ -108,6 +108,21 @@ pub(super) fn notices(replica: &Replica, view: &ViewDefinition, files: &BTreeSet
     notices
 }
 
+/// Returns a notice if a file is the copy of a Delta table, and the view may have the rows of an earlier version.
+pub(super) fn reloaded_table(replica: &Replica, view: &ViewDefinition, path: &str) -> Option<Notice> {
+    let is_reloaded = path.contains(" (Delta version ") && last_commit(replica, view.history).is_some();
+    is_reloaded.then(|| Notice {
+        kind: NoticeKind::Replaced,
+        file: path.to_owned(),
+        column: String::new(),
+        message: format!(
+            "the earlier rows of {view} stay, even if they were deleted from the table; to keep the view equal to the table, give it a \
+             source with `changes: mirror`"
+        ),
+        rows: 0,
+    })
+}
+
 /// When the last rows of a history were committed.
 fn last_commit(replica: &Replica, history: HistoryId) -> Option<TimestampUs> {
     let rows = replica.rows();
