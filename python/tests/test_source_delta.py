@@ -436,13 +436,16 @@ def test_keys_and_created_times_can_be_nested(lake, kind):
 
     def write(values, mode):
         known = AT.isoformat()
-        documents = [{"key": key, "known": known, "n": value} for key, value in values.items()]
+        documents = [{"key": key, "known": known, "note": mode} for key in values]
+        numbers = list(values.values())
         if kind == "text":
             documents = [*map(json.dumps, documents), "no JSON"]
-        lake.write(name, pa.table({"doc": documents, "at": [AT] * len(documents)}), mode=mode, configuration=FEED)
+            numbers.append(0)
+        table = pa.table({"doc": documents, "at": [AT] * len(numbers), "n": numbers})
+        lake.write(name, table, mode=mode, configuration=FEED)
 
     write({1: 10, 2: 20}, "append")
-    paths = {"from": {"id": "doc.key", "known": "doc.known", "n": "doc.n"}}
+    paths = {"from": {"id": "doc.key", "known": "doc.known"}}
     with lake.follow(name, created_time="known", identity=[], **paths) as view:
         assert view.wait().rejected == int(kind == "text")
         write({1: 11}, "overwrite")
