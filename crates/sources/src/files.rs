@@ -124,9 +124,9 @@ pub(crate) async fn follow(
         let listed: BTreeSet<String> = files.iter().map(|file| file.path.clone()).collect();
         let mut changed = tagged(task, files.clone()).await?;
         let lost = count_lost_files(task, &changed);
+        watch.note_listing(task, writer, listing, &changed, lost).await?;
         changed.retain(TaggedFile::is_changed);
         let remaining = (lost > 0).then_some(listed);
-        watch.note_listing(task, writer, listing, lost).await?;
         // A local file can be seen while it is written.
         let is_settled =
             |one: &Changed| matches!(place, Place::Bucket(..)) || unread.get(&one.path) == Some(&one.version);
@@ -352,15 +352,20 @@ async fn load(
         if one.changed.before.and_then(|known| known.loaded).is_some_and(|content| content != one.content) {
             watch.suspect(task, writer).await?;
         }
-        match (one.changed.before.and_then(|known| known.loaded), rejected_at) {
+        match one.changed.before.and_then(|known| known.loaded) {
             _ if one.is_archived => decided.reject(&one, IS_ARCHIVED),
-            (Some(content), _) if content == one.content => decided.accept(&one),
-            (Some(_), _) if counts_rows => decided.reject(&one, WOULD_COUNT_TWICE),
-            (_, Some(since)) => match writer.refusal_of_retry(&one.file, since).await? {
-                Some(error) => decided.reject(&one, &error),
-                None => files.push(one),
-            },
-            _ => files.push(one),
+            Some(content) if content == one.content => decided.accept(&one),
+            Some(_) if counts_rows => decided.reject(&one, WOULD_COUNT_TWICE),
+            _ => {
+                let mut refusal = writer.refusal_of_partial_file(&one.file).await?;
+                if let (None, Some(since)) = (&refusal, rejected_at) {
+                    refusal = writer.refusal_of_retry(&one.file, since).await?;
+                }
+                match refusal {
+                    Some(error) => decided.reject(&one, &error),
+                    None => files.push(one),
+                }
+            }
         }
     }
     // A retried file comes before those that arrived after it, whatever its modification time says.

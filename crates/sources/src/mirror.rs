@@ -8,13 +8,13 @@ use std::{
 
 use lineate_node::{
     Error,
-    sources::{SourceFile, SourceWriter},
+    sources::{ComparedFile, SourceFile, SourceWriter},
 };
 use lineate_state::{
     catalog::sources::TIMESTAMP,
     command::{KnownFile, SourcePosition, SourceStep},
 };
-use lineate_types::{EventIdentity, Hash, TimestampUs};
+use lineate_types::{EventIdentity, Hash, TimestampUs, limits};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -27,6 +27,10 @@ use crate::{
 
 /// How long changed files must stay the same, unless `every` is shorter or a caller waits.
 const SETTLING: Duration = Duration::from_secs(30);
+/// A folder that has gained files at each listing for so long is compared without its newest ones.
+const LONGEST_GROWTH: Duration = Duration::from_secs(600);
+/// The most loads that the advice for events without ids names.
+const NAMED_LOADS: usize = 16;
 /// The check fails if changes could not be read for so long.
 const LONGEST_UNSETTLED: Duration = Duration::from_secs(3_600);
 /// The most files that one step records.
@@ -65,6 +69,8 @@ struct FolderMirror<'t> {
     position: MirrorPosition,
     /// Whether rejected rows or files may fit by now.
     is_retry_due: bool,
+    /// Whether this task has committed a reading. A new version of the view begins a new task.
+    has_read: bool,
     notices: BTreeSet<String>,
 }
 
@@ -81,10 +87,12 @@ pub(crate) async fn follow(
     let place = Place::of(task.connection(&source)?).await?;
     // A retry and a change of rules both make a task begin again.
     let is_retry_due = position.unfit > 0 || writer.count_rejected().await? > 0;
-    let mut mirror = FolderMirror { task, place, position, is_retry_due, notices: BTreeSet::new() };
+    let mut mirror =
+        FolderMirror { task, place, position, is_retry_due, has_read: false, notices: BTreeSet::new() };
     let mut previous: Vec<ListedFile> = Vec::new();
     let mut previous_at = TimestampUs(0);
     let mut unsettled_since: Option<Instant> = None;
+    let mut growing_since = Instant::now();
     loop {
         let now = task.node.time().now();
         let Listing { files: mut listed, staging, .. } = mirror.place.list_folder(&pattern).await?;
@@ -101,10 +109,16 @@ pub(crate) async fn follow(
             is_read.then_some(now)
         } else if listed.starts_with(&previous) {
             // A folder that grows all the time never settles as a whole.
-            mirror.append(writer, &previous, now).await?.then_some(previous_at)
+            let is_overdue = unsettled_since.is_some() && growing_since.elapsed() >= LONGEST_GROWTH;
+            let is_read = mirror.append(writer, &previous, now).await?
+                || (is_overdue && mirror.read(writer, &previous, &previous, FileScope::All, now).await?);
+            is_read.then_some(previous_at)
         } else {
             None
         };
+        if unsettled_since.is_none() || staging.is_some() || !listed.starts_with(&previous) {
+            growing_since = Instant::now();
+        }
         writer.check_current()?;
         unsettled_since =
             if complete_until.is_some() { None } else { Some(unsettled_since.unwrap_or_else(Instant::now)) };
@@ -191,6 +205,10 @@ impl FolderMirror<'_> {
         let mut load = writer.begin_load()?;
         let mut known: Vec<(Hash, KnownFile)> = Vec::new();
         let mut notices: BTreeSet<String> = BTreeSet::new();
+        // The rows of an unchanged file are only written again for a new version, a renewal, or after a withdrawal.
+        let names_unchanged = !self.has_read || is_snapshot(writer) || has_withdrawals(task, writer);
+        let mut changed_files: Vec<ComparedFile> = Vec::new();
+        let mut unchanged_files: Vec<ComparedFile> = Vec::new();
 
         if scope == FileScope::All {
             writer.forget_fields();
@@ -231,6 +249,9 @@ impl FolderMirror<'_> {
             if let Some(error) = &error {
                 writer.spool_unfit_file(&mut load, &one.file.path, error, at).await?;
                 unfit += 1;
+            } else if one.file.bytes > 0 && (one.is_changed() || names_unchanged) {
+                let named = if one.is_changed() { &mut changed_files } else { &mut unchanged_files };
+                named.push(ComparedFile::of(&fetched.file).await?);
             }
             let loaded = if error.is_none() && one.file.bytes > 0 { Some(fetched.content) } else { loaded };
             let after = KnownFile { version: Some(one.version), loaded, is_rejected: error.is_some() };
@@ -248,10 +269,16 @@ impl FolderMirror<'_> {
         let step = SourceStep { position: Some(stored), files: known, ..task.step() };
         let _turn = task.control.turn.lock().await;
         writer.check_current()?;
+        // The differences are one file of the load, too.
+        changed_files.append(&mut unchanged_files);
+        changed_files.truncate(limits::LOAD_FILES - 1);
+        writer.name_in_lineage(changed_files);
         let counts_rows = writer.views().any(|view| view.identity == Some(EventIdentity::Row));
         match writer.commit_load(load, &origin, (scope == FileScope::All).then_some(at), step).await {
             // Events without ids cannot be deleted, however often this is tried.
-            Err(Error::Invalid(why)) if counts_rows => return Err(Failure::Stop(why)),
+            Err(Error::Invalid(why)) if counts_rows => {
+                return Err(Failure::Stop(format!("{why}{}", advice_on_withdrawing(task, writer))));
+            }
             committed => committed?,
         }
         for some in further.chunks(FILES_IN_STEP) {
@@ -259,6 +286,7 @@ impl FolderMirror<'_> {
         }
         self.position = position;
         self.is_retry_due = false;
+        self.has_read = true;
         self.notices = notices;
         Ok(true)
     }
@@ -312,6 +340,32 @@ impl FolderMirror<'_> {
             }
         });
     }
+}
+
+fn has_withdrawals(task: &Task, writer: &SourceWriter<'_>) -> bool {
+    let meta = task.node.meta().read();
+    writer.views().any(|view| !meta.withdrawn_by_callers(view.history).is_empty())
+}
+
+/// Names the loads that can have the events which a mirror cannot delete, the latest first.
+fn advice_on_withdrawing(task: &Task, writer: &SourceWriter<'_>) -> String {
+    let meta = task.node.meta().read();
+    let standing = meta.loads().filter(|(_, load)| {
+        writer.views().any(|view| view.history == load.history) && meta.withdrawn_at(load).is_none()
+    });
+    let mut loads: Vec<String> = standing.map(|(id, _)| format!("load:l{id}")).collect();
+    loads.reverse();
+    let further = if loads.len() > NAMED_LOADS { " and earlier ones" } else { "" };
+    loads.truncate(NAMED_LOADS);
+    let named = if loads.is_empty() {
+        String::new()
+    } else {
+        format!("; its loads are {}{further}", loads.join(", "))
+    };
+    format!(
+        "{named}; afterwards, `lineate source resume {}` loads all that the files have and the view lacks",
+        task.view
+    )
 }
 
 /// A new version can need other columns, so the files are read again for it.

@@ -14,9 +14,10 @@ use lineate_types::Hash;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    files,
+    files::{self, TaggedFile},
     listing::{ListedFile, Listing, Place, hash_of_files},
     reader::Failure,
+    rewrites::directory_of,
     task::Task,
 };
 
@@ -24,6 +25,8 @@ const HAS_LOST_ROWS: &str = "files were overwritten, replaced or deleted, and th
                              `changes: mirror` to the source to delete such rows, or `changes: append` to keep them";
 /// Unless a caller waits, the pause after a comparison is so many times as long as the comparison.
 const PAUSE_FACTOR: u32 = 10;
+/// The most emptied directories that are remembered.
+const EMPTIED_DIRECTORIES: usize = 16_384;
 
 /// The position of watched files (`docs/formats/state.md`).
 #[derive(Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,9 +36,12 @@ pub(crate) struct WatchPosition {
     /// True from a sign of removed rows until a comparison finds none.
     #[serde(skip_serializing_if = "Option::is_none")]
     edited: Option<bool>,
-    /// How many loaded files were gone at that comparison.
+    /// How many loaded files were gone at the last listing.
     #[serde(skip_serializing_if = "Option::is_none")]
     lost: Option<usize>,
+    /// The tag of the path of its oldest file that is neither empty nor rejected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    oldest: Option<String>,
 }
 
 /// What a task knows about removed rows.
@@ -43,8 +49,8 @@ pub(crate) struct RemovalWatch {
     pub(crate) position: WatchPosition,
     /// The last listing, oldest first.
     listed: Vec<ListedFile>,
-    /// How many loaded files it lacks.
-    lost: usize,
+    /// The directories that have lost all their files since this task began.
+    emptied: BTreeSet<String>,
     /// The hash of the files that lacked rows at the last comparison.
     lacking: Option<Hash>,
     next_comparison: Instant,
@@ -58,7 +64,13 @@ pub(crate) fn are_reported(task: &Task, writer: &SourceWriter<'_>) -> bool {
 impl RemovalWatch {
     pub(crate) fn new(writer: &SourceWriter<'_>) -> Self {
         let position = files::stored_position(writer);
-        Self { position, listed: Vec::new(), lost: 0, lacking: None, next_comparison: Instant::now() }
+        Self {
+            position,
+            listed: Vec::new(),
+            emptied: BTreeSet::new(),
+            lacking: None,
+            next_comparison: Instant::now(),
+        }
     }
 
     /// Commits the position.
@@ -88,19 +100,42 @@ impl RemovalWatch {
         task: &Task,
         writer: &mut SourceWriter<'_>,
         listing: Listing,
+        tagged: &[TaggedFile],
         lost: usize,
     ) -> Result<(), Failure> {
-        let is_table =
-            listing.has_success_marker || listing.files.iter().chain(&self.listed).any(is_in_partition);
-        let is_edited = if is_table {
-            lost > 0 && Some(lost) != self.position.lost
+        if !are_reported(task, writer) {
+            return Ok(());
+        }
+        let before = std::mem::replace(&mut self.listed, listing.files);
+        let stored = self.position.clone();
+        // Empty and rejected files are often left behind.
+        let is_ordinary =
+            |one: &&TaggedFile| one.file.bytes > 0 && one.before.is_none_or(|known| !known.is_rejected);
+        self.position.oldest = tagged.iter().find(is_ordinary).map(|one| one.path.to_string());
+        self.position.lost = (lost > 0).then_some(lost);
+        let has_lost_more = self.position.lost > stored.lost;
+
+        // Cleaning up begins with the oldest file. Before the first listing of a task, only that one is known.
+        let is_out_of_order = if before.is_empty() {
+            has_lost_more && stored.oldest.is_some() && stored.oldest == self.position.oldest
         } else {
-            // Rejected files are often left behind.
-            lost > self.lost && has_gap(&self.listed, &listing.files) && writer.count_rejected().await? == 0
+            has_lost_more && has_gap(&before, &self.listed) && writer.count_rejected().await? == 0
         };
-        self.listed = listing.files;
-        self.lost = lost;
-        if is_edited { self.suspect(task, writer).await } else { Ok(()) }
+
+        // A job that overwrites a directory empties it, and fills it again at any later time.
+        if has_lost_more && self.emptied.len() < EMPTIED_DIRECTORIES {
+            self.emptied.extend(emptied_directories(&before, &self.listed));
+        }
+        let mut is_overwritten = false;
+        for file in &self.listed {
+            let was_emptied = self.emptied.remove(directory_of(&file.path));
+            is_overwritten |= was_emptied && (listing.has_success_marker || is_in_partition(file));
+        }
+
+        if is_out_of_order || is_overwritten {
+            self.position.edited = Some(true);
+        }
+        if self.position == stored { Ok(()) } else { self.store(task, writer).await }
     }
 
     /// Compares the listed files with the view if that is due.
@@ -129,7 +164,6 @@ impl RemovalWatch {
             return Ok(());
         }
         self.position.edited = None;
-        self.position.lost = Some(self.lost);
         self.store(task, writer).await
     }
 
@@ -165,12 +199,31 @@ impl RemovalWatch {
 }
 
 fn is_in_partition(file: &ListedFile) -> bool {
-    file.path.rsplit_once('/').is_some_and(|(directory, _)| directory.contains('='))
+    directory_of(&file.path).contains('=')
 }
 
-/// Whether a file has vanished although an older one is still there. Cleaning up begins with the oldest.
+/// The directories of one listing whose files are all gone in the next.
+fn emptied_directories(before: &[ListedFile], after: &[ListedFile]) -> BTreeSet<String> {
+    let paths: BTreeSet<&str> = after.iter().map(|file| file.path.as_str()).collect();
+    let mut emptied: BTreeSet<String> =
+        before.iter().map(|file| directory_of(&file.path).to_owned()).collect();
+    for kept in before.iter().filter(|file| paths.contains(file.path.as_str())) {
+        emptied.remove(directory_of(&kept.path));
+    }
+    emptied
+}
+
+/// Whether a file has vanished although an older one is still there.
 fn has_gap(before: &[ListedFile], after: &[ListedFile]) -> bool {
     let paths: BTreeSet<&str> = after.iter().map(|file| file.path.as_str()).collect();
     let Some(oldest) = before.iter().find(|file| paths.contains(file.path.as_str())) else { return false };
-    before.iter().any(|file| file.modified > oldest.modified && !paths.contains(file.path.as_str()))
+    let first_directory = after.iter().map(|file| directory_of(&file.path)).min();
+    before.iter().filter(|file| !paths.contains(file.path.as_str())).any(|file| {
+        if !is_in_partition(file) {
+            return file.modified > oldest.modified;
+        }
+        // The first partitions are cleaned up with their late files. The files of one job can all have the same time.
+        let is_in_first = Some(directory_of(&file.path)) < first_directory;
+        !is_in_first && (file.modified, &file.path) > (oldest.modified, &oldest.path)
+    })
 }

@@ -69,7 +69,7 @@ fn have_vanished(names: &[String], connection: &str, directory: &str, listed: &B
     !paths.is_empty() && paths.into_iter().all(|path| !listed.contains(path))
 }
 
-fn directory_of(path: &str) -> &str {
+pub(crate) fn directory_of(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(directory, _)| directory)
 }
 

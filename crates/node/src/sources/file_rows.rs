@@ -13,7 +13,7 @@ use lineate_state::catalog::sources::TIMESTAMP;
 use lineate_types::{Name, TimestampUs, ViewDefinition};
 use tokio::task::spawn_blocking;
 
-use super::{SourceFile, SourceWriter, SpooledRows, advice, comparison::Comparison};
+use super::{ComparedFile, SourceFile, SourceWriter, SpooledRows, advice, comparison::Comparison};
 use crate::{
     Error, Result,
     api::{Content, Envelope, Messages},
@@ -94,6 +94,29 @@ impl<'a> SourceWriter<'a> {
         let envelopes = vec![Envelope { place: path.to_owned(), time: Some(time), ..Envelope::default() }];
         let content = Content::Unreadable(vec![(error.to_owned(), None)]);
         self.spool(load, Messages { envelopes, content }).await
+    }
+
+    /// Makes some files inputs of the next load in the lineage.
+    pub fn name_in_lineage(&mut self, files: Vec<ComparedFile>) {
+        self.compared = files;
+    }
+
+    /// Why a watched file is rejected, if it lacks a column and its nulls would hide stored values.
+    ///
+    /// # Errors
+    /// The cluster has no leader, or a segment is damaged.
+    pub async fn refusal_of_partial_file(&self, file: &SourceFile) -> Result<Option<String>> {
+        let hidden = match file.hidden_feature(self.node.replica(), &self.targets.newest).await {
+            // Loading it finds the same error.
+            Err(error) if Self::is_about_content(&error) => None,
+            hidden => hidden?,
+        };
+        Ok(hidden.map(|feature| {
+            format!(
+                "the column of `{feature}` is missing, so nulls would replace values that the view has; write whole rows, with an empty \
+                 column if nulls are meant; if the column has another name, add `from` to the feature, and run `lineate source retry`"
+            )
+        }))
     }
 
     /// Whether the view has rows that a load lacks. Commits nothing.

@@ -33,7 +33,10 @@ use crate::{
     Error, Node, Result,
     api::{ForeignName, SourceState, SourceStatus},
 };
-pub use crate::{work::sources::Observation, write::SourceFile};
+pub use crate::{
+    work::sources::Observation,
+    write::{ComparedFile, SourceFile},
+};
 pub use batches::ConvertedBatch;
 pub use lingering_keys::SurveyNeed;
 pub use replay::{HistoryReplay, ReplayOptions, ReplayedRows, StateReplay};

@@ -1,4 +1,4 @@
-//! Finds the earlier loads whose events a file of a source may repeat.
+//! Finds the earlier loads whose events a file of a source may repeat, and the values that it would hide.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,10 +6,10 @@ use std::{
 };
 
 use arrow::{
-    array::{ArrayRef, AsArray, RecordBatch},
+    array::{Array, ArrayRef, AsArray, RecordBatch},
     datatypes::TimestampMicrosecondType,
 };
-use lineate_intake::Reading;
+use lineate_intake::{FileFormat, Reading};
 use lineate_ledger::Record;
 use lineate_replica::{
     Replica,
@@ -20,7 +20,7 @@ use lineate_segment::{
     segment::TimeRange,
 };
 use lineate_state::LoadId;
-use lineate_types::{EntityKey, Hash, KeyType, TimestampUs, ViewDefinition, limits};
+use lineate_types::{EntityKey, EventIdentity, Hash, KeyType, Name, TimestampUs, ViewDefinition, limits};
 
 use super::{SourceFile, sources_of};
 use crate::{Result, api::Freshness};
@@ -69,6 +69,91 @@ impl SourceFile {
         });
         comparing.await?
     }
+
+    /// A feature whose column it lacks, although one of its rows would take the place of a stored row with a value there.
+    ///
+    /// # Errors
+    /// Those of [`Self::overlapping_loads`].
+    pub(crate) async fn hidden_feature(
+        &self,
+        replica: &Replica,
+        view: &ViewDefinition,
+    ) -> Result<Option<Name>> {
+        if view.identity == Some(EventIdentity::Row) {
+            return Ok(None);
+        }
+        let sources = sources_of(replica, view, std::slice::from_ref(self)).await?;
+        let intake = sources.intake(view, Reading::default()).known_at(self.known).allowing_schema_changes();
+        let up_to = replica.commands.read_within(Freshness::default()).await?;
+        let replica = replica.clone();
+        let view = view.clone();
+        let Self { name, upload, .. } = self.clone();
+        let comparing = tokio::task::spawn_blocking(move || -> Result<Option<Name>> {
+            let file = upload.open(&name)?;
+            // Writers of JSON leave out nulls. In other formats, the values of a missing column are unknown.
+            if matches!(file.format()?, FileFormat::Ndjson) {
+                return Ok(None);
+            }
+            let present = intake.columns_in(&file)?;
+            let mut absent: Vec<(usize, &Name)> =
+                view.features.iter().map(|feature| &feature.name).enumerate().collect();
+            absent.retain(|(_, name)| !present.contains(name.as_str()));
+            if absent.is_empty() {
+                return Ok(None);
+            }
+            for rows in intake.open(&file)? {
+                if let Some(name) = hidden_by(&replica, &view, &rows?, &absent, up_to)? {
+                    return Ok(Some(name));
+                }
+            }
+            Ok(None)
+        });
+        comparing.await?
+    }
+}
+
+/// One of the `absent` features, by position and name, of which some canonical rows would hide a stored value. Blocks.
+fn hidden_by(
+    replica: &Replica,
+    view: &ViewDefinition,
+    rows: &RecordBatch,
+    absent: &[(usize, &Name)],
+    up_to: TimestampUs,
+) -> Result<Option<Name>> {
+    let schema = ViewSchema::of(view);
+    let first_feature = schema.features().start;
+    // A feature without a column of its own can have values from the path of the file, or from a nested field.
+    let mut absent = absent.to_vec();
+    absent.retain(|(position, _)| rows.column(first_feature + position).null_count() == rows.num_rows());
+    // Deletions need no values.
+    let deleted = rows.column(schema.deleted()).as_boolean();
+    let all = keys_and_times(view, rows)?.into_iter().enumerate();
+    let written: BTreeSet<KeyAndTime> =
+        all.filter(|(row, _)| !deleted.value(*row)).map(|(_, one)| one).collect();
+    if absent.is_empty() || written.is_empty() {
+        return Ok(None);
+    }
+    let mut keys: Vec<EntityKey> = written.iter().map(|(key, _)| key.clone()).collect();
+    keys.dedup();
+    let wanted = WantedRows { keys: Some(keys), ..WantedRows::EVERYTHING };
+    let stored = ViewRows::open(replica, Arc::new(view.clone()), up_to, wanted, &Arc::default())?;
+    let of_features = absent.iter().map(|(position, _)| first_feature + position);
+    let columns: Vec<usize> = (0..=view.keys.len()).chain(of_features).collect();
+    let mut hidden: Option<Name> = None;
+    stored.read(0..limits::BUCKETS, &columns, None, &mut |batch| {
+        for (row, old) in keys_and_times(view, &batch)?.into_iter().enumerate() {
+            // An event is only replaced at its own time, but a state also by any later one.
+            let next = written.range(old.clone()..).next();
+            if next.is_some_and(|new| new.0 == old.0 && (new.1 == old.1 || view.identity.is_none())) {
+                let mut features = absent.iter().zip(batch.columns().iter().skip(view.keys.len() + 1));
+                if let Some(((_, name), _)) = features.find(|(_, values)| values.is_valid(row)) {
+                    hidden = Some(Name::clone(name));
+                }
+            }
+        }
+        Ok(())
+    })?;
+    Ok(hidden)
 }
 
 /// The loads of a view that have rows and are not withdrawn, with their commit times and records.
