@@ -178,6 +178,10 @@ def test_a_mirror_keeps_its_doubt_about_a_renamed_column(folders: Folders) -> No
         for value in (6, 7):
             folders.write("renamed/recent.csv", f"id,at,n,other\n2,2024-01-01T00:00:00Z,1,{value}\n")
             assert "`m`" in view.wait().doubt
+        folders.write("renamed/old.csv", "id,at,n,m\n1,2024-01-01T00:00:00Z,2,5\n")
+        assert "`m`" in view.wait().doubt
+        folders.write("renamed/recent.csv", "id,at,n,m\n2,2024-01-01T00:00:00Z,1,7\n")
+        assert view.wait().doubt is None
 
 
 def test_a_bucket_is_mirrored(s3: S3, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
