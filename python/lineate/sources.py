@@ -74,6 +74,12 @@ class ReplayedSource:
     """The rows that only an earlier version of the view has."""
     unfit: int
     """The messages that do not fit the view or its rules. Their earlier rows stay."""
+    removed: int
+    """The rows whose messages `where` leaves out now."""
+    skipped: int
+    """The messages in a topic with updates or deletions whose rows were not found. They are not replayed."""
+    notices: tuple[str, ...]
+    """What the counts do not show."""
     rewrites: bool
     """Whether its load takes the place of earlier loads and pushes."""
 
@@ -91,6 +97,9 @@ def _replay(client: Client, request: Any, on_progress: Progress | None) -> Repla
         kept=report.kept,
         left_behind=report.left_behind,
         unfit=report.unfit,
+        removed=report.removed,
+        skipped=report.skipped,
+        notices=tuple(report.notices),
         rewrites=report.rewrites,
     )
 

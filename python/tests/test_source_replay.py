@@ -1,14 +1,22 @@
 """Replays. The oracle is a second view that has read the same source with the right definition from the start."""
 
 import datetime
+import os
 import random
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import lineate
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from deltalake import write_deltalake
-from program import Lineate
+from program import DEADLINE_S, Lineate
+from source_servers import postgresql  # noqa: F401
+from test_source_changes import DEFINITIONS, EVENTS, topic  # noqa: F401
+from test_source_changes import row as message
+from test_source_postgresql import KEYS, database  # noqa: F401
 
 pytestmark = [pytest.mark.long, pytest.mark.filterwarnings("ignore::lineate.DataWarning")]
 
@@ -132,3 +140,113 @@ def test_an_erased_person_stays_out(lake):
     lake.define("orders")
     assert lake.store.replay_source("orders").replaced == 4
     assert [row[0] for row in lake.versions("orders")[0]] == [0, 2, 0, 2]
+
+
+READERS = """
+project: shop
+entities: [{name: order, keys: [{name: number, type: int64}]}]
+views:
+  - {name: spent, entity: customer, events: orders, aggregates: [{name: total, sum: amount, over: [all]}]}
+  - {name: cost, entity: order, events: orders, aggregates: [{name: total, sum: amount, over: [all]}]}
+  - {name: derived, entity: customer, sql: "SELECT id, sum(amount) AS total FROM orders__events GROUP BY id"}
+services: [{name: totals, features: ["spent.*", "cost.*", "derived.*"]}]
+"""
+
+
+def train(store, name, mode=None):
+    """Registers a model, and returns the values that it has learned from."""
+    labels = [{"id": 0, "number": 3, "event_timestamp": datetime.datetime.now(datetime.UTC)}]
+    trained = store.training_set(labels, "totals", name=name, mode=mode)
+    store.register_model(name, datasets=[trained])
+    return list(trained.to_arrow().to_pylist()[0].values())[-3:]
+
+
+@pytest.mark.parametrize(("identity", "mistake"), [("row", "value"), ("[number]", "key"), ("[number]", "value")])
+def test_what_reads_the_view_is_right_after_a_replay(lake, identity, mistake):
+    store = lake.store
+    program = Lineate(lake.directory, ("--addr", store.address))
+    lake.identity = identity
+    lake.define("orders", **MISTAKES[mistake])
+    store.apply(READERS, yes=True)
+    lake.write(range(6))
+    store.refresh("derived")
+    train(store, "before")
+    lake.define("orders")
+    replayed = store.replay_source("orders")
+    store.refresh("derived")
+
+    gross = pq.read_table(lake.directory / "1.parquet")["gross"].to_pylist()
+    expected = [gross[0] + gross[3], gross[3], gross[0] + gross[3]]
+    assert train(store, "after") == train(store, "served", "served") == expected
+    served = store.get("totals", {"id": [0], "number": [3]}).to_dict()
+    assert [value for [value] in served.values()][-3:] == expected
+    for name in ("before", "after", "served"):
+        assert program.json("dataset", "verify", name)["verified"]
+        program.json("dataset", "certify", name, "--output", name)
+        subprocess.run([sys.executable, lake.directory / name / "leaks.py"], check=True, timeout=DEADLINE_S)
+        assert "withdrawn" not in program.run("model", "promote", f"{name}@v1", "live").stderr
+    recalled = program.run("recall", replayed.load).stdout
+    assert "before@v1" in recalled and "after@v1" not in recalled and "withdrawn" not in recalled, recalled
+
+    store.withdraw(replayed.load, yes=True)
+    assert ("withdrawn" in program.run("model", "promote", "before@v1", "next").stderr) == replayed.rewrites
+
+
+def test_older_files_and_concurrent_pushes_stay(lake):
+    lake.define("orders", more="")
+    lake.write(range(3))
+    os.utime(lake.directory / "1.parquet", (DAY.timestamp(), DAY.timestamp()))
+    lake.write(range(3, 5))
+    lake.define("orders")
+    pushed = 0
+    with ThreadPoolExecutor() as threads:
+        replaying = threads.submit(lake.store.replay_source, "orders", since=DAY.replace(day=2))
+        while not replaying.done():
+            lake.store.push("orders", [{"id": 0, "at": DAY, "number": 5 + pushed, "amount": 1, "tax": 1}])
+            pushed += 1
+    assert replaying.result().replaced == 2
+    assert [row[-1] is None for row in lake.versions("orders")[0]] == [True] * 3 + [False] * (2 + pushed)
+
+
+def follow_with_tax(followed, source, view):
+    text = DEFINITIONS.replace("VIEW", view).replace("SOURCE", source)
+    followed.store.apply(text.replace("float64}", "float64}, {name: tax, type: int64}"), quiet=True, yes=True)
+
+
+@pytest.mark.parametrize("identity", [EVENTS, "identity: row,"])
+def test_a_topic_gets_the_rows_of_its_new_filter(topic, identity):  # noqa: F811
+    topic.follow("where: {type: [a, b]}", identity)
+    for number, kind in enumerate("abc"):
+        topic.send(message(1, 5, number=number, type=kind, tax=number), 1)
+    topic.wait()
+    follow_with_tax(topic, "where: {type: [b, c]}", identity)
+    topic.store.replay_source("v")
+    assert topic.rows("SELECT number, tax FROM v__events") == [(1, 1), (2, 2)]
+    assert topic.store.replay_source("v").load is None
+
+
+def test_changes_get_an_added_feature_and_skipped_ones_need_a_confirmation(topic):  # noqa: F811
+    source = "changes: debezium, where: {amount: {not: 0}}"
+    topic.follow(source, EVENTS)
+    for number in range(4):
+        topic.change("c", 10, None, message(1, number, number=number, tax=1))
+    topic.change("u", 11, message(1, 1, tax=1), message(2, 1, tax=2))
+    topic.change("u", 12, message(1, 2, number=2, tax=1), message(1, 2, number=2, tax=3))
+    topic.change("d", 13, message(1, 3, number=3, tax=1))
+    topic.wait()
+    follow_with_tax(topic, source, EVENTS)
+    topic.store.replay_source("v")
+    assert topic.rows("SELECT number, id, tax FROM v__events") == [(1, 2, 2), (2, 1, 3)]
+    follow_with_tax(topic, "changes: debezium", EVENTS)
+    with pytest.raises(lineate.InvalidError, match=r"would be skipped \(1\)"):
+        topic.store.replay_source("v")
+
+
+@pytest.mark.parametrize("table", ["by_cursor", "as_snapshots"])
+def test_a_table_gets_an_added_feature(database, table):  # noqa: F811
+    database.run(f"CREATE TABLE {table} ({KEYS}, n int4, tax int4); INSERT INTO {table} (id, n, tax) VALUES (1, 2, 3)")
+    with getattr(database, table)(table, {"n": "int32"}) as view:
+        view.wait()
+        view.define({"n": "int32", "tax": "int32"})
+        database.store.replay_source(table)
+        assert view.values("tax", [1]) == [3]

@@ -12,7 +12,10 @@ use lineate_proto::v1::{
     RetrySourceEvent, RetrySourceRequest, SourceListing, WaitForSourceEvent, WaitForSourceRequest,
     retry_source_event, wait_for_source_event,
 };
-use lineate_state::command::SourceMode;
+use lineate_state::{
+    catalog::sources::{Changes, Origin, Source},
+    command::SourceMode,
+};
 use lineate_types::{DurationUs, Name};
 use tokio::time::{sleep, timeout};
 
@@ -155,19 +158,66 @@ pub fn replay(app: &App, request: &v1::ReplaySourceRequest) -> Result<Events<v1:
                 rows = Box::pin(replaying) => rows?,
                 () = worker.stop().cancelled() => return Err(Error::Stopping),
             };
-            Ok(replay_report(&project, &view, rows))
+            let source = worker.node().sources().stored(&project, &view)?.source;
+            let report = replay_report(&project, &view, rows, options);
+            Ok(v1::ReplayedSource { notices: replay_notices(&source, rows), ..report })
         },
         |progress| v1::ReplaySourceEvent { event: Some(Event::Progress(progress)) },
         |report| v1::ReplaySourceEvent { event: Some(Event::Report(report)) },
     )
 }
 
-fn replay_report(project: &Name, view: &Name, rows: ReplayedRows) -> v1::ReplayedSource {
-    let ReplayedRows { replaced, added, returned, unchanged, kept, left_behind, unfit, rewrites, load } =
-        rows;
+fn replay_notices(source: &Source, rows: ReplayedRows) -> Vec<String> {
+    let is_table = matches!(source.origin, Origin::Table { .. } | Origin::Delta { .. });
+    let is_mirror = source.changes == Some(Changes::Mirror);
+    let mut notices = Vec::new();
+    if rows.replaced > 0 && (is_table || is_mirror) {
+        notices.push(
+            "the source has only today's values, and they count from when their rows were known; if a column that was not read has \
+             changed since then, earlier labels see its later value",
+        );
+    }
+    if rows.kept > 0 {
+        notices
+            .push("kept rows stay as they are: the source no longer has them, or they were not read again");
+    }
+    if rows.kept > 0 && is_table && source.filter.is_some() {
+        notices.push("rows that `where` leaves out now are kept, too; to remove them from the past, withdraw them and replay again");
+    }
+    if rows.rewrites {
+        notices.push("earlier loads and pushes are rewritten, and can then only be withdrawn together");
+    }
+    notices.into_iter().map(str::to_owned).collect()
+}
+
+fn replay_report(
+    project: &Name,
+    view: &Name,
+    rows: ReplayedRows,
+    options: ReplayOptions,
+) -> v1::ReplayedSource {
+    let ReplayedRows {
+        replaced,
+        added,
+        returned,
+        unchanged,
+        kept,
+        left_behind,
+        unfit,
+        removed,
+        skipped,
+        rewrites,
+        load,
+    } = rows;
     let mut warnings = Vec::new();
     if returned > 0 {
         warnings.push(format!("withdrawn rows would return (up to {returned})"));
+    }
+    if skipped > 0 {
+        warnings.push(format!(
+            "messages whose rows are not found would be skipped ({skipped}), because the topic has updates or deletions; to get them \
+             all, define a new view with this source"
+        ));
     }
     if left_behind > 0 {
         warnings.push(format!(
@@ -186,7 +236,10 @@ fn replay_report(project: &Name, view: &Name, rows: ReplayedRows) -> v1::Replaye
         left_behind,
         unfit,
         rewrites,
-        confirmation: rows.needs_confirmation().then(|| warnings.join("; ")),
+        removed,
+        skipped,
+        notices: Vec::new(),
+        confirmation: (rows.needs_confirmation() && !options.is_confirmed).then(|| warnings.join("; ")),
     }
 }
 

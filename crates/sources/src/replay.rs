@@ -52,7 +52,7 @@ impl Sources {
             let writer = SourceWriter::open(node, project, view).await?;
             let mut replay = StateReplay::new(writer.clone(), options)?;
             read(&task, &writer, None, ReplayTarget::States(&mut replay), &progress).await?;
-            return replay.finish().await;
+            return replay.finish(principal).await;
         }
         let mut replay = HistoryReplay::new(writer.clone(), options).await?;
         read(&task, &writer, options.since, ReplayTarget::History(&mut replay), &progress).await?;

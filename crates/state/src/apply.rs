@@ -493,6 +493,9 @@ fn withdraw(
     release::check_withdrawal(&parts.meta(), &rows)?;
     let checked = parts.meta().check_withdrawal(at, agent, &rows, note)?;
     let loads = match replacement.map(|command| *command) {
+        None if matches!(rows, crate::command::WithdrawnRows::Rewritten { .. }) => {
+            return Err(Error::Invalid("rewritten rows need a load that replaces them".into()));
+        }
         None => return parts.meta().record_withdrawal(checked, batch),
         Some(Command::Load(load)) => vec![load],
         Some(Command::LoadAll(loads)) => loads,

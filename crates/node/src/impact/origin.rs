@@ -159,13 +159,20 @@ pub(super) fn withdrawn_starts(
     for (history, spans) in &withdrawal.spans {
         // The rows of a copy could be read since its original was committed.
         let times = spans.iter().map(|span| span.first).chain(original.map(|load| load.commit_time));
-        let first = times.min().unwrap_or(withdrawal.at);
+        let first = times.chain(first_rewritten(meta, withdrawal)).min().unwrap_or(withdrawal.at);
         let views = dependencies.views_of(meta, *history).into_iter();
         starts.extend(views.map(|view| (view, Part::Answers, Verdict::Affected)));
         let readers = dependencies.could_read(meta, *history, &(first..withdrawal.at)).into_iter();
         starts.extend(readers.map(|reader| (reader, Part::Whole, UNRECORDED)));
     }
     starts
+}
+
+/// If the load of a replay is withdrawn: the first commit time of the rows that it has rewritten.
+pub(super) fn first_rewritten(meta: &Meta, withdrawal: &Withdrawal) -> Option<TimestampUs> {
+    let WithdrawnRows::Load(id) = withdrawal.rows else { return None };
+    let spans = meta.rewrites_in(id).into_iter().flat_map(|rewrite| rewrite.spans.values().flatten());
+    spans.map(|span| span.first).min()
 }
 
 /// The loads of other views, and the runs, that have read some histories before a commit time, even if these were empty then.

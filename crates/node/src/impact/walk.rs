@@ -510,8 +510,15 @@ impl Crossing<'_> {
         let (Origin::Withdrawn(withdrawal), Part::OwnRows) = (origin, self.part) else {
             return Some(Verdict::Affected);
         };
-        let WithdrawnRows::Pushed { first, .. } = withdrawal.rows else { return Some(Verdict::Affected) };
+        let first = match withdrawal.rows {
+            WithdrawnRows::Pushed { first, .. } | WithdrawnRows::Rewritten { first, .. } => Some(first),
+            WithdrawnRows::Load(_) if self.near.kind == Some(Kind::Load) => None,
+            WithdrawnRows::Load(_) => super::origin::first_rewritten(self.meta, withdrawal),
+        };
+        let Some(first) = first else { return Some(Verdict::Affected) };
         let read_at = match (self.far.kind, load_of(self.meta, self.far.id)) {
+            // The replay itself has the right values.
+            (_, Some((_, load))) if load.commit_time == withdrawal.at => return None,
             (_, Some((id, load))) => read_up_to(self.meta, id, load),
             (Some(Kind::Dataset), _) => match self.snapshot_and_mode() {
                 // Its earlier labels see rows that were withdrawn by its snapshot.

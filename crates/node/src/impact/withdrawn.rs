@@ -71,7 +71,8 @@ impl WithdrawalImpact {
                     if copied.contains(&id) {
                         continue;
                     }
-                    Some(own)
+                    // A replay can also have rewritten pushed rows, whose seals the walk looks up.
+                    meta.read().rewrites_in(id).is_empty().then_some(own)
                 }
                 WithdrawnRows::Pushed { .. } => None,
                 // The load of the replay has these rows, so nothing is withdrawn.

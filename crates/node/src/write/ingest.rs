@@ -38,7 +38,7 @@ pub(crate) use self::{
     of_source::{SourceLoad, SourceRows},
     plan::plan,
     replayed::ReplayLoad,
-    values::ValueFill,
+    values::{ValueFill, is_read_without_ids},
 };
 use super::{
     earlier_version::{EarlierVersion, Receiver, receivers},

@@ -238,7 +238,7 @@ fn features(
             .or_default()
             .extend(read.keys.iter().cloned());
     }
-    let has_withdrawals = !app.node().meta().read().withdrawals().is_empty();
+    let has_withdrawals = app.node().meta().read().has_withdrawn_rows();
     for (column, field) in fields.iter().enumerate() {
         let inputs = repeated.inputs_of(column);
         let origins = inputs.iter().filter_map(|input| of_inputs.get(*input));

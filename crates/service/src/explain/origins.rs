@@ -109,7 +109,7 @@ impl Commits {
         let loads = meta.loads().filter(|(_, load)| load.history == history);
         Self {
             loads: loads.map(|(_, load)| (load.commit_time, load.record)).collect(),
-            withdrawn: meta.withdrawn(history),
+            withdrawn: meta.withdrawn_by_callers(history),
             unsealed: unsealed.unwrap_or(TimestampUs::MAX),
         }
     }

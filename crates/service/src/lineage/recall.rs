@@ -113,8 +113,11 @@ fn doubt_about_seal(app: &App, record: Hash) -> Option<String> {
     let loaded: BTreeSet<TimestampUs> = meta.loads().map(|(_, load)| load.commit_time).collect();
     let spans = withdrawn.touching(seal.first_commit, seal.last_commit);
     spans.iter().any(|span| span.first != span.last || !loaded.contains(&span.first)).then(|| {
+        let by_callers = meta.withdrawn_by_callers(view.recorded_history());
+        let is_withdrawn = spans.iter().any(|span| by_callers.has(span.first));
+        let fate = if is_withdrawn { "withdrawn" } else { "rewritten by a replay" };
         format!(
-            "rows of this seal were withdrawn, and so not compared; `lineate trace {record} --down` names what was made with them"
+            "rows of this seal were {fate}, and so not compared; `lineate trace {record} --down` names what was made with them"
         )
     })
 }

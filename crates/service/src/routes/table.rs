@@ -116,8 +116,8 @@ pub static METHODS: &[Route] = &[
     route("/lineate.v1.Serving/Lookup", READ, AtReadPoint).or_serve().reads(Lookup),
     route("/lineate.v1.Sources/List", READ, Leader),
     route("/lineate.v1.Sources/Pause", WRITE, Leader),
-    // To accept a gap, the operation asks for the role to operate.
     route("/lineate.v1.Sources/Replay", WRITE, Leader),
+    // To accept a gap, the operation asks for the role to operate.
     route("/lineate.v1.Sources/Resume", WRITE, Leader),
     route("/lineate.v1.Sources/Retry", WRITE, Leader),
     route("/lineate.v1.Sources/Wait", READ, Leader),

@@ -40,7 +40,7 @@ pub enum WithdrawnRows {
         last: TimestampUs,
     },
     /// All that were loaded or pushed within some time. The replacement is a replay that has them again, so they do not count as
-    /// withdrawn in the lineage. Since level 15.
+    /// withdrawn in the lineage until its load does. Since level 15.
     #[n(2)]
     Rewritten {
         /// A view version with their history.

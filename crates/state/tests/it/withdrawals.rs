@@ -67,6 +67,48 @@ fn a_refused_replacement_changes_nothing() {
 }
 
 #[test]
+fn rewritten_loads_are_only_withdrawn_with_their_last_replay() {
+    let mut host = with_two_loads();
+    let rewrite = |host: &mut Host, id: u64, replacement: Option<Command>| {
+        let original = host.store.meta.load(LoadId(id)).unwrap();
+        let rows = WithdrawnRows::Rewritten {
+            view: original.view,
+            first: original.commit_time,
+            last: original.commit_time,
+        };
+        host.apply(Command::Withdraw(Withdraw {
+            rows,
+            note: hash(70 + id as u8),
+            replacement: replacement.map(Box::new),
+        }))
+    };
+    assert!(refusal(rewrite(&mut host, 2, Some(load(1, &[3], false)))).to_string().contains("level"));
+    let level = Level::FEEDS;
+    host.apply(Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() }));
+    assert!(refusal(rewrite(&mut host, 2, None)).to_string().contains("need a load"));
+    rewrite(&mut host, 2, Some(load(1, &[3], false)));
+    rewrite(&mut host, 3, Some(load(1, &[4], false)));
+    host.restart();
+    assert_eq!(withdrawn(&host), [false; 4]);
+    assert!(!host.store.meta.has_withdrawn_rows());
+    assert!(refusal(host.apply(withdraw(2, None))).to_string().contains("part of load:l4"));
+    assert!(matches!(host.load(1, &[2], false), Reply::Refused(_)));
+
+    // Otherwise no gate could ever refuse a model that has learned from the originals.
+    host.apply(withdraw(4, None));
+    assert_eq!(withdrawn(&host), [false, true, true, true]);
+    let meta = &host.store.meta;
+    assert_eq!(meta.records_withdrawn_by(&meta.withdrawals()[2]).unwrap().len(), 3);
+    assert!(matches!(host.load(1, &[2], false), Reply::Loaded { .. }));
+}
+
+#[test]
+fn golden_bytes_of_rewritten_rows() {
+    let rows = WithdrawnRows::Rewritten { view: ViewId(3), first: TimestampUs(5), last: TimestampUs(7) };
+    assert_eq!(hex::encode(codec::encode(&rows)), "04820283030507");
+}
+
+#[test]
 fn golden_bytes_of_withdrawals() {
     let (first, last, at) = (TimestampUs(5), TimestampUs(7), TimestampUs(9));
     let note = Hash::from_bytes([0xab; 32]);

@@ -180,8 +180,12 @@ impl Search {
                 in_period.filter(|one| rows.iter().any(|rows| one.spans.contains_key(&rows.view.history)));
             of_view.cloned().collect()
         };
+        let are_rewritten = withdrawals
+            .iter()
+            .all(|one| matches!(one.rows, lineate_state::command::WithdrawnRows::Rewritten { .. }));
+        let fate = if are_rewritten { "replayed" } else { "withdrawn" };
         let reason = format!(
-            "it depends on a refresh, fill, query or run that read {project}/{view} with rows that were withdrawn since"
+            "it depends on a refresh, fill, query or run that read {project}/{view} with rows that were {fate} since"
         );
         let has_any = !withdrawals.is_empty();
         for made in impact::computed_from_withdrawn(node.meta(), withdrawals) {

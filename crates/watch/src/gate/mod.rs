@@ -175,7 +175,7 @@ pub fn lacks_inputs(node: &Node, model: Hash) -> bool {
     {
         let meta = node.meta().read();
         let has_sets = |state: &ModelState| state.record == model && !state.draft.datasets.is_empty();
-        if meta.withdrawals().is_empty() || meta.models().any(has_sets) {
+        if !meta.has_withdrawn_rows() || meta.models().any(has_sets) {
             return false;
         }
     }

@@ -82,6 +82,8 @@ impl Report for ReplayedSource {
             ("replaced", self.replaced),
             ("added", self.added),
             ("returned", self.returned),
+            ("removed", self.removed),
+            ("skipped", self.skipped),
             ("unchanged", self.unchanged),
             ("kept", self.kept),
             ("left behind", self.left_behind),
@@ -90,16 +92,8 @@ impl Report for ReplayedSource {
         page.facts(
             counts.into_iter().filter(|(_, rows)| *rows > 0).map(|(name, rows)| (name, number::count(rows))),
         );
-        if self.kept > 0 {
-            page.note(
-                "kept rows stay as they are: the source no longer has them, or they were not read again",
-            );
-        }
-        if self.rewrites {
-            page.note("earlier loads and pushes are rewritten, and can then only be withdrawn together");
-        }
-        if let Some(warning) = &self.confirmation {
-            page.note(warning);
+        for notice in self.notices.iter().chain(&self.confirmation) {
+            page.note(notice);
         }
     }
 
@@ -114,6 +108,9 @@ impl Report for ReplayedSource {
             "kept": self.kept,
             "left_behind": self.left_behind,
             "unfit": self.unfit,
+            "removed": self.removed,
+            "skipped": self.skipped,
+            "notices": self.notices,
             "rewrites": self.rewrites,
             "confirmation": self.confirmation,
         })

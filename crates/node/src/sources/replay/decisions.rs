@@ -33,6 +33,8 @@ pub(super) struct ReplayRules {
     pub(super) compares: bool,
     /// Whether created times follow from event times.
     pub(super) has_delay: bool,
+    /// Whether rows go if `where` leaves out their messages.
+    pub(super) removes_excluded: bool,
 }
 
 impl PlannedRow {
@@ -110,7 +112,7 @@ pub(super) fn settle(
             let is_later = Some(one.written()) > last_removed;
             if one.is_kept() && has_left && is_later && !rules.compares {
                 return Err(Error::Invalid(
-                    "a row would get other keys or times, but it has a later correction or deletion that the source lacks; withdraw that \
+                    "a row would go, or get other keys or times, but it has a later correction or deletion that the source lacks; withdraw that \
                      (`lineate withdraw`), replay, and then write it again with the new keys and times"
                         .into(),
                 ));

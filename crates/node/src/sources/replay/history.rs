@@ -35,7 +35,7 @@ const ROWS_OF_MESSAGE: u64 = 2;
 /// A replay that takes what a source has. The source goes on meanwhile.
 pub struct HistoryReplay<'a> {
     writer: SourceWriter<'a>,
-    /// One for each version that reads the source in another way, the newest first. They only convert.
+    /// One for each of [`ReadMessages::versions`]. They only convert.
     versions: Vec<SourceWriter<'a>>,
     work: ReplayWork,
     began: TimestampUs,
@@ -69,7 +69,7 @@ impl<'a> HistoryReplay<'a> {
         let began = node.time().now();
         let newest = writer.targets.newest.clone();
         let source = &writer.stored.source;
-        let (views, defined): (Vec<ViewDefinition>, Vec<i64>) =
+        let (views, mut defined): (Vec<ViewDefinition>, Vec<i64>) =
             distinct_versions(node, &newest)?.into_iter().unzip();
         let is_read_whole =
             matches!(source.origin, Origin::Delta { .. } | Origin::Table { cursor: None, .. });
@@ -82,7 +82,21 @@ impl<'a> HistoryReplay<'a> {
             began: began.0,
             compares: source.changes == Some(Changes::Mirror) || source.compare.is_some(),
             has_delay: newest.known_after().is_some(),
+            // In a topic of changes, a message outside `where` is a deletion.
+            removes_excluded: matches!(source.origin, Origin::Topic { .. })
+                && source.filter.is_some()
+                && source.changes.is_none(),
         };
+        let mut versions =
+            views.iter().map(|view| converting_for(&writer, view.clone())).collect::<Result<Vec<_>>>()?;
+        if rules.removes_excluded {
+            let mut unfiltered = writer.clone();
+            unfiltered.stored.source.filter = None;
+            for view in &views {
+                versions.push(converting_for(&unfiltered, view.clone())?);
+            }
+            defined.extend_from_within(..);
+        }
         let directory = node.writes().uploads().directory_for_replays();
         let read = ReadMessages::new(directory, newest.clone(), &defined, rules, filter)?;
         let last_fill = node.meta().read().last_fill(newest.history);
@@ -100,8 +114,6 @@ impl<'a> HistoryReplay<'a> {
             rejected: 0,
             has_caught_up: false,
         };
-        let versions =
-            views.into_iter().map(|view| converting_for(&writer, view)).collect::<Result<Vec<_>>>()?;
         Ok(Self { writer, versions, work, began, count: 0 })
     }
 

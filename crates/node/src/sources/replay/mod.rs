@@ -45,6 +45,10 @@ pub struct ReplayedRows {
     pub left_behind: u64,
     /// Messages that do not fit the view or its rules.
     pub unfit: u64,
+    /// Rows whose messages `where` leaves out now.
+    pub removed: u64,
+    /// Messages in a topic with updates or deletions whose rows were not found.
+    pub skipped: u64,
     /// Whether its load takes the place of earlier commits.
     pub rewrites: bool,
     /// Its load, once that is committed.
@@ -52,9 +56,9 @@ pub struct ReplayedRows {
 }
 
 impl ReplayedRows {
-    /// Whether withdrawn rows would return, or rows would stay behind in an earlier version.
+    /// Whether withdrawn rows would return, or the newest version would lack some.
     pub fn needs_confirmation(&self) -> bool {
-        self.load.is_none() && (self.returned > 0 || (self.left_behind > 0 && self.added > 0))
+        self.load.is_none() && (self.returned + self.skipped > 0 || (self.left_behind > 0 && self.added > 0))
     }
 
     fn is_to_commit(&self, options: ReplayOptions) -> bool {

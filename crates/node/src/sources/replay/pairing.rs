@@ -34,7 +34,7 @@ pub(super) struct PairedRow {
 }
 
 /// One bit for each number up to the greatest.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct NumberSet(Vec<u64>);
 
 impl NumberSet {

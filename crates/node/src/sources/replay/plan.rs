@@ -15,7 +15,7 @@ use lineate_replica::{
     read::{ViewRows, WantedRows},
 };
 use lineate_segment::{schema::ViewSchema, versions::RowOrder};
-use lineate_types::{TimestampUs, ViewDefinition, Withdrawals, WithdrawnSpan, limits};
+use lineate_types::{EventIdentity, TimestampUs, ViewDefinition, Withdrawals, WithdrawnSpan, limits};
 
 use super::{
     ReplayedRows,
@@ -25,7 +25,7 @@ use super::{
     reading::ReadMessages,
     summaries::{Digest, NUMBERS_IN_PARTITION, Standing, StoredRow, summarise},
 };
-use crate::{Error, Result};
+use crate::{Error, Result, write::is_read_without_ids};
 
 /// The positions of rows, each with a created time for which it is written.
 type ChosenRows = Partitions<(u64, Option<i64>)>;
@@ -71,12 +71,13 @@ impl ReplayPlan {
         let live = scanner.open(&read.newest)?;
         let mut stored = scanner.scan_all(&live)?;
         let mut pairing = pair(read, &mut stored, may_add, cancellation)?;
-        let mut planned = planned_rows(read, &mut stored.live, &mut pairing, may_add)?;
+        let mut counts = ReplayedRows::default();
+        let mut planned = planned_rows(read, &mut stored.live, &mut pairing, may_add, &mut counts)?;
         let mut plan = Self {
             counts: ReplayedRows {
                 unfit: read.unfit,
                 left_behind: left_behind(read, &mut stored, &pairing)?,
-                ..ReplayedRows::default()
+                ..counts
             },
             never_stored: 0,
             rewritten_from: None,
@@ -87,10 +88,16 @@ impl ReplayPlan {
 
         // The first pass finds the oldest row that has to go. All rows from its commit on are written again.
         let mut first: Option<i64> = None;
+        let counts_copies =
+            read.newest.identity != Some(EventIdentity::Row) && is_read_without_ids(replica, &read.newest);
         for partition in planned.numbers() {
             cancellation.check()?;
             for rows in by_place(planned.read(partition)?) {
-                settle(rows, read.rules, &mut first)?;
+                let settled = settle(rows, read.rules, &mut first)?;
+                // Windows over an earlier version without ids would count a copy beside its original.
+                if counts_copies && !settled.iter().all(PlannedRow::is_unchanged) {
+                    first = Some(0);
+                }
             }
         }
         // After a correction of the clock, a time of day does not name one commit.
@@ -146,14 +153,16 @@ fn pair(
 ) -> Result<RowPairing> {
     let mut pairing = RowPairing::new(&read.directory, cancellation)?;
     let began = if may_add { read.rules.began } else { i64::MIN };
-    pairing.pair_by_content(&mut stored.live, &mut read.versions)?;
-    pairing.pair_by_content(&mut stored.withdrawn, &mut read.versions)?;
-    pairing.pair_by_identity(&mut stored.live, &mut read.versions[0].rows, began)?;
+    let count = read.selecting_versions();
+    let versions = &mut read.versions[..count];
+    pairing.pair_by_content(&mut stored.live, versions)?;
+    pairing.pair_by_content(&mut stored.withdrawn, versions)?;
+    pairing.pair_by_identity(&mut stored.live, &mut versions[0].rows, began)?;
     for rows in &mut stored.earlier {
-        pairing.pair_by_content(rows, &mut read.versions)?;
+        pairing.pair_by_content(rows, versions)?;
     }
     for rows in stored.earlier.iter_mut().chain([&mut stored.withdrawn]) {
-        pairing.pair_by_identity(rows, &mut read.versions[0].rows, began)?;
+        pairing.pair_by_identity(rows, &mut versions[0].rows, began)?;
     }
     Ok(pairing)
 }
@@ -164,6 +173,7 @@ fn planned_rows(
     live: &mut Partitions<StoredRow>,
     pairing: &mut RowPairing,
     may_add: bool,
+    counts: &mut ReplayedRows,
 ) -> Result<Partitions<PlannedRow>> {
     let mut planned: Partitions<PlannedRow> = Partitions::new(&read.directory)?;
     let mut add = |one: PlannedRow| planned.add(one.row.partition(), &one);
@@ -176,9 +186,12 @@ fn planned_rows(
         }
         for message in read.fitting.read(partition)? {
             let own = pairs.remove(&message.number).unwrap_or_default();
-            if own.is_empty() && may_add && message.may_be_added {
+            let is_missing = own.is_empty() && message.may_be_added;
+            if is_missing && may_add {
                 add(PlannedRow::added(message, arrival))?;
             }
+            // A deletion is stored at the times of the row that it finds, or not at all.
+            counts.skipped += u64::from(is_missing && read.has_dependent_changes && !message.is_deletion);
             for pair in &own {
                 let (new, removal) = PlannedRow::replacing(message, pair);
                 add(new)?;
@@ -190,10 +203,16 @@ fn planned_rows(
             add(PlannedRow::kept(pair.stored))?;
         }
     }
+    // The other rows stay, unless they equal messages that `where` leaves out.
+    let selected = pairing.paired_rows.clone();
+    let count = read.selecting_versions();
+    pairing.pair_by_content(live, &mut read.versions[count..])?;
     for partition in live.numbers() {
         for row in live.read(partition)? {
-            if !pairing.paired_rows.contains(row.number) {
-                add(PlannedRow::kept(row))?;
+            if !selected.contains(row.number) {
+                let is_removed = pairing.paired_rows.contains(row.number);
+                counts.removed += u64::from(is_removed);
+                add(PlannedRow { is_removed, ..PlannedRow::kept(row) })?;
             }
         }
     }

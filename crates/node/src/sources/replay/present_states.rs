@@ -4,7 +4,7 @@ use lineate_state::{
     catalog::sources::{Changes, Origin, Source, TIMESTAMP},
     command::SourceStep,
 };
-use lineate_types::{TimestampUs, ViewDefinition};
+use lineate_types::{Principal, TimestampUs, ViewDefinition};
 
 use super::{ReplayOptions, ReplayedRows};
 use crate::{
@@ -81,7 +81,7 @@ impl<'a> StateReplay<'a> {
     ///
     /// # Errors
     /// The definition has changed, the disk is full, or this node does not lead.
-    pub async fn finish(self) -> Result<ReplayedRows> {
+    pub async fn finish(self, principal: &Principal) -> Result<ReplayedRows> {
         let Self { mut writer, load, options, at } = self;
         let node = writer.node;
         let view = writer.targets.newest.clone();
@@ -110,6 +110,7 @@ impl<'a> StateReplay<'a> {
             ..ReplayedRows::default()
         };
         if counts.is_to_commit(options) {
+            writer.principal.clone_from(principal);
             writer.load(differences.rows, None, SourceStep::default()).await?;
             counts.load =
                 node.meta().read().loads().filter(|(_, load)| load.view == view.id).map(|(id, _)| id).max();

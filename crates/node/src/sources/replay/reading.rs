@@ -40,7 +40,7 @@ pub(super) struct ReadMessages {
     pub(super) directory: PathBuf,
     pub(super) newest: ViewDefinition,
     pub(super) rules: ReplayRules,
-    /// The newest version first.
+    /// The newest version first. With [`ReplayRules::removes_excluded`], they all follow again without `where`.
     pub(super) versions: Vec<MappedMessages>,
     /// The rows of the newest version that may be written, by their numbers.
     pub(super) fitting: Partitions<MessageRow>,
@@ -83,6 +83,11 @@ impl ReadMessages {
         })
     }
 
+    /// The number of [`Self::versions`] that obey `where`.
+    pub(super) fn selecting_versions(&self) -> usize {
+        if self.rules.removes_excluded { self.versions.len() / 2 } else { self.versions.len() }
+    }
+
     /// Adds canonical rows of the version at an index. Their created time is [`ReplayRules::began`] if they have none of their own.
     pub(super) fn add(
         &mut self,
@@ -122,6 +127,7 @@ impl ReadMessages {
                 self.unfit += 1;
             } else if times.value(row) >= self.filter.since {
                 message.position = self.spooled + row as u64;
+                message.is_deletion = rows.column(schema.deleted()).as_boolean().value(row);
                 message.may_be_added = times.value(row) >= retained_from
                     && never_erased.as_ref().is_none_or(|marks| marks.value(row));
                 self.fitting.add(message.number / NUMBERS_IN_PARTITION, &message)?;

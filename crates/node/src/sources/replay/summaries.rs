@@ -56,6 +56,8 @@ pub(super) struct MessageRow {
     /// Whether it may become a row without having been one. An erasure or the retention may have removed it.
     #[n(4)]
     pub(super) may_be_added: bool,
+    #[n(5)]
+    pub(super) is_deletion: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, Encode, Decode)]

@@ -66,6 +66,7 @@ pub(crate) struct SourceLoad {
     /// The view for rejected messages, and a file with its new rows.
     pub(crate) rejected: Option<(ViewDefinition, SourceFile)>,
     pub(crate) step: SourceStep,
+    pub(crate) requester: Requester,
 }
 
 pub(crate) enum SourceRows {
@@ -89,9 +90,9 @@ impl SourceLoad {
         progress: &OnProgress,
         cancellation: &Cancellation,
     ) -> Result<(u64, Vec<Notice>)> {
-        let Self { receivers, rows, rejected, step } = self;
+        let Self { receivers, rows, rejected, step, requester } = self;
         let view = &asked_for(&receivers)?.view;
-        let (request, requester) = (request_for(view, &[]), Requester::from(&system()));
+        let request = request_for(view, &[]);
         let unique = Hash::in_domain(
             IDENTITY_DOMAIN,
             format!("{:?} {}", step.expected, replica.commands.now().0).as_bytes(),

@@ -203,7 +203,7 @@ impl<'a> Caveats<'a> {
     /// For the rows of a view that both sides have read.
     fn add_of_history(&mut self, history: HistoryId, view: Hash, Read { up_to, at }: Read) {
         let node = self.app.node();
-        let withdrawn = node.meta().read().withdrawn(history);
+        let withdrawn = node.meta().read().withdrawn_by_callers(history);
         if withdrawn.spans().iter().any(|span| up_to.is_split_by(span.at)) {
             self.add(view, "rows were withdrawn from it, which only one side may have read");
         }

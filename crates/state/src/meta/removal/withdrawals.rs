@@ -61,6 +61,21 @@ impl WithdrawalIndex {
         }
         self.all.push(withdrawal);
     }
+
+    /// When the rows of a commit were withdrawn. Rewritten rows are withdrawn with the load of their replay.
+    fn withdrawn_at(&self, history: HistoryId, commit_time: TimestampUs) -> Option<TimestampUs> {
+        self.of_histories.get(&history)?.at(self.last_copy(history, commit_time))
+    }
+
+    /// The commit time of the last replay that has rewritten the rows of a commit, or else their own.
+    fn last_copy(&self, history: HistoryId, mut commit_time: TimestampUs) -> TimestampUs {
+        let Some(hidden) = self.of_histories.get(&history) else { return commit_time };
+        // A replay only rewrites earlier rows, so this ends.
+        while let Some(next) = hidden.at(commit_time).filter(|at| self.rewrites.contains(at)) {
+            commit_time = next;
+        }
+        commit_time
+    }
 }
 
 impl Meta {
@@ -76,7 +91,7 @@ impl Meta {
 
     /// The commit time at which a load was withdrawn, if it was.
     pub fn withdrawn_at(&self, load: &LoadState) -> Option<TimestampUs> {
-        self.hidden_at(load).filter(|at| !self.withdrawals.rewrites.contains(at))
+        self.withdrawals.withdrawn_at(load.history, load.commit_time)
     }
 
     /// The commit time at which a load was withdrawn, or rewritten by a replay.
@@ -84,33 +99,48 @@ impl Meta {
         self.withdrawals.of_histories.get(&load.history)?.at(load.commit_time)
     }
 
-    /// Like [`Self::withdrawn`], without the rows that replays have rewritten. Internal.
+    /// Like [`Self::withdrawn`], without the rows that still count in the load of a replay. Internal.
     #[doc(hidden)]
     pub fn withdrawn_by_callers(&self, history: HistoryId) -> Withdrawals {
-        let all = self.withdrawn(history);
-        Withdrawals::default()
-            .with(all.spans().iter().copied().filter(|span| !self.withdrawals.rewrites.contains(&span.at)))
+        let hidden = self.withdrawn(history);
+        let spans = hidden.spans().iter().filter_map(|span| {
+            self.withdrawals.withdrawn_at(history, span.first).map(|at| WithdrawnSpan { at, ..*span })
+        });
+        Withdrawals::default().with(spans)
+    }
+
+    /// Whether any rows were withdrawn, and not just rewritten. Internal.
+    #[doc(hidden)]
+    pub fn has_withdrawn_rows(&self) -> bool {
+        self.withdrawals.all.len() > self.withdrawals.rewrites.len()
+    }
+
+    /// The rewrites whose rows a load has: that of its own replay, and those of the replays that it has rewritten. Internal.
+    #[doc(hidden)]
+    pub fn rewrites_in(&self, id: LoadId) -> Vec<&Withdrawal> {
+        let index = &self.withdrawals;
+        let Some(load) = self.loads.get(&id).filter(|load| index.rewrites.contains(&load.commit_time)) else {
+            return Vec::new();
+        };
+        let rewrites = index.all.iter().filter(|one| index.rewrites.contains(&one.at));
+        rewrites
+            .filter(|one| one.spans.contains_key(&load.history))
+            .filter(|one| index.last_copy(load.history, one.at) == load.commit_time)
+            .collect()
     }
 
     /// Refuses to withdraw rows that would go on counting, because the load of a replay has them now.
-    fn check_not_rewritten(&self, history: HistoryId, span: WithdrawnSpan) -> Result<()> {
+    fn check_not_rewritten(&self, history: HistoryId, wanted: WithdrawnSpan) -> Result<()> {
         let hidden = self.withdrawn(history);
-        let times = hidden.touching(span.first, span.last).iter().map(|span| span.at);
-        let rewrites: BTreeSet<TimestampUs> =
-            times.filter(|at| self.withdrawals.rewrites.contains(at)).collect();
-        for time in rewrites {
-            let Some((id, load)) = self.loads().find(|(_, load)| load.commit_time == time) else { continue };
-            if self.hidden_at(load).is_none() {
-                return Err(Error::Conflict(format!(
-                    "a replay has rewritten these rows, so they are part of load:l{} now; withdraw all of that, remove the wrong rows \
-                     from the source, and replay it again",
-                    id.0
-                )));
-            }
-            // A later replay can have rewritten that load.
-            self.check_not_rewritten(history, WithdrawnSpan { first: time, last: time, ..span })?;
-        }
-        Ok(())
+        let spans = hidden.touching(wanted.first, wanted.last).iter();
+        let mut copies = spans.map(|span| self.withdrawals.last_copy(history, span.first));
+        let Some(time) = copies.find(|time| !hidden.has(*time)) else { return Ok(()) };
+        let Some((id, _)) = self.loads().find(|(_, load)| load.commit_time == time) else { return Ok(()) };
+        Err(Error::Conflict(format!(
+            "a replay has rewritten these rows, so they are part of load:l{} now; withdraw all of that, remove the wrong rows from the \
+             source, and replay it again; this loses the rows that the source no longer has",
+            id.0
+        )))
     }
 
     /// Whether rows of a view were withdrawn after a commit time. Whatever was computed from its rows up to then may have them.
@@ -217,7 +247,12 @@ impl Meta {
     pub fn records_withdrawn_by(&self, withdrawal: &Withdrawal) -> Result<Vec<Hash>> {
         let (first, last) = match &withdrawal.rows {
             WithdrawnRows::Load(id) => {
-                return Ok(self.loads_with(*id)?.into_iter().map(|(_, load)| load.record).collect());
+                let mut records: Vec<Hash> =
+                    self.loads_with(*id)?.into_iter().map(|(_, load)| load.record).collect();
+                for rewrite in self.rewrites_in(*id) {
+                    records.extend(self.records_withdrawn_by(rewrite)?);
+                }
+                return Ok(records);
             }
             WithdrawnRows::Pushed { first, last, .. } | WithdrawnRows::Rewritten { first, last, .. } => {
                 (*first, *last)
