@@ -149,7 +149,7 @@ views:
   - {name: spent, entity: customer, events: orders, aggregates: [{name: total, sum: amount, over: [all]}]}
   - {name: cost, entity: order, events: orders, aggregates: [{name: total, sum: amount, over: [all]}]}
   - {name: derived, entity: customer, sql: "SELECT id, sum(amount) AS total FROM orders__events GROUP BY id"}
-services: [{name: totals, features: ["spent.*", "cost.*", "derived.*"]}]
+services: [{name: totals, features: ["spent.*", "cost.*", "derived.*"]}, {name: windows, features: ["spent.*"]}]
 """
 
 
@@ -185,8 +185,10 @@ def test_what_reads_the_view_is_right_after_a_replay(lake, identity, mistake):
         program.json("dataset", "certify", name, "--output", name)
         subprocess.run([sys.executable, lake.directory / name / "leaks.py"], check=True, timeout=DEADLINE_S)
         assert "withdrawn" not in program.run("model", "promote", f"{name}@v1", "live").stderr
+    # The others also depend on the first refresh.
+    store.training_set([{"id": 0, "event_timestamp": DAY}], "windows", name="unaffected")
     recalled = program.run("recall", replayed.load).stdout
-    assert "before@v1" in recalled and "after@v1" not in recalled and "withdrawn" not in recalled, recalled
+    assert "before@v1" in recalled and "unaffected" not in recalled and "withdrawn" not in recalled, recalled
 
     store.withdraw(replayed.load, yes=True)
     assert ("withdrawn" in program.run("model", "promote", "before@v1", "next").stderr) == replayed.rewrites
@@ -217,7 +219,7 @@ def follow_with_tax(followed, source, view):
 def test_a_topic_gets_the_rows_of_its_new_filter(topic, identity):  # noqa: F811
     topic.follow("where: {type: [a, b]}", identity)
     for number, kind in enumerate("abc"):
-        topic.send(message(1, 5, number=number, type=kind, tax=number), 1)
+        topic.send(message(number, 5, number=number, type=kind, tax=number), 1)
     topic.wait()
     follow_with_tax(topic, "where: {type: [b, c]}", identity)
     topic.store.replay_source("v")
