@@ -6,12 +6,13 @@ import http.server
 import io
 import json
 import queue
+import subprocess
 import threading
 import uuid
 
 import lineate
 import pytest
-from program import DEADLINE_S
+from program import DEADLINE_S, binary
 
 confluent_kafka = pytest.importorskip("confluent_kafka")
 fastavro = pytest.importorskip("fastavro")
@@ -69,10 +70,10 @@ class World:
         sent_at = datetime.datetime(2024, 1, 1, tzinfo=datetime.timezone.utc)
         self.producer.produce("orders", value, key, partition=0, timestamp=int(sent_at.timestamp()) * 1000, **options)
 
-    def follow(self, **source):
+    def follow(self, definitions=DEFINITIONS, **source):
         assert self.producer.flush(DEADLINE_S) == 0
         source = json.dumps({"connection": "events", "topic": "orders"} | source)
-        self.store.apply(DEFINITIONS.replace("SOURCE", source), quiet=True)
+        self.store.apply(definitions.replace("SOURCE", source), quiet=True, yes=True)
 
     def rows(self):
         self.store.wait_for_source("orders", timeout=DEADLINE_S)
@@ -134,6 +135,63 @@ def test_a_retry_decodes_protobuf_and_its_keys_once_the_registry_has_their_schem
     world.web.schemas["ids/1"] = {"schema": json.dumps(key)}
     assert world.store.retry_source("orders").repaired == 2
     assert world.rows() == [(1, 0, "Paid"), (2, -5, "Paid")]
+
+
+def test_a_small_binary_number_is_no_key_of_a_registry(world):
+    world.send((7).to_bytes(8, "big"), '{"id": 1, "number": 2}')
+    world.follow(DEFINITIONS.replace("id: __key.id, ", "").replace("__schema", "__key"))
+    assert world.rows() == [(1, 2, "\0\0\0\0\0\0\0\7")]
+
+
+def test_a_retry_decodes_a_key_that_no_column_needed_when_it_was_rejected(world):
+    schema = record("Paid", id="long", number="int")
+    value = b"\0\0\0\0\2" + avro(schema, {"id": 1, "number": 2})
+    world.send(avro("string", "u1"), value, headers={"__key_schema_id": b"\0\0\0\0\1"})
+    without_key = DEFINITIONS.replace("id: __key.id, ", "")
+    world.follow(without_key, format="avro")
+    assert world.rows() == []
+
+    world.follow(without_key.replace("__schema", "__key"), format="avro")
+    world.web.schemas["ids/2"] = {"schema": json.dumps(schema)}
+    assert world.store.retry_source("orders").still_rejected == 1
+    world.web.schemas["ids/1"] = {"schema": '"string"'}
+    assert world.store.retry_source("orders").repaired == 1
+    assert world.rows() == [(1, 2, "u1")]
+
+
+@pytest.mark.long
+def test_an_erasure_finds_a_person_in_decoded_keys_and_spares_the_others(world):
+    key = record("Key", id="long")
+    world.web.schemas["ids/1"] = {"schema": json.dumps(key)}
+
+    def send_for_both():
+        for card in (70707, 80808):
+            for number in (1, "many"):
+                world.send(b"\0\0\0\0\1" + avro(key, {"id": card}), json.dumps({"number": number}))
+        assert world.producer.flush(DEADLINE_S) == 0
+
+    send_for_both()
+    world.follow()
+    assert len(world.rows()) == 2
+    words = ["erase", "--entity", "card=70707", "--order", "ticket", "--yes"]
+    subprocess.run([binary(), "--addr", world.store.address, *words], check=True, timeout=DEADLINE_S)
+    send_for_both()
+    assert world.rows() == [(80808, 1, None)]
+    kept = world.store.sql("SELECT message_key FROM orders_rejected__history").to_arrow()["message_key"].drop_null()
+    assert [json.loads(one)["__key"] for one in kept.to_pylist()] == [{"id": 80808}] * 2
+
+
+def test_a_rare_field_can_be_accepted_while_the_others_stay_watched(world):
+    def doubt_after(value):
+        world.send('{"id": 1}', value)
+        assert world.producer.flush(DEADLINE_S) == 0
+        return world.store.wait_for_source("orders", timeout=DEADLINE_S).doubt or ""
+
+    world.follow(DEFINITIONS.replace("__schema", "rare"))
+    assert "no row so far has a field for `kind`" in doubt_after('{"number": 1}')
+    assert world.store.resume_source("orders", accept_gap=True) == "rows may lack a field for `kind`"
+    assert not doubt_after('{"number": 2}')
+    assert "no field for `number`, while" in doubt_after('{"count": 3}')
 
 
 def test_a_refused_client_tries_again_and_shows_no_secret(world):

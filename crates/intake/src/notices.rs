@@ -11,7 +11,7 @@ use std::{
 use lineate_types::{TimestampUs, limits};
 
 use crate::{
-    Error, Result,
+    Error, Intake, Result,
     epoch::{EpochColumn, EpochUnit},
     text::Settled,
 };
@@ -90,6 +90,8 @@ struct Noticed {
     epochs: BTreeMap<String, EpochColumn>,
     /// What is settled for the columns of times.
     settled: BTreeMap<String, Settled>,
+    /// For columns with paths: whether any row has had a value.
+    paths: BTreeMap<String, bool>,
     /// How the data was read, for the lineage.
     facts: BTreeSet<(String, String)>,
     /// The time that the notice about such a column shows. All files of a load and all batches of a stream share it, so that they have the
@@ -115,6 +117,11 @@ impl Notices {
                 messages.iter().map(|text| notice(*kind, column, text.clone()))
             })
             .collect();
+        for (column, has_value) in &noticed.paths {
+            if !has_value && !file.is_empty() {
+                notices.push(notice(NoticeKind::Empty, column, Intake::ABSENT_FROM_FILE.to_owned()));
+            }
+        }
         if noticed.left_out > 0 {
             notices.push(notice(
                 NoticeKind::Ignored,
@@ -139,6 +146,11 @@ impl Notices {
         }
         noticed.count += 1;
         noticed.notices.entry((column.to_owned(), kind)).or_default().push(message);
+    }
+
+    /// Notes that a row has a value at the path of a column, or lacks that path.
+    pub(crate) fn note_path(&self, column: &str, has_value: bool) {
+        *self.noticed().paths.entry(column.to_owned()).or_default() |= has_value;
     }
 
     /// Records how the data was read.

@@ -53,16 +53,16 @@ impl Batch {
         let (partition, offset) = (message.partition(), message.offset());
         let mut envelope =
             Envelope { time: time_of(message), offset: Some((partition, offset)), ..Envelope::default() };
-        // An id from a header is put before the bytes. So a rejected message keeps it for a retry.
+        // An id from a header is put before the bytes. A rejected message keeps it for a retry, which can be the first to need the key.
         if let Some(key) = message.key() {
-            let id = if decoder.decodes_keys() { schema_id(message, KEY_SCHEMA_ID) } else { &[] };
+            let id = if decoder.may_decode_keys() { schema_id(message, KEY_SCHEMA_ID) } else { &[] };
             let mut key = self.copy(id, key);
             envelope.decoded_key = decoder.key(&key)?;
             if let Some(Ok(json)) = &envelope.decoded_key {
                 self.bytes += json.len();
-                key = key.slice(id.len()..);
             }
             self.bytes += key.len();
+            envelope.key_schema_id = (!id.is_empty()).then(|| key.split_to(id.len()));
             envelope.key = Some(key);
         }
         let id = if decoder.decodes_values() { schema_id(message, VALUE_SCHEMA_ID) } else { &[] };

@@ -24,6 +24,7 @@ const MOST_SCHEMAS: usize = 128;
 pub(super) struct Decoder {
     format: MessageFormat,
     needs_keys: bool,
+    may_decode_keys: bool,
     /// Whether the types of Kafka Connect become dates, times and decimals. Views without `changes` can have them as numbers.
     has_connect_types: bool,
     /// `None` if the connection has none, or nothing needs it.
@@ -51,13 +52,26 @@ impl Decoder {
         let compares_key = conditions.any(|condition| condition.path.split('.').next() == Some("__key"));
         // Other keys can look as if they named a schema, such as binary numbers. So the registry is not asked about unused ones.
         let needs_keys = request.columns.reads_key || has_changes || compares_key;
+        let may_decode_keys = needs_keys || url.is_some();
         let url = url.filter(|_| needs_keys || format != MessageFormat::Json);
         let registry = url.map(|url| Registry::new(url, options, request.runtime.clone()));
         let registry = registry.transpose().map_err(Failure::Outage)?;
-        Ok(Self { format, needs_keys, has_connect_types: has_changes, registry, schemas: BTreeMap::new() })
+        Ok(Self {
+            format,
+            needs_keys,
+            may_decode_keys,
+            has_connect_types: has_changes,
+            registry,
+            schemas: BTreeMap::new(),
+        })
     }
 
-    pub(super) fn decodes_keys(&self) -> bool {
+    /// Whether keys are needed, or the connection could decode them for a later version of the view.
+    pub(super) fn may_decode_keys(&self) -> bool {
+        self.may_decode_keys
+    }
+
+    fn decodes_keys(&self) -> bool {
         self.needs_keys && self.registry.is_some()
     }
 
@@ -68,6 +82,10 @@ impl Decoder {
     /// Returns what [`Envelope::decoded_key`] is for a key.
     pub(super) fn key(&mut self, key: &[u8]) -> Result<Option<Result<Bytes, String>>, Failure> {
         let Some((id, body)) = unframe(key).filter(|_| self.decodes_keys()) else { return Ok(None) };
+        // This is a small number from Java's `LongSerializer`. Registries count from one.
+        if id == SchemaId::Number(0) && key.len() == size_of::<i64>() {
+            return Ok(None);
+        }
         let json = match self.schema(id)? {
             Ok(Schema::Avro(schema)) => schema.json(body),
             Ok(Schema::Protobuf(schema)) => schema.json(body).map(|(_, json)| json),
@@ -130,7 +148,11 @@ impl Decoder {
 
     fn schema(&mut self, id: SchemaId) -> Result<&Result<Schema, String>, Failure> {
         if self.schemas.len() >= MOST_SCHEMAS && !self.schemas.contains_key(&id) {
-            self.schemas.pop_first();
+            // Binary keys can name ever new ids, which must not displace the schemas of the values.
+            self.forget_unusable();
+            if self.schemas.len() >= MOST_SCHEMAS {
+                self.schemas.pop_first();
+            }
         }
         let unknown = match self.schemas.entry(id) {
             Entry::Occupied(known) => return Ok(known.into_mut()),

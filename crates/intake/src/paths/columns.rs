@@ -10,6 +10,7 @@ use arrow::{
 
 use super::{
     UNREAD_FIELDS, below, first_index, first_step, in_text, is_document, note_absent, note_if_unread,
+    note_unread_in_text,
 };
 use crate::{
     Result,
@@ -69,12 +70,17 @@ impl NestedColumn {
         let fields = batch.schema_ref().fields();
         let mut step = field_among(fields, batch.columns(), path)?;
         while let Some((column, left)) = step {
-            let Some(rest) = left else { return Ok(Some(column)) };
+            let Some(rest) = left else {
+                if let Some(options) = options.filter(|_| column.has_value()) {
+                    options.notices.note_path(options.column, true);
+                }
+                return Ok(Some(column));
+            };
             let values = unpack(&column.values)?;
             step = match values.data_type() {
                 ArrowType::Null => Some((column, None)),
                 ArrowType::Struct(_) => in_structs(values.as_struct(), path, rest, options)?,
-                ArrowType::Map(..) => in_maps(&values, rest, options)?,
+                ArrowType::Map(..) => in_maps(&values, path, rest, options)?,
                 ArrowType::List(field)
                 | ArrowType::LargeList(field)
                 | ArrowType::ListView(field)
@@ -88,6 +94,12 @@ impl NestedColumn {
             };
         }
         Ok(None)
+    }
+
+    fn has_value(&self) -> bool {
+        let nulls =
+            json_texts(&self.values).map_or_else(|| self.values.logical_null_count(), Array::null_count);
+        nulls < self.values.len()
     }
 
     /// The values at some positions, and null for a row that has none.
@@ -151,6 +163,7 @@ fn in_lists<'p>(lists: &ArrayRef, field: &FieldRef, rest: &'p str) -> Followed<P
 
 fn in_maps<'p>(
     maps: &ArrayRef,
+    path: &str,
     rest: &'p str,
     options: Option<ConversionOptions<'_>>,
 ) -> Followed<PathStep<'p>> {
@@ -161,6 +174,15 @@ fn in_maps<'p>(
     let key = if values.data_type().is_nested() { rest.split('.').next().unwrap_or(rest) } else { rest };
     let keys = cast(&unpack(keys)?, &ArrowType::LargeUtf8)?;
     let keys = keys.as_string::<i64>();
+    // The keys of one row stand for those of the batch.
+    if let Some(options) = options.filter(|options| options.dialect.allows_schema_changes)
+        && let Some(last) = rows.iter().rfind(|of_row| of_row.start < of_row.end)
+    {
+        let prefix = path.strip_suffix(rest).unwrap_or_default();
+        for at in last.clone().take(UNREAD_FIELDS) {
+            note_if_unread(&format!("{prefix}{}", keys.value(at)), &options.dialect.paths, options.notices);
+        }
+    }
     let position = |mut of_row: Range<usize>| of_row.rfind(|at| keys.value(*at) == key);
     let positions: Vec<Option<usize>> = rows.into_iter().map(position).collect();
     if let Some(options) = options
@@ -196,6 +218,9 @@ fn in_texts(
             Some(text) if wrapper.name() == TYPED_JSON => found.append_value(text),
             Some(text) => found.append_value(serde_json::Value::from(text).to_string()),
         }
+    }
+    if let Some((options, last)) = options.zip(texts.as_string::<i32>().iter().flatten().next_back()) {
+        note_unread_in_text(last, path, rest, options.dialect, options.notices);
     }
     if has_absent && let Some(options) = options {
         note_absent(options.column, options.notices);

@@ -32,6 +32,20 @@ pub(crate) fn in_text<'a>(text: &'a str, path: &str) -> Result<Option<&'a str>, 
     Ok(found.filter(|(_, rest)| rest.is_none()).map(|(value, _)| value))
 }
 
+/// For a source: notes the fields that the rest of a path passes in a text. One row stands for its batch.
+pub(crate) fn note_unread_in_text(text: &str, path: &str, rest: &str, dialect: &Dialect, notices: &Notices) {
+    let mut objects = ParsedObjects::default();
+    if !dialect.allows_schema_changes || objects.follow(text.trim_ascii(), rest).is_err() {
+        return;
+    }
+    let root = path.strip_suffix(rest).unwrap_or_default();
+    for object in &objects.0 {
+        for (name, _) in object.fields.iter().take(UNREAD_FIELDS) {
+            note_if_unread(&format!("{root}{}{name}", object.prefix), &dialect.paths, notices);
+        }
+    }
+}
+
 /// An object that a path has led through.
 struct ParsedObject<'a, 'p> {
     /// The path up to it, with a dot at the end. Empty for the outermost one.

@@ -11,7 +11,7 @@ mod json;
 pub(crate) use columns::{NestedColumn, in_schema};
 pub use columns::{in_batch, json_texts};
 pub use json::in_json;
-pub(crate) use json::{JsonFlattener, in_text, is_document};
+pub(crate) use json::{JsonFlattener, in_text, is_document, note_unread_in_text};
 
 use crate::{Intake, NoticeKind, Notices, dialect::Change, names::are_alike, rows::Column};
 
@@ -52,6 +52,7 @@ fn note_if_unread(field: &str, paths: &[String], notices: &Notices) {
 /// Notes that a map or a text of JSON lacks the field of a column. Their type cannot say which fields they should have.
 pub(crate) fn note_absent(column: &str, notices: &Notices) {
     notices.add(NoticeKind::Empty, column, Change::Absent);
+    notices.note_path(column, false);
 }
 
 impl Intake {

@@ -10,11 +10,13 @@ use crate::{Error, Result, paths};
 pub(super) struct NestedCells {
     /// The position of the column with the JSON.
     root: usize,
+    path: String,
     /// The path inside the JSON.
     rest: String,
     /// For the column `user` from `user.name`, an export has the name itself under `user`.
     may_be_flat: bool,
     has_noted_absence: bool,
+    has_noted_value: bool,
     values: Builder,
 }
 
@@ -23,7 +25,15 @@ impl NestedCells {
     pub(super) fn new(header: &[String], path: &str, values: Builder) -> Option<Self> {
         let (root, rest) = paths::first_step(header.iter().map(String::as_str), path)?;
         let may_be_flat = paths::below(&values.options.column, path) == rest;
-        Some(Self { root, rest: rest?.to_owned(), may_be_flat, has_noted_absence: false, values })
+        Some(Self {
+            root,
+            path: path.to_owned(),
+            rest: rest?.to_owned(),
+            may_be_flat,
+            has_noted_absence: false,
+            has_noted_value: false,
+            values,
+        })
     }
 
     pub(super) fn push(&mut self, record: &Record<'_>, layout: &Layout) -> Result<()> {
@@ -52,8 +62,13 @@ impl NestedCells {
         let is_null =
             text.is_empty() || layout.null(text, is_quoted).is_some() || options.dialect.is_null(text);
         let found = paths::in_text(if is_null { "null" } else { text }, &self.rest)?;
-        if found.is_none() && !std::mem::replace(&mut self.has_noted_absence, true) {
-            paths::note_absent(&options.column, &options.notices);
+        let has_noted = if found.is_some() { &mut self.has_noted_value } else { &mut self.has_noted_absence };
+        if found != Some("null") && !std::mem::replace(has_noted, true) {
+            match found {
+                Some(_) => options.notices.note_path(&options.column, true),
+                None => paths::note_absent(&options.column, &options.notices),
+            }
+            paths::note_unread_in_text(text, &self.path, &self.rest, &options.dialect, &options.notices);
         }
         let raw: &RawValue =
             serde_json::from_str(found.unwrap_or("null")).map_err(|cause| cause.to_string())?;

@@ -5,12 +5,13 @@ use lineate_intake::Notice;
 use lineate_segment::schema::ViewSchema;
 use lineate_state::{
     catalog::sources::{Changes, Origin},
-    command::SeenFields,
+    command::{SeenFields, SourceStep},
     level::Level,
 };
+use lineate_types::Principal;
 
 use super::SourceWriter;
-use crate::{work::seen_fields, write::Converted};
+use crate::{Result, work::seen_fields, write::Converted};
 
 impl SourceWriter<'_> {
     /// Counts the rows of the newest version that are not deletions, if a task follows the source.
@@ -38,7 +39,7 @@ impl SourceWriter<'_> {
                 // A field that all messages have has come, even if it is null. But any path is null below a null, also a wrong one.
                 let is_path = view.source_of(feature).is_some_and(|from| from.contains('.'));
                 let shows_nothing = is_path && values.null_count() == values.len();
-                vec![true; if shows_nothing { 0 } else { written.len() }]
+                vec![true; if shows_nothing { 0 } else { written.len().min(seen_fields::MANY_ROWS as usize) }]
             },
         );
         self.observe_fields(seen);
@@ -58,6 +59,25 @@ impl SourceWriter<'_> {
         self.observe_fields(SeenFields::default());
     }
 
+    /// Ends the present doubts about fields for good, and records that. Returns what was accepted.
+    ///
+    /// # Errors
+    /// The cluster is below level 15, or this node does not lead.
+    pub async fn accept_absent_fields(self, principal: &Principal) -> Result<Option<String>> {
+        let mut stored = self.stored.fields.clone().unwrap_or_default();
+        let seen = self.counted_fields().unwrap_or_else(|| stored.clone());
+        let accepted = seen_fields::accept(&seen, &mut stored, &self.targets.newest);
+        if accepted.is_empty() {
+            return Ok(None);
+        }
+        self.node.replica().require_level(Level::FEEDS).await?;
+        let gap = format!("rows may lack a field for {}", accepted.join(", "));
+        let step = SourceStep { fields: Some(stored), ..SourceStep::default() };
+        let source = (&self.stored.project, &self.stored.source.view);
+        self.node.sources().step(principal, source, step, Some(gap.as_str())).await?;
+        Ok(Some(gap))
+    }
+
     fn observe_fields(&self, seen: SeenFields) {
         let counted = Some((self.stored.start, seen));
         self.node.sources().observe(&self.stored.project, &self.stored.source.view, |observation| {
@@ -67,9 +87,10 @@ impl SourceWriter<'_> {
 
     /// The counts for the next step, unless they are stored already.
     pub(super) fn fields_to_store(&self) -> Option<SeenFields> {
-        let counted = self.counted_fields()?;
+        let mut counted = self.counted_fields()?;
         let meta = self.node.meta().read();
         let stored = meta.source(&self.stored.project, &self.stored.source.view)?;
+        counted.optional = stored.fields.as_ref().map(|fields| fields.optional.clone()).unwrap_or_default();
         (meta.level() >= Level::FEEDS && stored.fields.as_ref() != Some(&counted)).then_some(counted)
     }
 

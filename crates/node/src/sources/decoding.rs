@@ -158,8 +158,7 @@ fn undecoded(rows: &RecordBatch, part: Part) -> Result<Vec<Rejected>> {
         Part::Key => {
             // A message that has only bytes is not retried, and would lose them if it were written again here.
             let is_whole = one.payload.is_some() || value.is_none();
-            let is_undecoded =
-                one.envelope.decoded_key.is_none() && one.envelope.key.as_deref().is_some_and(is_framed);
+            let is_undecoded = one.envelope.decoded_key.is_none() && is_framed(&framed_key(&one));
             (is_whole && is_undecoded).then_some(one)
         }
     };
@@ -171,7 +170,7 @@ fn decode_some_keys(
     left: &mut Vec<Rejected>,
     decode: impl Fn(&[Bytes]) -> Result<Vec<Messages>>,
 ) -> Result<Vec<Rejected>> {
-    let keys: Vec<Bytes> = left.iter().map(|one| one.envelope.key.clone().unwrap_or_default()).collect();
+    let keys: Vec<Bytes> = left.iter().map(framed_key).collect();
     let envelopes = decode(&keys)?.into_iter().flat_map(|some| some.envelopes);
     let mut changed = Vec::new();
     let mut bytes = 0;
@@ -223,6 +222,11 @@ fn decode_some(
     }
     left.drain(..taken.max(1));
     Ok(changed)
+}
+
+/// The key of a message, after the id from its header if it has one.
+fn framed_key(one: &Rejected) -> Bytes {
+    one.envelope.key_schema_id.iter().chain(&one.envelope.key).flatten().copied().collect()
 }
 
 fn kept_bytes(one: &Rejected) -> usize {

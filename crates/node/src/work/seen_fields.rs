@@ -7,7 +7,7 @@ use lineate_state::command::{FieldPresence, SeenFields};
 use lineate_types::{Hash, Name, ViewDefinition, limits};
 
 /// Where counts of rows stop. So many rows in sequence make a field regular, and are too long a gap for any field.
-const MANY_ROWS: u32 = 1_000;
+pub(crate) const MANY_ROWS: u32 = 1_000;
 /// An optional field has stopped once its gap is so many times its longest one.
 const GAP_FACTOR: u32 = 10;
 /// An optional field is not missed until it has come so often.
@@ -76,10 +76,12 @@ pub(crate) fn count_files<'a>(
     }
 }
 
-/// Why some features of a view may have missed values.
-pub(crate) fn doubt(seen: &SeenFields, view: &ViewDefinition) -> Option<String> {
+/// Why some features of a view may have missed values. Only what is `stored` says which of them are optional.
+pub(crate) fn doubt(seen: &SeenFields, stored: Option<&SeenFields>, view: &ViewDefinition) -> Option<String> {
     let named = |is_meant: &dyn Fn(&FieldPresence) -> bool| {
         let all = view.features.iter().map(|feature| &feature.name);
+        let all =
+            all.filter(|name| stored.is_none_or(|stored| !stored.optional.contains(&key_of(view, name))));
         let mut meant = all.filter(|name| seen.features.get(&key_of(view, name)).is_some_and(is_meant));
         let names: Vec<String> =
             meant.by_ref().take(NAMED_FEATURES).map(|name| format!("`{name}`")).collect();
@@ -99,10 +101,34 @@ pub(crate) fn doubt(seen: &SeenFields, view: &ViewDefinition) -> Option<String> 
     let reasons: Vec<String> = reasons.into_iter().flatten().collect();
     (!reasons.is_empty()).then(|| {
         format!(
-            "{}; if a field has another name or path, say so with `from` in its feature",
-            reasons.join("; ")
+            "{}; if a field has another name or path, say so with `from` in its feature; if it is optional, \
+             run `lineate source resume {} --accept-gap`",
+            reasons.join("; "),
+            view.name
         )
     })
+}
+
+/// Makes the features optional about which there is a doubt, and returns their names.
+pub(crate) fn accept(seen: &SeenFields, stored: &mut SeenFields, view: &ViewDefinition) -> Vec<String> {
+    let is_doubtful = |presence: &FieldPresence| {
+        has_never_come(presence)
+            || seems_renamed(presence, seen.unknown.len() as u32)
+            || presence.has_other_fields
+    };
+    // What the view no longer reads is forgotten.
+    let earlier = std::mem::take(&mut stored.optional);
+    let mut accepted = Vec::new();
+    for feature in &view.features {
+        let key = key_of(view, &feature.name);
+        if earlier.contains(&key) {
+            stored.optional.insert(key);
+        } else if seen.features.get(&key).is_some_and(is_doubtful) {
+            stored.optional.insert(key);
+            accepted.push(format!("`{}`", feature.name));
+        }
+    }
+    accepted
 }
 
 /// `rows` says whether each row has the field, the earliest first. The numbers of unknown fields are those before and after all of them.

@@ -14,6 +14,9 @@ pub struct SeenFields {
     /// By the hash of the feature's name in the data.
     #[n(1)]
     pub features: BTreeMap<u64, FieldPresence>,
+    /// The features whose fields may be absent, because an operator has accepted that.
+    #[n(2)]
+    pub optional: BTreeSet<u64>,
 }
 
 /// How regularly the field of a feature comes. A file counts as one row, and counts of rows stop at 1,000. Internal.

@@ -108,12 +108,13 @@ impl Applying {
             }
             replica.commands.check_space()?;
             replica.require_level(plan.resolved.level()).await?;
-            // An earlier release would store nulls for a path. The state cannot refuse one, since old logs have names with dots.
+            // An earlier release would store nulls for a path or `__schema`. The state cannot refuse one, since old logs have names with dots.
+            let is_path = |from: &str| from.contains('.') || from == lineate_state::catalog::sources::SCHEMA;
             let has_paths = plan
                 .resolved
                 .views
                 .iter()
-                .any(|view| view.sources.iter().flatten().any(|(_, from)| from.contains('.')));
+                .any(|view| view.sources.iter().flatten().any(|(_, from)| is_path(from)));
             if has_paths {
                 replica.require_level(Level::FEEDS).await?;
             }

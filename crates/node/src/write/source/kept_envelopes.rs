@@ -2,6 +2,8 @@
 //!
 //! The name is the first field of the payload, and the key is `{"__bytes":"BASE64","__key":JSON}`. Both are text, so an erasure can
 //! search them. A message with a binary key would lose its content to the erasure of anyone.
+//!
+//! A key that is not decoded, and whose schema a header has named, follows a zero and `__key_schema_id:BASE64:`.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
@@ -13,6 +15,7 @@ use super::{Rejected, RejectedChange};
 const BEFORE_SCHEMA: &str = "{\"__schema\":";
 const BEFORE_BYTES: &str = "{\"__bytes\":\"";
 const BEFORE_KEY: &str = "\",\"__key\":";
+const BEFORE_SCHEMA_ID: &str = "\0__key_schema_id:";
 
 /// Returns some changes as they are stored. Nodes of earlier levels would take that for the key and the payload themselves.
 pub(super) fn stored(changes: &[RejectedChange], level: Level) -> Vec<RejectedChange> {
@@ -23,6 +26,8 @@ pub(super) fn stored(changes: &[RejectedChange], level: Level) -> Vec<RejectedCh
         {
             if let (Some(key), Some(Ok(json))) = (&mut one.envelope.key, &one.envelope.decoded_key) {
                 *key = joined_key(key, json);
+            } else if let (Some(key), Some(id)) = (&mut one.envelope.key, &one.envelope.key_schema_id) {
+                *key = with_schema_id(key, id);
             }
             if let (Some(payload), Some(name)) = (&mut one.payload, &one.envelope.schema)
                 && let Some(named) = with_schema(payload, name)
@@ -39,6 +44,9 @@ pub(super) fn restored(mut one: Rejected) -> Rejected {
     if let Some((key, json)) = one.envelope.key.as_deref().and_then(split_key) {
         one.envelope.key = Some(key);
         one.envelope.decoded_key = Some(Ok(json));
+    } else if let Some((key, id)) = one.envelope.key.as_deref().and_then(without_schema_id) {
+        one.envelope.key = Some(key);
+        one.envelope.key_schema_id = Some(id);
     }
     if let Some((payload, name)) = one.payload.as_deref().and_then(without_schema) {
         one.payload = Some(payload);
@@ -56,6 +64,17 @@ fn split_key(joined: &[u8]) -> Option<(Bytes, Bytes)> {
     let inner = std::str::from_utf8(joined).ok()?.strip_prefix(BEFORE_BYTES)?.strip_suffix('}')?;
     let (encoded, json) = inner.split_once(BEFORE_KEY)?;
     Some((Bytes::from(BASE64_STANDARD.decode(encoded).ok()?), Bytes::from(json.to_owned())))
+}
+
+fn with_schema_id(key: &[u8], id: &[u8]) -> Bytes {
+    let prefix = format!("{BEFORE_SCHEMA_ID}{}:", BASE64_STANDARD.encode(id));
+    Bytes::from([prefix.as_bytes(), key].concat())
+}
+
+fn without_schema_id(stored: &[u8]) -> Option<(Bytes, Bytes)> {
+    let mut parts = stored.strip_prefix(BEFORE_SCHEMA_ID.as_bytes())?.splitn(2, |byte| *byte == b':');
+    let id = BASE64_STANDARD.decode(parts.next()?).ok()?;
+    Some((Bytes::copy_from_slice(parts.next()?), Bytes::from(id)))
 }
 
 fn with_schema(payload: &[u8], name: &str) -> Option<Bytes> {
@@ -80,6 +99,12 @@ mod tests {
         let joined = joined_key(b"\0\0\0\0\x01\x0e", br#"{"id":7}"#);
         assert_eq!(joined, r#"{"__bytes":"AAAAAAEO","__key":{"id":7}}"#);
         assert_eq!(split_key(&joined), Some((Bytes::from("\0\0\0\0\x01\x0e"), Bytes::from(r#"{"id":7}"#))));
+        let undecoded = with_schema_id(b"\x06u:1", b"\0\0\0\0\x01");
+        assert_eq!(undecoded, "\0__key_schema_id:AAAAAAE=:\x06u:1");
+        assert_eq!(
+            without_schema_id(&undecoded),
+            Some((Bytes::from("\x06u:1"), Bytes::from("\0\0\0\0\x01")))
+        );
         for (payload, named) in
             [("{}", r#"{"__schema":"Paid"}"#), (r#"{"a":1}"#, r#"{"__schema":"Paid","a":1}"#)]
         {

@@ -94,6 +94,10 @@ fn text_at<'e>(
 ) -> Result<Option<Cow<'e, str>>> {
     let Some(key) = &envelope.key else { return Ok(None) };
     if path.is_none() && envelope.decoded_key.is_none() {
+        // Avro and Protobuf without their id can look like text. JSON needs no schema.
+        if envelope.key_schema_id.is_some() {
+            json_text(envelope)?;
+        }
         return plain_text(key, is_entity_key);
     }
     let json = json_text(envelope)?.unwrap_or("null");
@@ -105,8 +109,8 @@ fn text_at<'e>(
 /// The text of a key that no registry has decoded. Lookups and erasures must find it, so it must have nothing of a serializer around it.
 fn plain_text(key: &[u8], is_entity_key: bool) -> Result<Option<Cow<'_, str>>> {
     let text = std::str::from_utf8(key).map_err(|_| wrong_key("is not text"))?;
-    // The header of a schema registry and a small binary number are valid UTF-8, but begin with a zero or a one.
-    if text.starts_with(['\0', '\x01']) {
+    // The header of a schema registry and a small binary number are valid UTF-8. Only a feature can have such a number.
+    if has_schema_id(key) || (is_entity_key && text.starts_with('\0')) {
         return Err(wrong_key("is not text, but binary, and no `registry` of the connection decodes it"));
     }
     if let Some(payload) = connect_payload(text) {
@@ -130,6 +134,17 @@ fn plain_text(key: &[u8], is_entity_key: bool) -> Result<Option<Cow<'_, str>>> {
         return Err(wrong_key("is a record, not a single value"));
     }
     Ok(Some(text.into()))
+}
+
+/// Whether a key begins like the id or the GUID of a schema.
+fn has_schema_id(key: &[u8]) -> bool {
+    match key {
+        // This is a small number from Java's `LongSerializer`. Registries count from one.
+        [0, 0, 0, 0, 0, _, _, _] => false,
+        [0, rest @ ..] => rest.len() >= size_of::<u32>(),
+        [1, rest @ ..] => rest.len() >= size_of::<u128>(),
+        _ => false,
+    }
 }
 
 /// The text of a value of JSON. A string loses its quotes, and a number keeps its digits.
@@ -202,6 +217,9 @@ mod tests {
             ("{\"id\":3}", false, Some("{\"id\":3}")),
             ("Struct{id=3}", false, Some("Struct{id=3}")),
             ("\0\0\0\0\x01\x04u1", false, None),
+            ("\0\0\0\0\0\0\0\x07", false, Some("\0\0\0\0\0\0\0\x07")),
+            ("\0\0\0\x07", false, Some("\0\0\0\x07")),
+            ("\x01u1", true, Some("\x01u1")),
         ] {
             assert_eq!(text(&with_key(key), None, true).as_deref(), is_plain.then_some(key), "{key:?}");
             assert_eq!(text(&with_key(key), None, false).as_deref(), of_feature, "{key:?}");
