@@ -76,7 +76,7 @@ impl Obstacle {
             }
             Self::Replaced(_) => {
                 let generation = Some(stored.generation.unwrap_or(1).saturating_add(1));
-                TopicPosition { next: extent.starts, id: extent.id, last: None, generation, truncation: None }
+                TopicPosition { next: extent.starts, id: extent.id, last: None, generation, ..stored }
             }
         }
     }
@@ -184,8 +184,7 @@ mod tests {
             next: vec![5, 2],
             id: Some("a".into()),
             last: Some(mark(4, 1, "x")),
-            generation: None,
-            truncation: None,
+            ..TopicPosition::default()
         }
     }
 
@@ -230,7 +229,7 @@ mod tests {
                 id: Some("b".into()),
                 last: None,
                 generation: Some(2),
-                truncation: None
+                ..TopicPosition::default()
             }
         );
     }

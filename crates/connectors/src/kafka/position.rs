@@ -24,6 +24,9 @@ pub(super) struct TopicPosition {
     /// The partition and the offset of a truncation from Debezium that was read, and is not accepted yet. Since level 15.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) truncation: Option<(i32, i64)>,
+    /// When that truncation was made, if accepting it deletes all rows. This stays until they are deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) truncated_at_ms: Option<i64>,
 }
 
 /// Enough about a message to notice that another one has its offset.
@@ -93,7 +96,7 @@ mod tests {
             id: Some("SBqKhp51QrabpFixo3LEWg".into()),
             last: Some(Mark::new((1, 56), Some(TimestampUs(1_700_000_000_000_000)), Some(b"{}".as_slice()))),
             generation: Some(2),
-            truncation: None,
+            ..TopicPosition::default()
         };
         let whole = r#"{"next":[100,57],"id":"SBqKhp51QrabpFixo3LEWg","last":{"partition":1,"offset":56,"time_us":1700000000000000,"checksum":28230},"generation":2}"#;
         let cases = [

@@ -1,12 +1,14 @@
-//! Stops a topic of Debezium where its table was truncated. That message does not say which rows are gone.
+//! Stops a topic of Debezium where its table was truncated, and deletes the rows of the view once that is accepted.
 
 use std::collections::BTreeMap;
 
 use arrow::{
     array::{AsArray, BooleanArray},
     compute::filter_record_batch,
+    datatypes::Int64Type,
 };
-use lineate_sources::reader::{Changes, Content, Failure, Gap, Messages, Offsets, Source};
+use lineate_sources::reader::{Changes, Commit, Content, Failure, Gap, Messages, Offsets, Sink, Source};
+use lineate_types::TimestampUs;
 use serde::Deserialize;
 
 use super::position::TopicPosition;
@@ -18,7 +20,14 @@ const TRUNCATE: &str = "t";
 #[derive(Deserialize)]
 struct ChangeEvent {
     op: Option<String>,
+    source: Option<ChangeOrigin>,
     payload: Option<Box<ChangeEvent>>,
+}
+
+/// The `source` of a change.
+#[derive(Debug, Default, PartialEq, Eq, Deserialize)]
+struct ChangeOrigin {
+    ts_ms: Option<i64>,
 }
 
 /// Ends each partition of a batch before its first truncation. The position passes one of these, and names it.
@@ -30,12 +39,16 @@ pub(super) fn cut_batch(
 ) -> Result<(Vec<Messages>, Offsets), Failure> {
     let ends =
         if source.changes == Some(Changes::Debezium) { first_truncations(&runs) } else { BTreeMap::new() };
-    position.truncation = ends.first_key_value().map(|(partition, offset)| (*partition, *offset));
+    position.truncation = ends.first_key_value().map(|(partition, (offset, _))| (*partition, *offset));
     if ends.is_empty() {
         return Ok((runs, offsets));
     }
     position.last = None;
-    for (&partition, &end) in &ends {
+    // Other partitions can be ahead or behind, so with several, the view need not have exactly the rows that were truncated.
+    if position.next.len() == 1 {
+        position.truncated_at_ms = ends.values().find_map(|(_, origin)| origin.ts_ms);
+    }
+    for (&partition, &(end, _)) in &ends {
         let is_passed = position.truncation == Some((partition, end));
         if let Some(next) = usize::try_from(partition).ok().and_then(|at| position.next.get_mut(at)) {
             *next = end + i64::from(is_passed);
@@ -43,7 +56,8 @@ pub(super) fn cut_batch(
         offsets.entry(partition).and_modify(|range| range.1 = end - 1);
     }
     offsets.retain(|_, range| range.0 <= range.1);
-    let is_before = |(partition, offset): (i32, i64)| ends.get(&partition).is_none_or(|end| offset < *end);
+    let is_before =
+        |(partition, offset): (i32, i64)| ends.get(&partition).is_none_or(|(end, _)| offset < *end);
     for run in &mut runs {
         let stays: Vec<bool> =
             run.envelopes.iter().map(|envelope| envelope.offset.is_none_or(is_before)).collect();
@@ -64,9 +78,14 @@ pub(super) fn cut_batch(
 /// Stops the source if its position names a truncation.
 pub(super) fn check(source: &Source, position: &TopicPosition) -> Result<(), Failure> {
     let Some((partition, offset)) = position.truncation else { return Ok(()) };
+    let outcome = if position.truncated_at_ms.is_some() {
+        "deletes them all, and goes on"
+    } else {
+        "goes on and keeps them, since it cannot tell them from later rows; push their deletions first"
+    };
     Err(Failure::Stop(format!(
-        "the table of {source} was truncated at offset {offset} of partition {partition}, but the view still has its rows; push their \
-         deletions if they should go; `lineate source resume {} --accept-gap` goes on",
+        "the table of {source} was truncated at offset {offset} of partition {partition}, but the view still has its rows; \
+         `lineate source resume {} --accept-gap` {outcome}",
         source.view
     )))
 }
@@ -74,48 +93,75 @@ pub(super) fn check(source: &Source, position: &TopicPosition) -> Result<(), Fai
 /// Accepts the truncation that a position names.
 pub(super) fn skip(source: &Source, position: &TopicPosition) -> Option<Gap> {
     let (partition, offset) = position.truncation?;
+    let deleted = if position.truncated_at_ms.is_some() { "all" } else { "no" };
     Some(Gap {
         description: format!(
-            "{source} goes on after the truncation at offset {offset} of partition {partition}, which deletes no rows"
+            "{source} goes on after the truncation at offset {offset} of partition {partition}, which deletes {deleted} rows"
         ),
         position: TopicPosition { truncation: None, ..position.clone() }.to_stored(),
     })
 }
 
-/// Their offsets, by partition.
-fn first_truncations(runs: &[Messages]) -> BTreeMap<i32, i64> {
-    let mut found: BTreeMap<i32, i64> = BTreeMap::new();
+/// Has the view compared with an empty table, if the position is behind a truncation that was just accepted.
+pub(super) fn delete_rows(
+    source: &Source,
+    position: &mut TopicPosition,
+    sink: &mut Sink,
+) -> Result<(), Failure> {
+    let Some(milliseconds) = position.truncated_at_ms.take() else { return Ok(()) };
+    if source.changes != Some(Changes::Debezium) {
+        return Ok(());
+    }
+    sink.commit(Commit {
+        position: position.to_stored(),
+        origin: format!("the truncation in {source}"),
+        offsets: Offsets::new(),
+        snapshot: Some(TimestampUs(milliseconds.saturating_mul(1_000))),
+    })
+}
+
+/// Their offsets and origins, by partition.
+fn first_truncations(runs: &[Messages]) -> BTreeMap<i32, (i64, ChangeOrigin)> {
+    let mut found: BTreeMap<i32, (i64, ChangeOrigin)> = BTreeMap::new();
     for run in runs {
         for (at, envelope) in run.envelopes.iter().enumerate() {
             if let Some((partition, offset)) = envelope.offset
-                && is_truncation(&run.content, at)
+                && let Some(origin) = truncation_at(&run.content, at)
+                && found.get(&partition).is_none_or(|(first, _)| offset < *first)
             {
-                found.entry(partition).and_modify(|first| *first = offset.min(*first)).or_insert(offset);
+                found.insert(partition, (offset, origin));
             }
         }
     }
     found
 }
 
-fn is_truncation(content: &Content, at: usize) -> bool {
+/// The origin of a message, if it is a truncation.
+fn truncation_at(content: &Content, at: usize) -> Option<ChangeOrigin> {
     match content {
-        Content::Json(all) => all.get(at).is_some_and(|message| is_truncation_in_json(message)),
+        Content::Json(all) => truncation_in_json(all.get(at)?),
         Content::Arrow(rows) => {
-            let operations = rows.column_by_name("op").and_then(|column| column.as_string_opt::<i32>());
-            operations.is_some_and(|operations| operations.value(at) == TRUNCATE)
+            if rows.column_by_name("op")?.as_string_opt::<i32>()?.value(at) != TRUNCATE {
+                return None;
+            }
+            let times = rows.column_by_name("source").and_then(|origins| {
+                origins.as_struct_opt()?.column_by_name("ts_ms")?.as_primitive_opt::<Int64Type>()
+            });
+            Some(ChangeOrigin { ts_ms: times.and_then(|times| times.iter().nth(at)).flatten() })
         }
-        Content::Unreadable(_) => false,
+        Content::Unreadable(_) => None,
     }
 }
 
-fn is_truncation_in_json(message: &[u8]) -> bool {
+fn truncation_in_json(message: &[u8]) -> Option<ChangeOrigin> {
     let without_header = message.strip_prefix(b"\0").and_then(|rest| rest.get(4..)).unwrap_or(message);
-    let Ok(json) = std::str::from_utf8(without_header) else { return false };
     // Searching is much faster than parsing.
-    json.contains("\"t\"")
-        && serde_json::from_str::<ChangeEvent>(json).is_ok_and(|ChangeEvent { op, payload }| {
-            op.or(payload.and_then(|inner| inner.op)).as_deref() == Some(TRUNCATE)
-        })
+    let json = std::str::from_utf8(without_header).ok().filter(|json| json.contains("\"t\""))?;
+    let mut event: ChangeEvent = serde_json::from_str(json).ok()?;
+    if let Some(payload) = event.payload.take() {
+        event = *payload;
+    }
+    (event.op.as_deref() == Some(TRUNCATE)).then_some(event.source.unwrap_or_default())
 }
 
 fn keep<T>(all: &mut Vec<T>, stays: &[bool]) {
@@ -129,8 +175,9 @@ mod tests {
 
     #[test]
     fn only_the_operation_of_a_message_makes_it_a_truncation() {
-        assert!(is_truncation_in_json(br#"{"op": "t"}"#));
-        assert!(is_truncation_in_json(br#"{"schema":{},"payload":{"op":"t"}}"#));
-        assert!(!is_truncation_in_json(br#"{"after":{"op":"t"},"op":"c"}"#));
+        assert!(truncation_in_json(br#"{"op": "t"}"#).is_some());
+        let wrapped = truncation_in_json(br#"{"schema":{},"payload":{"op":"t","source":{"ts_ms":7}}}"#);
+        assert_eq!(wrapped, Some(ChangeOrigin { ts_ms: Some(7) }));
+        assert!(truncation_in_json(br#"{"after":{"op":"t"},"op":"c"}"#).is_none());
     }
 }

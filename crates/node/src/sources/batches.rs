@@ -55,11 +55,8 @@ impl SourceWriter<'_> {
             }
         }
         let additions = self.additions(rejected);
-        let is_written = self.write_rows(rows, &additions, step).await?;
-        if is_written {
-            self.count_filtered(filtered);
-        }
-        Ok(is_written)
+        self.count_filtered(&filtered);
+        self.write_rows(rows, &additions, step).await
     }
 
     fn is_sealing_behind(&self) -> bool {

@@ -1,9 +1,12 @@
-//! Counts what `where` skips, and notices conditions whose fields never come. This is not stored, so each task counts anew.
+//! Counts what `where` skips, and notices conditions whose fields never come.
 
-use lineate_state::catalog::sources::{FieldCondition, Source};
+use lineate_state::{
+    catalog::sources::{FieldCondition, Source},
+    command::SeenFields,
+};
 
 use super::SourceWriter;
-use crate::{Result, api::Messages, write::FilterCounts};
+use crate::{Result, api::Messages, work::seen_fields::fingerprint, write::FilterCounts};
 
 impl SourceWriter<'_> {
     /// The rows of a table that meet `where`, with `__deleted` in those that meet `deleted`.
@@ -12,42 +15,58 @@ impl SourceWriter<'_> {
             return Ok(messages);
         }
         let (selected, counts) = self.targets.converter.select_rows(messages)?;
-        self.count_filtered(counts);
+        self.count_filtered(&counts);
         Ok(selected)
     }
 
-    pub(super) fn count_filtered(&self, counts: FilterCounts) {
-        let key = (self.stored.project.clone(), self.stored.source.view.clone());
-        if let Some(observation) = self.node.observations().lock().get_mut(&key) {
-            let seen = &mut observation.filtered;
-            seen.skipped += counts.skipped;
-            seen.has_compared |= counts.has_compared;
-            seen.found_paths.extend(counts.found_paths);
+    /// The next step stores which paths have come. The number of skipped messages is not stored, so each task counts anew.
+    pub(super) fn count_filtered(&self, counts: &FilterCounts) {
+        let source = &self.stored.source;
+        if source.filter.is_none() && source.deleted.is_none() {
+            return;
         }
+        let key = (self.stored.project.clone(), source.view.clone());
+        let mut observations = self.node.observations().lock();
+        let Some(observation) = observations.get_mut(&key) else { return };
+        observation.skipped += counts.skipped;
+        if !counts.has_compared {
+            return;
+        }
+        let mut seen = match observation.fields.take() {
+            Some((start, seen)) if start == self.stored.start => seen,
+            _ => self.stored.fields.clone().unwrap_or_default(),
+        };
+        // What the source no longer compares is forgotten.
+        let earlier = std::mem::take(&mut seen.compared);
+        for FieldCondition { path, .. } in source.filter.iter().chain(&source.deleted).flatten() {
+            let hash = fingerprint(path);
+            seen.compared
+                .insert(hash, counts.found_paths.contains(path) || earlier.get(&hash) == Some(&true));
+        }
+        observation.fields = Some((self.stored.start, seen));
     }
 }
 
 /// Says so if a field that messages should have has never come.
-pub(super) fn doubt(seen: &FilterCounts, source: &Source) -> Option<String> {
+pub(super) fn doubt(seen: Option<&SeenFields>, source: &Source) -> Option<String> {
     absent_fields(seen, source).into_iter().find(|(_, is_optional)| !is_optional).map(|(text, _)| text)
 }
 
 /// The number of skipped messages, and the optional fields that have never come.
-pub(super) fn notices(seen: &FilterCounts, source: &Source) -> Vec<String> {
-    let plural = if seen.skipped == 1 { "" } else { "s" };
-    let skipped = (seen.skipped > 0).then(|| {
-        format!("skipped {} message{plural} since this node began to follow the source", seen.skipped)
-    });
+pub(super) fn notices(count: u64, seen: Option<&SeenFields>, source: &Source) -> Vec<String> {
+    let plural = if count == 1 { "" } else { "s" };
+    let skipped = (count > 0)
+        .then(|| format!("skipped {count} message{plural} since this node began to follow the source"));
     let optional = absent_fields(seen, source).into_iter().filter(|(_, is_optional)| *is_optional);
     skipped.into_iter().chain(optional.map(|(text, _)| text)).collect()
 }
 
 /// A line for each path that no message has had, and whether that is ordinary: producers leave out nulls and unset marks.
-fn absent_fields(seen: &FilterCounts, source: &Source) -> Vec<(String, bool)> {
+fn absent_fields(seen: Option<&SeenFields>, source: &Source) -> Vec<(String, bool)> {
     let mut all = Vec::new();
     for (setting, conditions) in [("where", &source.filter), ("deleted", &source.deleted)] {
         for FieldCondition { path, values, .. } in conditions.iter().flatten() {
-            if seen.has_compared && !seen.found_paths.contains(path) {
+            if seen.is_some_and(|seen| seen.compared.get(&fingerprint(path)) == Some(&false)) {
                 let is_optional =
                     values.iter().any(|value| value == "null" || (setting == "deleted" && value == "true"));
                 let text = format!(

@@ -1,14 +1,12 @@
 //! Completes the changes of a batch with what its view has, just before they are written. `row_versions` has the rules.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::{
     array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, TimestampMicrosecondArray},
     datatypes::TimestampMicrosecondType,
 };
+use foldhash::HashMap;
 use lineate_intake::values;
 use lineate_replica::{ErasedEntities, read::WantedRows};
 use lineate_segment::{
@@ -46,6 +44,9 @@ impl SourceWriter<'_> {
         let erased = self.node.replica().erased_keys().await?.of_entity(&view.project, &view.entity);
         let rows = named_versions(&rows.project(&compared_columns(view))?, view)?;
         let mut known = self.known_versions(&rows, &batch.changes, &erased).await?;
+        if known.is_empty() {
+            return Ok(());
+        }
 
         let changes = self.stored.source.changes;
         let is_debezium = changes == Some(Changes::Debezium);
@@ -70,7 +71,7 @@ impl SourceWriter<'_> {
                     continue;
                 }
             }
-            if change.must_be_known && change.kind != ChangeKind::Leave && versions.latest().is_none() {
+            if change.must_be_known && versions.latest().is_none() {
                 batch.rejected.push((position, batch.sent.reject(position, UNKNOWN_ROW.to_owned(), now)?));
                 continue;
             }
@@ -112,7 +113,7 @@ impl SourceWriter<'_> {
         let view = &self.targets.newest;
         let is_event = view.identity.is_some();
         let has_own_times = !is_event && !is_timed_by_source(view);
-        let mut known: HashMap<RowName, RowVersions> = HashMap::new();
+        let mut known: HashMap<RowName, RowVersions> = HashMap::default();
         let mut since = TimestampUs::MAX;
         for ((name, row), change) in
             rows.iter().zip(changes).filter(|(_, change)| change.kind != ChangeKind::Plain)

@@ -23,7 +23,8 @@ pub struct Observation {
     pub of_reader: Vec<String>,
     /// The notices about its last rows.
     pub of_rows: Vec<String>,
-    pub(crate) filtered: FilterCounts,
+    /// The messages that `where` has left out.
+    pub(crate) skipped: u64,
     /// What its messages have shown about their fields, and in which start of the source. This can be ahead of what is stored.
     pub(crate) fields: Option<(u32, SeenFields)>,
 }

@@ -1,11 +1,11 @@
 //! Says which rows a message stands for, if its topic has conditions or changes (`docs/changes.md`). These are none, one, or two if
 //! an update moves a row.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::borrow::Cow;
 
 use arrow::array::RecordBatch;
 use bytes::Bytes;
-use lineate_intake::{folded, paths};
+use lineate_intake::{folded, paths, values};
 use lineate_segment::schema::DELETED_COLUMN;
 use lineate_state::catalog::sources::{Changes, is_in_envelope};
 use lineate_types::{DataType, Name, TimestampUs, ViewDefinition, limits};
@@ -64,7 +64,9 @@ pub(super) struct ChangeReader<'a> {
     now: TimestampUs,
     schema: ConnectSchema,
     /// By the name of a field. `None` if nothing reads it.
-    wanted: BTreeMap<String, Option<WantedValue>>,
+    wanted: foldhash::HashMap<String, Option<WantedValue>>,
+    /// Whether the primary key of the table has the keys and ids of the view. `None` until the key of a message has shown that.
+    is_in_primary_key: Option<bool>,
     /// Whether windows count the events by other keys, too.
     pub(super) has_second_keys: bool,
     pub(super) counts: FilterCounts,
@@ -97,7 +99,8 @@ impl<'a> ChangeReader<'a> {
             changes,
             now,
             schema: ConnectSchema::default(),
-            wanted: BTreeMap::new(),
+            wanted: foldhash::HashMap::default(),
+            is_in_primary_key: None,
             has_second_keys: false,
             counts: FilterCounts::default(),
         })
@@ -115,15 +118,21 @@ impl<'a> ChangeReader<'a> {
             return self.read_debezium(&row, envelope);
         }
         let is_marked = row.get(DELETED_COLUMN).is_some_and(is_true);
-        if self.schema.is_wrapped() {
+        // A condition or a path would take the placeholder for a value.
+        if self.schema.is_wrapped() || (self.changes.is_some() && text.contains(placeholders::UNAVAILABLE)) {
             self.decode(&mut row, !is_marked)?;
         }
         let selection = self.select(&row, envelope)?;
         let Some(mut change) = self.flat_change(selection, is_marked, envelope) else {
             return Ok(Vec::new());
         };
+        if change.kind == ChangeKind::Upsert {
+            check_message_key(self.newest, envelope, |key| {
+                row.of_column(self.newest, key).map(str::to_owned)
+            })?;
+        }
         let json = if change.kind.deletes() {
-            change.must_be_known = self.changes.is_some() && self.has_blank_key(&row);
+            change.must_be_known = is_marked && self.changes.is_some() && self.has_blank_key(&row, envelope);
             self.deletion(row, envelope, change.made_at)?
         } else if self.schema.is_wrapped() {
             row.to_bytes()
@@ -149,10 +158,22 @@ impl<'a> ChangeReader<'a> {
         let Some(mut change) = self.flat_change(selection, columns.is_deletion(at), envelope) else {
             return Ok(Vec::new());
         };
+        if change.kind == ChangeKind::Upsert {
+            check_message_key(self.newest, envelope, |key| {
+                let (position, field) = rows.schema_ref().column_with_name(name_in_data(self.newest, key))?;
+                Some(values::json(field, rows.column(position), at).to_string())
+            })?;
+        }
         let mut json = None;
         if change.kind.deletes() && self.changes.is_some() {
             let row = JsonFields::of_row(rows, at);
-            change.must_be_known = self.has_blank_key(&row);
+            if columns.is_deletion(at) {
+                change.must_be_known = self.has_blank_key(&row, envelope);
+            } else {
+                for path in self.conditions.paths() {
+                    placeholders::check_available(path, row.at_path(path).unwrap_or_default())?;
+                }
+            }
             if self.newest.identity.is_none() {
                 json = Some(self.bare_deletion(&row, envelope, change.made_at)?);
             }
@@ -239,6 +260,11 @@ impl<'a> ChangeReader<'a> {
         let is_kept = selection == Selection::Kept;
         let is_event = self.newest.identity.is_some();
         let may_have_moved = before.is_none() && change.kind != ChangeKind::Insert;
+        // Without the old row, an update can have come from other keys, unless these are in the primary key.
+        let must_be_known = may_have_moved
+            && change.kind == ChangeKind::Update
+            && !self.has_fixed_keys(envelope).unwrap_or(!is_event);
+        let change = RowChange { may_have_moved, must_be_known, ..change };
         let mut rows = Vec::new();
 
         // The old row goes, unless the new one takes its place.
@@ -251,17 +277,10 @@ impl<'a> ChangeReader<'a> {
         }
 
         if is_kept {
-            // With conditions, an update can also bring a row into the view.
-            let must_be_known =
-                is_event && may_have_moved && change.kind == ChangeKind::Update && self.conditions.is_empty();
-            let change = RowChange { may_have_moved, must_be_known, ..change };
             rows.push(ChangedRow { json: Some(after.to_bytes()), change });
         } else if may_have_moved && self.may_leave(selection, envelope, change.kind)? {
             let json = Some(self.deletion(after, envelope, change.made_at)?);
-            rows.push(ChangedRow {
-                json,
-                change: RowChange { kind: ChangeKind::Leave, may_have_moved, ..change },
-            });
+            rows.push(ChangedRow { json, change: RowChange { kind: ChangeKind::Leave, ..change } });
         }
         self.counts.skipped += u64::from(rows.is_empty());
         Ok(rows)
@@ -298,9 +317,9 @@ impl<'a> ChangeReader<'a> {
                  of its event"
             )));
         }
-        change.must_be_known = self.has_blank_key(&before) && !is_keyed_by_entity(view, envelope);
+        change.must_be_known = self.has_blank_key(&before, envelope);
         // The values of the old row can be placeholders, which say nothing about `where`.
-        let json_at = |path: &str| before.at_path(path).map(Cow::Borrowed);
+        let json_at = |path: &str| before.compared_at(path);
         let selection = self.conditions.select(envelope, json_at, &mut FilterCounts::default())?;
         if selection != Selection::Kept && !change.must_be_known {
             if !self.may_leave(selection, envelope, change.kind)? {
@@ -313,7 +332,7 @@ impl<'a> ChangeReader<'a> {
     }
 
     fn select(&mut self, row: &JsonFields<'_>, envelope: &Envelope) -> Result<Selection> {
-        self.conditions.select(envelope, |path| row.at_path(path).map(Cow::Borrowed), &mut self.counts)
+        self.conditions.select(envelope, |path| row.compared_at(path), &mut self.counts)
     }
 
     /// Whether two versions of a row of the table are different rows of the view.
@@ -326,11 +345,26 @@ impl<'a> ChangeReader<'a> {
     }
 
     /// Whether a key or id has a value that Debezium sends for columns outside the primary key.
-    fn has_blank_key(&self, row: &JsonFields<'_>) -> bool {
-        keys_and_ids(self.newest).any(|column| {
+    fn has_blank_key(&mut self, row: &JsonFields<'_>, envelope: &Envelope) -> bool {
+        let is_blank = keys_and_ids(self.newest).any(|column| {
             !is_in_envelope(name_in_data(self.newest, column))
                 && row.of_column(self.newest, column).is_some_and(placeholders::is_blank)
-        })
+        });
+        is_blank && self.has_fixed_keys(envelope) != Some(true)
+    }
+
+    /// Whether all keys and ids are in the key of a message, so that no update changes them. `None` if that key is no record.
+    fn has_fixed_keys(&mut self, envelope: &Envelope) -> Option<bool> {
+        let view = self.newest;
+        if self.is_in_primary_key.is_none()
+            && let Ok(Some(Value::Object(fields))) = key_json(envelope)
+        {
+            self.is_in_primary_key = Some(keys_and_ids(view).all(|column| {
+                let from = name_in_data(view, column);
+                is_in_envelope(from) || fields.keys().any(|field| folded(field) == folded(from))
+            }));
+        }
+        self.is_in_primary_key
     }
 
     /// The deletion of a row. In a topic of changes, a state ends when that is made.
@@ -382,11 +416,12 @@ impl<'a> ChangeReader<'a> {
             self.wanted.clear();
         }
         for (name, json) in &mut row.0 {
-            if !self.wanted.contains_key(name.as_str()) {
+            let name: &str = name;
+            if !self.wanted.contains_key(name) {
                 let wanted = self.wanted_of(name);
-                self.wanted.insert(name.clone(), wanted);
+                self.wanted.insert(name.to_owned(), wanted);
             }
-            let Some(Some(wanted)) = self.wanted.get(name.as_str()) else { continue };
+            let Some(Some(wanted)) = self.wanted.get(name) else { continue };
             match placeholders::check_available(name, json)
                 .and_then(|()| self.schema.decode(name, json, wanted))
             {
@@ -444,6 +479,33 @@ fn keys_and_ids(view: &ViewDefinition) -> impl Iterator<Item = &Name> {
 
 fn name_in_data<'v>(view: &'v ViewDefinition, column: &'v Name) -> &'v str {
     view.source_of(column).unwrap_or(column.as_str())
+}
+
+/// Refuses an upsert whose tombstone would delete another entity, because the whole key of its message would be taken for that of
+/// the entity. `json_of` returns what its row has for a column.
+fn check_message_key(
+    view: &ViewDefinition,
+    envelope: &Envelope,
+    json_of: impl FnOnce(&Name) -> Option<String>,
+) -> Result<()> {
+    let [key] = view.keys.as_slice() else { return Ok(()) };
+    let decoded = envelope.decoded_key.as_ref().and_then(|decoded| decoded.as_ref().ok());
+    let Some(sent) = decoded.or(envelope.key.as_ref()) else { return Ok(()) };
+    if sent.starts_with(b"{") || is_in_envelope(name_in_data(view, &key.name)) {
+        return Ok(());
+    }
+    let Some(json) = json_of(&key.name) else { return Ok(()) };
+    let own = unquoted(&json);
+    if *sent == own.as_bytes()
+        || in_message_key(view, &key.name, envelope).is_none_or(|other| unquoted(&other) == own)
+    {
+        return Ok(());
+    }
+    Err(Error::Invalid(format!(
+        "its `{0}` is not the key of the message, so a tombstone would delete another row; say `from: {{{0}: __key}}` in the view, \
+         or leave out `changes: upsert`",
+        key.name
+    )))
 }
 
 /// The JSON for a column in the key of a message: its field of that name, or all of it if the view needs only one value.

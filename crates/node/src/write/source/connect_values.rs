@@ -192,7 +192,8 @@ fn nested_by_schema(json: &str, schema: &Value, wanted: &WantedValue) -> Option<
     let Some(members) = schema["fields"].as_array() else { return Some(json.to_owned()) };
     let mut fields = JsonFields::parse(json).ok()?;
     for (name, value) in &mut fields.0 {
-        if let Some(member) = members.iter().find(|member| member["field"] == name.as_str()) {
+        let name: &str = name;
+        if let Some(member) = members.iter().find(|member| member["field"] == name) {
             *value = Cow::Owned(by_schema(value, member, wanted)?);
         }
     }

@@ -8,7 +8,7 @@ use lineate_intake::{folded, paths, values};
 use lineate_types::{Name, ViewDefinition};
 use serde_json::{Value, value::RawValue};
 
-use super::envelopes::after_registry_header;
+use super::{conditions::unquoted, envelopes::after_registry_header};
 use crate::{Error, Result};
 
 /// What Python writes for floats that JSON lacks.
@@ -16,27 +16,37 @@ const ODD_FLOATS: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
 
 /// The names of the fields of an object, and the JSON of their values.
 #[derive(Debug, Clone, Default)]
-pub(super) struct JsonFields<'a>(pub(super) Vec<(String, Cow<'a, str>)>);
+pub(super) struct JsonFields<'a>(pub(super) Vec<(Cow<'a, str>, Cow<'a, str>)>);
 
 impl<'a> JsonFields<'a> {
     /// # Errors
     /// The text is not one object.
     pub(super) fn parse(json: &'a str) -> Result<Self> {
-        if let Ok(fields) = serde_json::from_str::<BTreeMap<String, &'a RawValue>>(json) {
+        if let Ok(fields) = serde_json::from_str::<BTreeMap<&'a str, &'a RawValue>>(json) {
             return Ok(Self(
-                fields.into_iter().map(|(name, raw)| (name, Cow::Borrowed(raw.get()))).collect(),
+                fields
+                    .into_iter()
+                    .map(|(name, raw)| (Cow::Borrowed(name), Cow::Borrowed(raw.get())))
+                    .collect(),
             ));
         }
+        // A name has an escape, or a float is not JSON.
         let quoted = with_quoted_floats(json);
         let fields = serde_json::from_str::<BTreeMap<String, Box<RawValue>>>(&quoted)
             .map_err(|cause| Error::Invalid(format!("expected one JSON object: {cause}")))?;
-        Ok(Self(fields.into_iter().map(|(name, raw)| (name, Cow::Owned(raw.get().to_owned()))).collect()))
+        Ok(Self(
+            fields
+                .into_iter()
+                .map(|(name, raw)| (Cow::Owned(name), Cow::Owned(raw.get().to_owned())))
+                .collect(),
+        ))
     }
 
-    pub(super) fn of_row(rows: &RecordBatch, row: usize) -> Self {
+    pub(super) fn of_row(rows: &'a RecordBatch, row: usize) -> Self {
         let mut fields = Self::default();
         for (field, column) in rows.schema_ref().fields().iter().zip(rows.columns()) {
-            fields.0.push((field.name().clone(), Cow::Owned(values::json(field, column, row).to_string())));
+            let json = values::json(field, column, row).to_string();
+            fields.0.push((Cow::Borrowed(field.name().as_str()), Cow::Owned(json)));
         }
         fields
     }
@@ -53,6 +63,14 @@ impl<'a> JsonFields<'a> {
         }
     }
 
+    /// Like [`Self::at_path`], but the path can also lead into a string with JSON, as that of `from` can.
+    pub(super) fn compared_at(&self, path: &str) -> Option<Cow<'_, str>> {
+        let (start, json) = paths::roots(path).find_map(|start| Some((start, self.at_path(start)?)))?;
+        let Some(rest) = path.get(start.len() + 1..) else { return Some(Cow::Borrowed(json)) };
+        let document = unquoted(json);
+        paths::in_json(&document, rest).map(|inner| Cow::Owned(inner.to_owned()))
+    }
+
     /// The value that a column of a view gets.
     pub(super) fn of_column(&self, view: &ViewDefinition, column: &Name) -> Option<&str> {
         let named = view.source_of(column).and_then(|from| self.at_path(from));
@@ -64,7 +82,7 @@ impl<'a> JsonFields<'a> {
 
     pub(super) fn set(&mut self, name: &str, json: &str) {
         self.0.retain(|(own, _)| own != name);
-        self.0.push((name.to_owned(), Cow::Owned(json.to_owned())));
+        self.0.push((Cow::Owned(name.to_owned()), Cow::Owned(json.to_owned())));
     }
 
     pub(super) fn to_bytes(&self) -> Bytes {
@@ -125,5 +143,13 @@ mod tests {
         assert_eq!(["a.b", "e.f", "g"].map(|path| fields.at_path(path)), [Some("1.10"), Some("null"), None]);
         assert_eq!(fields.to_bytes(), r#"{"a":{"b": 1.10},"c":"NaN","d":"NaN","e":null}"#);
         assert!(JsonFields::parse("[1]").is_err());
+    }
+
+    #[test]
+    fn a_compared_path_leads_into_quoted_json() {
+        let fields = JsonFields::parse(r#"{"a": {"b": "{\"c\": 1}"}, "caf\u00e9": 2}"#).unwrap();
+        assert_eq!(fields.compared_at("a.b.c").as_deref(), Some("1"));
+        assert_eq!(fields.compared_at("café").as_deref(), Some("2"));
+        assert_eq!(fields.compared_at("a.b.d"), None);
     }
 }

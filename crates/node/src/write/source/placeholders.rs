@@ -2,7 +2,7 @@
 
 use arrow::{
     array::{Array, AsArray, RecordBatch},
-    datatypes::{DataType, TimestampMicrosecondType},
+    datatypes::{DataType, Int32Type, Int64Type, TimestampMicrosecondType},
 };
 use lineate_segment::schema::{DELETED_COLUMN, ViewSchema};
 use lineate_state::catalog::sources::TIMESTAMP;
@@ -12,7 +12,10 @@ use super::envelopes::after_registry_header;
 use crate::{Error, Result, api::Content};
 
 /// Stands for a long value that an update has not changed.
-const UNAVAILABLE: &str = "__debezium_unavailable_value";
+pub(super) const UNAVAILABLE: &str = "__debezium_unavailable_value";
+/// The same as the only item of an array of uuids. Debezium makes it from the MD5 hash of that text.
+const UNAVAILABLE_UUID: &str = "b68a35a7-17ad-35b3-af2a-ae46edb4545a";
+const UNAVAILABLE_UUID_BYTES: [u8; 16] = 0xb68a_35a7_17ad_35b3_af2a_ae46_edb4_545a_u128.to_be_bytes();
 /// How it begins in JSON as bytes, and as an array of numbers.
 const UNAVAILABLE_STARTS: [&str; 2] =
     ["\"X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1Z", "[95,95,100,101,98,101,122,105,117,109,95,"];
@@ -50,7 +53,7 @@ pub(super) fn check(
             "set `REPLICA IDENTITY FULL` on the table, and push this deletion with the keys and time of its event".to_owned()
         } else {
             format!(
-                "use the times of the messages, with `from: {{{}: {TIMESTAMP}}}` in the view",
+                "say `changes: upsert` in the source, or use the times of the messages, with `from: {{{}: {TIMESTAMP}}}` in the view",
                 view.event_time
             )
         };
@@ -74,7 +77,8 @@ pub(super) fn check(
 /// # Errors
 /// It is the placeholder for a long value.
 pub(super) fn check_available(field: &str, json: &str) -> Result<()> {
-    let is_text = json.trim_start_matches(['[', '{', '"', '\\']).starts_with(UNAVAILABLE);
+    let first_text = json.trim_start_matches(['[', '{', '"', '\\']);
+    let is_text = first_text.starts_with(UNAVAILABLE) || first_text.starts_with(UNAVAILABLE_UUID);
     if is_text || UNAVAILABLE_STARTS.into_iter().any(|start| json.starts_with(start)) {
         return Err(unavailable(field));
     }
@@ -116,11 +120,23 @@ fn has_text_mark(content: &Content, at: usize) -> bool {
 fn has_unavailable(values: &dyn Array) -> bool {
     match values.data_type() {
         // A feature of the type `json` has it in quotes.
-        DataType::Utf8 => {
-            values.as_string::<i32>().iter().flatten().any(|text| text.trim_matches('"') == UNAVAILABLE)
-        }
+        DataType::Utf8 => values
+            .as_string::<i32>()
+            .iter()
+            .flatten()
+            .any(|text| matches!(text.trim_matches('"'), UNAVAILABLE | UNAVAILABLE_UUID)),
         DataType::Binary => {
             values.as_binary::<i32>().iter().flatten().any(|bytes| bytes == UNAVAILABLE.as_bytes())
+        }
+        DataType::FixedSizeBinary(_) => {
+            values.as_fixed_size_binary().iter().flatten().any(|bytes| bytes == UNAVAILABLE_UUID_BYTES)
+        }
+        DataType::List(item) if item.data_type().is_integer() => {
+            let lists = values.as_list::<i32>();
+            (0..lists.len()).any(|row| {
+                lists.value_length(row) as usize == UNAVAILABLE.len()
+                    && spells_unavailable(lists.value(row).as_ref())
+            })
         }
         DataType::List(item) if !item.data_type().is_primitive() => {
             values.as_list::<i32>().iter().flatten().any(|items| has_unavailable(items.as_ref()))
@@ -129,5 +145,34 @@ fn has_unavailable(values: &dyn Array) -> bool {
             values.as_map().iter().flatten().any(|entries| has_unavailable(entries.column(0).as_ref()))
         }
         _ => false,
+    }
+}
+
+/// Whether some integers are the bytes of the placeholder.
+fn spells_unavailable(items: &dyn Array) -> bool {
+    let bytes = UNAVAILABLE.bytes();
+    match items.data_type() {
+        DataType::Int32 => items.as_primitive::<Int32Type>().iter().flatten().eq(bytes.map(i32::from)),
+        DataType::Int64 => items.as_primitive::<Int64Type>().iter().flatten().eq(bytes.map(i64::from)),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use arrow::array::{FixedSizeBinaryArray, ListArray};
+
+    use super::*;
+
+    #[test]
+    fn the_placeholder_is_found_among_numbers_and_uuids() {
+        for shift in [0, 1] {
+            let items = UNAVAILABLE.bytes().map(|byte| Some(i64::from(byte) + shift));
+            let lists = ListArray::from_iter_primitive::<Int64Type, _, _>([Some(items)]);
+            assert_eq!(has_unavailable(&lists), shift == 0);
+        }
+        let bytes = uuid::Uuid::parse_str(UNAVAILABLE_UUID).unwrap().into_bytes();
+        assert!(has_unavailable(&FixedSizeBinaryArray::try_from_iter(std::iter::once(bytes)).unwrap()));
+        assert!(check_available("ids", &format!("[\"{UNAVAILABLE_UUID}\"]")).is_err());
     }
 }

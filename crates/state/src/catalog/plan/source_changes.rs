@@ -28,6 +28,18 @@ pub(super) fn check_view(view: &ViewDefinition, source: &Source) -> Result<(), S
             ));
         }
     }
+    let is_in_key = |column: &Name| view.source_of(column).is_some_and(|from| from.starts_with(KEY));
+    if view.identity.is_some()
+        && source.changes == Some(Changes::Upsert)
+        && let Some(key) = view.keys.iter().find(|key| !is_in_key(&key.name))
+    {
+        return Err(format!(
+            "an upsert that gives an event another `{0}` would count it twice, and a tombstone would not find it; take it from the key \
+             of the message, as in `from: {{{0}: {KEY}.{0}}}`, or read whole messages of Debezium with `changes: debezium`; if events \
+             keep their keys and times, leave out `changes`",
+            key.name
+        ));
+    }
     let has_cursor = matches!(source.origin, Origin::Table { cursor: Some(_), .. });
     let keeps_rows = has_row_identity || source.changes == Some(Changes::Append);
     if has_cursor && source.filter.is_some() && source.compare.is_none() && !keeps_rows {
@@ -39,19 +51,9 @@ pub(super) fn check_view(view: &ViewDefinition, source: &Source) -> Result<(), S
 }
 
 /// `states_known` says whether the definition has `known`.
-pub(super) fn warnings(view: &ViewDefinition, source: &Source, states_known: bool) -> Vec<String> {
-    let mut warnings: Vec<&str> = Vec::new();
+pub(super) fn warnings(source: &Source, states_known: bool) -> Vec<String> {
     if is_topic_of_changes(source) && states_known && source.known == Known::Arrival {
-        warnings.push("`known: arrival` has no effect, since a change is known when it was made");
+        return vec!["`known: arrival` has no effect, since a change is known when it was made".to_owned()];
     }
-    let is_in_key = |column: &Name| view.source_of(column).is_some_and(|from| from.starts_with(KEY));
-    let has_conditions = source.filter.is_some() || source.deleted.is_some();
-    if view.identity.is_some() && !view.keys.iter().all(|key| is_in_key(&key.name)) {
-        if source.changes == Some(Changes::Upsert) {
-            warnings.push("an event counts twice if an update gives it to another entity; take the keys from `__key` if they are there");
-        } else if source.changes == Some(Changes::Debezium) && has_conditions {
-            warnings.push("without `REPLICA IDENTITY FULL` on the table, an event counts twice if an update gives it to another entity");
-        }
-    }
-    warnings.into_iter().map(str::to_owned).collect()
+    Vec::new()
 }
