@@ -1,12 +1,16 @@
-"""Filters and topics of changes, on the mock broker of librdkafka."""
+"""Filters and topics of changes, mostly on the mock broker of librdkafka."""
 
 import datetime
 import json
 import random
+import subprocess
 
 import lineate
 import pytest
-from program import DEADLINE_S
+from followed import Followed, store_with
+from program import DEADLINE_S, binary
+from source_servers import kafka, postgresql  # noqa: F401
+from test_source_formats import avro, record, world  # noqa: F401
 
 confluent_kafka = pytest.importorskip("confluent_kafka")
 pytestmark = [pytest.mark.long, pytest.mark.filterwarnings("ignore::lineate.DataWarning")]
@@ -48,8 +52,9 @@ class Topic:
     def send(self, value, second, key=None):
         self.producer.produce("t", value and json.dumps(value), key, partition=0, timestamp=START_MS + second * 1000)
 
-    def change(self, op, second, before=None, after=None):
-        self.send({"before": before, "after": after, "source": {"ts_ms": START_MS + second * 1000}, "op": op}, 10_000)
+    def change(self, op, second, before=None, after=None, key=None):
+        message = {"before": before, "after": after, "source": {"ts_ms": START_MS + second * 1000}, "op": op}
+        self.send(message, 10_000, key and json.dumps(key))
 
     def wait(self):
         assert self.producer.flush(DEADLINE_S) == 0
@@ -75,6 +80,10 @@ def test_conditions_skip_messages_and_cancel_events(topic):
     topic.follow("where: {type: [paid, cancelled]}, deleted: {type: cancelled}", EVENTS)
     topic.send({"kind": "click"}, 0)
     assert "`type`" in topic.wait().doubt
+    topic.store.pause_source("v")
+    topic.store.resume_source("v")
+    assert "`type`" in topic.wait().doubt
+    topic.send({"type": "click"}, 0)
     topic.send(row(1, 5, type="paid"), 1)
     topic.send(row(1, 7, number=2, type="paid"), 2)
     topic.send(row(1, None, second=3, type="cancelled"), 3)
@@ -138,7 +147,8 @@ def test_incomplete_changes_are_rejected_as_they_were_sent(topic):
     assert "decimal.handling.mode" in errors["c"]
     topic.follow("changes: debezium, where: {id: {not: 3}}", EVENTS)
     topic.store.retry_source("v")
-    assert topic.wait().rejected == 1
+    assert topic.wait().rejected == 2
+    assert topic.rows("SELECT id, amount FROM v__events") == [(1, 6)]
 
 
 def test_a_truncation_stops_the_source_until_it_is_accepted(topic):
@@ -161,3 +171,100 @@ def test_views_that_cannot_take_changes_are_refused(topic):
     ]:
         with pytest.raises(lineate.LineateError, match=advice):
             topic.follow("changes: debezium", view)
+    with pytest.raises(lineate.LineateError, match="count it twice"):
+        topic.follow("changes: upsert", EVENTS)
+
+
+def test_an_accepted_truncation_empties_the_view_of_one_partition(kafka, tmp_path):  # noqa: F811
+    kafka.topic(name="t")
+    connection = {"name": "c", "projects": ["main"], "kafka": kafka.brokers, "allow": ["t"]}
+    with lineate.open(tmp_path / "store", connections=[connection]) as store:
+        topic = Topic(confluent_kafka.Producer(kafka.settings()), store)
+        topic.follow("changes: debezium")
+        topic.change("c", 1, after=row(1, 5))
+        topic.change("c", 1, after=row(2, 6))
+        topic.change("t", 3)
+        topic.change("c", 3, after=row(2, 7))
+        with pytest.raises(lineate.LineateError, match="deletes them all"):
+            topic.wait()
+        store.resume_source("v", accept_gap=True)
+        topic.wait()
+        assert topic.served(1, 2) == [None, 7]
+        assert topic.served(1, 2, at=time(2)) == [5, 6]
+
+
+def test_a_state_cannot_move_unnoticed_outside_the_primary_key(topic):
+    topic.follow("changes: debezium")
+    topic.change("c", 1, after=row(1, 5), key={"number": 1})
+    topic.change("u", 2, after=row(1, 6), key={"number": 1})
+    topic.change("u", 3, after=row(2, 6), key={"number": 1})
+    assert topic.wait().rejected == 1
+    assert topic.served(1, 2) == [6, None]
+
+
+def test_upserts_need_their_own_key_and_the_compared_values(topic):
+    topic.follow("changes: upsert, where: {details.kind: real}")
+    details = json.dumps({"kind": "real"})
+    topic.send(row(1, 5, details=details), 1, key="1")
+    topic.send(row(1, 6, details="__debezium_unavailable_value"), 2, key="1")
+    topic.send(row(2, 7, details=details), 3, key="1")
+    assert topic.wait().rejected == 2
+    assert topic.served(1, 2) == [5, None]
+
+
+def test_only_an_insertion_brings_an_erased_person_back(topic):
+    topic.follow("changes: debezium", "from: {made: __timestamp},")
+    person = {"id": 1, "number": 1, "amount": 5}
+    topic.change("c", 1, after=person)
+    topic.wait()
+    words = ["erase", "--entity", "customer=1", "--order", "case 7", "--yes"]
+    subprocess.run([binary(), "--addr", topic.store.address, *words], check=True, timeout=DEADLINE_S)
+    later = int(datetime.datetime.now().timestamp()) - START_MS // 1000 + 1
+    topic.change("r", later, after=person)
+    topic.change("u", later, person, person)
+    topic.change("d", later, person)
+    assert topic.wait().rejected == 0
+    assert topic.rows("SELECT amount FROM v__history") == []
+    topic.change("c", later, after=person | {"amount": 6})
+    topic.change("u", later, after=person | {"amount": 7})
+    topic.wait()
+    assert topic.served(1, at=time(later + 3600)) == [7]
+
+
+@pytest.mark.parametrize("changes", ["debezium", "upsert"])
+def test_changes_can_be_avro(world, changes):  # noqa: F811
+    schema = record("Value", number="int")
+    if changes == "debezium":
+        origin = record("Source", ts_ms="long")
+        schema = record("Envelope", before=["null", schema], after=["null", "Value"], source=origin, op="string")
+    world.web.schemas["ids/1"] = {"schema": json.dumps(schema)}
+    table = {}
+    for key, number in [(1, 1), (2, 2), (3, 3), (1, None), (2, 9), (3, None), (3, 4)]:
+        before = table.get(key)
+        value = table[key] = number and {"number": number}
+        if changes == "debezium":
+            op = "c" if not before else "u" if value else "d"
+            value = {"before": before, "after": value, "source": {"ts_ms": START_MS}, "op": op}
+        world.send(json.dumps({"id": key}), value and b"\0\0\0\0\1" + avro(schema, value))
+    world.follow(format="avro", changes=changes, where={"number": {"not": 9}})
+    assert world.rows() == [(3, 4, schema["name"])]
+
+
+@pytest.mark.parametrize("reading", [{}, {"cursor": "at", "settle": "1s", "compare": "1s"}], ids=["mirror", "cursor"])
+def test_conditions_select_the_rows_of_a_table(postgresql, tmp_path, reading):  # noqa: F811
+    psycopg = pytest.importorskip("psycopg")
+    uri = postgresql.database()
+    connection = {"name": "crm", "database": "postgresql", "allow": ["public.*"], "options": {"uri": uri}}
+    conditions = {"where": {"details.real": True}, "deleted": {"closed": {"not": None}}}
+    source = {"connection": "crm", "table": "public.plans"} | conditions | reading
+    with psycopg.connect(uri, autocommit=True) as session, store_with(tmp_path / "store", connection) as store:
+        session.execute("CREATE TABLE plans (id int8, n int4, details jsonb, at timestamptz, closed date)")
+        session.execute(
+            "INSERT INTO plans SELECT n, n, jsonb_build_object('real', n < 3), now() FROM generate_series(1, 3) n"
+        )
+        view = Followed(store, "plans", source, {"n": "int32"})
+        assert view.values("n", [1, 2, 3]) == [1, 2, None]
+        session.execute("UPDATE plans SET details = jsonb_build_object('real', id > 1), at = now()")
+        session.execute("UPDATE plans SET closed = now(), at = now() WHERE id = 2")
+        status = view.until(lambda _: view.values("n", [1, 2, 3]) == [None, None, 3])
+        assert (status.doubt, status.rejected) == (None, 0)
