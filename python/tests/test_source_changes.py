@@ -80,10 +80,6 @@ def test_conditions_skip_messages_and_cancel_events(topic):
     topic.follow("where: {type: [paid, cancelled]}, deleted: {type: cancelled}", EVENTS)
     topic.send({"kind": "click"}, 0)
     assert "`type`" in topic.wait().doubt
-    topic.store.pause_source("v")
-    topic.store.resume_source("v")
-    assert "`type`" in topic.wait().doubt
-    topic.send({"type": "click"}, 0)
     topic.send(row(1, 5, type="paid"), 1)
     topic.send(row(1, 7, number=2, type="paid"), 2)
     topic.send(row(1, None, second=3, type="cancelled"), 3)
@@ -91,6 +87,15 @@ def test_conditions_skip_messages_and_cancel_events(topic):
     assert not status.doubt and status.rejected == 0
     assert any("skipped 1 message " in notice for notice in status.notices)
     assert topic.rows("SELECT amount FROM v__events") == [(7,)]
+
+
+def test_the_doubt_about_a_condition_lasts_over_a_restart(topic, tmp_path):
+    topic.follow("where: {type: paid}")
+    topic.send({"kind": "paid"}, 0)
+    topic.wait()
+    topic.store.close()
+    with lineate.open(tmp_path / "store") as store:
+        assert "`type`" in store.sources()[0].doubt
 
 
 def test_upserts_delete_leave_and_return(topic):
@@ -228,7 +233,7 @@ def test_only_an_insertion_brings_an_erased_person_back(topic):
     topic.change("c", later, after=person | {"amount": 6})
     topic.change("u", later, after=person | {"amount": 7})
     topic.wait()
-    assert topic.served(1, at=time(later + 3600)) == [7]
+    assert topic.rows("SELECT amount FROM v__history") == [(6,), (7,)]
 
 
 @pytest.mark.parametrize("changes", ["debezium", "upsert"])

@@ -7,12 +7,17 @@ use arrow::{
     compute::filter_record_batch,
     datatypes::{DataType, Field, Schema},
 };
+use bytes::Bytes;
 use lineate_intake::{paths, values};
 use lineate_segment::schema::DELETED_COLUMN;
 use lineate_state::catalog::sources::{FieldCondition, KEY, Source, is_in_envelope};
 use serde_json::Value;
 
-use super::{FilterCounts, envelopes::envelope_value};
+use super::{
+    FilterCounts,
+    envelopes::envelope_value,
+    json_fields::{JsonFields, message_text},
+};
 use crate::{
     Error, Result,
     api::{Content, Envelope, Messages},
@@ -136,7 +141,11 @@ impl MessageConditions {
     /// # Errors
     /// A path leads into text that is not JSON.
     pub(super) fn select_rows(&self, messages: Messages, counts: &mut FilterCounts) -> Result<Messages> {
-        let Content::Arrow(rows) = &messages.content else { return Ok(messages) };
+        let rows = match &messages.content {
+            Content::Arrow(rows) => rows,
+            Content::Json(rows) => return self.select_json_rows(rows, &messages.envelopes, counts),
+            Content::Unreadable(_) => return Ok(messages),
+        };
         let columns = self.columns_of(rows)?;
         let mut envelopes = Vec::new();
         let mut stays = Vec::with_capacity(rows.num_rows());
@@ -154,6 +163,34 @@ impl MessageConditions {
         }
         let rows = filter_record_batch(rows, &BooleanArray::from(stays))?;
         Ok(Messages { envelopes, content: Content::Arrow(with_deletions(rows, deletions)?) })
+    }
+
+    /// The same for rows in JSON, as those of PostgreSQL are.
+    fn select_json_rows(
+        &self,
+        rows: &[Bytes],
+        all: &[Envelope],
+        counts: &mut FilterCounts,
+    ) -> Result<Messages> {
+        let mut envelopes = Vec::new();
+        let mut selected = Vec::new();
+        for (row, envelope) in rows.iter().zip(all) {
+            let mut fields = JsonFields::parse(message_text(row)?)?;
+            let selection = self.select(envelope, |path| fields.compared_at(path), counts)?;
+            match selection {
+                Selection::Kept => selected.push(row.clone()),
+                Selection::Deleted => {
+                    fields.set(DELETED_COLUMN, "true");
+                    selected.push(fields.to_bytes());
+                }
+                Selection::Outside | Selection::OtherKey => {
+                    counts.skipped += 1;
+                    continue;
+                }
+            }
+            envelopes.push(envelope.clone());
+        }
+        Ok(Messages { envelopes, content: Content::Json(selected) })
     }
 }
 
@@ -257,5 +294,12 @@ mod tests {
         assert_eq!(rows.column(1).as_boolean(), &BooleanArray::from(vec![false, true]));
         assert_eq!((selected.envelopes.len(), counts.skipped), (2, 1));
         assert!(conditions.check_columns(&Schema::empty()).is_err());
+
+        let rows = [r#"{"state":"open"}"#, r#"{"state":null}"#, r#"{"state":"closed"}"#];
+        let content = Content::Json(rows.map(Bytes::from).to_vec());
+        let messages = Messages { envelopes: vec![Envelope::default(); 3], content };
+        let selected = conditions.select_rows(messages, &mut counts).unwrap();
+        let Content::Json(kept) = selected.content else { panic!("expected JSON") };
+        assert_eq!(kept, [rows[0], r#"{"state":"closed","__deleted":true}"#]);
     }
 }

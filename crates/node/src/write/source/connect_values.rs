@@ -15,6 +15,8 @@ use crate::{Error, Result};
 
 /// The most digits after the point of a decimal, or zeros at its end.
 const MOST_SCALE: u64 = 1_000;
+/// The days that Debezium sends for the date `infinity` of PostgreSQL.
+const INFINITE_DATE: &str = "2146033979";
 
 /// The schema in the wrapper of the last message. Each message repeats it, and it is most of their bytes.
 #[derive(Default)]
@@ -162,6 +164,7 @@ fn by_schema(json: &str, schema: &Value, wanted: &WantedValue) -> Option<String>
             decimal(parts.get("value")?, parts.get("scale")?).map(as_number)
         }
         _ if wanted.data_type.as_ref().is_some_and(is_numeric) => Some(json.to_owned()),
+        "Date" if json == INFINITE_DATE => Some(quoted("infinity")),
         "Date" => Some(quoted(&KeyValue::Date(json.parse().ok()?).to_string())),
         "Timestamp" | "MicroTimestamp" | "NanoTimestamp" => {
             let time = TimestampUs(microseconds()?).to_string();
