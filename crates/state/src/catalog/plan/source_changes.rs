@@ -51,9 +51,10 @@ pub(super) fn check_view(view: &ViewDefinition, source: &Source) -> Result<(), S
 }
 
 /// `states_known` says whether the definition has `known`.
-pub(super) fn warnings(source: &Source, states_known: bool) -> Vec<String> {
+pub(super) fn warnings(view: &ViewDefinition, source: &Source, states_known: bool) -> Vec<String> {
+    let mut warnings: Vec<&str> = Vec::new();
     if is_topic_of_changes(source) && states_known && source.known == Known::Arrival {
-        return vec!["`known: arrival` has no effect, since a change is known when it was made".to_owned()];
+        warnings.push("`known: arrival` has no effect, since a change is known when it was made");
     }
-    Vec::new()
+    warnings.into_iter().map(str::to_owned).collect()
 }
