@@ -85,14 +85,14 @@ def test_a_backfilled_correction_can_be_corrected(store):
     assert then_and_now(store, "filled") == [10, 30]
 
 
-def test_a_change_back_to_the_first_values_wins(store, inbox):
+def test_a_change_back_to_the_first_values_wins_unless_a_file_repeats_them(store, inbox):
     define(store, "reread", source={"connection": "inbox", "files": "*.csv"})
     store.push("reread", [row(user, 10) for user in (1, 2, 3)])
     store.push("reread", [row(user, 20, known_at=STATED) for user in (1, 2, 3)])
     pd.DataFrame([row(1, 10), row(2, 30)]).to_csv(inbox / "written", index=False)
     (inbox / "written").rename(inbox / "rows.csv")
     store.wait_for_source("reread", timeout=60)
-    assert [then_and_now(store, "reread", user) for user in (1, 2)] == [[20, 10], [20, 30]]
+    assert [then_and_now(store, "reread", user) for user in (1, 2)] == [[20, 20], [20, 30]]
     store.push("reread", row(3, 10))
     assert then_and_now(store, "reread", 3) == [20, 10]
 
@@ -110,6 +110,15 @@ def test_a_migration_is_refused_if_a_correction_would_leak(store, name, known_at
     store.fill(name)
     store.push(name, row(1, 20))
     assert then_and_now(store, name) == [10, 20]
+
+
+def test_a_migration_warns_if_it_holds_first_versions(store):
+    define(store, "stopped", ("amount", "other"))
+    store.push("stopped", row(1, 99, other=1))
+    define(store, "stopped", rules=[ln.Rule("small", "amount < 50", "hold")])
+    store.push("stopped", row(1, 20, other=1))
+    with pytest.warns(ln.DataWarning, match="a correction of a held row"):
+        store.fill("stopped")
 
 
 def test_a_correction_before_the_migration_counts_from_its_push(store):
@@ -151,7 +160,7 @@ def test_a_delta_table_has_the_times_from_which_corrections_count(tmp_path):
         def written_and_joined():
             report = server.client.json(*command, "--output", tmp_path / "table")
             rows = pa.concat_tables(map(pq.read_table, DeltaTable(tmp_path / "table").file_uris())).to_pandas()
-            rows = rows.sort_values(["__rank_time", "__commit_time", "__ordinal"])
+            rows = rows.sort_values(["known_at", "__commit_time", "__ordinal"])
             joined = [rows[rows.known_at <= LABELLED].amount.iloc[-1], rows.amount.iloc[-1]]
             assert joined == then_and_now(served, "tabled")
             return report["written_rows"], joined
@@ -164,16 +173,20 @@ def test_a_delta_table_has_the_times_from_which_corrections_count(tmp_path):
         assert written_and_joined() == (1, [10, 10])
 
         served.push("tabled", row(1, 20))
-        assert written_and_joined() == (1, [10, 20])
+        assert written_and_joined() == (2, [10, 20])
+        served.push("tabled", row(1, 21))
+        assert written_and_joined() == (1, [10, 21])
+        assert server.client.json(*command, "--in-place")["rows"] == 3
+        server.client.json("export", "tabled", "--stop")
         refused = server.client.run(*command, "--in-place")
         assert refused.code != 0
         assert "cannot have a table in place" in refused.stderr
 
         repair = served.ingest("tabled", [row(1, 30)])
-        assert written_and_joined() == (1, [30, 30])
+        assert written_and_joined() == (4, [30, 30])
         for load in (first, repair):
             served.withdraw(load, yes=True)
-        assert written_and_joined() == (1, [20, 20])
+        assert written_and_joined() == (2, [20, 21])
 
 
 def correct_two_and_repair_one(store, name):

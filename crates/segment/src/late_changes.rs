@@ -37,8 +37,15 @@ pub struct LateChanges {
     pub(crate) found: Option<Arc<FoundChanges>>,
 }
 
-/// Late changes, each with its [time for a copy](LateChanges::time_of_copy).
-pub(crate) type FoundChanges = BTreeMap<Rank, Option<TimestampUs>>;
+/// Late changes, each with the times for its copies.
+pub(crate) type FoundChanges = BTreeMap<Rank, CopyTimes>;
+
+/// The least created times for copies of a late change. `None` stands for the delay.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct CopyTimes {
+    in_load: Option<TimestampUs>,
+    in_table: Option<TimestampUs>,
+}
 
 /// One of the rows of a key and event time.
 #[derive(Debug, Clone, Copy)]
@@ -76,7 +83,12 @@ impl LateChanges {
     /// The least created time for a loaded copy of a late change. That is its commit, unless it would then overtake a greater version of its
     /// event. Copies must be written in the order of their ranks.
     pub fn time_of_copy(&self, rank: &Rank) -> Option<TimestampUs> {
-        *self.found.as_ref()?.get(rank)?
+        self.found.as_ref()?.get(rank)?.in_load
+    }
+
+    /// The created time of any row in a Delta table. It is like [`Self::time_of_copy`], but there the original commit decides ties.
+    pub fn time_in_table(&self, rank: &Rank) -> Option<TimestampUs> {
+        rank.created_time.max(self.found.as_ref().and_then(|found| found.get(rank)?.in_table))
     }
 }
 
@@ -100,13 +112,25 @@ impl LateChangeRule {
         rows.sort_unstable_by_key(|row| Reverse(row.rank));
         // The first time at which a greater version of each event counts. `None` stands for the delay.
         let mut replaced_at: BTreeMap<Option<Id>, Option<TimestampUs>> = BTreeMap::new();
+        // The rank that the next greater version of each event has in a table.
+        let mut table_ranks: BTreeMap<Option<Id>, Rank> = BTreeMap::new();
         for (row, is_late) in rows.iter().zip(self.are_late(rows)) {
             let own =
                 if is_late { Some(clock.time_of(row.rank.commit_time)) } else { self.stated_time(&row.rank) };
             let time = replaced_at.entry(row.id).or_insert(own);
             *time = own.min(*time);
+            let mut in_table = Rank { created_time: row.rank.created_time.max(own), ..row.rank };
+            if let Some(greater) = table_ranks.get(&row.id).filter(|greater| **greater < in_table) {
+                // A row that has lost to an earlier write would win a tie with it.
+                let wins_tie =
+                    (row.rank.commit_time, row.rank.ordinal) > (greater.commit_time, greater.ordinal);
+                in_table.created_time = greater
+                    .created_time
+                    .map(|created| TimestampUs(created.0.saturating_sub(i64::from(wins_tie))));
+            }
+            table_ranks.insert(row.id, in_table);
             if is_late {
-                found.insert(row.rank, *time);
+                found.insert(row.rank, CopyTimes { in_load: *time, in_table: in_table.created_time });
             }
         }
     }
@@ -188,7 +212,11 @@ mod tests {
             delay_rule().find(&mut rows, &ClockCorrections::default(), &mut found);
             let versions = || rows.iter().filter(|row| row.id == Some(0)).map(|row| row.rank);
             let known = |rank: &Rank| if found.contains_key(rank) { Some(rank.commit_time) } else { rank.created_time };
-            let copied = |rank: &Rank| rank.created_time.max(found.get(rank).copied().flatten());
+            let copied = |rank: &Rank| rank.created_time.max(found.get(rank).and_then(|times| times.in_load));
+            let tabled = |rank: Rank| Rank { created_time: rank.created_time.max(found.get(&rank).and_then(|times| times.in_table)), ..rank };
+            for (greater, less) in versions().zip(versions().skip(1)) {
+                prop_assert!(tabled(less) < tabled(greater));
+            }
             for at in (0..15).map(|time| Some(TimestampUs(time))) {
                 let of_copies = versions().filter(|rank| copied(rank) <= at).max_by_key(|rank| (copied(rank), *rank));
                 prop_assert_eq!(of_copies, versions().filter(|rank| known(rank) <= at).max());

@@ -14,8 +14,16 @@ def needs_its_time(view, row) -> bool:
     if not answers.is_streamed_undated(view, row):
         return False
     same = _versions_of(view, row, answers.history(view))
+    if row.is_of_file and any(_repeats(row, one) for one in same):
+        return False
     stated = [(one.commit, one.ordinal) for one in same if row.created < one.created <= row.commit]
     return any(one.commit < row.commit for one in same) and bool(stated) and max(stated) < (row.commit, row.ordinal)
+
+
+def _repeats(row, stored) -> bool:
+    if row.deleted or stored.deleted or stored.commit >= row.commit or stored.created != row.created:
+        return False
+    return all(stored.values.get(name) == value for name, value in row.values.items())
 
 
 def keep_stated_delays(view, commit: int, pushed: list) -> None:
@@ -53,9 +61,16 @@ def corrects_before_fill(view, source, row) -> bool:
 
 
 def in_delta_table(view, row):
-    """A row with the created time from which it counts."""
-    is_late = answers.is_late_change(view, row, Point(answers.NEWEST))
-    return replace(row, created=max(row.created, row.commit)) if is_late else row
+    """A late change states its commit, or the last time before it with which it stays below the next version."""
+    present = Point(answers.NEWEST)
+    if not answers.is_late_change(view, row, present):
+        return row
+    same = answers.visible(view, present, _versions_of(view, row, view.history.rows))
+    time = row.commit
+    for greater in same[same.index(row) + 1 :][:1]:
+        wins_tie = (greater.commit, greater.ordinal) < (row.commit, row.ordinal)
+        time = min(time, in_delta_table(view, greater).created - wins_tie)
+    return replace(row, created=max(row.created, time))
 
 
 def stated(view, row):

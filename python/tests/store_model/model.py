@@ -28,6 +28,8 @@ class Row:
     is_filled: bool = False
     is_streamed: bool = False
     """Whether it was pushed or came from a source."""
+    is_of_file: bool = False
+    """Whether it came from a watched file."""
 
     @property
     def delayed(self) -> int:

@@ -518,14 +518,8 @@ class ExportDelta:
         view, path = session.model.view(self.view), session.directory / f"{session.data_dir}-{self.view}"
         session.server.client.json("export", self.view, "--as", "delta", "--output", path)
         files = [pq.read_table(file).drop_columns("__ordinal") for file in DeltaTable(path).file_uris()]
-        rows = comparisons.shown(view, answers.history(view), as_history=True)
-        if files and view.shape.has_delay and view.shape.revision >= 6:
-            table = pa.concat_tables(files)
-            files = [table.drop_columns("__rank_time")]
-            stored = files[0].set_column(table.column_names.index("known_at"), "known_at", table["__rank_time"])
-            comparisons.expect_table("Delta table", f"the order of {self.view}", stored, rows)
-            dated = [delays.in_delta_table(view, row) for row in answers.history(view)]
-            rows = comparisons.shown(view, dated, as_history=True)
+        dated = [delays.in_delta_table(view, row) for row in answers.history(view)]
+        rows = comparisons.shown(view, dated, as_history=True)
         comparisons.expect_table("Delta table", self.view, pa.concat_tables(files or [pa.table({})]), rows)
         if rows:
             yield "exported"

@@ -153,7 +153,8 @@ def _follow(session: Session):
             paths.append(file.path)
             # Release 0.13 does not record which loads a source has made.
             rows += [
-                replace(watch.completed(row, file), is_streamed=not session.is_earlier_release) for row in file.rows
+                replace(watch.completed(row, file), is_streamed=not session.is_earlier_release, is_of_file=True)
+                for row in file.rows
             ]
 
     lineage = session.store.trace(f"view:{watch.view}")

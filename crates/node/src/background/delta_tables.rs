@@ -28,11 +28,11 @@ use lineate_replica::{
 };
 use lineate_segment::{
     schema::{COMMIT_TIME_COLUMN, ViewSchema},
-    segment::{SegmentCommit, SegmentInfo, TimeRange},
+    segment::{SegmentCommit, SegmentInfo},
 };
 use lineate_state::rows::{History, SealedRun};
 use lineate_storage::{DataDir, blob::DirBlobs};
-use lineate_types::{DurationUs, Name, TimestampUs, VersionedName, ViewDefinition, ViewId, Withdrawals};
+use lineate_types::{DurationUs, Name, TimestampUs, VersionedName, ViewDefinition, Withdrawals};
 use parking_lot::Mutex;
 use tokio::{sync::Notify, task::spawn_blocking, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -88,8 +88,6 @@ struct Activity {
     forgotten: AtomicU64,
     /// How often the disk had lacked space at the last update.
     space_refusals: AtomicU64,
-    /// For views with a delay, the commit time up to which they have no pushed corrections.
-    uncorrected_up_to_us: Mutex<BTreeMap<ViewId, i64>>,
     /// Held while tables are changed.
     turn: Mutex<()>,
 }
@@ -125,34 +123,24 @@ impl DeltaTables {
         )))
     }
 
-    /// Checks that the files of a view have the times from which its rows count. Only reads the period of new segments. Blocks.
+    /// Checks that the files of a view have the times from which its rows count. Blocks.
     fn check_created_times(&self, view: &ViewDefinition) -> Result<()> {
-        if ViewRows::dated_table_schema(view).is_none() {
+        if !ViewRows::are_dated_in_tables(view) {
             return Ok(());
         }
-        let checked = self.activity.uncorrected_up_to_us.lock().get(&view.id).copied();
-        let (period, up_to_us) = {
-            let rows = self.replica.rows();
-            let Some(history) = rows.history(view.history) else { return Ok(()) };
-            let period = history
-                .sealed
-                .values()
-                .filter(|run| run.segment.commit_times().map(|times| times.max.0) > checked)
-                .map(|run| run.segment.event_times)
-                .reduce(|one, other| TimeRange { min: one.min.min(other.min), max: one.max.max(other.max) });
-            (period, sealed_up_to_us(history))
-        };
-        let Some(event_times) = period else { return Ok(()) };
-        let wanted = WantedRows { event_times, ..WantedRows::EVERYTHING };
-        let rows =
-            ViewRows::open(&self.replica, Arc::new(view.clone()), TimestampUs::MAX, wanted, &Arc::default())?;
-        if rows.has_postponed_rows()? {
+        let rows = ViewRows::open(
+            &self.replica,
+            Arc::new(view.clone()),
+            TimestampUs::MAX,
+            WantedRows::EVERYTHING,
+            &Arc::default(),
+        )?;
+        if rows.checksum_of_table_times()?.is_some() {
             return Err(Error::Invalid(format!(
                 "{view} cannot have a table in place, because its files give pushed corrections the `known_at` of the delay, so they \
                  would reach earlier labels; use --output instead of --in-place, which copies the rows with their real times"
             )));
         }
-        self.activity.uncorrected_up_to_us.lock().insert(view.id, up_to_us);
         Ok(())
     }
 
@@ -163,11 +151,14 @@ impl DeltaTables {
     pub(crate) fn link(&self, view: &ViewDefinition) -> Result<LinkedTable> {
         let _turn = self.activity.turn.lock();
         self.check(view)?;
-        self.check_created_times(view)?;
-        self.activity.is_used.store(true, Ordering::SeqCst);
-        self.activity.requested.notify_one();
         let directory = self.directory.join(name_of(view));
         let is_new = !directory.exists();
+        // An existing table has readers, which one repeated push must not stop. The command warns them.
+        if is_new {
+            self.check_created_times(view)?;
+        }
+        self.activity.is_used.store(true, Ordering::SeqCst);
+        self.activity.requested.notify_one();
         lineate_os::create_private_directory(&directory).map_err(failed("create", &directory))?;
         for parent in self.directory.ancestors().take(2).filter(|parent| parent.is_dir()) {
             let synced = lineate_os::Directory::open(parent).and_then(|opened| opened.sync());
@@ -291,15 +282,6 @@ impl DeltaTables {
         if let Err(error) = self.check(view) {
             tracing::warn!(%error, "deleting a delta table");
             return delete(directory);
-        }
-        match self.check_created_times(view) {
-            Ok(()) => {}
-            Err(error @ Error::Invalid(_)) => {
-                tracing::warn!(%error, "deleting a delta table");
-                return delete(directory);
-            }
-            // An erasure must not wait for this.
-            Err(error) => tracing::warn!(%view, %error, "failed to search a delta table for corrections"),
         }
         match self.update(view, directory, if must_free { DurationUs(0) } else { KEEP_UNUSED }) {
             Err(error) if must_free => {

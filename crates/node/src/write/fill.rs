@@ -65,6 +65,8 @@ use crate::{
 
 /// How many features without values a notice names.
 const NAMED_FEATURES: usize = 10;
+const HELD_FIRST_VERSIONS: &str = "a correction of a held row is its first version in the view, so it counts from the delay and reaches \
+    earlier labels; state `known_at` in such corrections, and withdraw those that were pushed since `apply`";
 
 /// The two versions.
 #[derive(Debug, Clone)]
@@ -115,12 +117,22 @@ pub(crate) async fn fill(
     }
     let screen = Screen::of(replica, &versions.to, &erased)?;
     let reader = Reader::new(versions, replica, &erased, screen.held.as_ref().map(|held| held.view.clone()));
+    let has_late_changes = reader.own_late_changes.rule().is_some();
     let ((segments, written), side) =
         write(replica, &lease, (reader, screen), snapshot, total, progress, cancellation).await?;
     let Rows { logical, rows, left_out, mut notices, copies } = written;
     let source = FilledSource { from, rows, left_out, commit_time: None, record: None };
     if rows == 0 && side.is_none() {
         return Ok((source, notices));
+    }
+    if has_late_changes && side.is_some() {
+        notices.push(Notice {
+            kind: NoticeKind::Converted,
+            file: String::new(),
+            column: String::new(),
+            message: HELD_FIRST_VERSIONS.to_owned(),
+            rows: 0,
+        });
     }
     cancellation.check()?;
     progress(Progress { phase: "committing", done: 0, total: None, unit: "", rows: 0 });

@@ -1,11 +1,11 @@
 //! Counts rows of a view, for copies of it elsewhere.
 
-use std::fmt::Write;
+use std::{fmt::Write, sync::Arc};
 
 use arrow_flight::IpcMessage;
-use lineate_node::{RowRange, ViewRows, api::Freshness};
+use lineate_node::{Error as NodeError, RowRange, ViewRows, api::Freshness, ranked_history_schema};
 use lineate_proto::v1::{self, RowCounts};
-use lineate_types::{Hash, ViewDefinition};
+use lineate_types::{Hash, TimestampUs, ViewDefinition, limits};
 
 use crate::{
     App, Error, Result,
@@ -39,8 +39,8 @@ pub async fn count(app: &App, name: &str, ranges: &[v1::RowRange]) -> Result<Row
     let ranges = ranges.iter().map(range).collect::<Result<Vec<_>>>()?;
     app.note_summary(&view.project, &format!("view:{}/{view}", view.project));
     let rows = app.node().reads().count_rows(view.history, ranges).await?;
-    let IpcMessage(schema) = schema_message(&super::rows::Columns::Ranked.schema(&view))?;
-    let withdrawn = app.node().meta().read().withdrawn(view.history);
+    let IpcMessage(schema) = schema_message(&ranked_history_schema(&view))?;
+    let created_times = version_of_created_times(app, &view, up_to).await?;
     Ok(RowCounts {
         rows,
         up_to_us: up_to.0,
@@ -49,18 +49,29 @@ pub async fn count(app: &App, name: &str, ranges: &[v1::RowRange]) -> Result<Row
         project: view.project.to_string(),
         view: view.name.to_string(),
         view_id: view.id.0,
-        content: content(&view, app.node().time().clock_corrections().len(), withdrawn.spans().len()),
+        content: content(&view, app.node().time().clock_corrections().len(), &created_times),
         schema,
     })
 }
 
-/// Identifies what the rows of a view look like. Features can be renamed and added, and corrections of the clock change the commit times
-/// that are shown. With a delay, a withdrawal can make a correction the first version, which has another created time.
-fn content(view: &ViewDefinition, clock_corrections: usize, withdrawals: usize) -> String {
-    let mut text = format!("{} {clock_corrections}", view.history);
-    if ViewRows::dated_table_schema(view).is_some() {
-        text = format!("{text} {withdrawals}");
+/// Returns a text that changes with the created times that a table has for pushed corrections. It is empty if those are the stored ones.
+async fn version_of_created_times(app: &App, view: &ViewDefinition, up_to: TimestampUs) -> Result<String> {
+    if !ViewRows::are_dated_in_tables(view) {
+        return Ok(String::new());
     }
+    let everything = RowRange { after: TimestampUs::MIN, up_to, buckets: 0..limits::BUCKETS };
+    let rows = app.node().reads().open_row_range(Arc::new(view.clone()), &everything).await?;
+    // A withdrawal can make a correction the first version.
+    let withdrawals = app.node().meta().read().withdrawn(view.history).spans().len();
+    let searching = tokio::task::spawn_blocking(move || rows.checksum_of_table_times());
+    let checksum = searching.await.map_err(NodeError::from)??;
+    Ok(checksum.map(|checksum| format!(" {withdrawals} {checksum}")).unwrap_or_default())
+}
+
+/// Identifies what the rows of a view look like. Features can be renamed and added, and corrections of the clock change the commit times
+/// that are shown.
+fn content(view: &ViewDefinition, clock_corrections: usize, created_times: &str) -> String {
+    let mut text = format!("{} {clock_corrections}{created_times}", view.history);
     for feature in &view.features {
         let written = write!(text, "\n{} {} {}", feature.name, feature.column, feature.data_type);
         written.expect("invariant: a string takes everything");

@@ -21,7 +21,7 @@ use crate::{
 pub enum Columns {
     /// The user-facing columns.
     Shown,
-    /// The same, and the position of each row in its commit. With a delay, also the time by which versions are ordered.
+    /// The same, and the position of each row in its commit.
     Ranked,
     /// Those to which the records of loads and seals commit.
     Recorded,
@@ -32,7 +32,7 @@ impl Columns {
     pub fn schema(self, view: &ViewDefinition) -> SchemaRef {
         match self {
             Self::Shown => history_schema(view),
-            Self::Ranked => ViewRows::dated_table_schema(view).unwrap_or_else(|| ranked_history_schema(view)),
+            Self::Ranked => ranked_history_schema(view),
             Self::Recorded => recorded_schema(view),
         }
     }
@@ -150,26 +150,33 @@ impl ViewPart {
         check_readable(app, &view)?;
         let permit = app.stream_permit_for(Some(view.project.clone()))?;
         // A node of a cluster may not have all of these rows yet.
-        app.node()
+        let present = app
+            .node()
             .lookups()
             .lookup_time(None, Freshness { seen: range.up_to, ..Freshness::default() })
-            .await?;
+            .await?
+            .read_point();
         app.record_scan_of_view(Action::Download, &view).await?;
         let (schema, loads) = (columns.schema(&view), loads(app, view.history));
         let upgraded_until = app.node().meta().read().ledger().upgraded_until();
         let withdrawn = app.node().meta().read().withdrawn(view.history);
-        let mut opened = range.clone();
-        if columns == Columns::Ranked && ViewRows::dated_table_schema(&view).is_some() {
-            // Only the earlier rows tell which ones are corrections.
-            opened.after = TimestampUs::MIN;
-        }
-        let rows = app.node().reads().open_row_range(view, &opened).await?;
+        let whole = if columns == Columns::Ranked && ViewRows::are_dated_in_tables(&view) {
+            let commits =
+                RowRange { after: TimestampUs::MIN, up_to: present, buckets: range.buckets.clone() };
+            Some(app.node().reads().open_row_range(view.clone(), &commits).await?)
+        } else {
+            None
+        };
+        let rows = app.node().reads().open_row_range(view, &range).await?;
         // A copy elsewhere asks for earlier ranges again, to lose the rows that were withdrawn since.
         let rows = if columns == Columns::Ranked { rows.without(withdrawn) } else { rows };
         let all: Vec<usize> = (0..schema.fields().len()).collect();
         Ok(read_rows(app, permit, schema, move |send| match columns {
             Columns::Shown => Ok(rows.read_dated(range.buckets, &all, send)?),
-            Columns::Ranked => Ok(rows.read_for_table(range.after, range.buckets, send)?),
+            Columns::Ranked => match &whole {
+                Some(whole) => Ok(rows.read_for_table(whole, range.buckets, &all, send)?),
+                None => Ok(rows.read(range.buckets, &all, None, send)?),
+            },
             Columns::Recorded => {
                 Ok(rows.read_recorded_of_upgraded(range.buckets, &loads, upgraded_until, send)?)
             }

@@ -122,7 +122,7 @@ pub(crate) async fn run(
     Ok(Outcome::Done)
 }
 
-/// Warns if a pushed correction would end the table in place of a view.
+/// Warns if the store counts corrections from a later time than a table in place says.
 async fn warn_of_delay(client: &Client, name: &str, output: &mut Output) {
     let Ok(described) = client.describe(&format!("view:{name}")).await else { return };
     let Some(Definition::View(view)) = described.definition else { return };
@@ -130,8 +130,8 @@ async fn warn_of_delay(client: &Client, name: &str, output: &mut Output) {
     let has_delay = created_from.is_some_and(|source| source.starts_with(&format!("{} + ", view.event_time)));
     if has_delay && view.sql.is_none() && view.revision >= Revision::SIXTH.number() {
         let text = format!(
-            "if {name} gets corrections from pushes or a source, the store deletes this table, since they would reach earlier labels \
-             in it; state `known_at` in corrections, or use --output instead of --in-place"
+            "if {name} gets corrections from pushes or a source, the table gives them the `known_at` of the delay, so a join on it \
+             lets them reach earlier labels; state `known_at` in corrections, or use --output instead of --in-place"
         );
         failure::warn(&text, output.format());
     }

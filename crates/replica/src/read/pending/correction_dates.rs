@@ -24,7 +24,7 @@ use lineate_state::{catalog::watches::holds_rows_of, meta::Meta};
 use lineate_types::{EntityKey, Revision, TimestampUs, ViewDefinition, ViewId};
 
 use super::{
-    stored_versions::{event_ids, for_each_version},
+    stored_versions::{event_ids, for_each_version, schema_of_ids},
     value_files::event_name,
 };
 use crate::{
@@ -45,6 +45,8 @@ pub struct CorrectionDates {
     view: Arc<ViewDefinition>,
     schema: ViewSchema,
     delay: CreatedTimeRule,
+    /// Whether a row that equals a stored version keeps the delay.
+    skips_repeats: bool,
 }
 
 /// A row of a batch whose created time has passed.
@@ -66,7 +68,18 @@ impl CorrectionDates {
                 || readers_in_use(meta, view.history)
                     .iter()
                     .any(|(revision, _)| *revision >= Revision::SIXTH));
-        is_dated.then(|| Self { view: Arc::new(view.clone()), schema: ViewSchema::of(view), delay })
+        is_dated.then(|| Self {
+            view: Arc::new(view.clone()),
+            schema: ViewSchema::of(view),
+            delay,
+            skips_repeats: false,
+        })
+    }
+
+    /// Says whether a row that equals a stored version keeps the delay, and so loses again. Rewritten files repeat their unchanged rows.
+    #[must_use]
+    pub fn skipping_repeats(self, skips_repeats: bool) -> Self {
+        Self { skips_repeats, ..self }
     }
 
     /// The view version.
@@ -135,6 +148,28 @@ impl CorrectionDates {
                 .get(&event)
                 .is_some_and(|last_created| *last_created > row.created || last_stated.contains_key(&event))
         });
+
+        // So do the unchanged rows of a rewritten file.
+        if self.skips_repeats {
+            let deleted = rows.column(self.schema.deleted()).as_boolean();
+            let mut positions: HashMap<Option<Vec<u8>>, Vec<usize>> = HashMap::new();
+            for row in overdue.iter().filter(|row| !deleted.value(row.row)) {
+                positions.entry(event(row)).or_default().push(row.row);
+            }
+            let mut repeated: HashSet<usize> = HashSet::new();
+            self.search(replica, &self.schema, &keys, &overdue, |name, _, batch, position| {
+                for &row in positions.get(&Some(name)).into_iter().flatten() {
+                    // Stored rows begin with the canonical columns.
+                    let mut columns = rows.columns().iter().zip(batch.columns());
+                    if columns
+                        .all(|(new, old)| new.slice(row, 1).to_data() == old.slice(position, 1).to_data())
+                    {
+                        repeated.insert(row);
+                    }
+                }
+            })?;
+            overdue.retain(|row| !repeated.contains(&row.row));
+        }
         self.with_created_times(rows, &overdue, |_| now)
     }
 
@@ -274,6 +309,24 @@ impl CorrectionDates {
         now: TimestampUs,
     ) -> Result<HashMap<Vec<u8>, TimestampUs>> {
         let mut events: HashMap<Vec<u8>, TimestampUs> = HashMap::new();
+        self.search(replica, &schema_of_ids(&self.view), keys, rows, |event, rank, _, _| {
+            let last_created = events.entry(event).or_insert(TimestampUs::MIN);
+            if let Some(created) = rank.created_time.filter(|created| *created <= now) {
+                *last_created = created.max(*last_created);
+            }
+        })?;
+        Ok(events)
+    }
+
+    /// Reads the stored rows with the keys and event times of some rows. `take` gets the event, rank, batch and position of each.
+    fn search(
+        &self,
+        replica: &Replica,
+        schema: &ViewSchema,
+        keys: &[KeyRef<'_>],
+        rows: &[PastRow],
+        mut take: impl FnMut(Vec<u8>, Rank, &RecordBatch, usize),
+    ) -> Result<()> {
         for rows in rows.chunks(SEARCHED_ROWS) {
             let Some(event_times) = period_of(rows) else { continue };
             let mut places: HashMap<&[u8], HashSet<TimestampUs>> = HashMap::new();
@@ -296,18 +349,14 @@ impl CorrectionDates {
             };
             for_each_version(
                 &self.view,
+                schema,
                 stored.runs(),
                 ScannedKeys::Listed(&spine),
                 is_wanted,
-                |event, rank| {
-                    let last_created = events.entry(event).or_insert(TimestampUs::MIN);
-                    if let Some(created) = rank.created_time.filter(|created| *created <= now) {
-                        *last_created = created.max(*last_created);
-                    }
-                },
+                &mut take,
             )?;
         }
-        Ok(events)
+        Ok(())
     }
 }
 

@@ -17,7 +17,10 @@ use lineate_segment::{
 };
 use lineate_types::{ClockCorrections, EventIdentity, TimestampUs, ViewDefinition, limits};
 
-use super::{open, overlapping, stored_versions::for_each_version};
+use super::{
+    open, overlapping,
+    stored_versions::{for_each_version, schema_of_ids},
+};
 use crate::{
     Cancellation, Result,
     read::{HistoryRuns, ViewRows, WantedRows},
@@ -131,6 +134,7 @@ impl LoadComparison<'_> {
         }
 
         // There, compare the last loaded version of each event with its last stored one.
+        let schema = schema_of_ids(self.stored.view());
         let mut last_loaded: HashMap<Vec<u8>, TimestampUs> = HashMap::new();
         let mut last_stored: HashMap<Vec<u8>, TimestampUs> = HashMap::new();
         for (runs, last) in [(&loaded, &mut last_loaded), (stored, &mut last_stored)] {
@@ -138,7 +142,7 @@ impl LoadComparison<'_> {
             let is_wanted = |key: KeyRef<'_>, rank: &Rank| {
                 self.counts(rank) && contested.contains(&(key, rank.event_time))
             };
-            for_each_version(self.stored.view(), runs, keys, is_wanted, |event, rank| {
+            for_each_version(self.stored.view(), &schema, runs, keys, is_wanted, |event, rank, _, _| {
                 let time = last.entry(event).or_insert(TimestampUs::MIN);
                 *time = self.ranks_at(rank).max(*time);
             })?;

@@ -145,26 +145,32 @@ impl StoredVersions<'_> {
     }
 }
 
-/// Passes the event and the rank of some stored rows to `take`. Reads no features but the ids, and skips the rows that lack one.
-pub(super) fn for_each_version(
-    view: &ViewDefinition,
-    runs: &[Arc<dyn RowSource>],
-    keys: ScannedKeys<'_>,
-    is_wanted: impl Fn(KeyRef<'_>, &Rank) -> bool,
-    mut take: impl FnMut(Vec<u8>, Rank),
-) -> Result<()> {
+/// The columns of a view without the features that are no part of its identity.
+pub(super) fn schema_of_ids(view: &ViewDefinition) -> ViewSchema {
     let id_columns = id_fields(view).unwrap_or_default();
     let mut narrow = view.clone();
     narrow.features.retain(|feature| id_columns.iter().any(|id| id.name() == feature.column.as_str()));
-    let schema = ViewSchema::of(&narrow);
+    ViewSchema::of(&narrow)
+}
+
+/// Passes the event, rank, batch and position of some stored rows to `take`. Skips the rows that lack an id.
+pub(super) fn for_each_version(
+    view: &ViewDefinition,
+    schema: &ViewSchema,
+    runs: &[Arc<dyn RowSource>],
+    keys: ScannedKeys<'_>,
+    is_wanted: impl Fn(KeyRef<'_>, &Rank) -> bool,
+    mut take: impl FnMut(Vec<u8>, Rank, &RecordBatch, usize),
+) -> Result<()> {
+    let id_columns = id_fields(view).unwrap_or_default();
     let columns = schema.stored(true);
     let runs: Vec<&dyn RowSource> = runs.iter().map(AsRef::as_ref).collect();
     let note = |batch: &RecordBatch| -> Result<()> {
-        let found = EncodedKeys::of(batch, &schema)?;
+        let found = EncodedKeys::of(batch, schema)?;
         let ids = event_ids(batch, &id_columns)?;
-        for (row, (key, rank)) in found.iter().zip(ranks_of(batch, &schema)).enumerate() {
+        for (row, (key, rank)) in found.iter().zip(ranks_of(batch, schema)).enumerate() {
             let Some(id) = ids.get(row) else { continue };
-            take(event_name(key, rank.event_time, id), rank);
+            take(event_name(key, rank.event_time, id), rank, batch, row);
         }
         Ok(())
     };

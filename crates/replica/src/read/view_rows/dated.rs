@@ -4,29 +4,23 @@ use std::{ops::Range, sync::Arc};
 
 use arrow::{
     array::{ArrayRef, AsArray, RecordBatch, TimestampMicrosecondArray},
-    datatypes::{Field, Schema, SchemaRef, TimestampMicrosecondType},
+    datatypes::TimestampMicrosecondType,
 };
 use lineate_segment::{
     late_changes::LateChanges,
     merge::{Scan, ScannedKeys},
     run::RowSource,
-    schema::{ViewSchema, timestamp_type},
+    schema::ViewSchema,
     versions::has_late_changes,
 };
 use lineate_state::catalog::watches::holds_rows_of;
-use lineate_types::{TimestampUs, ViewDefinition, limits};
+use lineate_types::{ViewDefinition, limits};
 
 use super::ViewRows;
 use crate::{
     Result,
-    read::{
-        history::{ShownColumns, ranked_history_schema},
-        pending::ranks_of,
-    },
+    read::{history::ShownColumns, pending::ranks_of},
 };
-
-/// The column of a Delta table with the stored created time, by which the versions of a row are ordered.
-const RANK_TIME_COLUMN: &str = "__rank_time";
 
 impl ViewRows {
     /// Like [`Self::read`], but late changes have the created time from which they count. Internal.
@@ -59,73 +53,63 @@ impl ViewRows {
         Ok(())
     }
 
-    /// The columns of [`Self::read_for_table`], or `None` if the view cannot have late changes. Internal.
+    /// Whether a Delta table of a view can have other created times than the stored ones. Internal.
     #[doc(hidden)]
-    pub fn dated_table_schema(view: &ViewDefinition) -> Option<SchemaRef> {
-        if !has_late_changes(view, view.revision) || holds_rows_of(view).is_some() {
-            return None;
-        }
-        let mut fields = ranked_history_schema(view).fields().to_vec();
-        fields.push(Arc::new(Field::new(RANK_TIME_COLUMN, timestamp_type(), true)));
-        Some(Arc::new(Schema::new(fields)))
+    pub fn are_dated_in_tables(view: &ViewDefinition) -> bool {
+        has_late_changes(view, view.revision) && holds_rows_of(view).is_none()
     }
 
-    /// Reads the rows that were committed after a time, for a table that only gets new rows. Late changes have the created time from which
-    /// they count, and a further column keeps their order, so no later write changes a row. The earlier rows must be open, too. Internal.
+    /// Like [`Self::read_dated`], for a part of a Delta table. `whole` has the rows of all commits, which tell the corrections. Internal.
     ///
     /// # Errors
     /// Those of [`Self::read`].
     #[doc(hidden)]
     pub fn read_for_table(
-        mut self,
-        after: TimestampUs,
+        &self,
+        whole: &Self,
         buckets: Range<u16>,
+        columns: &[usize],
         take: &mut dyn FnMut(RecordBatch) -> Result<()>,
     ) -> Result<()> {
-        self.after = after;
         let schema = ViewSchema::of(&self.view);
+        let Some(created) = schema.created_time() else { return self.read(buckets, columns, None, take) };
         let stored = schema.stored(true);
-        let all: Vec<usize> = (0..stored.fields().len()).collect();
-        let Some((table, created)) = Self::dated_table_schema(&self.view).zip(schema.created_time()) else {
-            return self.read(buckets, &all, None, take);
-        };
-        let clock = &self.visibility.corrections;
-        let shown = ShownColumns::new(&self.view, &all, clock.clone())?;
-        for step in self.steps(buckets, None) {
-            let late = self.late_changes_in(&step)?;
+        let shown = ShownColumns::new(&self.view, columns, self.visibility.corrections.clone())?;
+        for step in whole.steps(buckets, None) {
+            let late = whole.late_changes_in(&step)?;
             self.read_stored(step, &stored, None, |batch| {
                 let known: TimestampMicrosecondArray = ranks_of(batch, &schema)
                     .iter()
-                    .map(|rank| {
-                        let committed = late.contains(rank).then(|| clock.time_of(rank.commit_time));
-                        rank.created_time.max(committed).map(|time| time.0)
-                    })
+                    .map(|rank| late.time_in_table(rank).map(|time| time.0))
                     .collect();
-                let mut columns = shown.show(batch)?.columns().to_vec();
-                columns.push(batch.column(created).clone());
-                columns[created] = Arc::new(known.with_timezone("UTC"));
-                take(RecordBatch::try_new(table.clone(), columns)?)
+                let mut dated = batch.columns().to_vec();
+                dated[created] = Arc::new(known.with_timezone("UTC"));
+                take(shown.show(&RecordBatch::try_new(batch.schema(), dated)?)?)
             })?;
         }
         Ok(())
     }
 
-    /// Whether a row with a wanted event time counts from a later time than its stored created time. Blocks. Internal.
+    /// Returns a checksum that changes if a write changes the time that [`Self::read_for_table`] gives an earlier row. It is `None` if all
+    /// rows keep their stored times. Blocks. Internal.
     ///
     /// # Errors
     /// A segment is damaged.
     #[doc(hidden)]
-    pub fn has_postponed_rows(&self) -> Result<bool> {
-        let clock = &self.visibility.corrections;
-        let wanted = self.event_times.min..=self.event_times.max;
+    pub fn checksum_of_table_times(&self) -> Result<Option<i64>> {
+        let mut is_dated = false;
+        let mut checksum: i64 = 0;
         for step in self.steps(0..limits::BUCKETS, None) {
             let late = self.late_changes_in(&step)?;
-            let mut ranks = late.ranks().filter(|rank| wanted.contains(&rank.event_time));
-            if ranks.any(|rank| rank.created_time < Some(clock.time_of(rank.commit_time))) {
-                return Ok(true);
+            for rank in late.ranks() {
+                let Some((stored, known)) = rank.created_time.zip(late.time_in_table(rank)) else { continue };
+                is_dated |= stored < known;
+                // A correction adds nothing while it has the time of its commit.
+                let committed = self.visibility.corrections.time_of(rank.commit_time);
+                checksum = checksum.wrapping_add(stored.max(committed).0.wrapping_sub(known.0));
             }
         }
-        Ok(false)
+        Ok(is_dated.then_some(checksum))
     }
 
     fn late_changes_in(&self, buckets: &Range<u16>) -> Result<LateChanges> {
