@@ -92,6 +92,9 @@ pub(crate) async fn follow(task: &Task, writer: &mut SourceWriter<'_>) -> Result
                 return Err(ended.await.unwrap_or_else(|_| Failure::Outage("its reader has crashed".into())));
             }
             Ok(Some(Event::Alive)) => {}
+            Ok(Some(Event::CountViewRows(answer))) => {
+                answer.send(writer.count_view_rows().await?).map_err(|_| Failure::Closed)?;
+            }
             Ok(Some(Event::SurveyNeed(answer))) => {
                 answer.send(writer.survey_need()).map_err(|_| Failure::Closed)?
             }
@@ -244,6 +247,11 @@ pub(crate) fn columns(views: &[&ViewDefinition]) -> Columns {
         reads_key: views.iter().copied().any(reads_key),
         used: used.into_iter().collect(),
         keys_and_time: identifying.into_iter().collect(),
+        event_time: views
+            .first()
+            .map(|view| in_data(view, std::iter::once(&view.event_time)))
+            .unwrap_or_default(),
+        file_options: views.first().and_then(|view| view.files.clone()).unwrap_or_default(),
         ids,
         created_time,
         identity,

@@ -148,6 +148,10 @@ impl Sources {
     ) -> Result<Resumed> {
         let stored = node.sources().stored(project, view)?;
         if stored.mode == SourceMode::Running {
+            if accept_gap {
+                let writer = SourceWriter::open(node, project, view).await?;
+                return Ok(Resumed { gap: writer.accept_absent_fields(principal).await? });
+            }
             return Ok(Resumed::default());
         }
         let (mut step, mut gap) =

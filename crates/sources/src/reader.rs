@@ -82,6 +82,10 @@ pub struct Columns {
     pub ids: Vec<Vec<String>>,
     /// The created time of the newest version that takes one from the data, if there is such a version.
     pub created_time: Vec<Vec<String>>,
+    /// That of the event time of the newest version, unless it comes from the envelope.
+    pub event_time: Vec<Vec<String>>,
+    /// How the newest version reads text.
+    pub file_options: lineate_types::FileOptions,
     /// What tells its rows apart.
     pub identity: Identity,
     /// Whether the event time of all versions is that of the envelope.
@@ -178,6 +182,7 @@ pub(crate) enum Event {
     Batch(Batch),
     Progress(Progress),
     Alive,
+    CountViewRows(tokio::sync::oneshot::Sender<Option<u64>>),
     SurveyNeed(tokio::sync::oneshot::Sender<SurveyNeed>),
 }
 
@@ -224,6 +229,14 @@ impl Sink {
         let (answer, answered) = tokio::sync::oneshot::channel();
         self.send(Event::SurveyNeed(answer))?;
         answered.blocking_recv().map_err(|_| Failure::Closed)
+    }
+
+    /// Counts the keys or events of the view after the commits so far. `None` if they need not be checked against the table.
+    pub fn count_view_rows(&mut self) -> Result<Option<u64>, Failure> {
+        let (answer, answered) = tokio::sync::oneshot::channel();
+        self.send(Event::CountViewRows(answer))?;
+        // A replay does not answer.
+        Ok(answered.blocking_recv().ok().flatten())
     }
 
     /// Shows that the reader has not stalled, and checks that it should go on.

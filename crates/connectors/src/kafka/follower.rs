@@ -70,6 +70,7 @@ impl<'a> Follower<'a> {
                 ..TopicPosition::default()
             },
         };
+        truncation::delete_rows(&request.source, &mut position, sink)?;
         position.next.resize(extent.ends.len(), 0);
         position.id = position.id.or(extent.id);
         let mut follower = Self {

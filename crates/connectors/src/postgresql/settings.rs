@@ -40,9 +40,10 @@ impl Settings {
         // In a form, `+` would be a space.
         parameters.extend(form_urlencoded::parse(query.replace('+', "%2B").as_bytes()).into_owned());
         parameters.extend(options);
-        // The driver can only ask whether a server accepts writes.
+        // The driver can only ask whether a session accepts writes. Without the default of its role, only one on a standby does not.
         if parameters.get("target_session_attrs").is_some_and(|wanted| wanted == "primary") {
             parameters.insert("target_session_attrs".into(), "read-write".into());
+            parameters.entry("options".into()).or_default().push_str(" -c default_transaction_read_only=off");
         }
         let (mode, tls) = take_tls(&mut parameters, default_authorities)?;
         parameters.insert("sslmode".into(), mode.into());

@@ -15,16 +15,20 @@ use crate::tables;
 
 /// How often a table is read while it has erased people, to see whether they have left.
 const REPEAT_US: i64 = 3_600_000_000;
+/// Reading more rows would hold up the cursor. Such a table is only read for a caller who waits after a rejection, and once a day.
+const SMALL_TABLE_ROWS: usize = 1_000_000;
+const LARGE_TABLE_PAUSE_US: i64 = 24 * REPEAT_US;
 
 /// The reads of a whole table that write no rows.
 pub(super) struct ErasureSurvey<'a> {
     request: &'a Request,
     last: TimestampUs,
+    is_large: bool,
 }
 
 impl<'a> ErasureSurvey<'a> {
     pub(super) fn new(request: &'a Request) -> Self {
-        Self { request, last: TimestampUs(0) }
+        Self { request, last: TimestampUs(0), is_large: false }
     }
 
     /// Reads the table if that is due, and commits the same position again. `cursor` is that column in SQL.
@@ -49,6 +53,16 @@ impl<'a> ErasureSurvey<'a> {
             need.first_erasure.is_some_and(|erased_at| (self.last..now).contains(&erased_at));
         let is_due = has_new_erasure || (may_repeat && (need.has_old_rows || need.first_erasure.is_some()));
         if !is_due {
+            return Ok(());
+        }
+        if !self.is_large {
+            let beyond = format!("SELECT FROM {} OFFSET {SMALL_TABLE_ROWS} LIMIT 1", table.from);
+            self.is_large = session.stream(&beyond, sink)?.next_row(sink)?.is_some();
+        }
+        let is_asked_for = columns.identity == Identity::KeysAndTime
+            && need.has_old_rows
+            && sink.wanted().0.saturating_sub(self.last.0) >= LARGE_TABLE_PAUSE_US;
+        if self.is_large && !is_asked_for {
             return Ok(());
         }
         let statement = format!(

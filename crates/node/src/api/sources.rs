@@ -69,6 +69,8 @@ pub struct Envelope {
     pub offset: Option<(i32, i64)>,
     /// Its key, if it is from a topic and has one.
     pub key: Option<Bytes>,
+    /// What a registry's serializer has put into a header instead of before the key.
+    pub key_schema_id: Option<Bytes>,
     /// If the source needs the key, and that names a schema of a registry: its JSON, or why it cannot be decoded.
     pub decoded_key: Option<Result<Bytes, String>>,
     /// The name of its record of Avro or its message of Protobuf, without the namespace.

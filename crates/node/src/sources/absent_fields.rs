@@ -49,7 +49,15 @@ impl SourceWriter<'_> {
     pub(super) fn count_fields_of_file(&self, name: &str, notices: &[Notice]) {
         if self.stored.source.changes == Some(Changes::Mirror) {
             let mut seen = self.counted_fields().or_else(|| self.stored.fields.clone()).unwrap_or_default();
+            let before = seen.clone();
             seen_fields::count_files(&mut seen, &self.targets.newest, std::iter::once(name), notices);
+            let stored = self
+                .node
+                .meta()
+                .read()
+                .source(&self.stored.project, &self.stored.source.view)
+                .and_then(|source| source.fields.clone());
+            seen_fields::keep_renames(&mut seen, &before, &stored.unwrap_or_default(), notices);
             self.observe_fields(seen);
         }
     }

@@ -195,8 +195,9 @@ fn status_of(
     let newest = stored_in(meta, project, &source.view).ok();
     let counted = seen.fields.as_ref().filter(|(start, _)| *start == stored.start);
     let fields = counted.map(|(_, fields)| fields).or(stored.fields.as_ref());
-    let of_features = newest
-        .and_then(|(newest, _)| crate::work::seen_fields::doubt(fields?, meta.catalog().view_by_id(newest)?));
+    let of_features = newest.and_then(|(newest, _)| {
+        crate::work::seen_fields::doubt(fields?, stored.fields.as_ref(), meta.catalog().view_by_id(newest)?)
+    });
     SourceStatus {
         project: project.clone(),
         view: source.view.clone(),
@@ -214,9 +215,9 @@ fn status_of(
         retrying_for: failure.map(|(_, since)| microseconds(since)),
         doubt: seen
             .doubt
-            .or_else(|| filters::doubt(&seen.filtered, source))
+            .or_else(|| filters::doubt(fields, source))
             .or(of_features)
             .or_else(|| empty_rows::doubt(stored.empty_rows)),
-        notices: [seen.of_reader, filters::notices(&seen.filtered, source), seen.of_rows].concat(),
+        notices: [seen.of_reader, filters::notices(seen.skipped, fields, source), seen.of_rows].concat(),
     }
 }

@@ -161,7 +161,9 @@ impl<'a> SourceWriter<'a> {
             self.delete_vanished(&mut load, at, up_to).await?;
             self.delete_rejected(&mut load.rejected, up_to).await?;
         }
-        if let Some(position) = &mut step.position {
+        if let Some(position) = &mut step.position
+            && self.stored.source.changes != Some(Changes::Debezium)
+        {
             position.state = self.lingering_keys().position_after(
                 &load.lingering,
                 &position.state,
@@ -199,7 +201,12 @@ impl<'a> SourceWriter<'a> {
         step: &SourceStep,
     ) -> Option<Comparison> {
         if let Some(at) = snapshot {
-            let deletes = self.stored.source.changes != Some(Changes::Append);
+            let source = &self.stored.source;
+            // Such a source only compares to make up for lost files, and its view can have rows from elsewhere.
+            let fills_gap = matches!(source.origin, lineate_state::catalog::sources::Origin::Delta { .. })
+                && source.changes.is_none()
+                && source.filter.is_none();
+            let deletes = source.changes != Some(Changes::Append) && !fills_gap;
             return (!self.stores_whole_snapshots()).then_some(Comparison { at, deletes });
         }
         self.cursor()?;

@@ -39,6 +39,10 @@ pub struct SourceWriter<'a> {
     /// As it was when this was opened, with the number of the last step since.
     pub(super) stored: StoredSource,
     pub(super) targets: Arc<Targets>,
+    /// Whom the records of its loads name.
+    pub(super) principal: lineate_types::Principal,
+    /// The files that the lineage of its next load names.
+    pub(super) compared: Vec<write::ComparedFile>,
 }
 
 /// Where the messages go, as of a version of the catalog.
@@ -93,7 +97,13 @@ impl<'a> SourceWriter<'a> {
         rejected::read_point(node).await?;
         // Before the definitions are read. If these change in between, so does the number.
         let stored = stored_in(&node.meta().read(), project, view)?.1.clone();
-        Ok(Self { node, targets: Arc::new(Targets::of(node, &stored)?), stored })
+        Ok(Self {
+            node,
+            targets: Arc::new(Targets::of(node, &stored)?),
+            principal: system(),
+            stored,
+            compared: Vec::new(),
+        })
     }
 
     /// The source, and its position when this was opened.
@@ -309,7 +319,16 @@ impl<'a> SourceWriter<'a> {
         let Targets { receivers, newest, rejected: view, .. } = self.targets.as_ref();
         let has_files = matches!(&rows, SourceRows::Files(files) if !files.is_empty());
         let (has_rejected, rejected) = (rejected.is_some(), rejected.map(|file| (view.clone(), file)));
-        let load = SourceLoad { receivers: receivers.clone(), rows, rejected, step: self.next(step) };
+        let compared = std::mem::take(&mut self.compared);
+        let requester = lineate_types::Requester::from(&self.principal);
+        let load = SourceLoad {
+            requester,
+            receivers: receivers.clone(),
+            rows,
+            compared,
+            rejected,
+            step: self.next(step),
+        };
         let listed = self.node.tasks().list_work("load", Some(newest.project.clone()), newest.to_string());
         let (node, progress): (_, OnProgress) = (self.node.clone(), listed.following(Arc::new(|_| ())));
         let loading = |cancellation: Cancellation| async move {

@@ -76,6 +76,30 @@ pub(crate) fn count_files<'a>(
     }
 }
 
+/// Keeps the doubts about renames after a file of a mirror was counted, since its files from before a rename can be read last. `before`
+/// has the counts without this file, and `stored` those of the last reading.
+pub(crate) fn keep_renames(
+    seen: &mut SeenFields,
+    before: &SeenFields,
+    stored: &SeenFields,
+    notices: &[Notice],
+) {
+    let has_unknown = notices.iter().any(|notice| notice.kind == NoticeKind::Ignored);
+    for (key, presence) in &mut seen.features {
+        let renamed_in = |counts: &SeenFields| {
+            counts
+                .features
+                .get(key)
+                .copied()
+                .filter(|earlier| seems_renamed(earlier, counts.unknown.len() as u32))
+        };
+        let Some(doubted) = renamed_in(stored) else { continue };
+        if renamed_in(before).is_some() || (presence.gap > 0 && has_unknown) {
+            *presence = FieldPresence { unknown_before: 0, ..doubted };
+        }
+    }
+}
+
 /// Why some features of a view may have missed values. Only what is `stored` says which of them are optional.
 pub(crate) fn doubt(seen: &SeenFields, stored: Option<&SeenFields>, view: &ViewDefinition) -> Option<String> {
     let named = |is_meant: &dyn Fn(&FieldPresence) -> bool| {
@@ -170,7 +194,7 @@ fn key_of(view: &ViewDefinition, feature: &Name) -> u64 {
     fingerprint(view.source_of(feature).unwrap_or(feature.as_str()))
 }
 
-fn fingerprint(name: &str) -> u64 {
+pub(crate) fn fingerprint(name: &str) -> u64 {
     Hash::of(name.as_bytes()).as_bytes().first_chunk().map_or(0, |first| u64::from_le_bytes(*first))
 }
 

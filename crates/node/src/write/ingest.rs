@@ -28,7 +28,7 @@ use lineate_storage::blob::Lease;
 use lineate_types::{EventIdentity, Hash, HistoryId, Requester, SessionPosition, ViewDefinition, ViewId};
 
 pub(super) use self::files::without_created_time;
-pub use self::of_source::SourceFile;
+pub use self::of_source::{ComparedFile, SourceFile};
 use self::{
     files::{Files, LoadedRows},
     recognition::recognise,
@@ -77,6 +77,8 @@ struct Loading<'a> {
 struct Written<'a> {
     view: ViewId,
     read: Vec<&'a Source>,
+    /// The files of a mirror whose differences these rows are.
+    compared: &'a [ComparedFile],
     /// Whether some of the files were loaded before.
     again: bool,
     lease: Lease,
@@ -289,9 +291,15 @@ impl Loading<'_> {
             let loaded_again = read.iter().filter(|source| known.contains(&source.identity));
             rows.notices.extend(loaded_again.map(|source| loaded_for_features(view, &source.path)));
         }
+        if self.replaced.is_none() && earlier.is_none() {
+            let reloaded = read
+                .iter()
+                .filter_map(|source| known_files::reloaded_table(self.replica, view, &source.path));
+            rows.notices.extend(reloaded);
+        }
         // If the same files are loaded twice at the same time, the view has their rows twice, and returns them once.
         let again = !known.is_empty() || self.replaced.is_some() || read.iter().any(|source| source.is_again);
-        let written = Written { view: view.id, read, again, lease, segments, copies, rows };
+        let written = Written { view: view.id, read, compared: &[], again, lease, segments, copies, rows };
         let held = held.map(|held| written.held(held));
         held.iter().for_each(|held| self.replica.written.add_new(&held.segments));
         Ok([written].into_iter().chain(held).collect())
@@ -357,7 +365,7 @@ impl Loading<'_> {
         written: Written<'_>,
         commitments: &mut impl Iterator<Item = Hash>,
     ) -> Result<(Load, Vec<Notice>)> {
-        let Written { view, read, again, segments, copies, rows, .. } = written;
+        let Written { view, read, compared, again, segments, copies, rows, .. } = written;
         let paths: Vec<Hash> = commitments.by_ref().take(read.len()).collect();
         let of_files: Vec<Hash> = commitments.by_ref().take(read.len()).collect();
         let hashes = commitments.next();
@@ -373,7 +381,10 @@ impl Loading<'_> {
             load_name: name.take(),
             ..source.draft(path, hashes, rows)
         });
-        let sources = sources.collect();
+        let mut sources: Vec<SourceDraft> = sources.collect();
+        sources.extend(
+            compared.iter().map_while(|file| Some(file.draft(commitments.next()?, commitments.next()?))),
+        );
         let (run, copies) = (self.run, Some(copies).filter(|copies| !copies.is_empty()));
         let load = Load { view, sources, again, hashes, segments, run, filled_from: None, copies };
         Ok((load, rows.notices))
@@ -406,6 +417,7 @@ impl Loading<'_> {
         let replica = self.replica.clone();
         let is_of_source = read.iter().any(|file| file.may_lack_created_times);
         let dates = if is_of_source { CorrectionDates::of(&replica.meta(), &view) } else { None };
+        let dates = dates.map(|dates| dates.skipping_repeats(sources.is_of_source));
         let (sources, files) = (sources.clone(), read.iter().copied().cloned().collect::<Vec<_>>());
         let writing = tokio::task::spawn_blocking(move || {
             let intake = sources
@@ -471,15 +483,27 @@ impl Written<'_> {
             logical,
             notices: Vec::new(),
         };
-        Self { view, read, again: true, lease: self.lease.clone(), segments, copies: Vec::new(), rows }
+        Self {
+            view,
+            read,
+            compared: self.compared,
+            again: true,
+            lease: self.lease.clone(),
+            segments,
+            copies: Vec::new(),
+            rows,
+        }
     }
 
-    /// The texts that the records of the load commit to: the paths of the files, the hashes of the files, and that of the rows.
+    /// The texts that the records of the load commit to: the paths of the files, the hashes of the files, that of the rows, and the path
+    /// and the hash of each compared file.
     fn texts(&self) -> Vec<Vec<u8>> {
         let hashes = |hash| ContentHashes::new([hash]).encode();
         let paths = self.read.iter().map(|source| source.path.clone().into_bytes());
         let of_files = self.read.iter().map(|source| hashes(source.hash()));
-        paths.chain(of_files).chain([hashes(self.rows.logical)]).collect()
+        let compared =
+            self.compared.iter().flat_map(|file| [file.name.clone().into_bytes(), hashes(file.hash)]);
+        paths.chain(of_files).chain([hashes(self.rows.logical)]).chain(compared).collect()
     }
 }
 

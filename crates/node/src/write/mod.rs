@@ -23,7 +23,7 @@ mod withdraw;
 pub(crate) use copy_guard::CopyGuard;
 pub(crate) use earlier_version::{Receiver, receivers};
 pub(crate) use fill::{Versions, event_origins, fill};
-pub use ingest::SourceFile;
+pub use ingest::{ComparedFile, SourceFile};
 pub(crate) use ingest::{ReplayLoad, SourceLoad, SourceRows, ValueFill, ingest, is_read_without_ids, plan};
 pub(crate) use lineate_replica::fair_queue::FairQueue;
 pub(crate) use pauses::Pauses;

@@ -17,6 +17,9 @@ pub struct SeenFields {
     /// The features whose fields may be absent, because an operator has accepted that.
     #[n(2)]
     pub optional: BTreeSet<u64>,
+    /// By the hash of a path in `where` or `deleted`: whether any of the compared messages has had it.
+    #[n(3)]
+    pub compared: BTreeMap<u64, bool>,
 }
 
 /// How regularly the field of a feature comes. A file counts as one row, and counts of rows stop at 1,000. Internal.

@@ -6,8 +6,8 @@ use lineate_state::{
     Refusal, RunNumber,
     catalog::{CheckedExpression, ExpressionEngine, Revising},
     command::{
-        Command, Define, KnownFile, Reply, RunKey, Seal, SourceMode, SourcePosition, SourceStep,
-        StreamedFrom, Write,
+        Command, Define, FieldPresence, KnownFile, Reply, RunKey, Seal, SeenFields, SourceMode,
+        SourcePosition, SourceStep, StreamedFrom, Write,
     },
     level::{Level, RaiseLevel},
     meta::{StoredSource, begin_new_log},
@@ -157,6 +157,38 @@ fn names_of_loads_and_empty_rows_need_level_11_and_are_stored() {
     for known in [named(2), load(1, &[1], false)] {
         assert_eq!(refusal(host.apply(known)), Refusal::FileAlreadyLoaded);
     }
+}
+
+#[test]
+fn seen_fields_need_level_15_and_are_stored() {
+    let presence = FieldPresence {
+        present: 3,
+        run: 4,
+        gap: 5,
+        longest_gap: 6,
+        was_regular: true,
+        unknown_before: 7,
+        has_other_fields: false,
+    };
+    let fields = SeenFields {
+        unknown: [1].into(),
+        features: [(2, presence)].into(),
+        optional: [8].into(),
+        compared: [(9, true)].into(),
+    };
+    assert_eq!(
+        minicbor::to_vec(&fields).expect("encodes"),
+        b"\x84\x81\x01\xa1\x02\x87\x03\x04\x05\x06\xf5\x07\xf4\x81\x08\xa1\x09\xf5"
+    );
+
+    let counting = SourceStep { fields: Some(fields.clone()), ..step(1, 5) }.command(ViewId(1), None);
+    let mut host = with_source();
+    assert!(refusal(host.apply(counting.clone())).to_string().contains("level"));
+    let level = Level::FEEDS;
+    host.apply(Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() }));
+    assert!(matches!(host.apply(counting), Reply::Written { rows: 0, .. }));
+    host.restart();
+    assert_eq!(stored(&host).fields, Some(fields));
 }
 
 #[test]

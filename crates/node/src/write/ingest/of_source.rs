@@ -7,11 +7,14 @@ use std::sync::Arc;
 use arrow::array::RecordBatch;
 use lineate_intake::{Notice, Read, Reading, read_ahead};
 use lineate_replica::{Cancellation, Replica, system};
-use lineate_state::{Refusal, command::SourceStep};
+use lineate_state::{
+    Refusal,
+    command::{SourceDraft, SourceStep},
+};
 use lineate_types::{Hash, Requester, TimestampUs, VersionedName, ViewDefinition};
 use tokio::sync::mpsc;
 
-use super::{Loading, Stopped, asked_for, recognition::recognise, sources::Sources};
+use super::{Loading, Stopped, Written, asked_for, recognition::recognise, sources::Sources};
 use crate::{
     Error, Result,
     api::{LoadFile, LoadRequest, LoadWithOptions, OnProgress},
@@ -58,11 +61,51 @@ impl SourceFile {
     }
 }
 
+/// A file of a mirrored folder, as the lineage has it. Internal.
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+pub struct ComparedFile {
+    pub(super) name: String,
+    pub(super) hash: Hash,
+    bytes: u64,
+    format: &'static str,
+}
+
+impl ComparedFile {
+    /// # Errors
+    /// The format of the file is unknown.
+    pub async fn of(file: &SourceFile) -> Result<Self> {
+        let SourceFile { name, upload, .. } = file.clone();
+        let opening = tokio::task::spawn_blocking(move || -> Result<Self> {
+            let format = upload.open(&name)?.format()?.family();
+            Ok(Self { name, hash: upload.info.hash, bytes: upload.info.bytes, format })
+        });
+        opening.await?
+    }
+
+    /// The file in a command. The rows of its load all count for the file with the differences.
+    pub(super) fn draft(&self, path: Hash, hashes: Hash) -> SourceDraft {
+        SourceDraft {
+            physical: self.hash,
+            bytes: self.bytes,
+            rows: 0,
+            format: self.format.into(),
+            path,
+            hashes,
+            read_as: None,
+            identity: None,
+            load_name: None,
+        }
+    }
+}
+
 /// What a source loads.
 pub(crate) struct SourceLoad {
     /// The versions that get the rows.
     pub(crate) receivers: Vec<Receiver>,
     pub(crate) rows: SourceRows,
+    /// The files of a mirror from which the rows come.
+    pub(crate) compared: Vec<ComparedFile>,
     /// The view for rejected messages, and a file with its new rows.
     pub(crate) rejected: Option<(ViewDefinition, SourceFile)>,
     pub(crate) step: SourceStep,
@@ -90,7 +133,7 @@ impl SourceLoad {
         progress: &OnProgress,
         cancellation: &Cancellation,
     ) -> Result<(u64, Vec<Notice>)> {
-        let Self { receivers, rows, rejected, step, requester } = self;
+        let Self { receivers, rows, compared, rejected, step, requester } = self;
         let view = &asked_for(&receivers)?.view;
         let request = request_for(view, &[]);
         let unique = Hash::in_domain(
@@ -142,13 +185,17 @@ impl SourceLoad {
             cancellation,
         };
         let last_fill = view.known_after().map(|_| (view.history, replica.meta().last_fill(view.history)));
-        let (mut written, mut stopped) = (Vec::new(), None);
+        let mut written: Vec<Written<'_>> = Vec::new();
+        let mut stopped = None;
         for (receiver, sources) in receivers.iter().zip(&of_receivers) {
             let Some(sources) = sources else { continue };
             if receiver.earlier.is_some() && matches!(rows, SourceRows::Compared(_)) {
                 stopped = Some(Stopped { files: vec![unique], rows: None });
             }
             written.extend(loading.write(receiver, sources, &mut stopped).await?);
+        }
+        for of_version in &mut written {
+            of_version.compared = compared.as_slice();
         }
         let noticed = written.first().map(|written| written.rows.notices.clone()).unwrap_or_default();
         let newest = written.first().filter(|written| written.view == view.id);

@@ -160,7 +160,8 @@ impl ValueFill {
             cancellation,
         };
         let read = sources.files.iter().collect();
-        let written = Written { view: view.id, read, again: true, lease, segments, copies, rows };
+        let written =
+            Written { view: view.id, read, compared: &[], again: true, lease, segments, copies, rows };
         let load @ (_, commit_time, _) = loading.commit_copies(guard, written, held, up_to).await?;
         filled.load = Some(load);
         filled.notices.extend(guard.finish(commit_time).await?);

@@ -518,6 +518,7 @@ fn in_message_key(view: &ViewDefinition, column: &Name, envelope: &Envelope) -> 
         }
         Some(Value::String(text)) => text,
         Some(decoded) if envelope.decoded_key.is_some() => decoded.to_string(),
+        None if envelope.key_schema_id.is_some() || envelope.decoded_key.is_some() => return None,
         _ => std::str::from_utf8(envelope.key.as_deref()?).ok()?.to_owned(),
     };
     if keys_and_ids(view).count() > 1 || text.starts_with('\0') || text.starts_with("Struct{") {

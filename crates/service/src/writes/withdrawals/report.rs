@@ -54,6 +54,7 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
     let loads = meta.loads().filter(|(_, load)| meta.withdrawn_at(load).is_none() && is_kept(&load.record));
     let loads: Vec<(LoadId, &LoadState)> =
         loads.filter(|(id, _)| meta.completed_refresh(*id).is_none()).collect();
+    notices.extend(rewritten_rows(&meta, withdrawal));
     notices.extend(outdated_refreshes(&meta, &loads));
     notices.extend(views.iter().filter_map(|view| reread_rows(&meta, view)));
     notices.extend(views.iter().filter_map(|view| unfilled_rows(&meta, view)));
@@ -274,12 +275,22 @@ fn unfilled_rows(meta: &Meta, view: &ViewDefinition) -> Option<Notice> {
 /// Says that a fill of values may have copied withdrawn rows within their view.
 fn copied_rows(meta: &Meta, id: LoadId, load: &LoadState) -> Option<Notice> {
     let view = meta.catalog().view_by_id(load.view).filter(|_| load.fills_values())?;
+    let has_source = meta.catalog().source(&view.project, &view.name).is_some();
+    let of_replay = if has_source { ", or `lineate source replay` if it was a replay" } else { "" };
     let message = format!(
         "load:l{} has filled values into copies of rows of {view}, so the view can still answer with the withdrawn values; withdraw \
-         that load, too, and then run `lineate fill {}/{view} --values` with its files again",
+         that load, too, and then run `lineate fill {}/{view} --values` with its files again{of_replay}",
         id.0, view.project
     );
     Some(notice(NoticeKind::Replaced, message))
+}
+
+/// Says that the load of a replay takes the rows along that it has rewritten.
+fn rewritten_rows(meta: &Meta, withdrawal: &Withdrawal) -> Option<Notice> {
+    let WithdrawnRows::Load(id) = withdrawal.rows else { return None };
+    let message = "this does not undo the replay: the loads and pushes that it has rewritten are withdrawn with it, and another replay \
+                   only brings back what the source still has; to undo it, apply the earlier definition and replay again instead";
+    (!meta.rewrites_in(id).is_empty()).then(|| notice(NoticeKind::Replaced, message.to_owned()))
 }
 
 fn notice(kind: NoticeKind, message: String) -> Notice {

@@ -247,7 +247,7 @@ fn warning_about_updates(view: &ViewDefinition, source: &Source) -> Option<Strin
             })
         }
         (Origin::Delta { .. }, None) if names_last_change(event_time) => Some(format!(
-            "an update that changes `{event_time}` deletes the row with the previous time; if the table has the current state of each key, \
+            "deleting a row, or lowering its `{event_time}`, deletes its key from that time on; if the table has the current state of each key, \
              keep its past with `from: {{{}: {TIMESTAMP}}}` in the view",
             view.event_time
         )),
@@ -305,9 +305,12 @@ fn consequences(view: &ViewDefinition, source: &Source) -> Vec<String> {
         Origin::Files { .. } if is_mirrored_folder(source) => {
             Some("rows that the files lack are deleted, also those of files that were moved away")
         }
-        Origin::Delta { .. } if deletes_facts => Some(
-            "if the latest row of a key is deleted, the key is absent, even if it has earlier rows; `identity: []` and the aggregate \
-             `last_k` give the latest row that is left",
+        Origin::Delta { .. } if source.changes == Some(Changes::Mirror) => {
+            Some("rows that the table lacks are deleted, also those that were pushed or loaded")
+        }
+        Origin::Delta { .. } if deletes_facts && source.filter.is_none() => Some(
+            "if the latest row of a key is deleted, the key is absent, and the check of the source fails if it has earlier rows; \
+             `changes: mirror` serves the latest row that is left",
         ),
         Origin::Table { .. } if source.changes == Some(Changes::Append) => {
             Some("rows that vanish from the table stay in the view")

@@ -53,6 +53,13 @@ pub(super) fn check_view(view: &ViewDefinition, source: &Source) -> Result<(), S
 /// `states_known` says whether the definition has `known`.
 pub(super) fn warnings(view: &ViewDefinition, source: &Source, states_known: bool) -> Vec<String> {
     let mut warnings: Vec<&str> = Vec::new();
+    let is_filtered_delta = matches!(source.origin, Origin::Delta { .. }) && source.filter.is_some();
+    if is_filtered_delta && source.changes.is_none() && view.identity != Some(EventIdentity::Row) {
+        warnings.push(
+            "with `where`, each update or deletion compares the whole table, and deletes the rows that it lacks, also those that were \
+             pushed or loaded; say `changes: mirror` to accept that, or `changes: append` to keep them",
+        );
+    }
     if is_topic_of_changes(source) && states_known && source.known == Known::Arrival {
         warnings.push("`known: arrival` has no effect, since a change is known when it was made");
     }

@@ -191,6 +191,9 @@ fn commit_times(
     let wanted =
         WantedRows { keys: Some(keys), event_times: TimeRange { min, max }, ..WantedRows::EVERYTHING };
     let stored = ViewRows::open(replica, Arc::new(view.clone()), up_to, wanted, &Arc::default())?;
+    // Of the rows that a replay has rewritten, only the originals lead to files.
+    let withdrawn = replica.meta().withdrawn_by_callers(view.history).until(up_to);
+    let stored = stored.without(withdrawn);
     // The commit time follows the tombstone mark.
     let columns: Vec<usize> = (0..=view.keys.len()).chain([ViewSchema::of(view).deleted() + 1]).collect();
     stored.read(0..limits::BUCKETS, &columns, None, &mut |batch| {
