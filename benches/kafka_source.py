@@ -1,9 +1,9 @@
-"""Measures how a view follows a topic of JSON: its speed beside other ways to write the rows, its delay and its memory.
+"""Measures how a view follows a topic: its speed beside other ways to write the rows, its delay and its memory.
 
     PYTHONPATH=python:python/tests .venv/bin/python benches/kafka_source.py target/release/lineate
 
 It starts one broker of Apache Kafka, and a new store for each measurement. It needs Linux, Java, Maven, the packages of
-`python/requirements.txt`, and a build with connectors.
+`python/requirements.txt`, and a build with connectors. The part `formats` also needs the server of PostgreSQL.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import datetime
+import functools
 import http.client
 import json
 import os
@@ -27,10 +28,11 @@ from typing import Any
 import lineate
 import pyarrow as pa
 import pyarrow.compute as pc
-import pyarrow.json as arrow_json
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 # The helpers of the tests have no types, and are not on the path of mypy.
+from feed_servers import Apicurio  # type: ignore[import-not-found]
+from kafka_formats import FEATURES, FLAT_JSON, SCHEMA, MessageFormat, captured_update, debezium, parse_json, protobuf
 from program import Server, binary, serving  # type: ignore[import-not-found]
 from source_servers import Kafka  # type: ignore[import-not-found]
 
@@ -42,8 +44,7 @@ PATIENCE_S = 600
 PAUSE_S = 0.12
 LOOKUP_PAUSE_S = 0.001
 START = datetime.datetime(2024, 1, 1, tzinfo=datetime.timezone.utc)
-FEATURES = {"serial": "int64", "amount": "float64", "merchant": "string", "country": "string", "is_online": "bool"}
-SCHEMA = pa.schema({"id": "int64", "paid_at": pa.timestamp("us", "UTC"), **FEATURES})
+PARTS = ("json", "formats", "against")
 
 
 @dataclass(frozen=True)
@@ -53,6 +54,8 @@ class Backlog:
     broker: Kafka
     topic: str
     messages: int
+    format: MessageFormat = FLAT_JSON
+    registry: str | None = None
 
 
 @dataclass(frozen=True)
@@ -73,9 +76,9 @@ class Served:
         }
         self.store.apply(json.dumps(definitions, indent=1), quiet=True)
 
-    def follow(self, topic: str) -> None:
+    def follow(self, topic: str, **settings: str) -> None:
         """Gives the view a source, and waits until it has caught up."""
-        self.define(source={"connection": "events", "topic": topic})
+        self.define(source={"connection": "events", "topic": topic, **settings})
         self.store.wait_for_source("payments", timeout=PATIENCE_S)
 
     def latest(self, serial: int) -> dict[str, Any]:
@@ -99,6 +102,12 @@ class Served:
             if found != {name: sent[name] for name in FEATURES}:
                 raise SystemExit(f"{sent} was sent, but a lookup returns {found}")
 
+    def check_all_values(self, messages: int) -> None:
+        """Checks that the history has exactly the payments, whatever their format was."""
+        stored = self.store.history("payments").to_arrow(columns=SCHEMA.names)
+        if not stored.select(SCHEMA.names).cast(SCHEMA).sort_by("serial").equals(all_payments(messages)):
+            raise SystemExit("the view has other values than were sent")
+
 
 @dataclass(frozen=True)
 class Measurement:
@@ -118,22 +127,31 @@ def payment(serial: int) -> bytes:
     ).encode()
 
 
-def produce(broker: Kafka, messages: int) -> Backlog:
+@functools.cache
+def all_payments(messages: int) -> pa.Table:
+    """The rows of a backlog, in order."""
+    return parse_json([payment(serial) for serial in range(messages)])
+
+
+def produce(broker: Kafka, messages: int, form: MessageFormat = FLAT_JSON, registry: str | None = None) -> Backlog:
     """Fills a new topic. The messages of a card are in one partition."""
     topic, producer = broker.topic(PARTITIONS), Producer(broker.settings(**{"enable.idempotence": True}))
     for first in range(0, messages, 5 * BATCH_MESSAGES):
         for serial in range(first, min(first + 5 * BATCH_MESSAGES, messages)):
-            producer.produce(topic, payment(serial), partition=serial % KEYS % PARTITIONS)
+            key, value = form.encode(serial % KEYS, payment(serial))
+            producer.produce(topic, value, key, partition=serial % KEYS % PARTITIONS)
         producer.flush(PATIENCE_S)
     if sum(broker.ends(topic)) != messages:
         raise SystemExit("the broker has not taken all messages")
-    return Backlog(broker, topic, messages)
+    return Backlog(broker, topic, messages, form, registry)
 
 
 @contextlib.contextmanager
-def new_store(broker: Kafka) -> Iterator[Served]:
+def new_store(broker: Kafka, registry: str | None = None) -> Iterator[Served]:
     """Serves a store with default settings, and removes it afterwards."""
     connection = {"name": "events", "projects": ["main"], "kafka": broker.brokers, "allow": ["topic_*"]}
+    if registry:
+        connection["registry"] = registry
     with tempfile.TemporaryDirectory() as name:
         Path(name, "server.yaml").write_text(json.dumps({"connections": [connection]}))
         with serving(Path(name), LINEATE_CONFIG="server.yaml") as server, lineate.connect(server.address) as store:
@@ -142,8 +160,8 @@ def new_store(broker: Kafka) -> Iterator[Served]:
             yield served
 
 
-def consumed(backlog: Backlog) -> Iterator[bytes]:
-    """Batches of lines. To be fast, the consumer joins no group, commits no offsets, and knows where to stop."""
+def consumed(backlog: Backlog) -> Iterator[list[bytes]]:
+    """Batches of values. To be fast, the consumer joins no group, commits no offsets, and knows where to stop."""
     # By default, librdkafka pauses for a second whenever its queue is full.
     settings = {"group.id": "bench", "enable.auto.commit": False, "fetch.queue.backoff.ms": 10}
     with contextlib.closing(Consumer(backlog.broker.settings(**settings))) as consumer:
@@ -151,19 +169,17 @@ def consumed(backlog: Backlog) -> Iterator[bytes]:
         consumer.assign([TopicPartition(backlog.topic, number, 0) for number in range(PARTITIONS)])
         for left in range(backlog.messages, 0, -BATCH_MESSAGES):
             messages = consumer.consume(min(left, BATCH_MESSAGES), PATIENCE_S)
-            yield b"\n".join([message.value() or b"" for message in messages])
+            yield [message.value() or b"" for message in messages]
 
 
 def by_source(served: Served, backlog: Backlog) -> None:
     """The server reads the topic."""
-    served.follow(backlog.topic)
+    served.follow(backlog.topic, **backlog.format.source)
 
 
 def by_arrow(served: Served, backlog: Backlog) -> None:
-    """PyArrow parses the batches. They are one push, so several are in flight."""
-    options = arrow_json.ParseOptions(explicit_schema=SCHEMA)
-    whole = arrow_json.ReadOptions(block_size=16 << 20, use_threads=False)
-    tables = (arrow_json.read_json(pa.BufferReader(lines), whole, options) for lines in consumed(backlog))
+    """Python decodes the batches. They are one push, so several are in flight."""
+    tables = map(backlog.format.decode, consumed(backlog))
     batches = (batch for table in tables for batch in table.to_batches())
     served.store.push("payments", pa.RecordBatchReader.from_batches(SCHEMA, batches))
 
@@ -181,20 +197,22 @@ def by_http(served: Served, backlog: Backlog) -> None:
 
     with contextlib.closing(connection), ThreadPoolExecutor(1) as thread:
         posted = thread.submit(connection.connect)
-        for lines in consumed(backlog):
+        for lines in map(b"\n".join, consumed(backlog)):
             posted.result()
             posted = thread.submit(post, lines)
         posted.result()
 
 
-def measure(write: Callable[[Served, Backlog], object], backlog: Backlog) -> Measurement:
+def measure(write: Callable[[Served, Backlog], object], backlog: Backlog, checks_all: bool = False) -> Measurement:
     """Times a way to write a backlog to a new store."""
-    with new_store(backlog.broker) as served:
+    with new_store(backlog.broker, backlog.registry) as served:
         since = time.perf_counter()
         write(served, backlog)
         # Before the check, whose export takes memory.
         measurement = Measurement(backlog.messages / (time.perf_counter() - since), served.peak_mib())
         served.check(backlog.messages)
+        if checks_all:
+            served.check_all_values(backlog.messages)
     return measurement
 
 
@@ -208,7 +226,7 @@ def compare_speed(backlog: Backlog, rounds: int) -> list[Measurement]:
     """Prints a table, and returns the measurements of the source. The ways take turns in going first."""
     with tempfile.NamedTemporaryFile(suffix=".ndjson") as file:
         # This also warms up the broker.
-        file.writelines(lines + b"\n" for lines in consumed(backlog))
+        file.writelines(b"\n".join(values) + b"\n" for values in consumed(backlog))
         file.flush()
         ways: list[tuple[str, Callable[[Served, Backlog], object]]] = [
             ("the source", by_source),
@@ -228,6 +246,60 @@ def compare_speed(backlog: Backlog, rounds: int) -> list[Measurement]:
         ratio = "" if runs is of_source else spread(ratios, 2)
         print(f"| {name} | {spread([run.rows_per_s for run in runs])} | {ratio} |", flush=True)
     return of_source
+
+
+def print_pairs(name: str, ours: Callable[[], Measurement], other: Callable[[], Measurement], pairs: int) -> None:
+    """Prints a row with both speeds, and their ratio within each pair. The two take turns in going first."""
+    our_speeds: list[float] = []
+    other_speeds: list[float] = []
+    sides = [(ours, our_speeds), (other, other_speeds)]
+    for _ in range(pairs):
+        for run, speeds in sides:
+            speeds.append(run().rows_per_s)
+        sides.reverse()
+    ratios = [first / second for first, second in zip(our_speeds, other_speeds, strict=True)]
+    print(f"| {name} | {spread(our_speeds)} | {spread(other_speeds)} | {spread(ratios, 2)} |", flush=True)
+
+
+def warm_up(backlog: Backlog) -> None:
+    """Lets the broker serve a backlog once, and Python load what decodes it."""
+    for values in consumed(backlog):
+        backlog.format.decode(values[:1])
+
+
+def compare_programs(backlog: Backlog, earlier: str, pairs: int) -> None:
+    """Prints the speed of the source beside that of an earlier program."""
+    present = os.environ["LINEATE_BIN"]
+
+    def run(program: str) -> Measurement:
+        os.environ["LINEATE_BIN"] = program
+        try:
+            return measure(by_source, backlog, checks_all=True)
+        finally:
+            os.environ["LINEATE_BIN"] = present
+
+    warm_up(backlog)
+    print(f"\n| {pairs} pairs | this program, rows/s | {earlier}, rows/s | ratio |\n|---|---:|---:|---:|")
+    print_pairs(f"{backlog.messages:,} of {backlog.format.name}", lambda: run(present), lambda: run(earlier), pairs)
+
+
+def compare_formats(broker: Kafka, messages: int, pairs: int) -> None:
+    """Prints the speed of the source beside that of a consumer in Python, for Debezium and Protobuf."""
+    update = captured_update(broker)
+    print(f"\n| {pairs} pairs | the source, rows/s | Python, rows/s | ratio |\n|---|---:|---:|---:|")
+    with Apicurio() as registry:
+        # A schema makes a message several times as long.
+        sizes = [
+            (debezium(update, has_schema=False), messages),
+            (debezium(update, has_schema=True), messages // 4),
+            (protobuf(registry.url), messages),
+        ]
+        for form, count in sizes:
+            backlog = produce(broker, count, form, registry.url)
+            warm_up(backlog)
+            source = functools.partial(measure, by_source, backlog, checks_all=True)
+            python = functools.partial(measure, by_arrow, backlog, checks_all=True)
+            print_pairs(f"{count:,} of {form.name}", source, python, pairs)
 
 
 def report_latency(broker: Kafka, samples: int) -> None:
@@ -269,13 +341,17 @@ def report_memory(backlog: Backlog, runs: list[Measurement]) -> None:
 
 
 def main() -> None:
-    """Prints three tables in Markdown."""
+    """Prints tables in Markdown."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program", nargs="?", default=os.environ.get("LINEATE_BIN"), help="default: LINEATE_BIN")
     parser.add_argument("--messages", type=int, default=400_000, help="the backlog; one run has ten times as many")
     parser.add_argument("--rounds", type=int, default=5, help="the runs of each way to write")
     parser.add_argument("--samples", type=int, default=200, help="the single messages for each latency")
+    parser.add_argument("--against", metavar="PROGRAM", help="an earlier program to compare with, in twice the rounds")
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS, help="the parts to run")
     arguments = parser.parse_args()
+    if (arguments.against or arguments.only == ["against"]) and not Path(arguments.against or "").is_file():
+        parser.error("name the file of an earlier program with --against")
     if not arguments.program or not Path(arguments.program).is_file():
         parser.error("name the file of a release build of `lineate`, here or in LINEATE_BIN")
     if arguments.messages < KEYS or arguments.rounds < 1 or arguments.samples < 2:
@@ -286,9 +362,14 @@ def main() -> None:
     print(f"Rounds: {arguments.rounds}. Cells have their median, with the least and the most.", flush=True)
     with Kafka() as broker:
         backlog = produce(broker, arguments.messages)
-        runs = compare_speed(backlog, arguments.rounds)
-        report_latency(broker, arguments.samples)
-        report_memory(backlog, runs)
+        if "against" in arguments.only and arguments.against:
+            compare_programs(backlog, arguments.against, 2 * arguments.rounds)
+        if "json" in arguments.only:
+            runs = compare_speed(backlog, arguments.rounds)
+            report_latency(broker, arguments.samples)
+            report_memory(backlog, runs)
+        if "formats" in arguments.only:
+            compare_formats(broker, arguments.messages, arguments.rounds)
 
 
 if __name__ == "__main__":

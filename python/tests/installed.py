@@ -88,6 +88,17 @@ def jar(group: str, name: str, version: str) -> Path:
     return directory(name, artifact, install) / f"{name}-{version}.jar"
 
 
+def maven_archive(name: str, artifact: str) -> Path:
+    """Returns a directory with the files of an archive from Maven, given as `GROUP:NAME:VERSION:TYPE:CLASSIFIER`."""
+
+    def install(path: Path) -> None:
+        unpack = ["org.apache.maven.plugins:maven-dependency-plugin:3.8.1:unpack", f"-Dartifact={artifact}"]
+        command = [required("mvn"), "--batch-mode", "--quiet", *unpack, f"-DoutputDirectory={path}"]
+        subprocess.run(command, cwd=path, check=True)
+
+    return directory(name, artifact, install)
+
+
 def jars(name: str, *artifacts: str) -> Path:
     """Returns a directory with jars from Maven, each given as `GROUP:NAME:VERSION`, and all that they need."""
     named = "<groupId>{}</groupId><artifactId>{}</artifactId><version>{}</version>".format

@@ -174,6 +174,7 @@ class Postgresql(Server):
     END = signal.SIGQUIT
     # A user and a group without rights. PostgreSQL refuses to run as root.
     USER_ID = 65_534
+    OPTIONS: tuple[str, ...] = ()
 
     @staticmethod
     def programs():
@@ -194,7 +195,7 @@ class Postgresql(Server):
         """Starts it, also after `stop`, with the same port and databases."""
         import psycopg
 
-        words = ("-D", "data", "-h", HOST, "-p", str(self.port), "-k", "", "-c", "fsync=off")
+        words = ("-D", "data", "-h", HOST, "-p", str(self.port), "-k", "", "-c", "fsync=off", *self.OPTIONS)
         self.spawn(self.programs() / "postgres", *words, **self._user)
         self.until(lambda: self._execute("SELECT 1"), psycopg.OperationalError)
 
