@@ -64,6 +64,10 @@ class System(abc.ABC):
     def add_column(self, name: str) -> None:
         """Adds a column of integers."""
 
+    def view_settings(self) -> dict[str, Any]:
+        """What else a view needs to read it."""
+        return {}
+
     def checkpoint(self) -> Any:
         """What `restore` needs to return to the present rows."""
         return self.query()
@@ -217,6 +221,7 @@ class CheckedView:
             "created_time": self.system.created_time,
             "features": [{"name": "event", "type": "int64"}, {"name": "amount", "type": "int64"}, *added],
             "source": {"connection": "other", **self.system.source},
+            **self.system.view_settings(),
         }
         if self.shape == "states":
             views = [view | {"event_time": "seen_at", "from": {"seen_at": "__timestamp"}}]
