@@ -207,6 +207,7 @@ fn replay_report(
         removed,
         skipped,
         rewrites,
+        guessed,
         load,
     } = rows;
     let mut warnings = Vec::new();
@@ -217,6 +218,12 @@ fn replay_report(
         warnings.push(format!(
             "messages whose rows are not found would be skipped ({skipped}), because the topic has updates or deletions; to get them \
              all, define a new view with this source"
+        ));
+    }
+    if guessed > 0 {
+        warnings.push(format!(
+            "events without an id would be replaced by messages that share only their keys and time ({guessed}); if these are other \
+             events, the stored ones are lost"
         ));
     }
     if left_behind > 0 {

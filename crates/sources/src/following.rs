@@ -92,6 +92,9 @@ pub(crate) async fn follow(task: &Task, writer: &mut SourceWriter<'_>) -> Result
                 return Err(ended.await.unwrap_or_else(|_| Failure::Outage("its reader has crashed".into())));
             }
             Ok(Some(Event::Alive)) => {}
+            Ok(Some(Event::HasExpiredRows(at, answer))) => {
+                answer.send(writer.has_expired_rows(at)).map_err(|_| Failure::Closed)?;
+            }
             Ok(Some(Event::CountViewRows(answer))) => {
                 answer.send(writer.count_view_rows().await?).map_err(|_| Failure::Closed)?;
             }

@@ -149,8 +149,10 @@ impl Sources {
         let stored = node.sources().stored(project, view)?;
         if stored.mode == SourceMode::Running {
             if accept_gap {
+                let task = self.task(node, project, view);
+                let _turn = task.control.turn.lock().await;
                 let writer = SourceWriter::open(node, project, view).await?;
-                return Ok(Resumed { gap: writer.accept_absent_fields(principal).await? });
+                return Ok(Resumed { gap: writer.accept_doubt(principal).await? });
             }
             return Ok(Resumed::default());
         }

@@ -182,6 +182,7 @@ pub(crate) enum Event {
     Batch(Batch),
     Progress(Progress),
     Alive,
+    HasExpiredRows(TimestampUs, tokio::sync::oneshot::Sender<bool>),
     CountViewRows(tokio::sync::oneshot::Sender<Option<u64>>),
     SurveyNeed(tokio::sync::oneshot::Sender<SurveyNeed>),
 }
@@ -237,6 +238,14 @@ impl Sink {
         self.send(Event::CountViewRows(answer))?;
         // A replay does not answer.
         Ok(answered.blocking_recv().ok().flatten())
+    }
+
+    /// Asks whether a comparison at this time would delete expired rows, even if the table is unchanged. Waits for the commits so far.
+    pub fn has_expired_rows(&mut self, at: TimestampUs) -> Result<bool, Failure> {
+        let (answer, answered) = tokio::sync::oneshot::channel();
+        self.send(Event::HasExpiredRows(at, answer))?;
+        // A replay does not answer.
+        Ok(answered.blocking_recv().unwrap_or(false))
     }
 
     /// Shows that the reader has not stalled, and checks that it should go on.

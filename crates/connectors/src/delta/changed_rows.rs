@@ -126,7 +126,7 @@ impl ChangedRows<'_> {
         Ok(())
     }
 
-    fn count(&self, side: Side, sender: &mut RowSender<'_>) -> Result<usize, Failure> {
+    pub(super) fn count(&self, side: Side, sender: &mut RowSender<'_>) -> Result<usize, Failure> {
         let mut count = 0;
         self.version.read_side(side, self.keys, &mut |batch| {
             count += batch.num_rows();

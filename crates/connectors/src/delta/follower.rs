@@ -15,7 +15,7 @@ use super::{
     row_sender::{RowMark, RowSender},
     snapshot::arrow_schema,
     table::{Table, id_of, outage},
-    version::Version,
+    version::{Side, Version},
 };
 use crate::tables;
 
@@ -68,7 +68,9 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
             let time_ms = latest.get_timestamp(&table.engine).map_err(outage)?;
             round.read_snapshot(&latest, time_ms, RowHistory::Unknown, &mut position, sink)?;
         }
-        if needs_renewal(request, &position, began) {
+        if needs_renewal(request, &position, began)
+            || (deletes_absent_rows(request) && sink.has_expired_rows(began)?)
+        {
             round.read_snapshot(&latest, began.0 / 1_000, RowHistory::Unknown, &mut position, sink)?;
         }
         sink.progress(Progress {
@@ -363,7 +365,7 @@ impl<'a> Round<'a> {
             let has_rows = !changes.feed.is_empty() || !changes.added.is_empty();
             position.reread |= self.event_time.is_some() && has_rows && !position.only_appends;
         } else if outcome.deletes_rows
-            && !ignores_deletions(self.request)
+            && (!ignores_deletions(self.request) || changed.count(Side::BeforeUpdate, &mut sender)? > 0)
             && changed.hides_earlier_rows(&mut sender)?
         {
             position.hiding = Some((position.hiding.map_or(version, |(first, _)| first), version));

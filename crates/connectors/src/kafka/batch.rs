@@ -55,7 +55,7 @@ impl Batch {
             Envelope { time: time_of(message), offset: Some((partition, offset)), ..Envelope::default() };
         // An id from a header is put before the bytes. A rejected message keeps it for a retry, which can be the first to need the key.
         if let Some(key) = message.key() {
-            let id = if decoder.may_decode_keys() { schema_id(message, KEY_SCHEMA_ID) } else { &[] };
+            let id = schema_id(message, KEY_SCHEMA_ID);
             let mut key = self.copy(id, key);
             envelope.decoded_key = decoder.key(&key)?;
             if let Some(Ok(json)) = &envelope.decoded_key {

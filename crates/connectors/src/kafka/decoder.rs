@@ -24,7 +24,6 @@ const MOST_SCHEMAS: usize = 128;
 pub(super) struct Decoder {
     format: MessageFormat,
     needs_keys: bool,
-    may_decode_keys: bool,
     /// Whether the types of Kafka Connect become dates, times and decimals. Views without `changes` can have them as numbers.
     has_connect_types: bool,
     /// `None` if the connection has none, or nothing needs it.
@@ -52,23 +51,10 @@ impl Decoder {
         let compares_key = conditions.any(|condition| condition.path.split('.').next() == Some("__key"));
         // Other keys can look as if they named a schema, such as binary numbers. So the registry is not asked about unused ones.
         let needs_keys = request.columns.reads_key || has_changes || compares_key;
-        let may_decode_keys = needs_keys || url.is_some();
         let url = url.filter(|_| needs_keys || format != MessageFormat::Json);
         let registry = url.map(|url| Registry::new(url, options, request.runtime.clone()));
         let registry = registry.transpose().map_err(Failure::Outage)?;
-        Ok(Self {
-            format,
-            needs_keys,
-            may_decode_keys,
-            has_connect_types: has_changes,
-            registry,
-            schemas: BTreeMap::new(),
-        })
-    }
-
-    /// Whether keys are needed, or the connection could decode them for a later version of the view.
-    pub(super) fn may_decode_keys(&self) -> bool {
-        self.may_decode_keys
+        Ok(Self { format, needs_keys, has_connect_types: has_changes, registry, schemas: BTreeMap::new() })
     }
 
     fn decodes_keys(&self) -> bool {

@@ -81,7 +81,7 @@ pub(super) fn check(source: &Source, position: &TopicPosition) -> Result<(), Fai
     let outcome = if position.truncated_at_ms.is_some() {
         "deletes them all, and goes on"
     } else {
-        "goes on and keeps them, since it cannot tell them from later rows; push their deletions first"
+        "goes on and keeps them, since it cannot tell them from later rows; the check then fails until you confirm their deletion"
     };
     Err(Failure::Stop(format!(
         "the table of {source} was truncated at offset {offset} of partition {partition}, but the view still has its rows; \
@@ -94,11 +94,12 @@ pub(super) fn check(source: &Source, position: &TopicPosition) -> Result<(), Fai
 pub(super) fn skip(source: &Source, position: &TopicPosition) -> Option<Gap> {
     let (partition, offset) = position.truncation?;
     let deleted = if position.truncated_at_ms.is_some() { "all" } else { "no" };
+    let doubts = Vec::from_iter(position.truncated_at_ms.is_none().then(|| "truncation".to_owned()));
     Some(Gap {
         description: format!(
             "{source} goes on after the truncation at offset {offset} of partition {partition}, which deletes {deleted} rows"
         ),
-        position: TopicPosition { truncation: None, ..position.clone() }.to_stored(),
+        position: TopicPosition { truncation: None, doubts, ..position.clone() }.to_stored(),
     })
 }
 

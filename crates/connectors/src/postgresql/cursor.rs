@@ -107,7 +107,7 @@ impl Cursor<'_> {
                 compared = Some(self.send_whole_table(&opened, &mut position, sink)?);
                 doubt = None;
             }
-            surplus.run_if_due(&session, &opened.table, bound.in_store, sink)?;
+            surplus.run_if_due(&session, &opened.table, &self.request.columns, bound.in_store, sink)?;
             session.close();
             if let Some(commit) = compared {
                 sink.commit(commit)?;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use lineate_sources::reader::{Failure, Sink};
+use lineate_sources::reader::{Columns, Failure, Sink};
 use lineate_types::TimestampUs;
 
 use super::{
@@ -32,6 +32,7 @@ impl SurplusCount {
         &mut self,
         session: &Session,
         table: &Table,
+        columns: &Columns,
         complete_until: TimestampUs,
         sink: &mut Sink,
     ) -> Result<(), Failure> {
@@ -44,7 +45,7 @@ impl SurplusCount {
         }
         let began = Instant::now();
         let Some(in_view) = sink.count_view_rows()? else { return Ok(()) };
-        let finding = match count_table_rows(session, table, sink) {
+        let finding = match count_table_rows(session, table, columns, sink) {
             Ok(in_table) => (in_view > in_table).then_some(
                 "the view has more rows than the table, and a cursor sees neither deleted rows nor moved events",
             ),
@@ -67,8 +68,16 @@ impl SurplusCount {
     }
 }
 
-fn count_table_rows(session: &Session, table: &Table, sink: &mut Sink) -> Result<u64, Failure> {
-    let statement = format!("SELECT count(*) FROM {}", table.from);
+fn count_table_rows(
+    session: &Session,
+    table: &Table,
+    columns: &Columns,
+    sink: &mut Sink,
+) -> Result<u64, Failure> {
+    let statement = match table.state_keys(columns) {
+        Some(keys) => format!("SELECT count(*) FROM (SELECT FROM {} GROUP BY {keys}) entities", table.from),
+        None => format!("SELECT count(*) FROM {}", table.from),
+    };
     let mut rows = session.stream(&statement, sink)?;
     let Some(row) = rows.next_row(sink)? else { return Ok(0) };
     Ok(get::<i64>(&row, 0)?.unsigned_abs())

@@ -1,7 +1,7 @@
 //! Shows the store the whole table after an erasure. A cursor alone cannot tell an updated row of an erased person from a new one.
 
 use lineate_sources::reader::{
-    Commit, Envelope, Failure, Identity, Offsets, Position, Request, RowHistory, Sink,
+    Changes, Commit, Envelope, Failure, Identity, Offsets, Position, Request, RowHistory, Sink,
 };
 use lineate_types::TimestampUs;
 use serde_json::{Map, Value};
@@ -41,8 +41,9 @@ impl<'a> ErasureSurvey<'a> {
         sink: &mut Sink,
     ) -> Result<(), Failure> {
         let columns = &self.request.columns;
-        // Without an id, an event cannot be recognised under another time.
-        if columns.identity != Identity::KeysAndTime && columns.ids.is_empty() {
+        // Without an id, an event cannot be recognised under another time. It can only be doubted, and `append` waives that.
+        let only_appends = self.request.source.changes == Some(Changes::Append);
+        if columns.identity != Identity::KeysAndTime && columns.ids.is_empty() && only_appends {
             return Ok(());
         }
         let need = sink.survey_need()?;

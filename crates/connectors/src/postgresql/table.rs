@@ -1,7 +1,7 @@
 //! What the catalog says about a table, and the SQL that formats its rows as JSON for intake.
 
 use arrow::datatypes::{DataType, Field, Schema, TimeUnit};
-use lineate_sources::reader::{Columns, Failure};
+use lineate_sources::reader::{Columns, Failure, Identity};
 use lineate_types::limits::INTAKE_LINE_BYTES;
 use tokio_postgres::Row;
 
@@ -122,6 +122,20 @@ impl Table {
         format!(
             "pg_catalog.left((SELECT pg_catalog.row_to_json(r.*) FROM (SELECT {values}) r)::text, {most})"
         )
+    }
+
+    /// The expressions by which the rows of one entity are grouped. `None` for a view of events.
+    pub(super) fn state_keys(&self, wanted: &Columns) -> Option<String> {
+        let mut keys = wanted.keys_and_time.clone();
+        keys.retain(|names| !wanted.event_time.contains(names));
+        let read = tables::selected(&keys, &self.names());
+        let mut expressions: Vec<String> = Vec::new();
+        for column in self.columns.iter().filter(|column| read.contains(&column.name.as_str())) {
+            // `json` cannot be compared, and `citext` would join keys that the view tells apart.
+            let cast = if column.kind == ValueKind::Other { "::text" } else { "" };
+            expressions.push(format!("{}{cast}", column.reference()));
+        }
+        (wanted.identity == Identity::KeysAndTime && !expressions.is_empty()).then(|| expressions.join(", "))
     }
 
     fn names(&self) -> Vec<&str> {

@@ -26,6 +26,13 @@ impl SourceWriter<'_> {
             return;
         }
         let mut seen = self.counted_fields().or_else(|| self.stored.fields.clone()).unwrap_or_default();
+        // A field that was there from the start has not taken the place of another.
+        if seen.features.is_empty() {
+            seen_fields::add_unknown(
+                &mut seen,
+                batch.first_unknown_fields.intersection(&batch.unknown_fields),
+            );
+        }
         seen_fields::count(
             &mut seen,
             view,
@@ -71,7 +78,7 @@ impl SourceWriter<'_> {
     ///
     /// # Errors
     /// The cluster is below level 15, or this node does not lead.
-    pub async fn accept_absent_fields(self, principal: &Principal) -> Result<Option<String>> {
+    pub(super) async fn accept_absent_fields(self, principal: &Principal) -> Result<Option<String>> {
         let mut stored = self.stored.fields.clone().unwrap_or_default();
         let seen = self.counted_fields().unwrap_or_else(|| stored.clone());
         let accepted = seen_fields::accept(&seen, &mut stored, &self.targets.newest);

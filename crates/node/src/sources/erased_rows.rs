@@ -64,6 +64,8 @@ struct ErasureJudge {
     /// Whether an unchanged row gets a new event time when it is read again.
     renews_times: bool,
     is_first_read: bool,
+    /// Whether an event whose time was updated looks like a new one.
+    hides_moves: bool,
 }
 
 impl SourceWriter<'_> {
@@ -105,6 +107,36 @@ impl SourceWriter<'_> {
         Ok(converted)
     }
 
+    /// Adds the rows of erased keys that `where` leaves out to `found`, since an update can move them in.
+    pub(super) async fn survey_unselected(
+        &self,
+        messages: &Messages,
+        found: &mut LingeringKeys,
+    ) -> Result<()> {
+        if self.stored.source.filter.is_none() || self.count_erasures().await? == 0 {
+            return Ok(());
+        }
+        let erased =
+            self.node.replica().erased_keys().await?.of_view(self.node.replica(), &self.targets.newest);
+        let targets = self.targets.clone();
+        let messages = messages.clone();
+        let now = self.node.time().now();
+        let converting = tokio::task::spawn_blocking(move || {
+            let outside = targets.converter.unselected_rows(messages)?;
+            let converted = targets.converter.convert(std::slice::from_ref(&outside), &erased, now)?;
+            Ok::<_, Error>((converted, outside.envelopes))
+        });
+        let (mut converted, all) = converting.await??;
+        let positions = converted.positions.clone();
+        let envelopes: Vec<Envelope> =
+            positions.iter().filter_map(|position| all.get(*position).cloned()).collect();
+        // These rows are not stored, so they raise no doubt.
+        let may_have_moved = found.may_have_moved;
+        self.screen_erased(&mut converted, &positions, &envelopes, found).await?;
+        found.may_have_moved = may_have_moved;
+        Ok(())
+    }
+
     /// Rejects the rows that can be from before the erasure of a key, and clears the values of its deletions. Takes the position and the
     /// envelope of each row's message, and returns which rows the caller may write.
     async fn screen_erased(
@@ -144,6 +176,9 @@ impl SourceWriter<'_> {
             has_ids: !id_positions(view).is_empty(),
             renews_times: repeats_rows && view.source_of(&view.event_time) == Some(TIMESTAMP),
             is_first_read: self.stored_position().is_none(),
+            hides_moves: view.identity.is_some()
+                && self.stored.source.changes != Some(Changes::Append)
+                && matches!(self.stored.source.origin, Origin::Table { .. } | Origin::Files { .. }),
         };
         let (fitting, unfitting) = mentions.split_at(fitting);
         let mut fates = vec![RowFate::Kept; envelopes.len()];
@@ -282,7 +317,7 @@ impl ErasureJudge {
             mention.is_deletion && matches!(envelope.history, RowHistory::Removed | RowHistory::Updated);
         if is_gone {
             found.remove(mention.name);
-        } else if is_old && (self.has_ids || !self.has_events || self.renews_times) {
+        } else if is_old && (self.has_ids || !self.has_events || self.renews_times || self.hides_moves) {
             found.insert(mention.name, mention.erased_at);
         }
         if mention.is_covered {
@@ -292,6 +327,11 @@ impl ErasureJudge {
             if is_old {
                 return RowFate::Rejected;
             }
+            let event = if self.has_ids { mention.name } else { mention.content };
+            found.may_have_moved |= self.hides_moves
+                && !self.is_first_read
+                && !self.returned.contains(&event)
+                && self.lingering.contains(mention.name, mention.erased_at);
             self.returned.extend([mention.name, mention.content]);
             return RowFate::Kept;
         }

@@ -30,6 +30,8 @@ pub(super) struct LingeringKeys {
     tags: BTreeSet<u64>,
     /// Those of the rows that one load has removed.
     removed: BTreeSet<u64>,
+    /// Whether one load has accepted an event that may be an erased one under a new time.
+    pub(super) may_have_moved: bool,
 }
 
 /// Whether a reader should show the whole table, so that rows from before an erasure can be told from new ones.
@@ -69,6 +71,7 @@ impl LingeringKeys {
             seen: TimestampUs::MIN,
             since: TimestampUs::MAX,
             tags: BTreeSet::new(),
+            may_have_moved: false,
             removed: BTreeSet::new(),
         }
     }
@@ -82,6 +85,7 @@ impl LingeringKeys {
             seen: time(ERASED_SEEN).or(time(SNAPSHOT)).unwrap_or(TimestampUs::MIN),
             since: time(ERASED_SINCE).unwrap_or(TimestampUs::MAX),
             tags: tags.into_iter().flatten().filter_map(Value::as_u64).collect(),
+            may_have_moved: false,
             removed: BTreeSet::new(),
         }
     }

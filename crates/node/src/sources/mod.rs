@@ -2,6 +2,7 @@
 
 mod absent_fields;
 mod advice;
+mod appended_states;
 mod batches;
 mod change_times;
 mod comparison;
@@ -10,6 +11,7 @@ mod empty_rows;
 mod erased_rows;
 mod file_rows;
 mod filters;
+mod findings;
 mod leader;
 mod lingering_keys;
 mod reconcile;
@@ -213,8 +215,8 @@ fn status_of(
         rejected: 0,
         error,
         retrying_for: failure.map(|(_, since)| microseconds(since)),
-        doubt: seen
-            .doubt
+        doubt: findings::doubt(stored)
+            .or(seen.doubt)
             .or_else(|| filters::doubt(fields, source))
             .or(of_features)
             .or_else(|| empty_rows::doubt(stored.empty_rows)),

@@ -28,8 +28,12 @@ use crate::{
 const UNKNOWN_ROW: &str = "it changes a row that the view does not have under these keys, and lacks the old values that would find it; \
                            if it is from Debezium, set `REPLICA IDENTITY FULL` on the table; push this change yourself, and discard it here";
 
+const REPLACED_ROW: &str = "it deletes a row whose entity may have got a newer one under another primary key; if the table has no row \
+                            for this entity, push its deletion; then discard this message; to keep such changes in order, name the \
+                            entity's keys in `message.key.columns` of Debezium";
+
 /// The keys of a row, and the ids of its event.
-type RowName = (EntityKey, Vec<serde_json::Value>);
+pub(super) type RowName = (EntityKey, Vec<serde_json::Value>);
 
 impl SourceWriter<'_> {
     /// Gives changes the times at which they replace their rows. Leaves out or rejects those that have nothing to replace. All earlier
@@ -43,18 +47,27 @@ impl SourceWriter<'_> {
         let view = &self.targets.newest;
         let erased = self.node.replica().erased_keys().await?.of_entity(&view.project, &view.entity);
         let rows = named_versions(&rows.project(&compared_columns(view))?, view)?;
+        let changes = self.stored.source.changes;
+        let is_debezium = changes == Some(Changes::Debezium);
+        let is_event = view.identity.is_some();
+        for (change, position) in batch.changes.iter_mut().zip(&batch.positions) {
+            change.may_be_replaced = is_debezium
+                && !is_event
+                && change.kind.deletes()
+                && batch.sent.envelope(*position).is_some_and(|sent| !is_keyed_by_entity(view, sent));
+        }
+        let has_rivals = batch.changes.iter().any(|change| change.may_be_replaced);
         let mut known = self.known_versions(&rows, &batch.changes, &erased).await?;
         if known.is_empty() {
             return Ok(());
         }
 
-        let changes = self.stored.source.changes;
-        let is_debezium = changes == Some(Changes::Debezium);
-        let is_event = view.identity.is_some();
         let may_move_states = changes.is_some() && !is_retry && !is_timed_by_source(view);
         let now = self.node.time().now();
         let mut order: Vec<usize> = Vec::with_capacity(rows.len());
         let mut edits: Vec<(RowVersion, RowVersion)> = Vec::with_capacity(rows.len());
+        // The position of the message that has written the latest version of a row.
+        let mut written_by: HashMap<RowName, usize> = HashMap::default();
         let origins = batch.changes.iter().copied().zip(batch.positions.iter().copied());
         for (at, ((name, row), (change, position))) in rows.into_iter().zip(origins).enumerate() {
             let mut unknown = RowVersions::default();
@@ -76,10 +89,33 @@ impl SourceWriter<'_> {
                 continue;
             }
 
+            // Only the changes of one primary key are in order. A deletion must not remove what another one has written since.
+            let mut is_overtaken = false;
+            if change.may_be_replaced
+                && let Some(latest) = versions.latest().filter(|latest| !latest.is_deleted)
+            {
+                let key_at = |message: usize| batch.sent.envelope(message).and_then(|sent| sent.key.clone());
+                let is_own = written_by.get(&name).is_some_and(|writer| key_at(*writer) == key_at(position));
+                let made_at =
+                    if is_timed_by_source(view) { Some(latest.event_time) } else { latest.created_time };
+                if !is_own && made_at.unwrap_or(latest.event_time) >= change.made_at.0 {
+                    // A row with later times outranks the deletion by itself.
+                    is_overtaken = latest.event_time > row.event_time && made_at > Some(change.made_at.0);
+                    if !is_overtaken {
+                        batch
+                            .rejected
+                            .push((position, batch.sent.reject(position, REPLACED_ROW.to_owned(), now)?));
+                        continue;
+                    }
+                }
+            }
+
             let must_count = |latest: RowVersion| {
                 let is_only_row =
                     || batch.sent.envelope(position).is_some_and(|sent| is_keyed_by_entity(view, sent));
-                may_move_states && (row.is_deleted || latest.is_deleted || (is_debezium && is_only_row()))
+                may_move_states
+                    && !is_overtaken
+                    && (row.is_deleted || latest.is_deleted || (is_debezium && is_only_row()))
             };
             let written = if change.kind == ChangeKind::Plain {
                 vec![row]
@@ -91,6 +127,9 @@ impl SourceWriter<'_> {
             batch.filtered.skipped += u64::from(written.is_empty());
             for version in written {
                 versions.add_new(version);
+                if has_rivals && versions.latest() == Some(version) {
+                    written_by.insert(name.clone(), position);
+                }
                 order.push(at);
                 edits.push((row, version));
             }
@@ -104,7 +143,7 @@ impl SourceWriter<'_> {
     }
 
     /// The stored versions of those rows whose changes depend on them.
-    async fn known_versions(
+    pub(super) async fn known_versions(
         &self,
         rows: &[(RowName, RowVersion)],
         changes: &[RowChange],
@@ -120,11 +159,12 @@ impl SourceWriter<'_> {
         {
             let needs_all = change.kind == ChangeKind::Leave
                 || change.must_be_known
+                || (has_own_times && change.may_be_replaced)
                 || (is_event && change.may_have_moved)
                 || erased.get(name.0.as_bytes()).is_some();
             // A deletion can tie with a row of the same millisecond whose created time has microseconds.
             let may_tie = !is_event && row.is_deleted && row.created_time.is_some();
-            if needs_all || has_own_times || may_tie {
+            if needs_all || has_own_times || may_tie || change.may_be_replaced {
                 since = since.min(if needs_all { TimestampUs::MIN } else { TimestampUs(row.event_time) });
                 known.entry(name.clone()).or_default();
             }
@@ -165,12 +205,12 @@ impl SourceWriter<'_> {
     }
 }
 
-fn is_timed_by_source(view: &ViewDefinition) -> bool {
+pub(super) fn is_timed_by_source(view: &ViewDefinition) -> bool {
     view.source_of(&view.event_time) == Some(TIMESTAMP)
 }
 
 /// The positions of the keys, the times, the ids and the tombstone mark among the canonical columns.
-fn compared_columns(view: &ViewDefinition) -> Vec<usize> {
+pub(super) fn compared_columns(view: &ViewDefinition) -> Vec<usize> {
     let schema = ViewSchema::of(view);
     let ids = view.id_features().unwrap_or_default();
     let features = view.features.iter().zip(schema.features());
@@ -179,7 +219,10 @@ fn compared_columns(view: &ViewDefinition) -> Vec<usize> {
 }
 
 /// Reads rows that begin with the [`compared_columns`].
-fn named_versions(rows: &RecordBatch, view: &ViewDefinition) -> Result<Vec<(RowName, RowVersion)>> {
+pub(super) fn named_versions(
+    rows: &RecordBatch,
+    view: &ViewDefinition,
+) -> Result<Vec<(RowName, RowVersion)>> {
     let schema = ViewSchema::of(view);
     let ids = schema.features().start..compared_columns(view).len() - 1;
     let keys: Vec<(&ArrayRef, KeyType)> =

@@ -16,12 +16,15 @@ use lineate_segment::schema::{DELETED_COLUMN, EntityKeys, ViewSchema};
 use lineate_state::{
     catalog::sources::{Changes, TIMESTAMP},
     command::{SourcePosition, SourceStep},
+    level::Level,
 };
 use lineate_types::{BucketRange, EventIdentity, Hash, KeyType, Name, TimestampUs, ViewDefinition};
 
 use super::{
     SourceFile, SourceWriter,
+    appended_states::LatestStates,
     comparison::{Comparison, Differences, RejectedKeys, SpooledTable},
+    findings::{LastingDoubt, PositionFindings},
     lingering_keys::LingeringKeys,
     rejected,
 };
@@ -50,6 +53,8 @@ pub struct SpooledRows<'a> {
     earliest: Option<TimestampUs>,
     /// Whether a row may have been changed after the created time that it states.
     has_old_created_times: bool,
+    /// `None` if stored deletions need not be checked against its rows.
+    states: Option<LatestStates>,
 }
 
 /// Canonical rows of a view in an upload, under the names that it expects in data.
@@ -74,6 +79,7 @@ impl<'a> SourceWriter<'a> {
             rejected_keys: RejectedKeys::default(),
             earliest: None,
             has_old_created_times: false,
+            states: self.may_hide_states().then(LatestStates::new),
             has_unreadable: false,
             lingering: LingeringKeys::none(),
         })
@@ -84,6 +90,7 @@ impl<'a> SourceWriter<'a> {
     /// # Errors
     /// The disk is full.
     pub async fn spool(&self, load: &mut SpooledRows<'a>, messages: Messages) -> Result<()> {
+        self.survey_unselected(&messages, &mut load.lingering).await?;
         let messages = self.select_rows(messages)?;
         load.has_unreadable |= matches!(messages.content, Content::Unreadable(_));
         load.rejected_keys.covers_all |= load.has_unreadable;
@@ -116,6 +123,9 @@ impl<'a> SourceWriter<'a> {
             )?;
         }
         load.has_old_created_times |= self.has_created_times_before(&rows, latest);
+        if let Some((states, rows)) = load.states.as_mut().zip(rows.first()) {
+            self.note_states(states, rows)?;
+        }
         self.spool_rows(load, &rows).await?;
         load.rejected
             .add(&rejected_rows(&self.targets.rejected, &self.additions(rejected), self.level())?)
@@ -171,21 +181,47 @@ impl<'a> SourceWriter<'a> {
                 load.has_unreadable,
             );
         }
+        let mut findings = self.findings();
+        if load.lingering.may_have_moved {
+            findings.doubts.insert(LastingDoubt::ErasedEvent);
+        }
+        if let Some(states) = load.states.take()
+            && self.hides_states(states).await?
+        {
+            findings.doubts.insert(LastingDoubt::HiddenRow);
+        }
         let comparison = self.comparison_of(&load, snapshot, &step);
         let files = finish_all(load.rows, origin).await?;
         let rejected_name = format!("rejected rows of {origin}");
         let mut rejected = load.rejected.finish(rejected_name.clone()).await?;
         let Some(how) = comparison else {
+            self.store_findings(&findings, &mut step);
             return self.load(SourceRows::Converted(files), rejected, step).await;
         };
         let is_whole = snapshot.is_some();
         let table = SpooledTable { files, rejected_keys: load.rejected_keys, is_whole };
-        let Differences { rows, written, vanished } = self.compare(table, origin, how).await?;
+        let Differences { rows, written, vanished, restored_until } =
+            self.compare(table, origin, how).await?;
+        if how.deletes {
+            findings.doubts.remove(&LastingDoubt::HiddenRow);
+        }
+        if is_whole {
+            findings.restored_until = restored_until;
+        }
+        self.store_findings(&findings, &mut step);
         tracing::debug!(view = %self.targets.newest, written, vanished, "compared a table with its view");
         if is_whole || self.stored.source.compare.is_some() {
             rejected = self.compare_rejected(rejected, is_whole, rejected_name).await?;
         }
         self.load(rows, rejected, step).await
+    }
+
+    fn store_findings(&self, findings: &PositionFindings, step: &mut SourceStep) {
+        if let Some(position) = &mut step.position
+            && self.level() >= Level::FEEDS
+        {
+            findings.store_in(position);
+        }
     }
 
     /// Definitions from before level 15 do so until they are upgraded.

@@ -25,11 +25,7 @@ pub(crate) fn count(
     rows_of: impl Fn(&Name, usize) -> Vec<bool>,
 ) {
     let unknown_before = seen.unknown.len() as u32;
-    for field in unknown.iter().filter(|field| !field.is_empty()) {
-        if seen.unknown.len() < limits::NOTICES {
-            seen.unknown.insert(fingerprint(field) as u16);
-        }
-    }
+    add_unknown(seen, unknown.iter());
     // What the view no longer reads is forgotten.
     let earlier = std::mem::take(&mut seen.features);
     for (position, feature) in view.features.iter().enumerate() {
@@ -43,6 +39,15 @@ pub(crate) fn count(
         );
         presence.has_other_fields = absent.contains(&format!("{}.*", feature.name));
         seen.features.insert(key, presence);
+    }
+}
+
+/// Notes fields that are left out.
+pub(crate) fn add_unknown<'a>(seen: &mut SeenFields, fields: impl Iterator<Item = &'a String>) {
+    for field in fields.filter(|field| !field.is_empty()) {
+        if seen.unknown.len() < limits::NOTICES {
+            seen.unknown.insert(fingerprint(field) as u16);
+        }
     }
 }
 

@@ -59,6 +59,8 @@ pub(super) struct DifferenceFinder {
     pub(super) vanished: u64,
     /// Those of them that cannot be deleted.
     pub(super) vanished_anonymous: u64,
+    /// When the first row expires that stands in for a later one.
+    pub(super) restored_until: Option<i64>,
 }
 
 /// The version that counts on each side.
@@ -198,6 +200,13 @@ impl DifferenceFinder {
         let is_unknown = stored.is_stopped || latest.is_some_and(|row| row.is_stopped);
         // The later event time must not revive an expired row.
         let latest = latest.filter(|row| Some(row.event_time) >= self.rules.expired_before);
+        if let Some((row, expired_before)) = latest.zip(self.rules.expired_before)
+            && self.rules.deletes
+            && !row.is_deleted
+        {
+            let until = self.rules.at.saturating_add(row.event_time.saturating_sub(expired_before));
+            self.restored_until = Some(self.restored_until.map_or(until, |first| first.min(until)));
+        }
         if is_unknown || stored.values == latest.map_or(0, |row| row.values) {
             return;
         }

@@ -51,6 +51,8 @@ pub(super) struct Differences {
     pub(super) written: u64,
     /// The stored rows that the table lacks, whether or not they are deleted.
     pub(super) vanished: u64,
+    /// When the first row of any version expires that stands in for a later one.
+    pub(super) restored_until: Option<i64>,
 }
 
 impl SourceWriter<'_> {
@@ -118,6 +120,7 @@ impl SourceWriter<'_> {
 
         let mut changed = Vec::new();
         let mut counts = None;
+        let mut restored_until: Option<i64> = None;
         for (position, receiver) in self.targets.receivers.iter().enumerate() {
             let view = &receiver.view;
             if how.deletes && view.keys != newest.keys {
@@ -149,12 +152,13 @@ impl SourceWriter<'_> {
                 origin: origin.to_owned(),
                 stop: stop.clone(),
             };
-            let (file, written, vanished) = tokio::task::spawn_blocking(move || comparison.run()).await??;
+            let (file, written, finder) = tokio::task::spawn_blocking(move || comparison.run()).await??;
             changed.push(file);
-            counts = counts.or(Some((written, vanished)));
+            counts = counts.or(Some((written, finder.vanished)));
+            restored_until = restored_until.into_iter().chain(finder.restored_until).min();
         }
         let (written, vanished) = counts.unwrap_or_default();
-        Ok(Differences { rows: SourceRows::Compared(changed), written, vanished })
+        Ok(Differences { rows: SourceRows::Compared(changed), written, vanished, restored_until })
     }
 
     /// Returns those rejected rows of a table that are not stored yet. If they are all that it has, the other stored ones are removed.

@@ -94,8 +94,8 @@ impl SpoolReader {
 }
 
 impl VersionComparison {
-    /// Returns the rows to write, their number, and the number of stored rows that the table lacks.
-    pub(super) fn run(&self) -> Result<(Option<SourceFile>, u64, u64)> {
+    /// Returns the rows to write, their number, and the finder that has chosen them.
+    pub(super) fn run(&self) -> Result<(Option<SourceFile>, u64, DifferenceFinder)> {
         // Sort the digests of both sides together.
         let schema = ViewSchema::of(&self.view);
         let mut digests = DigestSorter::new(&self.node);
@@ -108,7 +108,7 @@ impl VersionComparison {
             self.add_digests(rows, &schema, (RowSide::View, first), None, &mut digests)
         })?;
 
-        let (mut writes, mut deletions, vanished) = self.decide(digests.finish()?)?;
+        let (mut writes, mut deletions, finder) = self.decide(digests.finish()?)?;
 
         // Read each side again if something is taken from it. Its rows come in the same order.
         let mut spool = Spool::new(&self.node, &self.view)?;
@@ -133,7 +133,7 @@ impl VersionComparison {
             first += rows.num_rows() as i64;
         }
         let file = runtime.block_on(spool.finish(self.origin.clone()))?;
-        Ok((file, written, vanished))
+        Ok((file, written, finder))
     }
 
     /// Returns the keys whose stored rows are needed, or `None` for all, and the event times of these rows.
@@ -235,8 +235,11 @@ impl VersionComparison {
         Ok(())
     }
 
-    /// Returns the rows of the table to write, those of the view to delete, and the number of vanished ones.
-    fn decide(&self, mut digests: SortedRecords<DIGEST_WORDS>) -> Result<(SortedWrites, SortedWrites, u64)> {
+    /// Returns the rows of the table to write, those of the view to delete, and the finder that has chosen them.
+    fn decide(
+        &self,
+        mut digests: SortedRecords<DIGEST_WORDS>,
+    ) -> Result<(SortedWrites, SortedWrites, DifferenceFinder)> {
         let mut finder = DifferenceFinder::new(self.rules);
         let mut writes = RecordSorter::<3>::new(&self.node);
         let mut deletions = RecordSorter::<3>::new(&self.node);
@@ -258,7 +261,7 @@ impl VersionComparison {
                 finder.vanished_anonymous, self.view
             )));
         }
-        Ok((writes.finish()?, deletions.finish()?, finder.vanished))
+        Ok((writes.finish()?, deletions.finish()?, finder))
     }
 
     fn open(

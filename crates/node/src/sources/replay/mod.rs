@@ -49,6 +49,8 @@ pub struct ReplayedRows {
     pub removed: u64,
     /// Messages in a topic with updates or deletions whose rows were not found.
     pub skipped: u64,
+    /// Replaced rows without an id that may be other events than their messages.
+    pub guessed: u64,
     /// Whether its load takes the place of earlier commits.
     pub rewrites: bool,
     /// Its load, once that is committed.
@@ -58,7 +60,8 @@ pub struct ReplayedRows {
 impl ReplayedRows {
     /// Whether withdrawn rows would return, or the newest version would lack some.
     pub fn needs_confirmation(&self) -> bool {
-        self.load.is_none() && (self.returned + self.skipped > 0 || (self.left_behind > 0 && self.added > 0))
+        self.load.is_none()
+            && (self.returned + self.skipped + self.guessed > 0 || (self.left_behind > 0 && self.added > 0))
     }
 
     fn is_to_commit(&self, options: ReplayOptions) -> bool {

@@ -10,7 +10,7 @@ use minicbor::{Decode, Encode};
 
 use super::{
     partitions::Partitions,
-    summaries::{Digest, MessageRow, NUMBERS_IN_PARTITION, StoredRow},
+    summaries::{Digest, MessageRow, NUMBERS_IN_PARTITION, Standing, StoredRow},
 };
 use crate::Result;
 
@@ -53,6 +53,8 @@ pub(super) struct RowPairing {
     /// By the numbers of their messages.
     pub(super) pairs: Partitions<PairedRow>,
     pub(super) paired_rows: NumberSet,
+    /// The live rows without an id whose messages have only their keys and time.
+    pub(super) guessed: u64,
     paired_messages: NumberSet,
     cancellation: Cancellation,
 }
@@ -62,6 +64,7 @@ impl RowPairing {
         Ok(Self {
             pairs: Partitions::new(directory)?,
             paired_rows: NumberSet::default(),
+            guessed: 0,
             paired_messages: NumberSet::default(),
             cancellation: cancellation.clone(),
         })
@@ -135,6 +138,8 @@ impl RowPairing {
             });
             for row in rows.into_iter().rev() {
                 if let Some(message) = waiting.get_mut(&row.row.identity()).and_then(Vec::pop) {
+                    let is_guess = row.row.id.is_none() && row.row.content != message.row.content;
+                    self.guessed += u64::from(is_guess && row.standing == Standing::Live);
                     self.pair(&message, row)?;
                 }
             }

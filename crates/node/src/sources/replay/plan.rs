@@ -76,6 +76,7 @@ impl ReplayPlan {
         let mut plan = Self {
             counts: ReplayedRows {
                 unfit: read.unfit,
+                guessed: pairing.guessed,
                 left_behind: left_behind(read, &mut stored, &pairing)?,
                 ..counts
             },

@@ -45,6 +45,8 @@ pub(crate) struct RowChange {
     pub(crate) may_have_moved: bool,
     /// Whether its keys cannot be trusted unless the view knows the row by them.
     pub(crate) must_be_known: bool,
+    /// Whether it deletes a state whose entity can have a new row under another primary key, and so in another partition.
+    pub(crate) may_be_replaced: bool,
 }
 
 /// One of the rows of a message.
@@ -80,7 +82,7 @@ impl ChangeKind {
 
 impl RowChange {
     pub(crate) fn new(kind: ChangeKind, made_at: TimestampUs) -> Self {
-        Self { kind, made_at, may_have_moved: false, must_be_known: false }
+        Self { kind, made_at, may_have_moved: false, must_be_known: false, may_be_replaced: false }
     }
 }
 

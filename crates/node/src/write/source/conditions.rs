@@ -27,6 +27,8 @@ use crate::{
 pub(super) struct MessageConditions {
     filter: Vec<FieldCondition>,
     deleted: Vec<FieldCondition>,
+    /// Whether it keeps what `where` leaves out, and nothing else.
+    is_inverted: bool,
 }
 
 /// What the conditions say about a message.
@@ -48,6 +50,7 @@ impl MessageConditions {
         Self {
             filter: source.filter.clone().unwrap_or_default(),
             deleted: source.deleted.clone().unwrap_or_default(),
+            is_inverted: false,
         }
     }
 
@@ -100,6 +103,9 @@ impl MessageConditions {
                 selection = if is_of_key(condition) { Selection::OtherKey } else { Selection::Outside };
             }
         }
+        if self.is_inverted {
+            selection = if selection == Selection::Kept { Selection::Outside } else { Selection::Kept };
+        }
         Ok(selection)
     }
 
@@ -134,6 +140,15 @@ impl MessageConditions {
             ))),
             None => Ok(()),
         }
+    }
+
+    /// The rows of a table that do not meet `where`.
+    ///
+    /// # Errors
+    /// A path leads into text that is not JSON.
+    pub(super) fn unselected_rows(&self, messages: Messages) -> Result<Messages> {
+        let inverse = Self { filter: self.filter.clone(), deleted: Vec::new(), is_inverted: true };
+        inverse.select_rows(messages, &mut FilterCounts::default())
     }
 
     /// The rows of a table that meet `where`, with `__deleted` in those that meet `deleted`.
@@ -283,8 +298,11 @@ mod tests {
         let condition = |value: &str, is_negated| {
             vec![FieldCondition { path: "state".into(), values: vec![value.into()], is_negated }]
         };
-        let conditions =
-            MessageConditions { filter: condition("null", true), deleted: condition("\"closed\"", false) };
+        let conditions = MessageConditions {
+            filter: condition("null", true),
+            deleted: condition("\"closed\"", false),
+            is_inverted: false,
+        };
         let states: ArrayRef = Arc::new(StringArray::from(vec![Some("open"), None, Some("closed")]));
         let content = Content::Arrow(RecordBatch::try_from_iter([("state", states)]).unwrap());
         let messages = Messages { envelopes: vec![Envelope::default(); 3], content };

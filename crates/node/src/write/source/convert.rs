@@ -77,6 +77,8 @@ pub(crate) struct Converted {
     pub(crate) absent_features: BTreeSet<String>,
     /// The fields that this version leaves out.
     pub(crate) unknown_fields: BTreeSet<String>,
+    /// Those that came with the first row, or before any feature was absent.
+    pub(crate) first_unknown_fields: BTreeSet<String>,
 }
 
 impl Converter {
@@ -155,6 +157,14 @@ impl Converter {
         Ok((selected, counts))
     }
 
+    /// The rows that [`Self::select_rows`] leaves out.
+    ///
+    /// # Errors
+    /// A path leads into text that is not JSON.
+    pub(crate) fn unselected_rows(&self, messages: Messages) -> Result<Messages> {
+        self.conditions.unselected_rows(messages)
+    }
+
     /// Converts the messages of one commit. `erased` is for the newest version, and `now` is the time of day.
     ///
     /// # Errors
@@ -188,6 +198,7 @@ impl Converter {
         let (mut before, mut rejected_keys) = (0, Vec::new());
         let mut absent_features = BTreeSet::new();
         let mut unknown_fields = BTreeSet::new();
+        let mut first_unknown_fields = BTreeSet::new();
         for messages in all {
             let mut pending = Vec::from([Range { start: 0, end: messages.envelopes.len() }]);
             while let Some(range) = pending.pop().filter(|range| !range.is_empty()) {
@@ -197,6 +208,15 @@ impl Converter {
                         positions.extend(before + range.start..before + range.end);
                         add_columns(&mut absent_features, &noticed, NoticeKind::Empty);
                         add_columns(&mut unknown_fields, &noticed, NoticeKind::Ignored);
+                        if absent_features.is_empty() {
+                            add_columns(&mut first_unknown_fields, &noticed, NoticeKind::Ignored);
+                        } else if positions.len() == range.len()
+                            && !unknown_fields.is_empty()
+                            && let Ok((_, of_first)) =
+                                self.rows_of(messages, range.start..range.start + 1, erased, now)
+                        {
+                            add_columns(&mut first_unknown_fields, &of_first, NoticeKind::Ignored);
+                        }
                         notices.extend(noticed.into_iter().take(NOTICES.saturating_sub(notices.len())));
                     }
                     Err(error) if range.len() == 1 => {
@@ -227,6 +247,7 @@ impl Converter {
             notices,
             absent_features,
             unknown_fields,
+            first_unknown_fields,
         })
     }
 

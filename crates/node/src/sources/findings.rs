@@ -1,0 +1,138 @@
+//! What the store finds out while it commits a source's rows, and keeps in its position (`docs/formats/state.md`). Since level 15.
+
+use std::collections::BTreeSet;
+
+use lineate_state::{
+    command::{SourcePosition, SourceStep},
+    meta::StoredSource,
+};
+use lineate_types::{Principal, TimestampUs};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use super::SourceWriter;
+use crate::Result;
+
+/// A doubt that lasts until an operator accepts it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum LastingDoubt {
+    ErasedEvent,
+    HiddenRow,
+    /// The reader of a topic sets this one.
+    Truncation,
+}
+
+/// The fields of a position that hold them.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct PositionFindings {
+    pub(super) doubts: BTreeSet<LastingDoubt>,
+    /// When the first row expires that a comparison has stored under a later time than its own.
+    pub(super) restored_until: Option<i64>,
+}
+
+impl LastingDoubt {
+    fn finding(self) -> &'static str {
+        match self {
+            Self::ErasedEvent => {
+                "an erased key has an event after its erasure, which may be an old one whose time was changed"
+            }
+            Self::HiddenRow => {
+                "rows were appended before the time of a deleted row, which keeps their key absent"
+            }
+            Self::Truncation => "the view has kept its rows from before a truncation",
+        }
+    }
+
+    fn remedy(self) -> &'static str {
+        match self {
+            Self::ErasedEvent => {
+                "unless the person has come back, delete them from the table and erase them again; then"
+            }
+            Self::HiddenRow => "add `changes: mirror` to the source to serve them; to leave the key absent,",
+            Self::Truncation => {
+                "once the source has caught up, push the deletions of the rows that the table lacks; then"
+            }
+        }
+    }
+}
+
+impl PositionFindings {
+    fn at(position: Option<&SourcePosition>) -> Self {
+        position.and_then(|position| serde_json::from_str(&position.state).ok()).unwrap_or_default()
+    }
+
+    /// Replaces those of a position.
+    pub(super) fn store_in(&self, position: &mut SourcePosition) {
+        let Ok(mut fields) = serde_json::from_str::<Map<String, Value>>(&position.state) else { return };
+        fields.retain(|name, _| !matches!(name.as_str(), "doubts" | "restored_until"));
+        if !self.doubts.is_empty() {
+            fields.insert("doubts".to_owned(), json!(self.doubts));
+        }
+        if let Some(time) = self.restored_until {
+            fields.insert("restored_until".to_owned(), Value::from(time));
+        }
+        position.state = Value::Object(fields).to_string();
+    }
+}
+
+impl SourceWriter<'_> {
+    /// Those at the committed position.
+    pub(super) fn findings(&self) -> PositionFindings {
+        self.stored_position().and_then(|state| serde_json::from_str(&state).ok()).unwrap_or_default()
+    }
+
+    /// Whether a comparison at this time would delete a row that has taken the place of a later one, because its own `ttl` has ended.
+    pub fn has_expired_rows(&self, at: TimestampUs) -> bool {
+        self.findings().restored_until.is_some_and(|until| until < at.0)
+    }
+
+    /// Ends the first lasting doubt, or else those about fields, and records that. Returns what was accepted.
+    ///
+    /// # Errors
+    /// It is outdated, the cluster is below level 15, or this node does not lead.
+    pub async fn accept_doubt(self, principal: &Principal) -> Result<Option<String>> {
+        let mut findings = PositionFindings::at(self.stored.position.as_ref());
+        let Some((accepted, mut position)) = findings.doubts.pop_first().zip(self.stored.position.clone())
+        else {
+            return self.accept_absent_fields(principal).await;
+        };
+        findings.store_in(&mut position);
+        let step = SourceStep {
+            expected: Some(self.stored.number),
+            position: Some(position),
+            ..SourceStep::default()
+        };
+        let source = (&self.stored.project, &self.stored.source.view);
+        self.node.sources().step(principal, source, step, Some(accepted.finding())).await?;
+        Ok(Some(accepted.finding().to_owned()))
+    }
+}
+
+/// The first lasting doubt of a source, with advice.
+pub(super) fn doubt(stored: &StoredSource) -> Option<String> {
+    let first = PositionFindings::at(stored.position.as_ref()).doubts.pop_first()?;
+    Some(format!(
+        "{}; {} run `lineate source resume {} --accept-gap` while the source is running",
+        first.finding(),
+        first.remedy(),
+        stored.source.view
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn findings_keep_their_format_and_the_rest_of_the_position() {
+        let golden = r#"{"pass":0,"doubts":["erased_event","hidden_row","truncation"],"restored_until":7}"#;
+        let mut position = SourcePosition { state: golden.into(), shown: String::new() };
+        let findings = PositionFindings::at(Some(&position));
+        PositionFindings::default().store_in(&mut position);
+        assert_eq!(position.state, r#"{"pass":0}"#);
+        findings.store_in(&mut position);
+        assert_eq!(position.state, golden);
+    }
+}

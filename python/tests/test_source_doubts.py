@@ -1,0 +1,131 @@
+"""Where a source cannot know what the other side has, it says so."""
+
+import datetime as dt
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+from followed import Followed
+from lineate import LineateError
+from source_servers import postgresql  # noqa: F401
+from test_source_changes import row, topic  # noqa: F401
+from test_source_delta import AT, FEED, N, day_of, lake, rows  # noqa: F401
+from test_source_postgresql import KEYS, database  # noqa: F401
+
+pytestmark = [pytest.mark.long, pytest.mark.filterwarnings("ignore::lineate.DataWarning")]
+
+
+@pytest.mark.parametrize(("table", "key", "identity"), [("unseen", 11, ["n"]), ("unnamed", 12, "row")])
+def test_an_erased_event_that_may_have_moved_is_a_doubt(database, table, key, identity):  # noqa: F811
+    database.run(f"CREATE TABLE {table} ({KEYS}, n int8); INSERT INTO {table} (id, n) VALUES ({key}, 1)")
+    with database.by_cursor(table, N, identity=identity) as view:
+        view.wait()
+        with view.paused():
+            view.erase(key)
+            database.run(f"UPDATE {table} SET at = now()")
+        assert "an erased key" in view.wait().doubt
+        view.accept_gap()
+        assert not view.wait().doubt
+
+
+def test_an_erased_row_outside_where_cannot_move_in(database):  # noqa: F811
+    database.run(f"CREATE TABLE outside ({KEYS}, n int8); INSERT INTO outside (id, n) VALUES (13, 0), (1, 1)")
+    with database.by_cursor("outside", N, {"where": {"n": 1}, "compare": "1d"}) as view:
+        view.wait()
+        view.erase(13)
+        view.wait()
+        database.run("UPDATE outside SET n = 1, at = now()")
+        assert view.values("n", [1, 13]) == [1, None]
+
+
+def test_several_rows_of_a_key_hide_no_deletion(database):  # noqa: F811
+    database.run(f"CREATE TABLE daily ({KEYS}, n int8); INSERT INTO daily (id, n) VALUES (1, 1), (1, 2), (2, 3)")
+    with database.by_cursor("daily", N) as view:
+        assert not view.wait().doubt
+        with view.paused():
+            database.run("DELETE FROM daily WHERE id = 2")
+        assert "more rows than the table" in view.wait().doubt
+
+
+@pytest.mark.parametrize(("name", "source"), [("refilled", {}), ("lowered", {"changes": "append"})])
+def test_a_row_before_a_deleted_one_is_a_doubt(lake, name, source):  # noqa: F811
+    lake.write(name, day_of(1, 5, 10), configuration=FEED)
+    with lake.follow(name, source=source) as view:
+        view.wait()
+        if source:
+            lake.table(name).update({"at": f"'{AT.isoformat()}'"})
+        else:
+            lake.table(name).delete("id = 1")
+            assert not view.wait().doubt
+            lake.write(name, day_of(1, 0, 10))
+        assert "absent" in view.wait().doubt
+        view.source["changes"] = "mirror"
+        view.define(N)
+        assert view.values("n", [1]) == [10]
+        assert not view.status().doubt
+
+
+@pytest.mark.parametrize("origin", ["delta", "files"])
+def test_a_restored_row_expires_in_an_idle_mirror(lake, origin):  # noqa: F811
+    def write(table):
+        if origin == "delta":
+            lake.write("idle", table, mode="overwrite")
+        else:
+            pq.write_table(table, lake.directory / "idle.parquet")
+
+    now = dt.datetime.now(dt.timezone.utc)
+    source = {"connection": "lake", origin: "idle" if origin == "delta" else "idle.parquet", "changes": "mirror"}
+    older = rows({1: 10}, at=[now - dt.timedelta(hours=1, seconds=-10)])
+    write(pa.concat_tables([older, rows({1: 11}, at=[now])]))
+    with Followed(lake.store, f"idle_{origin}", source, N, ttl="1h") as view:
+        view.wait()
+        write(older)
+        while dt.datetime.now(dt.timezone.utc) < now + dt.timedelta(seconds=11):
+            assert view.values("n", [1]) != [11]
+        assert view.values("n", [1]) == [None]
+
+
+@pytest.mark.parametrize(("replaced_at", "rejected"), [(2, 1), (3, 0)])
+def test_a_late_deletion_spares_the_row_that_replaced_its_own(topic, replaced_at, rejected):  # noqa: F811
+    topic.follow("changes: debezium")
+    topic.change("c", 1, after=row(1, 5), key={"number": 1})
+    topic.change("c", replaced_at, after=row(1, 6, replaced_at, number=2), key={"number": 2})
+    topic.change("d", 2, before=row(1, 5), key={"number": 1})
+    status = topic.wait()
+    assert (topic.served(1), status.rejected) == ([6], rejected)
+    topic.change("d", 4, before=row(1, 6, replaced_at, number=2), key={"number": 2})
+    topic.wait()
+    assert topic.served(1) == [None]
+
+
+def test_a_truncation_that_deletes_nothing_stays_a_doubt(topic):  # noqa: F811
+    topic.follow("changes: debezium")
+    topic.change("t", 2)
+    with pytest.raises(LineateError, match="truncated"):
+        topic.wait()
+    topic.store.resume_source("v", accept_gap=True)
+    topic.change("c", 3, after=row(2, 7))
+    assert "truncation" in topic.wait().doubt
+    topic.store.resume_source("v", accept_gap=True)
+    assert not topic.wait().doubt
+
+
+def test_a_replay_asks_before_it_replaces_an_event_by_another(lake):  # noqa: F811
+    lake.write("guessed", rows({1: 10}))
+    with lake.follow("guessed", identity="row") as view:
+        view.wait()
+        lake.write("guessed", rows({1: 11}), mode="overwrite")
+        view.error("stopped")
+        view.accept_gap()
+        with pytest.raises(LineateError, match="only their keys and time"):
+            lake.store.replay_source("guessed")
+
+
+def test_a_field_of_the_first_message_is_no_rename(topic):  # noqa: F811
+    message = row(1, 5, trace="a")
+    topic.send(message, 1)
+    del message["amount"]
+    topic.send(message, 2)
+    topic.producer.flush()
+    topic.follow("format: json")
+    assert not topic.wait().doubt
