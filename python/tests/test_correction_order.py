@@ -112,13 +112,63 @@ def test_a_migration_is_refused_if_a_correction_would_leak(store, name, known_at
     assert then_and_now(store, name) == [10, 20]
 
 
-def test_a_migration_warns_if_it_holds_first_versions(store):
+def test_a_migration_is_refused_if_it_holds_a_corrected_row(store):
     define(store, "stopped", ("amount", "other"))
     store.push("stopped", row(1, 99, other=1))
     define(store, "stopped", rules=[ln.Rule("small", "amount < 50", "hold")])
+    applied = store.get("of_stopped", {"id": 1}).as_of
     store.push("stopped", row(1, 20, other=1))
-    with pytest.warns(ln.DataWarning, match="a correction of a held row"):
+    with pytest.raises(ln.InvalidError, match="that a rule holds"):
         store.fill("stopped")
+    store.withdraw("view:stopped", since=applied, yes=True)
+    store.fill("stopped")
+    store.push("stopped", row(1, 20, other=1))
+    assert then_and_now(store, "stopped") == [None, 20]
+
+
+def test_a_correction_of_a_held_row_counts_from_its_push(store):
+    def hold_from(limit):
+        define(store, "kept", ("amount", "n"), identity=["n"], rules=[ln.Rule("small", f"amount < {limit}", "hold")])
+
+    hold_from(50)
+    store.push("kept", [row(user, 99, n=1) for user in (1, 2, 3)])
+    store.push("kept", [row(1, 20, n=1), row(2, 20, n=2)])
+    store.push("kept", row(3, 20, n=1, known_at=PAID + pd.Timedelta(minutes=1)))
+    assert [then_and_now(store, "kept", user) for user in (1, 2, 3)] == [[None, 20], [20, 20], [20, 20]]
+    hold_from(100)
+    store.fill("kept", from_view="kept_held")
+    assert [then_and_now(store, "kept", user) for user in (1, 3)] == [[99, 20], [20, 20]]
+
+
+def test_a_second_migration_keeps_the_new_column_of_a_correction(store):
+    define(store, "twice")
+    store.push("twice", row(1, 10, known_at=STATED))
+    define(store, "twice", ("amount", "tip"), created_time="ts + 2m")
+    store.fill("twice")
+    store.push("twice", row(1, 20, tip=1))
+    store.fill("twice")
+    assert store.sql("SELECT tip FROM twice").to_arrow()["tip"].to_pylist() == [1]
+
+
+def test_a_migration_says_if_a_copy_becomes_the_latest_event(store):
+    define(store, "tied", ("amount", "n"), identity=["n"])
+    store.push("tied", row(1, 10, n=1))
+    define(store, "tied", ("amount", "n"), identity=["n"], created_time="ts + 2m")
+    store.push("tied", row(1, 20, n=2))
+    with pytest.warns(ln.DataWarning, match="now returns the copied one"):
+        store.fill("tied")
+
+
+def test_only_ad_hoc_queries_of_the_history_date_corrections(store):
+    define(store, "joined", ("other", "amount"))
+    for amount in (10, 20):
+        store.push("joined", [row(user, amount, other=0) for user in (1, 2)])
+    known = f"FROM joined__history WHERE known_at <= '{LABELLED.isoformat()}'"
+    store.apply(ln.View("most", USER, sql=f"SELECT id, max(amount) AS amount {known} GROUP BY id"), quiet=True)
+    store.refresh("most")
+    for rest, amounts in [("FROM most", [20, 20]), (known, [10, 10]), (f"{known} AND id = 1", [10])]:
+        assert store.sql(f"SELECT amount {rest}").to_arrow()["amount"].to_pylist() == amounts
+    assert store.sql("SELECT known_at FROM joined__history LIMIT 3").to_arrow().num_rows == 3
 
 
 def test_a_correction_before_the_migration_counts_from_its_push(store):
@@ -176,7 +226,7 @@ def test_a_delta_table_has_the_times_from_which_corrections_count(tmp_path):
         assert written_and_joined() == (2, [10, 20])
         served.push("tabled", row(1, 21))
         assert written_and_joined() == (1, [10, 21])
-        assert server.client.json(*command, "--in-place")["rows"] == 3
+        assert "cannot have a table in place" in server.client.run(*command, "--in-place").stderr
         server.client.json("export", "tabled", "--stop")
         refused = server.client.run(*command, "--in-place")
         assert refused.code != 0

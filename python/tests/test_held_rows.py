@@ -219,7 +219,7 @@ def test_a_release_follows_a_changed_delay(shared, days):
     shared.apply(ENTITIES + view % (name, 2, 100), yes=True, quiet=True)
     shared.push(name, [row | {"id": 1}, row | {"id": 2}])
     shared.apply(ENTITIES + view % (name, days, 1000), yes=True, quiet=True)
-    shared.push(name, [row | {"id": 2, "n": 5}])
+    shared.ingest(name, [row | {"id": 2, "n": 5}])
     assert [shared.fill(name, from_view=f"{name}_held") for _ in range(2)] == [1, 0]
     rows = shared.sql(f"SELECT n, known_at - ts AS wait FROM {name}__history ORDER BY id").to_arrow()
     assert rows.to_pydict() == {"n": [500, 5], "wait": [datetime.timedelta(days=days)] * 2}

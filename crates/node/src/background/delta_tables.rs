@@ -138,7 +138,8 @@ impl DeltaTables {
         if rows.checksum_of_table_times()?.is_some() {
             return Err(Error::Invalid(format!(
                 "{view} cannot have a table in place, because its files give pushed corrections the `known_at` of the delay, so they \
-                 would reach earlier labels; use --output instead of --in-place, which copies the rows with their real times"
+                 would reach earlier labels; use --output instead of --in-place, which copies the rows with their real times, and \
+                 delete an existing table with --stop"
             )));
         }
         Ok(())
@@ -153,10 +154,8 @@ impl DeltaTables {
         self.check(view)?;
         let directory = self.directory.join(name_of(view));
         let is_new = !directory.exists();
-        // An existing table has readers, which one repeated push must not stop. The command warns them.
-        if is_new {
-            self.check_created_times(view)?;
-        }
+        // An existing table is not deleted for this, since it has readers.
+        self.check_created_times(view)?;
         self.activity.is_used.store(true, Ordering::SeqCst);
         self.activity.requested.notify_one();
         lineate_os::create_private_directory(&directory).map_err(failed("create", &directory))?;

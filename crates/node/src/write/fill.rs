@@ -13,7 +13,14 @@
 mod early_corrections;
 mod events;
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use arrow::{
     array::{
@@ -54,7 +61,7 @@ use lineate_types::{
 
 pub(crate) use self::events::event_origins;
 use self::{
-    early_corrections::EarlyCorrections,
+    early_corrections::{EarlyCorrections, check_held_copies},
     events::{EventFill, Origins},
 };
 use super::{CopyGuard, ingest::without_created_time};
@@ -65,8 +72,8 @@ use crate::{
 
 /// How many features without values a notice names.
 const NAMED_FEATURES: usize = 10;
-const HELD_FIRST_VERSIONS: &str = "a correction of a held row is its first version in the view, so it counts from the delay and reaches \
-    earlier labels; state `known_at` in such corrections, and withdraw those that were pushed since `apply`";
+const TIED_EVENTS: &str = "some copied events have the same key and times as others that were written since `apply`; a lookup of the \
+    latest row now returns the copied one, while sums and counts have both";
 
 /// The two versions.
 #[derive(Debug, Clone)]
@@ -117,22 +124,12 @@ pub(crate) async fn fill(
     }
     let screen = Screen::of(replica, &versions.to, &erased)?;
     let reader = Reader::new(versions, replica, &erased, screen.held.as_ref().map(|held| held.view.clone()));
-    let has_late_changes = reader.own_late_changes.rule().is_some();
     let ((segments, written), side) =
         write(replica, &lease, (reader, screen), snapshot, total, progress, cancellation).await?;
     let Rows { logical, rows, left_out, mut notices, copies } = written;
     let source = FilledSource { from, rows, left_out, commit_time: None, record: None };
     if rows == 0 && side.is_none() {
         return Ok((source, notices));
-    }
-    if has_late_changes && side.is_some() {
-        notices.push(Notice {
-            kind: NoticeKind::Converted,
-            file: String::new(),
-            column: String::new(),
-            message: HELD_FIRST_VERSIONS.to_owned(),
-            rows: 0,
-        });
     }
     cancellation.check()?;
     progress(Progress { phase: "committing", done: 0, total: None, unit: "", rows: 0 });
@@ -174,7 +171,11 @@ async fn write(
                     for range in BucketRange::all() {
                         left_out += reader.read(&snapshot, range, |batch| {
                             cancellation.check()?;
-                            let batch = &screen.pass(batch.clone(), &mut breaches, hold)?;
+                            let mut check_and_hold = |held: &RecordBatch| -> Result<()> {
+                                check_held_copies(&reader, &snapshot, range, held)?;
+                                hold(held)
+                            };
+                            let batch = &screen.pass(batch.clone(), &mut breaches, &mut check_and_hold)?;
                             without_created += without_created_time(&schema, batch);
                             hasher.update(batch)?;
                             writer.push(batch)?;
@@ -231,6 +232,8 @@ struct Reader {
     own_erased: ErasedEntities,
     /// The view with the held rows of the new version. Those that a fill has held count as rows that it has.
     held: Option<ViewDefinition>,
+    /// Whether a copy has won the tie with another event of the new version.
+    has_tied_events: AtomicBool,
 }
 
 impl Reader {
@@ -261,6 +264,7 @@ impl Reader {
             erased,
             own_erased,
             held,
+            has_tied_events: AtomicBool::new(false),
         }
     }
 
@@ -447,9 +451,17 @@ impl Reader {
         own.of_event_time(key, rank).chain(held_by_fills).any(|(run, entry)| {
             let committed = run.commit_time(entry);
             let rewritten = self.copied_to.0.get(&committed).map_or(committed, |copied| copied.up_to);
+            // One write can date a correction a moment later in one version than in the other.
+            let is_dated_there = committed == rank.commit_time
+                && self
+                    .own_late_changes
+                    .rule()
+                    .is_some_and(|rule| !rule.repairs.contains(&committed) && !rule.covers(&run.rank(entry)));
             committed <= up_to
                 && rewritten >= written
-                && (!has_created || same_times.contains(&comparable(run.created_time(entry))))
+                && (!has_created
+                    || is_dated_there
+                    || same_times.contains(&comparable(run.created_time(entry))))
         })
     }
 
@@ -528,6 +540,15 @@ impl Reader {
     fn notices(&self, without_created: u64, rows: u64) -> Vec<Notice> {
         let Versions { from, to } = &self.versions;
         let mut notices = self.intake.notices().of_file("");
+        if self.has_tied_events.load(Ordering::Relaxed) {
+            notices.push(Notice {
+                kind: NoticeKind::Converted,
+                file: String::new(),
+                column: String::new(),
+                message: TIED_EVENTS.to_owned(),
+                rows: 0,
+            });
+        }
         if let Some(column) = to.created_time.as_ref().filter(|_| without_created > 0) {
             notices.push(Notice {
                 kind: NoticeKind::Converted,

@@ -143,6 +143,11 @@ impl Session {
         self.inputs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Whether a user has sent the statement. Those of derived views, checks and monitors are stored, and must keep their answers.
+    pub(crate) fn is_ad_hoc(&self) -> bool {
+        self.caller.is_some() && self.derivation.is_none()
+    }
+
     /// Whether the caller may read a project, or the whole store if none is named.
     pub(crate) fn may_read(&self, project: Option<&Name>) -> bool {
         (self.may_read)(project).is_ok()

@@ -174,7 +174,7 @@ impl ViewPart {
         Ok(read_rows(app, permit, schema, move |send| match columns {
             Columns::Shown => Ok(rows.read_dated(range.buckets, &all, send)?),
             Columns::Ranked => match &whole {
-                Some(whole) => Ok(rows.read_for_table(whole, range.buckets, &all, send)?),
+                Some(whole) => Ok(rows.read_for_table(whole, range.buckets, &all, None, send)?),
                 None => Ok(rows.read(range.buckets, &all, None, send)?),
             },
             Columns::Recorded => {

@@ -5,14 +5,21 @@
 
 use std::collections::BTreeSet;
 
+use arrow::{
+    array::{AsArray, RecordBatch},
+    datatypes::TimestampMicrosecondType,
+};
+use lineate_replica::read::Snapshot;
 use lineate_segment::{
     Rank,
     late_changes::{LateChangeRule, LateChanges},
-    run::KeyRef,
+    run::{EncodedKeys, KeyRef},
+    schema::ViewSchema,
 };
-use lineate_types::TimestampUs;
+use lineate_types::{BucketRange, TimestampUs};
 
-use super::{Present, Reader};
+use super::{Present, Reader, Versions};
+use crate::{Error, Result};
 
 /// Finds them in a range of buckets.
 pub(super) struct EarlyCorrections<'a> {
@@ -73,4 +80,43 @@ impl EarlyCorrections<'_> {
         let ranks = rows.of_event_time(key, rank).map(|(run, entry)| run.rank(entry));
         ranks.filter(|row| row.commit_time <= self.up_to).collect()
     }
+}
+
+/// Refuses the fill if a rule holds a copy that may have to hide such a correction. `rows` are canonical rows of the view that holds them.
+pub(super) fn check_held_copies(
+    reader: &Reader,
+    snapshot: &Snapshot,
+    range: BucketRange,
+    rows: &RecordBatch,
+) -> Result<()> {
+    let Versions { from, to } = &reader.versions;
+    let Some((rule, held)) = reader.own_late_changes.rule().zip(reader.held.as_ref()) else { return Ok(()) };
+    let schema = ViewSchema::of(held);
+    let Some(created) = schema.created_time() else { return Ok(()) };
+    let own =
+        Present::of(&snapshot.runs(to.history, range, TimestampUs::MAX)?, range, snapshot.withdrawn(to))?;
+    let time = |column: usize, row: usize| {
+        TimestampUs(rows.column(column).as_primitive::<TimestampMicrosecondType>().value(row))
+    };
+    let deleted = rows.column(schema.deleted()).as_boolean();
+    let keys = EncodedKeys::of(rows, &schema)?;
+    for (row, key) in keys.iter().enumerate().filter(|(row, _)| !deleted.value(*row)) {
+        let copy = Rank {
+            event_time: time(schema.event_time(), row),
+            created_time: Some(time(created, row)),
+            commit_time: TimestampUs::MAX,
+            ordinal: 0,
+        };
+        let ranks = own.of_event_time(key, &copy).map(|(run, entry)| run.rank(entry));
+        let Some(first) = ranks.min_by_key(|rank| (rank.commit_time, rank.created_time)) else { continue };
+        let is_overdue = first.created_time < Some(reader.corrections.time_of(first.commit_time));
+        if rule.covers(&first) && is_overdue && first.created_time == copy.created_time {
+            return Err(Error::Invalid(format!(
+                "{to} cannot be filled from {from}: it has got rows that may repeat or correct those that a rule holds, and that would \
+                 reach earlier labels; withdraw what was written since `apply` (`lineate withdraw`), fill it, and then write those \
+                 rows again"
+            )));
+        }
+    }
+    Ok(())
 }

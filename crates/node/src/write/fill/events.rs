@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
 };
 
 use arrow::{
@@ -216,6 +216,9 @@ impl<'a> EventFill<'a> {
 
     /// Notes the exceptions among the rows of one key and event time.
     fn decide(&self, tied: &TiedEvents, exceptions: &mut Exceptions) -> Result<()> {
+        if !tied.own.is_empty() && self.overtakes_other_event(tied) {
+            self.reader.has_tied_events.store(true, Ordering::Relaxed);
+        }
         for (id, rows) in &tied.earlier {
             let shared = rows.iter().filter(|row| !self.was_copied(row) && !self.is_missing(tied, row));
             exceptions.is_copied.extend(shared.map(|row| (*row, false)));
@@ -247,6 +250,17 @@ impl<'a> EventFill<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Whether a copy has the created time of an event of the new version that is not copied again.
+    fn overtakes_other_event(&self, tied: &TiedEvents) -> bool {
+        let missing = tied.earlier.values().flatten().filter(|row| self.is_missing(tied, row));
+        let times: BTreeSet<Option<TimestampUs>> = missing.map(|row| Some(self.created_time(row))).collect();
+        tied.own.iter().any(|(id, rows)| {
+            let is_copied = id.is_some()
+                && tied.earlier.get(id).into_iter().flatten().any(|row| self.is_missing(tied, row));
+            !is_copied && rows.iter().any(|row| times.contains(&row.created_time))
+        })
     }
 
     /// Whether a fill has copied a row of the new version from the earlier one.

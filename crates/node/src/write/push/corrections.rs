@@ -63,10 +63,12 @@ impl Pusher {
         self.targets.iter().map(|target| meta.last_fill(target.view.history)).collect()
     }
 
-    /// Gives the current time to the rows that would lose.
+    /// Gives the current time to the rows that would lose, or that correct held ones.
     async fn date_corrections(&self, command: &mut Bytes, write: &mut PreparedWrite) -> Result<()> {
         let mut has_stated = false;
         for (position, prepared) in write.parts.iter_mut().enumerate() {
+            // Later batches must find held rows, too.
+            has_stated |= self.targets.iter().all(|target| target.view.id != prepared.view);
             let Some(dates) = self.dates.iter().find(|dates| dates.view() == prepared.view) else { continue };
             has_stated |= dates.has_stated(prepared.rows.batch(), self.replica.commands.now());
             let changed = self.dated(dates, prepared.rows.batch()).await?;

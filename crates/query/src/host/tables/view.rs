@@ -6,7 +6,7 @@ use arrow::{
     array::RecordBatch,
     datatypes::{Schema, SchemaRef},
 };
-use lineate_node::{WantedRows, WantedVersions, history_schema, sql::QueryInput};
+use lineate_node::{ViewRows, WantedRows, WantedVersions, history_schema, sql::QueryInput};
 use lineate_types::{EntityKey, Revision, TimestampUs, ViewDefinition};
 
 use super::{Shows, Source, Table, TableName, Take, inputs, versioned, view_source::ViewSource};
@@ -29,6 +29,8 @@ pub(crate) struct ViewTable {
     /// The commit time up to which it is read.
     up_to: TimestampUs,
     schema: SchemaRef,
+    /// Whether pushed corrections show the time from which they count, instead of that of the delay.
+    dates_corrections: bool,
 }
 
 impl ViewTable {
@@ -50,6 +52,8 @@ impl ViewTable {
             Some(derivation) => inputs::find(derivation, &name.of)?,
             None => session.catalog.view(&project, &name.of)?,
         };
+        let dates_corrections =
+            name.shows == Shows::History && session.is_ad_hoc() && ViewRows::are_dated_in_tables(view);
         // Only a derived view of an earlier revision can read rows in the order of that revision.
         let of_query =
             session.derivation.as_ref().map_or(Revision::LATEST, |derivation| derivation.revision());
@@ -65,7 +69,15 @@ impl ViewTable {
                 Arc::new(Schema::new(whole.fields().iter().take(shown).cloned().collect::<Vec<_>>()))
             }
         };
-        Ok(Self { session: session.clone(), view, versions, events_at, up_to: session.up_to, schema })
+        Ok(Self {
+            session: session.clone(),
+            view,
+            versions,
+            events_at,
+            up_to: session.up_to,
+            schema,
+            dates_corrections,
+        })
     }
 
     pub(crate) fn view(&self) -> &ViewDefinition {
@@ -86,11 +98,10 @@ impl ViewTable {
             return Ok(take(row)?);
         }
         let wanted = WantedRows { versions: *versions, keys: Some(vec![key]), ..WantedRows::EVERYTHING };
-        ViewSource::new(session, view, *up_to, wanted, columns, 1).events_at(self.events_at).read(
-            &Part::default(),
-            None,
-            &mut take,
-        )
+        ViewSource::new(session, view, *up_to, wanted, columns, 1)
+            .events_at(self.events_at)
+            .dating_corrections(self.dates_corrections)
+            .read(&Part::default(), None, &mut take)
     }
 
     /// The same table at another time.
@@ -186,7 +197,9 @@ impl Table for ViewTable {
         };
         session.scanned.plan(reads_all.then_some(rows));
         let needs_statistics = wants_statistics && wanted.keys.is_none();
-        let source = ViewSource::new(session, view, *up_to, wanted, columns, parts).events_at(self.events_at);
+        let source = ViewSource::new(session, view, *up_to, wanted, columns, parts)
+            .events_at(self.events_at)
+            .dating_corrections(self.dates_corrections);
         let statistics = needs_statistics.then(|| source.statistics()).transpose()?;
         Ok((Arc::new(source), ScanSize { parts, rows: Some(rows), statistics }))
     }

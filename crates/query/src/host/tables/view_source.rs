@@ -7,7 +7,7 @@ use arrow::{
     datatypes::{Schema, SchemaRef},
 };
 use lineate_node::{ViewRows, WantedRows, WantedVersions};
-use lineate_segment::{merge::MarkedRows, segment::ReadCounts};
+use lineate_segment::{merge::MarkedRows, schema::ViewSchema, segment::ReadCounts};
 use lineate_types::{TimestampUs, ViewDefinition};
 
 use super::{Piece, Source, Take, TakePiece};
@@ -26,6 +26,8 @@ pub(super) struct ViewSource {
     wanted: WantedRows,
     events_at: Option<TimestampUs>,
     columns: Vec<usize>,
+    /// The column of created times, if it is read and can differ from the stored one.
+    dated_column: Option<usize>,
     parts: usize,
     opened: Once<ViewRows>,
     reads: Arc<ReadCounts>,
@@ -42,7 +44,18 @@ impl ViewSource {
     ) -> Self {
         let (session, view) = (session.clone(), view.clone());
         let (opened, reads) = (Once::default(), Arc::default());
-        Self { session, view, up_to, wanted, events_at: None, columns, parts, opened, reads }
+        Self {
+            session,
+            view,
+            up_to,
+            wanted,
+            events_at: None,
+            columns,
+            dated_column: None,
+            parts,
+            opened,
+            reads,
+        }
     }
 
     /// With a time, reads only the version of each event that counts then.
@@ -50,12 +63,26 @@ impl ViewSource {
         Self { events_at, ..self }
     }
 
+    /// Says whether pushed corrections show the time from which they count. If so, all versions must be wanted.
+    pub(super) fn dating_corrections(mut self, dates_corrections: bool) -> Self {
+        if dates_corrections {
+            self.dated_column =
+                ViewSchema::of(&self.view).created_time().filter(|column| self.columns.contains(column));
+        }
+        self
+    }
+
     /// Opens the rows, and returns what is known about them. The scan reads these same runs. Blocks.
     ///
     /// # Errors
     /// A segment is missing or damaged.
     pub(super) fn statistics(&self) -> Result<RowStatistics> {
-        let known = self.open()?.statistics(&self.columns)?;
+        let mut known = self.open()?.statistics(&self.columns)?;
+        for (range, column) in known.ranges.iter_mut().zip(&self.columns) {
+            if self.dated_column == Some(*column) {
+                *range = None;
+            }
+        }
         let ranges = known.ranges.iter().map(|range| range.map(|range| (range.min, range.max)));
         Ok(RowStatistics { rows: known.rows, bytes: known.bytes, ranges: ranges.collect() })
     }
@@ -111,6 +138,9 @@ impl Source for ViewSource {
             self.session.scanned.add(batch.num_rows());
             take(batch)
         };
+        if self.dated_column.is_some() {
+            return Ok(rows.read_for_table(&rows, buckets, &self.columns, part.limit, &mut counted)?);
+        }
         let except = part.except.iter().copied().collect();
         let read = match part.limit {
             // In the order of keys, so that the first rows do not depend on how they are divided among segments.
@@ -134,7 +164,7 @@ impl Source for ViewSource {
     }
 
     fn segments(&self) -> Result<Option<(SchemaRef, Segments)>> {
-        if self.wanted.keys.is_some() || self.events_at.is_some() {
+        if self.wanted.keys.is_some() || self.events_at.is_some() || self.dated_column.is_some() {
             return Ok(None);
         }
         let (rows, are_whole) = (self.open()?, self.wanted.versions == WantedVersions::All);

@@ -1,8 +1,8 @@
-//! Gives the current time to the pushed or sourced corrections that would lose with the created time of their view's delay
-//! (`docs/design/definitions.md#created-times-that-follow-from-event-times`).
+//! Gives the current time to the pushed or sourced corrections that would lose with the created time of their view's delay, or whose
+//! first version is held (`docs/design/definitions.md#created-times-that-follow-from-event-times`).
 
 use std::{
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::Arc,
 };
 
@@ -21,7 +21,7 @@ use lineate_segment::{
     versions::{has_late_changes, id_fields},
 };
 use lineate_state::{catalog::watches::holds_rows_of, meta::Meta};
-use lineate_types::{EntityKey, Revision, TimestampUs, ViewDefinition, ViewId};
+use lineate_types::{EntityKey, EventIdentity, Name, Revision, TimestampUs, ViewDefinition, ViewId};
 
 use super::{
     stored_versions::{event_ids, for_each_version, schema_of_ids},
@@ -104,10 +104,13 @@ impl CorrectionDates {
 
     /// Whether [`Self::dated`] can change a row. Reads no run.
     pub fn may_lose(&self, replica: &Replica, rows: &RecordBatch, now: TimestampUs) -> bool {
-        self.has_stated(rows, now) || !self.contested_times(replica, &self.overdue(rows, now)).0.is_empty()
+        let overdue = self.overdue(rows, now);
+        self.has_stated(rows, now)
+            || !self.contested_times(replica, &overdue).0.is_empty()
+            || !self.held_views(replica, &overdue).is_empty()
     }
 
-    /// Returns the rows with the created time `now` for those that would lose, or `None` if none would. Blocks.
+    /// Returns the rows with the created time `now` for those that would lose or pass for first versions, or `None` if none would. Blocks.
     ///
     /// # Errors
     /// A segment is missing or damaged.
@@ -120,7 +123,8 @@ impl CorrectionDates {
         let mut overdue = self.overdue(rows, now);
         self.list_unknown_segments(replica, &overdue)?;
         let (contested, _) = self.contested_times(replica, &overdue);
-        if overdue.is_empty() || (contested.is_empty() && !self.has_stated(rows, now)) {
+        let may_be_held = !self.held_views(replica, &overdue).is_empty();
+        if overdue.is_empty() || (contested.is_empty() && !may_be_held && !self.has_stated(rows, now)) {
             return Ok(None);
         }
 
@@ -135,21 +139,26 @@ impl CorrectionDates {
             stated.filter_map(|row| Some((event(&row)?, row.row))).collect();
 
         // A row before that one is meant to lose, as in a history that is pushed again.
+        let held = self.held_events(replica, &keys, &overdue)?;
         overdue.retain(|row| {
-            let last = event(row).and_then(|event| last_stated.get(&event).copied());
-            last.map_or_else(|| contested.contains(&row.event_time), |last| last < row.row)
+            let Some(event) = event(row) else { return false };
+            match last_stated.get(&event) {
+                Some(last) => *last < row.row,
+                None => contested.contains(&row.event_time) || held.contains(&event),
+            }
         });
 
-        // First versions keep the delay.
+        // First versions keep the delay. Readers would take the correction of a held row for one.
         let stored = self.stored_events(replica, &keys, &overdue, now)?;
         overdue.retain(|row| {
             let Some(event) = event(row) else { return false };
-            stored
-                .get(&event)
-                .is_some_and(|last_created| *last_created > row.created || last_stated.contains_key(&event))
+            match stored.get(&event) {
+                Some(last_created) => *last_created > row.created || last_stated.contains_key(&event),
+                None => held.contains(&event),
+            }
         });
 
-        // So do the unchanged rows of a rewritten file.
+        // The unchanged rows of a rewritten file keep the delay, too.
         if self.skips_repeats {
             let deleted = rows.column(self.schema.deleted()).as_boolean();
             let mut positions: HashMap<Option<Vec<u8>>, Vec<usize>> = HashMap::new();
@@ -157,7 +166,7 @@ impl CorrectionDates {
                 positions.entry(event(row)).or_default().push(row.row);
             }
             let mut repeated: HashSet<usize> = HashSet::new();
-            self.search(replica, &self.schema, &keys, &overdue, |name, _, batch, position| {
+            Self::search(replica, &self.view, &self.schema, &keys, &overdue, |name, _, batch, position| {
                 for &row in positions.get(&Some(name)).into_iter().flatten() {
                     // Stored rows begin with the canonical columns.
                     let mut columns = rows.columns().iter().zip(batch.columns());
@@ -194,6 +203,7 @@ impl CorrectionDates {
 
         // A first write that brings values counts from the delay anyway.
         let stored = self.stored_events(replica, &keys, &changes, now)?;
+        let held = self.held_events(replica, &keys, &changes)?;
         let deleted = rows.column(self.schema.deleted()).as_boolean();
         let with_values: HashSet<Vec<u8>> = self
             .past_rows(rows, TimestampUs::MAX)
@@ -201,7 +211,9 @@ impl CorrectionDates {
             .filter_map(|row| event(&row))
             .collect();
         changes.retain(|row| {
-            event(row).is_some_and(|event| stored.contains_key(&event) || !with_values.contains(&event))
+            event(row).is_some_and(|event| {
+                stored.contains_key(&event) || held.contains(&event) || !with_values.contains(&event)
+            })
         });
         self.with_created_times(rows, &changes, |row| TimestampUs(row.created.0.saturating_add(1)))
     }
@@ -309,7 +321,7 @@ impl CorrectionDates {
         now: TimestampUs,
     ) -> Result<HashMap<Vec<u8>, TimestampUs>> {
         let mut events: HashMap<Vec<u8>, TimestampUs> = HashMap::new();
-        self.search(replica, &schema_of_ids(&self.view), keys, rows, |event, rank, _, _| {
+        Self::search(replica, &self.view, &schema_of_ids(&self.view), keys, rows, |event, rank, _, _| {
             let last_created = events.entry(event).or_insert(TimestampUs::MIN);
             if let Some(created) = rank.created_time.filter(|created| *created <= now) {
                 *last_created = created.max(*last_created);
@@ -318,10 +330,61 @@ impl CorrectionDates {
         Ok(events)
     }
 
-    /// Reads the stored rows with the keys and event times of some rows. `take` gets the event, rank, batch and position of each.
-    fn search(
+    /// Returns a definition for each history that may hold rows in the period of some rows. Reads no run.
+    fn held_views(&self, replica: &Replica, rows: &[PastRow]) -> Vec<ViewDefinition> {
+        let Some(period) = period_of(rows) else { return Vec::new() };
+        let meta = replica.meta();
+        let newest: BTreeMap<_, &ViewDefinition> =
+            meta.catalog().held_versions(&self.view).into_iter().map(|held| (held.history, held)).collect();
+        let mut views: Vec<ViewDefinition> = newest.into_values().cloned().collect();
+        drop(meta);
+        views.retain(|held| {
+            let all_rows = replica.rows();
+            let Some(history) = all_rows.history(held.history) else { return false };
+            let mut ranges: Vec<TimeRange> =
+                history.sealed.values().map(|run| run.segment.event_times).collect();
+            for (_, run) in history.unsealed() {
+                let times = run.rows.earliest_event_time().zip(run.rows.latest_event_time());
+                ranges.extend(times.map(|(min, max)| TimeRange { min, max }));
+            }
+            ranges.iter().any(|range| range.min <= period.max && period.min <= range.max)
+        });
+        views
+    }
+
+    /// Returns the events with the keys and event times of some rows of which a rule has held a version, even if that was discarded.
+    fn held_events(
         &self,
         replica: &Replica,
+        keys: &[KeyRef<'_>],
+        rows: &[PastRow],
+    ) -> Result<HashSet<Vec<u8>>> {
+        let mut events = HashSet::new();
+        for held in self.held_views(replica, rows) {
+            // Held rows have no identity, so they get that of the view. Its features may have been renamed since.
+            let held_column = |name: &Name| -> Option<Name> {
+                let (_, own) = self.view.feature(name.as_str())?;
+                let same_name = held.features.iter().find(|feature| feature.name == own.name);
+                let same_column = held.features.iter().find(|feature| feature.column == own.column);
+                Some(same_name.or(same_column)?.column.clone())
+            };
+            let ids: Vec<Name> =
+                self.view.id_features().into_iter().flatten().filter_map(held_column).collect();
+            let identified = Arc::new(ViewDefinition { identity: Some(EventIdentity::Columns(ids)), ..held });
+            let schema = schema_of_ids(&identified);
+            Self::search(replica, &identified, &schema, keys, rows, |event, _, batch, position| {
+                if !batch.column(schema.deleted()).as_boolean().value(position) {
+                    events.insert(event);
+                }
+            })?;
+        }
+        Ok(events)
+    }
+
+    /// Reads the stored rows with the keys and event times of some rows. `take` gets the event, rank, batch and position of each.
+    fn search(
+        replica: &Replica,
+        view: &Arc<ViewDefinition>,
         schema: &ViewSchema,
         keys: &[KeyRef<'_>],
         rows: &[PastRow],
@@ -341,20 +404,12 @@ impl CorrectionDates {
                 event_times,
                 ..WantedRows::EVERYTHING
             };
-            let stored =
-                ViewRows::open(replica, self.view.clone(), TimestampUs::MAX, wanted, &Arc::default())?;
+            let stored = ViewRows::open(replica, view.clone(), TimestampUs::MAX, wanted, &Arc::default())?;
             let is_wanted = |key: KeyRef<'_>, rank: &Rank| {
                 places.get(key.bytes).is_some_and(|times| times.contains(&rank.event_time))
                     && !stored.withdrawals().has(rank.commit_time)
             };
-            for_each_version(
-                &self.view,
-                schema,
-                stored.runs(),
-                ScannedKeys::Listed(&spine),
-                is_wanted,
-                &mut take,
-            )?;
+            for_each_version(view, schema, stored.runs(), ScannedKeys::Listed(&spine), is_wanted, &mut take)?;
         }
         Ok(())
     }

@@ -53,13 +53,13 @@ impl ViewRows {
         Ok(())
     }
 
-    /// Whether a Delta table of a view can have other created times than the stored ones. Internal.
+    /// Whether a Delta or SQL table of a view can have other created times than the stored ones. Internal.
     #[doc(hidden)]
     pub fn are_dated_in_tables(view: &ViewDefinition) -> bool {
         has_late_changes(view, view.revision) && holds_rows_of(view).is_none()
     }
 
-    /// Like [`Self::read_dated`], for a part of a Delta table. `whole` has the rows of all commits, which tell the corrections. Internal.
+    /// Like [`Self::read_dated`], for a Delta or SQL table. `whole` has the rows of all commits, which tell the corrections. Internal.
     ///
     /// # Errors
     /// Those of [`Self::read`].
@@ -69,23 +69,41 @@ impl ViewRows {
         whole: &Self,
         buckets: Range<u16>,
         columns: &[usize],
+        mut limit: Option<usize>,
         take: &mut dyn FnMut(RecordBatch) -> Result<()>,
     ) -> Result<()> {
-        let schema = ViewSchema::of(&self.view);
-        let Some(created) = schema.created_time() else { return self.read(buckets, columns, None, take) };
-        let stored = schema.stored(true);
+        // Read the ranks, and only the wanted features.
         let shown = ShownColumns::new(&self.view, columns, self.visibility.corrections.clone())?;
-        for step in whole.steps(buckets, None) {
+        let mut narrow = ViewDefinition::clone(&self.view);
+        narrow.features.retain(|feature| shown.stored.column_with_name(feature.column.as_str()).is_some());
+        let schema = ViewSchema::of(&narrow);
+        let Some(created) = schema.created_time() else { return self.read(buckets, columns, limit, take) };
+        let stored = schema.stored(true);
+        let mut positions = Vec::with_capacity(columns.len());
+        for field in shown.stored.fields() {
+            positions.push(stored.index_of(field.name())?);
+        }
+
+        // Listed keys are read at once, whatever their buckets.
+        let steps: Vec<Range<u16>> =
+            if self.keys.is_some() { vec![buckets] } else { whole.steps(buckets, limit).collect() };
+        for step in steps {
+            if limit == Some(0) {
+                break;
+            }
             let late = whole.late_changes_in(&step)?;
-            self.read_stored(step, &stored, None, |batch| {
+            let mut taken: usize = 0;
+            self.read_stored(step, &stored, limit, |batch| {
+                taken += batch.num_rows();
                 let known: TimestampMicrosecondArray = ranks_of(batch, &schema)
                     .iter()
                     .map(|rank| late.time_in_table(rank).map(|time| time.0))
                     .collect();
                 let mut dated = batch.columns().to_vec();
                 dated[created] = Arc::new(known.with_timezone("UTC"));
-                take(shown.show(&RecordBatch::try_new(batch.schema(), dated)?)?)
+                take(shown.show(&RecordBatch::try_new(batch.schema(), dated)?.project(&positions)?)?)
             })?;
+            limit = limit.map(|rows| rows.saturating_sub(taken));
         }
         Ok(())
     }
@@ -116,7 +134,7 @@ impl ViewRows {
         let runs = self.runs_in(buckets);
         let runs: Vec<&dyn RowSource> = runs.iter().map(AsRef::as_ref).collect();
         let stored = ViewSchema::of(&self.view).stored(true);
-        let keys = ScannedKeys::Buckets(buckets.clone());
+        let keys = self.keys.as_ref().map_or(ScannedKeys::Buckets(buckets.clone()), ScannedKeys::Listed);
         let scan = Scan { runs: &runs, keys, schema: &stored, first_rows: usize::MAX };
         Ok(scan.find_late_changes(&self.visibility)?.late_changes)
     }
