@@ -143,6 +143,19 @@ def test_a_small_binary_number_is_no_key_of_a_registry(world):
     assert world.rows() == [(1, 2, "\0\0\0\0\0\0\0\7")]
 
 
+def test_an_id_keeps_the_quotes_that_stored_events_have(world):
+    world.send('"o1"', '{"id": 1, "number": 2}')
+    events = DEFINITIONS.replace("event_time: at", "event_time: at\n    identity: [kind]")
+    world.follow(events.replace("id: __key.id, ", "").replace("__schema", "__key"))
+    assert world.rows() == [(1, 2, '"o1"')]
+
+
+def test_a_flat_message_has_a_feature_with_a_path_under_its_own_name(world):
+    world.send(None, '{"id": 1, "number": 2, "kind": "paid"}')
+    world.follow(DEFINITIONS.replace("__key.id", "card.id").replace("__schema", "order.kind"))
+    assert world.rows() == [(1, 2, "paid")]
+
+
 def test_a_retry_decodes_a_key_that_no_column_needed_when_it_was_rejected(world):
     schema = record("Paid", id="long", number="int")
     value = b"\0\0\0\0\2" + avro(schema, {"id": 1, "number": 2})

@@ -13,6 +13,8 @@ pub use columns::{in_batch, json_texts};
 pub use json::in_json;
 pub(crate) use json::{JsonFlattener, in_text, is_document, note_unread_in_text};
 
+use lineate_segment::schema::DELETED_COLUMN;
+
 use crate::{Intake, NoticeKind, Notices, dialect::Change, names::are_alike, rows::Column};
 
 /// The most unread nested fields that a reader notes. They must leave room for other notices.
@@ -78,15 +80,23 @@ impl Intake {
         self.dialect().paths.iter().any(|path| below(field, path).is_some())
     }
 
+    /// Whether a field of the data has the name or the `from` of a column.
+    fn is_column(&self, field: &str) -> bool {
+        let reads_field =
+            |column: &Column| are_alike(&column.name, field) || column.source.as_deref() == Some(field);
+        field == DELETED_COLUMN || self.columns().iter().any(reads_field)
+    }
+
     /// Whether a column can be read under its own name if the data lacks its `from`. That is for flat rows, such as those of an export.
     /// In nested data, an outer `id` must not stand in for an absent `data.id`.
     pub(crate) fn may_have_own_name(&self, column: &Column, present: &[&str]) -> bool {
         let Some(path) = self.path_of(column) else { return true };
         let mut roots = present.iter().copied().filter(|name| self.is_root(name));
         if self.dialect().allows_schema_changes {
-            // A message can lack the outer field, too.
+            // A message can lack the outer field, too. It counts as flat if all its fields are columns of the view.
+            let is_flat = || present.iter().all(|field| self.is_column(field));
             let is_named_as_leaf = path.rsplit('.').next().is_some_and(|leaf| are_alike(leaf, &column.name));
-            return !is_named_as_leaf && roots.next().is_none();
+            return roots.next().is_none() && (!is_named_as_leaf || is_flat());
         }
         // An export has a root that is a column itself, beside all other columns.
         let has_all =

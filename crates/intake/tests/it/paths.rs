@@ -77,7 +77,9 @@ fn an_outer_field_does_not_stand_in_for_an_absent_nested_one() {
     assert_eq!(shown(view.open(&flat)), "a 2024-01-01 1");
     assert_has(&shown(view.open(&nested)), "nothing at `data.id`");
     let source = view.allowing_schema_changes().allowing_absent_fields(true);
-    for rows in [flat, nested] {
+    assert_eq!(shown(source.open(&flat)), "a 2024-01-01 1");
+    let without_data = file("f", r#"{"origin":"a","at":"2024-01-01","id":1,"type":"ping"}"#);
+    for rows in [without_data, nested] {
         assert_eq!(shown(source.open(&rows)), "a 2024-01-01 -");
     }
 }

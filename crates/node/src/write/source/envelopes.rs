@@ -12,7 +12,7 @@ use arrow::{
 use bytes::Bytes;
 use lineate_intake::values;
 use lineate_state::catalog::sources::{KEY, OFFSET, PARTITION, SCHEMA, TIMESTAMP};
-use lineate_types::ViewDefinition;
+use lineate_types::{DataType, Name, ViewDefinition};
 use serde_json::Value;
 
 use super::message_keys::{self, path_in_key};
@@ -44,6 +44,7 @@ impl EnvelopeColumns {
                 SCHEMA if all().any(|one| one.schema.is_some()) => {
                     Arc::new(all().map(|one| one.schema.as_deref()).collect::<StringArray>())
                 }
+                KEY if is_text_id(view, name) => message_keys::id_column(envelopes)?,
                 from if from == KEY || path_in_key(from).is_some() => {
                     let data_type = view.stored_column(name.as_str()).map(|(_, data_type)| data_type);
                     let is_entity_key = view.keys.iter().any(|key| key.name == *name);
@@ -97,6 +98,12 @@ impl EnvelopeColumns {
         }
         Ok(text.into())
     }
+}
+
+/// Whether a column is a string in the `identity` of a view.
+fn is_text_id(view: &ViewDefinition, column: &Name) -> bool {
+    view.id_features().is_some_and(|ids| ids.contains(&column))
+        && matches!(view.stored_column(column.as_str()), Some((_, DataType::String)))
 }
 
 /// What follows the zero and the four bytes of a schema's id, which the serializers of a schema registry write first.

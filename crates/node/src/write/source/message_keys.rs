@@ -52,6 +52,21 @@ pub(super) fn column(
     Ok(column)
 }
 
+/// The whole keys of messages as the text that identifies their events. JSON keeps its quotes and its wrapper, because stored events
+/// have these. Without them, a correction would be another event.
+pub(super) fn id_column(envelopes: &[Envelope]) -> Result<ArrayRef> {
+    let mut ids: Vec<Option<Cow<'_, str>>> = Vec::with_capacity(envelopes.len());
+    for envelope in envelopes {
+        let sent = envelope.key.as_deref().and_then(|key| std::str::from_utf8(key).ok());
+        let is_plain = envelope.decoded_key.is_none() && envelope.key_schema_id.is_none();
+        ids.push(match sent {
+            Some(json) if is_plain && json.starts_with(['"', '{']) => Some(Cow::Borrowed(json)),
+            _ => text_at(envelope, None, false)?,
+        });
+    }
+    Ok(Arc::new(ids.iter().map(Option::as_deref).collect::<StringArray>()))
+}
+
 /// The key of a message as JSON, without the wrapper of Kafka Connect. `None` if it has no key.
 ///
 /// # Errors
