@@ -105,9 +105,9 @@ struct PartialFile {
 }
 
 impl Uploads {
-    /// Where a replay keeps its temporary files.
-    pub(crate) fn directory_for_replays(&self) -> PathBuf {
-        self.directory.clone()
+    /// Where a replay keeps its temporary files, and the reserve of that disk.
+    pub(crate) fn directory_for_replays(&self) -> (PathBuf, DiskReserve) {
+        (self.directory.clone(), self.reserve.clone())
     }
 
     /// No uploads. Opening the store has emptied `directory`.

@@ -16,6 +16,7 @@ use tokio::{sync::mpsc, task::spawn_blocking};
 use super::{
     ReplayOptions, ReplayedRows,
     decisions::ReplayRules,
+    partitions::ReplayDirectory,
     plan::ReplayPlan,
     present_states::has_times_of_reading,
     reading::{ReadMessages, RowFilter, RowOrigin},
@@ -97,7 +98,8 @@ impl<'a> HistoryReplay<'a> {
             }
             defined.extend_from_within(..);
         }
-        let directory = node.writes().uploads().directory_for_replays();
+        let (path, reserve) = node.writes().uploads().directory_for_replays();
+        let directory = ReplayDirectory { path, reserve };
         let read = ReadMessages::new(directory, newest.clone(), &defined, rules, filter)?;
         let last_fill = node.meta().read().last_fill(newest.history);
         let work = ReplayWork {

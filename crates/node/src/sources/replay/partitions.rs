@@ -5,9 +5,10 @@ use std::{
     fs::File,
     io::{Read, Seek, SeekFrom, Write},
     marker::PhantomData,
-    path::Path,
+    path::PathBuf,
 };
 
+use lineate_replica::blobs::DiskReserve;
 use minicbor::{Decode, Decoder, Encode};
 
 use crate::{Error, Result};
@@ -17,8 +18,15 @@ const WAITING_BYTES: usize = 2 * 1024 * 1024;
 /// The most bytes of one partition.
 const PARTITION_BYTES: usize = 128 * 1024 * 1024;
 
+/// Where a replay keeps its temporary files. Each write needs a grant, so that they cannot take the space of the log.
+pub(super) struct ReplayDirectory {
+    pub(super) path: PathBuf,
+    pub(super) reserve: DiskReserve,
+}
+
 pub(super) struct Partitions<T> {
     file: File,
+    reserve: DiskReserve,
     partitions: BTreeMap<u64, Partition>,
     waiting_bytes: usize,
     records: PhantomData<T>,
@@ -33,9 +41,10 @@ struct Partition {
 }
 
 impl<T: Encode<()> + for<'b> Decode<'b, ()>> Partitions<T> {
-    pub(super) fn new(directory: &Path) -> Result<Self> {
-        let file = tempfile::tempfile_in(directory).map_err(disk_error)?;
-        Ok(Self { file, partitions: BTreeMap::new(), waiting_bytes: 0, records: PhantomData })
+    pub(super) fn new(directory: &ReplayDirectory) -> Result<Self> {
+        let file = tempfile::tempfile_in(&directory.path).map_err(disk_error)?;
+        let reserve = directory.reserve.clone();
+        Ok(Self { file, reserve, partitions: BTreeMap::new(), waiting_bytes: 0, records: PhantomData })
     }
 
     pub(super) fn add(&mut self, number: u64, record: &T) -> Result<()> {
@@ -52,6 +61,7 @@ impl<T: Encode<()> + for<'b> Decode<'b, ()>> Partitions<T> {
         }
         self.waiting_bytes += bytes;
         if self.waiting_bytes > WAITING_BYTES {
+            let _grant = self.reserve.grant(self.waiting_bytes as u64)?;
             self.flush().map_err(disk_error)?;
         }
         Ok(())
@@ -98,11 +108,38 @@ pub(super) fn disk_error(cause: std::io::Error) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use std::{path::Path, sync::Arc};
+
+    use lineate_replica::blobs::DiskSpace;
+    use lineate_types::limits;
+
     use super::*;
+
+    struct FreeBytes(u64);
+
+    impl DiskSpace for FreeBytes {
+        fn available_bytes(&self, _: &Path) -> lineate_storage::Result<u64> {
+            Ok(self.0)
+        }
+    }
+
+    fn with_free_bytes(bytes: u64) -> Partitions<String> {
+        let path = std::env::temp_dir();
+        let reserve = DiskReserve::new(path.clone(), Arc::new(FreeBytes(bytes)));
+        Partitions::new(&ReplayDirectory { path, reserve }).unwrap()
+    }
+
+    #[test]
+    fn records_never_take_the_reserve_of_the_disk() {
+        let mut partitions = with_free_bytes(limits::RESERVED_DISK_BYTES + 1);
+        let added = partitions.add(0, &"x".repeat(WAITING_BYTES));
+        assert!(matches!(added, Err(Error::ResourceExhausted(_))));
+        assert_eq!(partitions.file.metadata().unwrap().len(), 0);
+    }
 
     #[test]
     fn records_return_in_their_order_from_the_disk_and_from_memory() {
-        let mut partitions = Partitions::<String>::new(&std::env::temp_dir()).unwrap();
+        let mut partitions = with_free_bytes(u64::MAX);
         let record = |number: u64| format!("{number:01000}");
         for number in 0..5_000 {
             partitions.add(number % 3, &record(number)).unwrap();

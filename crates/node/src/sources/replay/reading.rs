@@ -3,7 +3,6 @@
 use std::{
     fs::File,
     io::{BufWriter, Seek},
-    path::PathBuf,
     sync::Arc,
 };
 
@@ -19,7 +18,7 @@ use lineate_types::ViewDefinition;
 use super::{
     decisions::ReplayRules,
     pairing::MappedMessages,
-    partitions::{Partitions, disk_error},
+    partitions::{Partitions, ReplayDirectory, disk_error},
     summaries::{MessageRow, NUMBERS_IN_PARTITION, summarise},
 };
 use crate::Result;
@@ -37,7 +36,7 @@ pub(super) type RowOrigin = (u64, Option<i64>);
 
 /// All its methods block.
 pub(super) struct ReadMessages {
-    pub(super) directory: PathBuf,
+    pub(super) directory: ReplayDirectory,
     pub(super) newest: ViewDefinition,
     pub(super) rules: ReplayRules,
     /// The newest version first. With [`ReplayRules::removes_excluded`], they all follow again without `where`.
@@ -56,7 +55,7 @@ pub(super) struct ReadMessages {
 impl ReadMessages {
     /// `defined` has the time of each version, the newest first.
     pub(super) fn new(
-        directory: PathBuf,
+        directory: ReplayDirectory,
         newest: ViewDefinition,
         defined: &[i64],
         rules: ReplayRules,
@@ -66,7 +65,7 @@ impl ReadMessages {
         for &defined in defined {
             versions.push(MappedMessages { defined, rows: Partitions::new(&directory)? });
         }
-        let file = tempfile::tempfile_in(&directory).map_err(disk_error)?;
+        let file = tempfile::tempfile_in(&directory.path).map_err(disk_error)?;
         let spool = StreamWriter::try_new_buffered(file, ViewSchema::of(&newest).arrow())?;
         let fitting = Partitions::new(&directory)?;
         Ok(Self {
@@ -134,6 +133,7 @@ impl ReadMessages {
             }
         }
         self.spooled += rows.num_rows() as u64;
+        let _grant = self.directory.reserve.grant(rows.get_array_memory_size() as u64)?;
         Ok(self.spool.write(rows)?)
     }
 
