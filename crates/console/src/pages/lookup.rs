@@ -107,7 +107,8 @@ impl Lookup {
             .iter()
             .filter(|view| self.at.is_some_and(|at| activity::has_lost_rows_since(app, view, at)));
         let lost = lost.map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        let lost = (!lost.is_empty()).then(|| format!("Rows of {lost} were withdrawn after this time"));
+        let lost =
+            (!lost.is_empty()).then(|| format!("Rows of {lost} were withdrawn or replayed after this time"));
         let (marks, at) = (WithdrawalMarks::at(app, u64::MAX), self.at.unwrap_or_else(|| app.now()));
         // A lookup of a past time can see later loads.
         let computed = views.iter().filter_map(|view| {

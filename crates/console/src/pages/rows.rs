@@ -98,7 +98,7 @@ fn table(view: &ViewDefinition, found: &KeyRows, wanted: &str, marks: &Withdrawa
         };
         let deleted = (value("__deleted") == true).then(|| Cell::badge("deleted", Tone::Bad));
         let withdrawn = match row.load.as_ref().and_then(|load| marks.of(&load.id)) {
-            _ if row.is_withdrawn => Some(Cell::badge("withdrawn since", Tone::Bad)),
+            _ if row.is_withdrawn => Some(Cell::badge("replayed or withdrawn since", Tone::Bad)),
             mark => mark.map(|why| Cell::badge("from withdrawn rows", Tone::Bad).hint(&why)),
         };
         let load = row.load.as_ref().map(|load| {

@@ -452,7 +452,10 @@ class Expected:
             for finding in check_rows(self.evidence, view, rows):
                 print(f"{name}: {finding}")
             if taken := np.sum(withdrawn(rows, self.evidence.dataset) != NEVER):
-                print(f"{name}: the store says that {taken} rows were withdrawn; labels that must not see them are checked without them")
+                print(
+                    f"{name}: the store says that {taken} rows were withdrawn, or replaced by a replay; "
+                    "labels that must not see them are checked without them"
+                )
             self.checked[name] = rows
         return self.checked[name]
 
