@@ -156,6 +156,17 @@ impl<'a> SourceWriter<'a> {
         Ok(())
     }
 
+    /// When held rows were released into the view, if that was its last fill. The table may have changed or removed them while they were
+    /// held, so a mirror must be compared again. Internal.
+    #[doc(hidden)]
+    pub fn last_release(&self) -> Option<TimestampUs> {
+        let newest = &self.targets.newest;
+        let meta = self.node.meta().read();
+        let load = meta.load(meta.last_fill(newest.history)?)?;
+        let from = meta.catalog().view_by_id(load.filled_from?.view)?;
+        (from.name != newest.name).then(|| meta.clock_corrections().time_of(load.commit_time))
+    }
+
     /// Checks that a table has the columns of all versions, in types that can fit.
     ///
     /// # Errors

@@ -73,6 +73,13 @@ impl Planner<'_> {
                 change
                     .details
                     .push(format!("{replay} reads what the source still has; if you `fill`, do that first"));
+                if source.changes == Some(Changes::Mirror) || source.compare.is_some() {
+                    change.details.push(format!(
+                        "warning: the next comparison gives the empty version today's rows, also for earlier labels; to keep the past, run \
+                         `lineate source pause {0}` now, and resume it after `lineate fill {0}`",
+                        view.name
+                    ));
+                }
                 return;
             }
             let keys = previous
