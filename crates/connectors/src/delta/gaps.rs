@@ -253,7 +253,7 @@ impl<'a> Pending<'a> {
             Identity::KeysAndTime | Identity::Event => format!(
                 "version {version} updates or deletes rows, and the table has no change feed; turn it on with `ALTER TABLE ... SET \
                  TBLPROPERTIES (delta.enableChangeDataFeed = true)`, and run `lineate source resume {view}`; or run {accept_gap} to read \
-                 the rewritten files this once; or add `changes: mirror` to the source"
+                 the rewritten files this once; or add `changes: mirror` to the source, and then resume it"
             ),
         })
     }

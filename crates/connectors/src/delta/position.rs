@@ -1,9 +1,10 @@
 //! The stored position in a Delta table (`docs/formats/state.md`).
 
-use lineate_sources::reader::Position;
+use lineate_sources::reader::{Position, Request};
 use lineate_types::TimestampUs;
 use serde::{Deserialize, Serialize};
 
+use super::log;
 use crate::tables;
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +38,9 @@ pub(super) struct TablePosition {
     /// The time of the last comparison of a mirror with its view.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) compared: Option<i64>,
+    /// The [`conditions_checksum`] at that comparison.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) conditions: Option<u32>,
     /// Whether all versions since the first snapshot only added rows. Then the view has the created times that the table states.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) only_appends: bool,
@@ -68,6 +72,20 @@ impl TablePosition {
     }
 }
 
+/// Changes when `where` or `deleted` do. `None` for a source without them.
+pub(super) fn conditions_checksum(request: &Request) -> Option<u32> {
+    let mut all = Vec::new();
+    for (setting, conditions) in [("where", &request.source.filter), ("deleted", &request.source.deleted)] {
+        for condition in conditions.iter().flatten() {
+            all.push(serde_json::json!([setting, condition.path, condition.values, condition.is_negated]));
+        }
+    }
+    if all.is_empty() {
+        return None;
+    }
+    Some(log::checksum(serde_json::Value::Array(all).to_string().as_bytes()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -96,10 +114,11 @@ mod tests {
                     hiding: Some((1, 2)),
                     surveyed: Some(4),
                     compared: Some(5),
+                    conditions: Some(6),
                     only_appends: true,
                     ..TablePosition::default()
                 },
-                r#"{"table":"","pass":0,"version":null,"time":null,"unsearched":[2,3],"hiding":[1,2],"surveyed":4,"compared":5,"only_appends":true}"#,
+                r#"{"table":"","pass":0,"version":null,"time":null,"unsearched":[2,3],"hiding":[1,2],"surveyed":4,"compared":5,"conditions":6,"only_appends":true}"#,
             ),
         ] {
             assert_eq!(position.to_position().state, golden);

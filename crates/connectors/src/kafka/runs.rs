@@ -10,8 +10,9 @@ use super::avro::{self, Record, RecordTypeId};
 
 /// The most times that Avro begins a run in one commit before its messages are grouped.
 const MOST_AVRO_RUNS: usize = 16;
-/// Why a tombstone is rejected.
-const NULL_VALUE: &str = "the message has no value; to delete a row, say `changes: upsert` in the source, or send its key and time with `__deleted`";
+/// Why a tombstone is rejected. A retry recognises it by the words up to the semicolon.
+const NULL_VALUE: &str = "the message has no value; to delete a row, say `changes: upsert` in the source (or `changes: debezium` for \
+                          messages with `before` and `after`), or send its key and time with `__deleted`";
 
 pub(super) struct Message {
     pub(super) envelope: Envelope,

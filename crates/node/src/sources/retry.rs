@@ -18,7 +18,7 @@ use lineate_segment::{
     segment::TimeRange,
 };
 use lineate_state::{
-    catalog::sources::Origin,
+    catalog::sources::{Origin, TIMESTAMP},
     command::{Offsets, SourceStep, StreamedFrom},
 };
 use lineate_types::{EntityKey, EventIdentity, KeyType, KeyValue, Name, TimestampUs, ViewDefinition, limits};
@@ -36,6 +36,12 @@ const MESSAGES: usize = 1_024;
 /// The error of a file that must not win over later rows.
 const SUPERSEDED_FILE: &str = "it was not tried again, because a row with the same keys and event time as one of its rows was written since it \
                                was rejected, which may be its correction; if the file should win, write it again and repeat the retry";
+
+/// The error of a deletion that must not hide a later row.
+const SUPERSEDED_DELETION: &str = "it deletes a key that has got a row since, which may be from a later message; if the key should be \
+                                   deleted, send the deletion again; then discard it here";
+/// How the error of a tombstone begins that a topic without `changes` has rejected.
+const TOMBSTONE_ERROR: &str = "the message has no value;";
 
 /// What a retry has done.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -111,13 +117,15 @@ impl SourceWriter<'_> {
             self.targets = Arc::new(targets);
         }
         let (up_to, view) = (rejected::read_point(self.node).await?, self.targets.rejected.clone());
-        let list = |all: &mut Vec<Listed>, rows: RecordBatch| {
+        let has_changes = self.is_topic_of_changes();
+        let list = move |all: &mut Vec<Listed>, rows: RecordBatch| {
             let listed = |Rejected { envelope, payload, decoded, rejected_at, .. }| {
                 let bytes =
                     payload?.len() + decoded.iter().chain(&envelope.key).map(Bytes::len).sum::<usize>();
                 Some(Listed { rejected_at, place: envelope.place, bytes })
             };
-            all.extend(Rejected::of_rows(&rows)?.into_iter().filter_map(listed));
+            let messages = Rejected::of_rows(&rows)?.into_iter();
+            all.extend(messages.map(|one| with_tombstone(one, has_changes)).filter_map(listed));
             Ok(())
         };
         let mut all = rejected::read(self.node, &view, up_to, None, Rejected::COLUMNS, list).await?;
@@ -145,8 +153,11 @@ impl SourceWriter<'_> {
             // At the present, since some may have been erased or discarded meanwhile.
             let present = rejected::read_point(self.node).await?;
             let mut found = rejected::read(self.node, &view, present, keys, Rejected::COLUMNS, add).await?;
-            let messages =
-                some.iter().filter_map(|one| found.remove(&one.place)).filter(|one| one.payload.is_some());
+            let messages = some
+                .iter()
+                .filter_map(|one| found.remove(&one.place))
+                .map(|one| with_tombstone(one, has_changes))
+                .filter(|one| one.payload.is_some());
             repaired += self.retry_some(messages.collect(), up_to).await?;
         }
         Ok(repaired)
@@ -187,9 +198,15 @@ impl SourceWriter<'_> {
             None => Vec::new(),
         };
         // A message can have no row or several. If one of them is superseded, all stay out.
-        for (at, time) in positions.iter().zip(written) {
+        let deletes_key = rows.first().map(|rows| self.deletions_of_keys(rows)).unwrap_or_default();
+        for ((at, time), is_deletion) in positions.iter().zip(written).zip(deletes_key) {
             if old.get(*at).is_some_and(|one| time >= Some(one.rejected_at)) {
-                errors.insert(*at, superseded(&self.targets.newest));
+                let error = if is_deletion {
+                    SUPERSEDED_DELETION.to_owned()
+                } else {
+                    superseded(&self.targets.newest)
+                };
+                errors.insert(*at, error);
             }
         }
         let stays: Vec<bool> = positions.iter().map(|at| !errors.contains_key(at)).collect();
@@ -226,6 +243,23 @@ impl SourceWriter<'_> {
             false => Err(Error::ResourceExhausted(
                 "the rows of some rejected messages are too large for one command".into(),
             )),
+        }
+    }
+
+    fn is_topic_of_changes(&self) -> bool {
+        let source = &self.stored.source;
+        source.changes.is_some() && matches!(source.origin, Origin::Topic { .. })
+    }
+
+    /// Marks the canonical rows of the newest version that delete a state at the time of their message, while other rows state their
+    /// own times. Such a deletion can hide the row of a later message.
+    fn deletions_of_keys(&self, rows: &RecordBatch) -> Vec<bool> {
+        let view = &self.targets.newest;
+        let has_own_times = view.identity.is_none() && view.source_of(&view.event_time) != Some(TIMESTAMP);
+        if has_own_times && self.is_topic_of_changes() {
+            rows.column(ViewSchema::of(view).deleted()).as_boolean().values().iter().collect()
+        } else {
+            vec![false; rows.num_rows()]
         }
     }
 
@@ -266,24 +300,31 @@ impl SourceWriter<'_> {
         let keys: Vec<(&ArrayRef, KeyType)> =
             rows.columns().iter().zip(view.keys.iter().map(|key| key.key_type)).collect();
         let keys = Some(EntityKeys::of_rows(&keys, rows.num_rows())?.all()?.into_iter().flatten().collect());
-        let event_times = TimeRange { min: TimestampUs(first), max: TimestampUs(last) };
+        let key_count = view.keys.len();
+        let deletes_key = self.deletions_of_keys(rows);
+        let earliest = if deletes_key.contains(&true) { TimestampUs::MIN } else { TimestampUs(first) };
+        let event_times = TimeRange { min: earliest, max: TimestampUs(last) };
         let wanted = WantedRows { keys, event_times, ..WantedRows::EVERYTHING };
         let stored = self.node.reads().open_rows(Arc::new(view), up_to, wanted, Arc::default()).await?;
         // The commit time follows the tombstone mark.
         columns.push(schema.deleted() + 1);
         let reading = tokio::task::spawn_blocking(move || {
             let count = own.num_columns();
-            let names: Vec<_> = (0..own.num_rows()).map(|row| name_of(&own, count, row)).collect();
+            // The deletion of a key replaces its rows of all earlier times, so its name has no time.
+            let lengths = deletes_key.iter().map(|is_deletion| if *is_deletion { key_count } else { count });
+            let names: Vec<_> = lengths.enumerate().map(|(row, length)| name_of(&own, length, row)).collect();
             let mut last: HashMap<&[serde_json::Value], Option<TimestampUs>> =
                 names.iter().map(|name| (&name[..], None)).collect();
             stored.read(0..limits::BUCKETS, &columns, None, &mut |batch| {
                 let commits = batch.column(count).as_primitive::<TimestampMicrosecondType>();
                 for (row, time) in commits.values().iter().enumerate() {
                     let name = name_of(&batch, count, row);
-                    if let Some((known, before)) =
-                        last.get_key_value(&name[..]).map(|(known, before)| (*known, *before))
-                    {
-                        last.insert(known, before.max(Some(TimestampUs(*time))));
+                    for length in [key_count, count] {
+                        if let Some((known, before)) =
+                            last.get_key_value(&name[..length]).map(|(known, before)| (*known, *before))
+                        {
+                            last.insert(known, before.max(Some(TimestampUs(*time))));
+                        }
                     }
                 }
                 Ok(())
@@ -292,6 +333,14 @@ impl SourceWriter<'_> {
         });
         reading.await?
     }
+}
+
+/// Gives a tombstone the payload that stands for one, if it was rejected before its topic had `changes`.
+fn with_tombstone(mut message: Rejected, has_changes: bool) -> Rejected {
+    if has_changes && message.payload.is_none() && message.error.starts_with(TOMBSTONE_ERROR) {
+        message.payload = Some(Bytes::from_static(b"null"));
+    }
+    message
 }
 
 /// The error of a message that fits, but must not win over a later row. That row can have a created time which its message did not state.
