@@ -486,6 +486,42 @@ fn store_and_backup_of_level_14_keep_their_corrections_and_their_monitor() {
 }
 
 #[test]
+fn store_and_backup_of_level_15_keep_their_replay_and_their_sources() {
+    let fixture = Fixture::named("level-15");
+    fixture.json("--data-dir restored", "restore backup --no-later-erasures");
+    let settings = format!(
+        "connections: [{{name: lake, projects: [shop], url: 'file://{}'}}]",
+        fixture.path("lake").display()
+    );
+    fs::write(fixture.path("server.yaml"), settings).expect("writes");
+    for directory in ["store", "restored"] {
+        // The stored sources still equal their files.
+        assert_eq!(fixture.json(&format!("--data-dir {directory}"), "apply definitions")["applied"], false);
+        let options = ["--data-dir", directory, "--listen", "127.0.0.1:0", "--config", "server.yaml"];
+        let server = serve_with(fixture.place.path(), &options);
+        let target = format!("--addr {}", server.address);
+
+        // Sources go on with their doubts and optional fields, and write nothing twice.
+        for (view, has_doubt) in [
+            ("sales", false),
+            ("stock", true),
+            ("stock_mirror", false),
+            ("totals", true),
+            ("totals_mirror", false),
+        ] {
+            let status = fixture.json(&target, &format!("source wait {view} --timeout 2m"));
+            assert_eq!(status["doubt"].is_string(), has_doubt, "{status}");
+        }
+        assert_eq!(fixture.json(&target, "source replay sales")["unchanged"], 3);
+        fixture.check_answers("store", &target);
+        for line in ["dataset verify early", "dataset verify replayed", "verify"] {
+            assert_eq!(fixture.json(&target, line)["verified"], true, "{line}");
+        }
+        server.process.stop().expect("stops");
+    }
+}
+
+#[test]
 fn store_and_backup_of_level_8_keep_the_hashes_of_what_erasures_left() {
     let fixture = Fixture::named("level-8");
     fixture.json("--data-dir restored", "restore backup --no-later-erasures");

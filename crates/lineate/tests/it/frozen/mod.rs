@@ -28,12 +28,15 @@ mod level_13;
 #[rustfmt::skip]
 #[allow(warnings, clippy::all, reason = "frozen")]
 mod level_14;
+#[rustfmt::skip]
+#[allow(warnings, clippy::all, reason = "frozen")]
+mod level_15;
 
 use lineate_server::Release;
 use lineate_types::Hash;
 
 /// The level, the source and its hash.
-const PROGRAMS: [(u32, &str, &str); 9] = [
+const PROGRAMS: [(u32, &str, &str); 10] = [
     (6, include_str!("level_6.rs"), "27476f4a08e2f63440b2d58edfc09a9a95bafa900ddf21532228522bdcb2f540"),
     (7, include_str!("level_7.rs"), "d61192ed87ddebb8189dc5885a587bb909e2a3f39b7b315239a5b1a7cd86f085"),
     (8, include_str!("level_8.rs"), "d57e82ecd480ac0d625d9d800aa8e7a4a38f66790e1ea655012cfdb3c6de18ca"),
@@ -43,6 +46,7 @@ const PROGRAMS: [(u32, &str, &str); 9] = [
     (12, include_str!("level_12.rs"), "31f3c9e0bffaba2d6e0d20e5a2672b45231b2bebc7cc4976fad4a5b7fa92bdff"),
     (13, include_str!("level_13.rs"), "0c0ca58c05cb17da9652cf016c8b9b19350033cb4c9c664bf3fd7254f2ece370"),
     (14, include_str!("level_14.rs"), "ab3c9df0d30ba39e767deb4d6e48c192a5ab02c8a0b697fd6463915f831778d1"),
+    (15, include_str!("level_15.rs"), "94ba055865abc5e90c1833f87ef0834bb8007808557ce0dba6ffe57a9082ddef"),
 ];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -97,6 +101,12 @@ async fn the_program_of_level_13_works() {
 async fn the_program_of_level_14_works() {
     let directory = tempfile::tempdir().expect("a directory");
     Box::pin(level_14::main(directory.path())).await.expect("works");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_program_of_level_15_works() {
+    let directory = tempfile::tempdir().expect("a directory");
+    Box::pin(level_15::main(directory.path())).await.expect("works");
 }
 
 #[test]
