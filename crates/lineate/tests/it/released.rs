@@ -496,7 +496,8 @@ fn store_and_backup_of_level_15_keep_their_replay_and_their_sources() {
     fs::write(fixture.path("server.yaml"), settings).expect("writes");
     for directory in ["store", "restored"] {
         // The stored sources still equal their files.
-        assert_eq!(fixture.json(&format!("--data-dir {directory}"), "apply definitions")["applied"], false);
+        let apply = "apply definitions/accounts.yaml definitions/clicks.yaml definitions/profiles.yaml";
+        assert_eq!(fixture.json(&format!("--data-dir {directory}"), apply)["applied"], false);
         let options = ["--data-dir", directory, "--listen", "127.0.0.1:0", "--config", "server.yaml"];
         let server = serve_with(fixture.place.path(), &options);
         let target = format!("--addr {}", server.address);
@@ -509,6 +510,8 @@ fn store_and_backup_of_level_15_keep_their_replay_and_their_sources() {
             ("totals", true),
             ("totals_mirror", false),
         ] {
+            // A restore pauses them.
+            fixture.json(&target, &format!("source resume {view}"));
             let status = fixture.json(&target, &format!("source wait {view} --timeout 2m"));
             assert_eq!(status["doubt"].is_string(), has_doubt, "{status}");
         }
