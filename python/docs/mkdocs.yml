@@ -48,6 +48,11 @@ nav:
       - reference/windows.md
       - reference/files.md
       - reference/sources.md
+      - reference/kafka.md
+      - reference/postgresql.md
+      - reference/delta-sources.md
+      - reference/mirrors.md
+      - reference/replay.md
       - reference/sql.md
       - reference/expressions.md
       - reference/gates.md

@@ -181,6 +181,12 @@ fn replay_notices(source: &Source, rows: ReplayedRows) -> Vec<String> {
         notices
             .push("kept rows stay as they are: the source no longer has them, or they were not read again");
     }
+    if rows.kept > 0 && rows.replaced > 0 && (is_table || is_mirror) {
+        notices.push(
+            "labels from before a row was updated or deleted still get its old values, and null for an added feature; a model can learn \
+             from that which rows change later",
+        );
+    }
     if rows.kept > 0 && is_table && source.filter.is_some() {
         notices.push("rows that `where` leaves out now are kept, too; to remove them from the past, withdraw them and replay again");
     }

@@ -151,8 +151,14 @@ impl FolderMirror<'_> {
         listed: &[ListedFile],
         now: TimestampUs,
     ) -> Result<bool, Failure> {
+        if writer.last_release() > Some(TimestampUs(self.position.read_at)) {
+            return Ok(false);
+        }
         let age = now.0.saturating_sub(self.position.read_at);
-        if self.is_retry_due || renewal_us(writer).is_some_and(|period| age >= period) {
+        if self.is_retry_due
+            || writer.has_expired_rows(now)
+            || renewal_us(writer).is_some_and(|period| age >= period)
+        {
             return Ok(false);
         }
         Ok(self.tag_of(writer, listed).await? == self.position.mirrored)

@@ -183,6 +183,7 @@ pub(crate) enum Event {
     Progress(Progress),
     Alive,
     HasExpiredRows(TimestampUs, tokio::sync::oneshot::Sender<bool>),
+    LastRelease(tokio::sync::oneshot::Sender<Option<TimestampUs>>),
     CountViewRows(tokio::sync::oneshot::Sender<Option<u64>>),
     SurveyNeed(tokio::sync::oneshot::Sender<SurveyNeed>),
 }
@@ -230,6 +231,14 @@ impl Sink {
         let (answer, answered) = tokio::sync::oneshot::channel();
         self.send(Event::SurveyNeed(answer))?;
         answered.blocking_recv().map_err(|_| Failure::Closed)
+    }
+
+    /// Asks when held rows were last released into the view.
+    pub fn last_release(&mut self) -> Result<Option<TimestampUs>, Failure> {
+        let (answer, answered) = tokio::sync::oneshot::channel();
+        self.send(Event::LastRelease(answer))?;
+        // A replay does not answer.
+        Ok(answered.blocking_recv().ok().flatten())
     }
 
     /// Counts the keys or events of the view after the commits so far. `None` if they need not be checked against the table.

@@ -10,7 +10,7 @@ use super::{
     changed_rows::ChangedRows,
     gaps::{Pending, deletes_absent_rows, ignores_deletions, is_mirror, replacement},
     log::Changes,
-    position::TablePosition,
+    position::{TablePosition, conditions_checksum},
     projection::{Files, Projection},
     row_sender::{RowMark, RowSender},
     snapshot::arrow_schema,
@@ -69,6 +69,8 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
             round.read_snapshot(&latest, time_ms, RowHistory::Unknown, &mut position, sink)?;
         }
         if needs_renewal(request, &position, began)
+            || (is_mirror(request) && position.conditions != conditions_checksum(request))
+            || (is_mirror(request) && sink.last_release()?.map(|time| time.0) > position.compared)
             || (deletes_absent_rows(request) && sink.has_expired_rows(began)?)
         {
             round.read_snapshot(&latest, began.0 / 1_000, RowHistory::Unknown, &mut position, sink)?;
@@ -142,6 +144,7 @@ impl<'a> Round<'a> {
             position.hiding = None;
         }
         position.surveyed = position.time;
+        position.conditions = if is_mirror(self.request) { conditions_checksum(self.request) } else { None };
         position.compared = if is_mirror(self.request) { position.time } else { None };
         let mut sender = RowSender::new(self.request, sink, position, &name);
         self.send_table(snapshot, history, &mut sender)?;

@@ -1,15 +1,12 @@
 //! Finds the stored row that each message has become.
 
-use std::{
-    collections::{HashMap, HashSet},
-    path::Path,
-};
+use std::collections::{HashMap, HashSet};
 
 use lineate_replica::Cancellation;
 use minicbor::{Decode, Encode};
 
 use super::{
-    partitions::Partitions,
+    partitions::{Partitions, ReplayDirectory},
     summaries::{Digest, MessageRow, NUMBERS_IN_PARTITION, Standing, StoredRow},
 };
 use crate::Result;
@@ -60,7 +57,7 @@ pub(super) struct RowPairing {
 }
 
 impl RowPairing {
-    pub(super) fn new(directory: &Path, cancellation: &Cancellation) -> Result<Self> {
+    pub(super) fn new(directory: &ReplayDirectory, cancellation: &Cancellation) -> Result<Self> {
         Ok(Self {
             pairs: Partitions::new(directory)?,
             paired_rows: NumberSet::default(),

@@ -221,6 +221,7 @@ impl Converter {
                     }
                     Err(error) if range.len() == 1 => {
                         let position = before + range.start;
+                        let error = self.advising_debezium(error, &messages.content, range.start);
                         rejected.push((position, rejection(messages, range.start, &error, now)?));
                         rejected_keys.extend(self.key_of(messages, range).map(|key| (position, key)));
                     }
@@ -249,6 +250,25 @@ impl Converter {
             unknown_fields,
             first_unknown_fields,
         })
+    }
+
+    /// Adds advice to the error of the message at a position, if that is a change from Debezium which is not read as one.
+    fn advising_debezium(&self, error: Error, content: &Content, at: usize) -> Error {
+        let has_field = |name: &str| match content {
+            Content::Json(all) => all
+                .get(at)
+                .is_some_and(|message| String::from_utf8_lossy(message).contains(&format!("\"{name}\":"))),
+            Content::Arrow(rows) => rows.column_by_name(name).is_some(),
+            Content::Unreadable(_) => false,
+        };
+        let is_flat_topic = self.is_topic && self.changes != Some(Changes::Debezium);
+        if is_flat_topic && ["op", "before", "after"].into_iter().all(has_field) {
+            let cause = without_position(&error.to_string());
+            return Error::Invalid(format!(
+                "it looks like a change from Debezium, so say `changes: debezium` in the source; as a row, it does not fit: {cause}"
+            ));
+        }
+        error
     }
 
     fn key_of(&self, messages: &Messages, one: Range<usize>) -> Option<RecordBatch> {

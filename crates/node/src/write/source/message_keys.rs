@@ -113,6 +113,10 @@ fn text_at<'e>(
         if envelope.key_schema_id.is_some() {
             json_text(envelope)?;
         }
+        // Only a retried message has a place. If it was rejected below level 15, it has lost the id in its header.
+        if !envelope.place.is_empty() && is_encoded_text(key) {
+            return Err(wrong_key("looks like Avro or Protobuf without the id of its schema"));
+        }
         return plain_text(key, is_entity_key);
     }
     let json = json_text(envelope)?.unwrap_or("null");
@@ -149,6 +153,18 @@ fn plain_text(key: &[u8], is_entity_key: bool) -> Result<Option<Cow<'_, str>>> {
         return Err(wrong_key("is a record, not a single value"));
     }
     Ok(Some(text.into()))
+}
+
+/// Whether a key is one short string after its length, as Protobuf or Avro writes it.
+fn is_encoded_text(key: &[u8]) -> bool {
+    match key {
+        [b'\n', length, text @ ..] if usize::from(*length) == text.len() => true,
+        // Plain ids often begin with a digit that happens to fit their length.
+        [length, text @ ..] => {
+            usize::from(*length) == 2 * text.len() && !length.is_ascii_hexdigit() && *length != b'"'
+        }
+        [] => false,
+    }
 }
 
 /// Whether a key begins like the id or the GUID of a schema.
@@ -238,6 +254,14 @@ mod tests {
         ] {
             assert_eq!(text(&with_key(key), None, true).as_deref(), is_plain.then_some(key), "{key:?}");
             assert_eq!(text(&with_key(key), None, false).as_deref(), of_feature, "{key:?}");
+        }
+    }
+
+    #[test]
+    fn a_retry_refuses_a_key_that_has_lost_its_schema() {
+        for (key, is_plain) in [("\x04u1", false), ("\n\x02u1", false), ("u1", true)] {
+            let retried = Envelope { place: "t/0/0".into(), ..with_key(key) };
+            assert_eq!(text(&retried, None, true).is_some(), is_plain, "{key:?}");
         }
     }
 

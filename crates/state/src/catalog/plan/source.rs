@@ -25,6 +25,7 @@ impl Planner<'_> {
             let warning = warning_about_updates(view, &source);
             let of_labels = warning_about_earlier_labels(view, &source);
             self.warn_of_unread_features(view, &source);
+            let of_conditions = self.warning_about_conditions(&source);
             let of_changes = source_changes::warnings(view, &source, written.known.is_some());
             let outdated = stores_whole_snapshots(&source).then(|| {
                 "each period stores all rows again, even unchanged ones; once all nodes have release 0.15, `lineate apply --upgrade` makes \
@@ -37,7 +38,7 @@ impl Planner<'_> {
                 if kind == ChangeKind::New { details.into_iter().skip(1).collect() } else { details };
             self.push_change(kind, "source", shown, details, consequences);
             self.warn(of_changes, outdated);
-            self.warn(warning.into_iter().chain(of_labels).collect(), None);
+            self.warn(warning.into_iter().chain(of_labels).chain(of_conditions).collect(), None);
         } else if let (ChangeKind::Changed, details) = self.set_watch(name, None) {
             let ends = "it is not read any more; its position stays, in case it is defined again".to_owned();
             self.push_change(ChangeKind::Changed, "source", view.name.to_string(), details, vec![ends]);
@@ -46,6 +47,21 @@ impl Planner<'_> {
         let rejected = self.catalog.rejected_versions(&self.project, &view.name);
         let has_rejected = rejected.last().is_some_and(|rejected| !self.in_file.contains_key(&rejected.name));
         if authored.source.is_some() || has_rejected { self.rejected_view(authored) } else { Ok(()) }
+    }
+
+    /// Says so if other conditions do not reach the rows that were read.
+    fn warning_about_conditions(&self, source: &Source) -> Option<String> {
+        let earlier = self.before.source(&self.project, &source.view)?;
+        let is_same = earlier.filter == source.filter && earlier.deleted == source.deleted;
+        let compares = source.changes == Some(Changes::Mirror) || source.compare.is_some();
+        if is_same || compares || !earlier.shares_position(source) {
+            return None;
+        }
+        Some(format!(
+            "the new conditions only apply to what is read from now on; `lineate source replay {} --plan` shows what a replay would \
+             change in the earlier rows",
+            source.view
+        ))
     }
 
     /// Names the replay if a new version lacks values that its source may still have.
