@@ -243,8 +243,13 @@ impl FolderMirror<'_> {
                 if scope == FileScope::Added && may_replace_rows(task, writer, &fetched.file).await? {
                     return Ok(false);
                 }
-                // A restored file has its old modification time, but its change was made after the last comparison.
-                let time = if is_snapshot(writer) { at } else { one.file.modified.clamp(earliest, at) };
+                // No modification time says when a file was restored, or when the one that hid its rows was deleted.
+                let may_change_rows = scope == FileScope::All && self.position.read_at > 0;
+                let time = if may_change_rows || is_snapshot(writer) {
+                    at
+                } else {
+                    one.file.modified.clamp(earliest, at)
+                };
                 match writer.spool_file(&mut load, &fetched.file, &one.file.path, time).await {
                     Ok(lines) => {
                         notices.extend(lines.into_iter().take(NOTICES.saturating_sub(notices.len())))

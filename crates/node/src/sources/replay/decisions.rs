@@ -106,6 +106,10 @@ pub(super) fn settle(
         let last_removed = removed.last().map(|one| one.written());
         let has_left = !removed.is_empty() && versions.iter().all(|one| one.message.is_none());
         let last_stored = versions.iter().rfind(|one| one.stored.is_some() && !one.is_removed);
+        // After an earlier replay, the last stored row can be the copy of any version.
+        let stored_messages =
+            versions.iter().filter(|one| one.stored.is_some()).filter_map(|one| one.message);
+        let last_stored_message = stored_messages.map(|message| message.number).max();
         let mut by_time: BTreeMap<Option<i64>, PlannedRow> = BTreeMap::new();
         for mut one in versions.iter().copied() {
             // The other versions of an event that has moved would count in its place, and so would those that a removed row has hidden.
@@ -124,10 +128,10 @@ pub(super) fn settle(
                 continue;
             }
 
-            // A message that was never stored must not outrank what may be its correction.
+            // A message that was never stored must not outrank what may be its correction, nor the duplicate that a comparison chose.
             let number = one.message.map(|message| message.number);
             let may_follow =
-                |last: &PlannedRow| last.message.is_none_or(|message| Some(message.number) > number);
+                |last: &PlannedRow| rules.compares || last.message.is_none() || last_stored_message > number;
             if one.stored.is_none() && last_stored.is_some_and(may_follow) {
                 continue;
             }
@@ -220,6 +224,32 @@ mod tests {
             vec![PlannedRow::kept(stored(ID, 30))],
         ];
         assert_eq!(outcome(rows.concat()).unwrap(), (vec![10, 20], None));
+    }
+
+    #[test]
+    fn a_duplicate_that_was_never_stored_does_not_replace_the_row_that_counts() {
+        let message = |number: u64| MessageRow {
+            number,
+            row: RowSummary { id: ID, ..RowSummary::default() },
+            ..MessageRow::default()
+        };
+        let paired = |number: u64, row: StoredRow| PlannedRow {
+            message: Some(message(number)),
+            ..PlannedRow::kept(row)
+        };
+        let is_added = |number: u64, compares: bool| {
+            let copy = StoredRow { committed: 30, ..stored(ID, 10) };
+            let rows = vec![
+                paired(1, copy),
+                paired(3, stored(ID, 20)),
+                PlannedRow::added(message(number), Some(40)),
+            ];
+            let rules = ReplayRules { compares, ..ReplayRules::default() };
+            settle(rows, rules, &mut None).unwrap().iter().any(|one| one.stored.is_none())
+        };
+        assert!(!is_added(2, false));
+        assert!(is_added(4, false));
+        assert!(!is_added(4, true));
     }
 
     #[test]
