@@ -15,8 +15,10 @@ from pathlib import Path
 
 import pytest
 from store_model import answers, claims, runs
+from store_model.mirrors import OF_MIRRORS, DeleteFile, MirrorFile
 from store_model.model import Model
 from store_model.operations import OPERATIONS
+from store_model.replays import OF_REPLAYS, MapExtra, ReplaySource
 from store_model.watched_files import OF_SOURCES, CopyFile, Pause, Resume, RetryFiles, WriteFile
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
@@ -38,7 +40,7 @@ def test_the_store_equals_its_model():
     else:
         done = [passed(seed) for seed in SEEDS]
         reached = sum((run.effects for run in done), Counter())
-        wanted = effects_of(kind for kind in OPERATIONS.values() if kind not in OF_SOURCES)
+        wanted = effects_of(kind for kind in OPERATIONS.values() if kind not in OF_SOURCES + OF_MIRRORS + OF_REPLAYS)
         assert [effect for effect in wanted if not reached[effect]] == [], "choose `SEEDS` that reach these effects"
         assert {run.lacked_rows for run in done} == {False, True}, "choose `SEEDS` with a large and with a tiny cache"
 
@@ -410,6 +412,113 @@ def test_migrated_events_equal_the_model(has_delay):
 
     assert run.error is None
     assert run.effects["MigrateEvents", "repeated a correction"] == 1
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("view", "known"), [("pay", "arrival"), ("limits", "source")])
+def test_a_mirrored_folder_equals_the_model(view, known):
+    shape = {"has_created": True, "has_extra": False}
+    source = {"view": view, "known": known, "changes": "mirror"}
+    setup = runs.Setup(shape, shape | {"identity": "id"}, "pay__events", "256MiB", source)
+
+    def paid(card, amount, **more):
+        return {"card": card, "shop": 71, "time": -1, "pid": "a", "amount": amount, "extra": 0.5} | more
+
+    rewritten = [paid(1, 21, created=-1), paid(3, 13), paid(4, 80)]
+    operations = [
+        MirrorFile("a", [paid(1, 11, created=-1), paid(2, 12), paid(3, 13)]),
+        OPERATIONS["Join"](0, "event", "both"),
+        OPERATIONS["Train"]("registered", 0),
+        MirrorFile("a", rewritten),
+        OPERATIONS["Recall"](3, view, "write"),
+        MirrorFile("a", rewritten),
+        MirrorFile("b", [paid(3, 33), paid(2, 32, time=0)]),
+        OPERATIONS["Push"](view, [paid(1, 5)]),
+        # The row of card 3 in the unchanged file counts again, but only from now on.
+        DeleteFile("x/b.parquet"),
+        OPERATIONS["Erase"]("card", 3),
+        OPERATIONS["Restart"](True),
+        MapExtra(),
+        ReplaySource(),
+        # Each row now has the wrong value twice: from the comparison, and before that from the replay.
+        MapExtra(),
+        ReplaySource(),
+        OPERATIONS["Promote"](2, True),
+        OPERATIONS["Withdraw"](3, view),
+        MirrorFile("a", rewritten),
+        OPERATIONS["Compare"](0, ["lookups", "tables", "exports", "training_sets"]),
+        OPERATIONS["Verify"](),
+    ]
+
+    run = runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
+
+    assert run.error is None
+    wanted = [("Recall", "counted values"), ("Promote", "passed the gate"), ("ReplaySource", "replaced")]
+    assert [effect for effect in effects_of(OF_MIRRORS) + wanted if not run.effects[effect]] == []
+
+
+@pytest.mark.long
+def test_a_replay_does_not_take_the_duplicates_in_a_mirror_for_earlier_versions():
+    shape = {"has_created": True, "has_extra": False}
+    setup = runs.Setup(shape, shape | {"identity": "id"}, "pay", "256MiB", {"view": "pay", "changes": "mirror"})
+    first, duplicate, last = ({"card": 1, "time": -1, "pid": "a", "amount": amount} for amount in (1, 2, 3))
+    operations = [MirrorFile("a", [first]), MirrorFile("a", [duplicate, last]), ReplaySource()]
+
+    run = runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
+
+    assert run.error is None
+    assert [effect for name, effect in run.effects if name == "ReplaySource"] == []
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("identity", ["id", "row"])
+def test_replays_equal_the_model(identity):
+    shape = {"has_created": True, "has_extra": False}
+    source = {"view": "pay", "known": "source"}
+    setup = runs.Setup(shape, shape | {"identity": identity}, "pay__events", "256MiB", source)
+    compare = OPERATIONS["Compare"](0, ["lookups", "tables", "exports", "earlier_training_set"])
+
+    def paid(card, amount):
+        return {"card": card, "shop": 71, "time": -2, "pid": "a", "amount": amount, "extra": 0.5}
+
+    operations = [
+        WriteFile("a", [paid(1, 11), paid(2, 13), paid(3, 14)], -1),
+        WriteFile("b", [paid(4, 16)], -1),
+        OPERATIONS["Withdraw"](1, "pay"),
+        OPERATIONS["Push"]("pay", [paid(2, 22)]),
+        OPERATIONS["Erase"]("card", 3),
+        MapExtra(),
+        OPERATIONS["Refresh"]("grade", 0, False, 0),
+        OPERATIONS["Join"](0, "known", "both"),
+        OPERATIONS["Train"]("registered", 0),
+        OPERATIONS["Predict"]("cards"),
+        compare,
+        ReplaySource(),
+        OPERATIONS["Promote"](8, True),
+        MapExtra(),
+        ReplaySource(),
+        OPERATIONS["Restart"](True),
+        OPERATIONS["Explain"](9, 0),
+        OPERATIONS["RecallPredictions"](0, "pay"),
+        OPERATIONS["MeasureSkew"]("bank/model8@v1", 0),
+        OPERATIONS["Certify"](0),
+        OPERATIONS["RefreshOutdated"](),
+        OPERATIONS["Promote"](8, True),
+        OPERATIONS["Withdraw"](0, "pay"),
+        OPERATIONS["Withdraw"](14, "pay"),
+        OPERATIONS["Promote"](8, True),
+        OPERATIONS["Explain"](9, 0),
+        OPERATIONS["RecallPredictions"](14, "pay"),
+        compare,
+        OPERATIONS["Verify"](),
+    ]
+
+    run = runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
+
+    assert run.error is None
+    wanted = [("Promote", "passed the gate"), ("Promote", "refused")]
+    assert [effect for effect in effects_of(OF_REPLAYS) + wanted if not run.effects[effect]] == []
+    assert run.effects["Withdraw", "refused after a rewrite"] == (identity == "row")
 
 
 def effects_of(kinds) -> list[tuple[str, str]]:

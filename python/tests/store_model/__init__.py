@@ -8,10 +8,11 @@
 - `origins`: which writes a prediction depends on. `predictions`: the operations that log, explain and recall them.
 - `parts`: the operations that make a training set in parts. `backfills`: `fill` of events.
 - `migrations`: the fill that copies events to a new history.
+- `mirrors`: the operations on a mirrored folder. `replays`: those that read a source again.
 - `delays`: the created times of corrections. `corrections`: what follows each write for them.
 - `gates`: evaluations and promotions. `skew`: what a monitor measures. `upgrades`: stores of the last release.
 - `runs`: drawing, replaying and shrinking sequences.
 
 The server tells the model only what cannot be predicted: the times of its clock, the names of versions and records, and
-the copies that a backfill has chosen.
+the rows that a backfill, a mirror or a replay has chosen to write.
 """

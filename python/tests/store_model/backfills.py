@@ -30,7 +30,7 @@ class FillEvents:
     def draw(cls, session: Session, random: Random) -> "FillEvents | None":
         view = session.model.view("pay")
         rows = answers.history(view)
-        if session.is_earlier_release or not rows:
+        if session.is_earlier_release or session.model.is_mirrored("pay") or not rows:
             return None
         # One event can refuse the whole file, so such events are rare.
         if random.random() < 0.8:
@@ -96,14 +96,12 @@ def _copies(session: Session, view: View, commit: int) -> list[Row]:
     """The rows of a commit in the server. Each must repeat a version that counts, but for `extra`."""
     exported = rows_of(session.store.history(view.reference).to_arrow())
     copies = []
-    for ordinal, cells in enumerate(one for one in exported if one["__commit_time"] == commit):
-        values = {feature: cells[name] for feature, (name, _) in view.shape.features().items()}
-        copy = Row(cells["card"], cells["time"], cells.get(view.shape.created_name), values, cells["__deleted"])
+    for copy in session.rows_of_commit(view, exported, commit):
         known = answers.visible(view, Point(max(copy.time, copy.created or commit)), view.history.rows)
         originals = [row for row in known if _other_cells(row) == _other_cells(copy)]
         if not originals:
-            raise Difference("backfill", "a copy", cells, "no such version was known at its created time")
-        copies.append(view.stored(replace(copy, original=originals[-1], is_filled=True), commit, ordinal))
+            raise Difference("backfill", "a copy", copy, "no such version was known at its created time")
+        copies.append(replace(copy, original=originals[-1], is_filled=True))
     return copies
 
 

@@ -30,7 +30,7 @@ def withdrawal(session: Session, write: Write, report) -> Iterator[str]:
     """Checks the report of a withdrawal that the model has made, too."""
     model = session.model
     named = {*report.datasets, *(one.model for one in report.models)}
-    changed = experiments.changed_without(model, write.rows(), model.sources())
+    changed = experiments.changed_without(model, write.rows() + write.rewritten_rows(), model.sources())
     yield from _expect_named("withdrawal", named, changed, experiments.may_have_read(model, write), model.sources())
     if any(write.view not in source.views() for source in changed):
         yield "named through a derived view"
@@ -42,7 +42,7 @@ def withdrawal(session: Session, write: Write, report) -> Iterator[str]:
     known = named & _titles(model.sources())
     expect("withdrawal", "what is only possibly affected", doubted & known, unrecorded & known)
 
-    if write.record:
+    if write.record and not write.rewritten:
         traced = {node.title for node in session.store.trace(write.record, down=True).nodes}
         expect("trace", "what only the withdrawal names", known - traced, set())
 
@@ -176,7 +176,9 @@ def promotion(
 
     is_certain = isinstance(source, TrainingSet) or source.is_query
     strictest = "refused" if has_gate and is_certain else "warned"
-    if any(experiments.changed_without(model, write.rows(), [source]) for write in model.withdrawn):
+    if any(
+        experiments.changed_without(model, write.rows() + write.rewritten_rows(), [source]) for write in model.withdrawn
+    ):
         allowed = [strictest]
     elif any(source in experiments.may_have_read(model, write) for write in model.withdrawn):
         allowed = ["promoted", "warned", strictest]

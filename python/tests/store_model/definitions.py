@@ -54,6 +54,8 @@ class Shape:
     retention_days: int | None = None
     has_delay: bool = False
     """Whether a row without a created time gets one from `DELAY_DAYS`. It needs `has_created`."""
+    is_extra_nested: bool = False
+    """Whether `extra` comes from the path `nested.extra`, where watched files have other values."""
     revision: int = LATEST_REVISION
     """That of the view and of all that read it. It is 5 if release 0.13 has defined them."""
 
@@ -116,8 +118,8 @@ def document(
     keys = ("card", "shop") if shapes["pay"].shop_name == "shop" else ("card",)
     views = [_written(name, shapes[name], before[name], rules[name]) for name in WRITTEN]
     if source:
-        known = {"known": source["known"]} if source.get("known") else {}
-        watched = {"connection": "lake", "files": "x/*.parquet", "every": "1s"} | known
+        settings = {name: source[name] for name in ("known", "changes") if source.get(name)}
+        watched = {"connection": "lake", "files": "x/*.parquet", "every": "1s"} | settings
         views[WRITTEN.index(source["view"])]["source"] = watched
     views += [_windows(key, shapes["pay"].amount_name) for key in keys]
     views.append({"name": "habits", "entity": "card", "events": "pay", "aggregates": habits(shapes["pay"])})
@@ -177,6 +179,8 @@ def _written(name: str, shape: Shape, before: Shape, rules: Rules) -> dict:
     for feature, (column, kind) in shape.features().items():
         was, _ = before.features().get(feature, (column, kind))
         view["features"].append({"name": column, "type": kind} | ({"was": was} if was != column else {}))
+        if feature == "extra" and shape.is_extra_nested:
+            view["features"][-1]["from"] = "nested.extra"
     view["rules"] = [
         {"name": "small", "check": f"{shape.amount_name} < {rules.hold_from}", "else": "hold"},
         {"name": "possible", "check": f"{shape.amount_name} < {rules.reject_from}", "else": "reject"},

@@ -136,7 +136,7 @@ def late_changes(model: Model, view: str, after: int, up_to: int) -> dict[Source
 
 def may_have_read(model: Model, write: Write) -> list[Source]:
     """Those that read a view while it had the rows of a write, or a refresh, fill or release that could see them."""
-    reached = [write]
+    reached = [write, *(replace(one, withdrawn=write.withdrawn) for one in write.rewritten)]
 
     def has_rows(views, first: float, last: int) -> bool:
         return any(

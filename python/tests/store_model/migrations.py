@@ -64,7 +64,7 @@ class MigrateEvents:
 
 def _source(session: Session) -> View | None:
     views = session.model.histories("pay")[-2:]
-    if session.is_earlier_release or len(views) < 2:
+    if session.is_earlier_release or session.model.is_mirrored("pay") or len(views) < 2:
         return None
     rows = [(row, view.history.rows) for view in views for row in answers.history(view) + view.history.held]
     return None if any(row.is_filled and row.original not in own for row, own in rows) else views[0]

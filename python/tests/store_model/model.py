@@ -30,6 +30,8 @@ class Row:
     """Whether it was pushed or came from a source."""
     is_of_file: bool = False
     """Whether it came from a watched file."""
+    message: tuple[int, int] | None = None
+    """The operation that has written its file, and its position there."""
 
     @property
     def delayed(self) -> int:
@@ -104,11 +106,14 @@ class View:
     def extends(self, earlier: View) -> bool:
         """Whether it has the rows and features of an earlier version, so that what was derived from these stays."""
         shapes = [earlier.shape, earlier.shape and replace(earlier.shape, has_extra=True)]
-        return self.history is earlier.history and (self.shape and replace(self.shape, retention_days=None)) in shapes
+        shape = self.shape and replace(self.shape, retention_days=None, is_extra_nested=earlier.shape.is_extra_nested)
+        return self.history is earlier.history and shape in shapes
 
     def stored(self, row: Row, commit: int, ordinal: int) -> Row:
         """A row as this version stores it."""
         values = {feature: row.values.get(feature) for feature in self.shape.features()}
+        if self.shape.is_extra_nested and "nested" in row.values:
+            values["extra"] = row.values["nested"]
         created = row.created or (row.delayed if self.shape.has_delay else None)
         known = (created or commit) if self.shape.has_created else -inf
         return replace(row, values=values, created=created, commit=commit, ordinal=ordinal, known=known)
@@ -143,9 +148,15 @@ class Write:
     version: View
     """The newest version of the view at that time."""
     withdrawn: float = inf
+    rewritten: list[Write] = field(default_factory=list)
+    """The writes whose place a replay has taken. They can only be withdrawn with it."""
 
     def rows(self) -> list:
         return [row for history in self.histories for row in history.rows + history.held if row.commit == self.commit]
+
+    def rewritten_rows(self) -> list[Row]:
+        commits = {write.commit for write in self.rewritten}
+        return [row for history in self.histories for row in history.rows if row.commit in commits]
 
 
 @dataclass(eq=False)
@@ -259,7 +270,12 @@ class Watch:
 
     view: str
     known: str | None = None
+    changes: str | None = None
     is_paused: bool = False
+    compared: View | None = None
+    """The version that a mirror has last compared with its files."""
+    unchanged_until: int = 0
+    """The last time at which a mirror had nothing to read."""
     read: dict[str, int] = field(default_factory=dict)
     """For each path, the operation whose file was read last."""
     loaded: dict[str, int | None] = field(default_factory=dict)
@@ -434,9 +450,21 @@ class Model:
         for history in histories:
             history.withdrawals.append((write.commit, commit))
         for row in write.rows():
-            row.withdrawn = commit
+            row.withdrawn = min(row.withdrawn, commit)
 
     # Watched files.
+
+    def is_mirrored(self, name: str) -> bool:
+        return bool(self.watch) and (self.watch.view, self.watch.changes) == (name, "mirror")
+
+    def rewrite(self, view: View, first: int, replay: Write) -> None:
+        """Hides the rows from the commit `first` on, whose place the load of a replay takes."""
+        for write in self.writes:
+            if write.view == view.name and view.history in write.histories and first <= write.commit < replay.commit:
+                replay.rewritten += [write, *write.rewritten]
+                view.history.withdrawals.append((write.commit, replay.commit))
+        for row in replay.rewritten_rows():
+            row.withdrawn = min(row.withdrawn, replay.commit)
 
     def refusal_of(self, file: WatchedFile) -> str | None:
         """Why a file is rejected as a whole, if it is."""

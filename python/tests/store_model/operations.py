@@ -26,7 +26,7 @@ from .model import Reading, SetInParts, View, Write
 from .session import Session, Time
 
 OPERATIONS: dict[str, type] = {}
-REFUSALS = {"rejected": "`possible`", "ambiguous": "which event"}
+REFUSALS = {"rejected": "`possible`", "ambiguous": "which event", "mirrored": "only that source writes"}
 """The verdicts that refuse a whole write, and what its error says."""
 NAMED = ("named a set with its model", "named the model of a query", "named the model of a view", "spared others")
 """The effects of a claim about what some rows have reached."""
@@ -99,6 +99,8 @@ class Load:
     def run(self, session):
         model = session.model
         replaced = _write_of(session, self.replaces, self.view)
+        if any(replaced in replay.rewritten for replay in model.writes + model.withdrawn):
+            replaced = None
 
         def load(table):
             # The metadata makes it another file than any that was loaded before.
@@ -157,16 +159,30 @@ class Withdraw:
 
     def run(self, session):
         write = _write_of(session, self.operation, self.view)
-        if write and (write.record or write.rows()):
-            if write.record:
-                session.store.withdraw(write.record, yes=True)
+        if any(write in replay.rewritten for replay in session.model.withdrawn):
+            return
+        if any(write in replay.rewritten for replay in session.model.writes):
+            try:
+                self.send(session, write)
+            except lineate.ConflictError as error:
+                expect("withdrawal", error, "a replay has rewritten" in str(error), True)
+                yield "refused after a rewrite"
             else:
-                time = from_us(write.commit)
-                session.store.withdraw(f"view:{write.view}", since=time, until=time, yes=True)
+                raise Difference("withdrawal", "rewritten rows", "withdrawn", "refused")
+        elif write and (write.record or write.rows()):
+            self.send(session, write)
             session.model.withdraw(write, session.report.commit_time_us)
             session.changed_at(session.report.commit_time_us)
             yield write.kind
             yield from claims.withdrawal(session, write, session.report)
+
+    @staticmethod
+    def send(session, write):
+        if write.record:
+            session.store.withdraw(write.record, yes=True)
+        else:
+            time = from_us(write.commit)
+            session.store.withdraw(f"view:{write.view}", since=time, until=time, yes=True)
 
 
 @operation(2, "card", "shop", *NAMED)
@@ -221,7 +237,7 @@ class ChangeSchema:
             return {"second key": replace(shape, shop_name="shop")}
         changes = {
             "added": replace(shape, has_extra=True),
-            "removed": replace(shape, has_extra=False),
+            "removed": replace(shape, has_extra=False, is_extra_nested=False),
             "renamed": replace(shape, amount_name="price" if shape.amount_name == "amount" else "amount"),
             "widened": replace(shape, amount_type="int64"),
             "ttl": replace(shape, ttl_days=5 if shape.ttl_days == 3 else 3),
@@ -270,7 +286,8 @@ class Fill:
 
     @classmethod
     def draw(cls, session, random):
-        if earlier := len(session.model.histories("limits")) - 1:
+        earlier = len(session.model.histories("limits")) - 1
+        if earlier and not session.model.is_mirrored("limits"):
             return cls(random.choice([None, random.randrange(earlier)]))
 
     def run(self, session):
@@ -363,6 +380,9 @@ class Release:
     @classmethod
     def draw(cls, session, random):
         view = _any_view(random)
+        # The model does not know the order of the held and the written rows of one comparison.
+        if session.model.is_mirrored(view):
+            return None
         return cls(view, random.choice([70, 85, 85, 100])) if session.model.waiting(view) else None
 
     def run(self, session):
@@ -794,7 +814,7 @@ def _write(session: Session, kind: str, name: str, cells: list[dict], send):
     model, view = session.model, session.model.view(name)
     rows = [replace(session.row(name, one), is_streamed=kind == "push") for one in cells]
     verdicts = [model.verdict(name, row) for row in rows]
-    refusals = [verdict for verdict in verdicts if verdict in REFUSALS]
+    refusals = [verdict for verdict in verdicts if verdict in REFUSALS] + ["mirrored"] * model.is_mirrored(name)
     try:
         commit, record = send(session.table(name, rows))
     except lineate.InvalidError as error:

@@ -169,7 +169,7 @@ def _check_origins(session: Session, prediction: Prediction, found: lineate.Expl
     changes = {commit: origins.changed_without(model, prediction, {commit}) for commit in writes}
     pushed = {commit for commit, write in writes.items() if not write.record}
     files = {commit: f"{write.operation}.parquet" for commit, write in writes.items() if write.kind == "load"}
-    withdrawn = {write.commit for write in model.withdrawn}
+    withdrawn = {one.commit for write in model.withdrawn for one in (write, *write.rewritten)}
 
     for column, origin in origins.by_rule(model, prediction).items():
         feature, where = found.features[column], f"{prediction.id}, {column}"

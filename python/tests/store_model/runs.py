@@ -10,10 +10,11 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from random import Random
 
-from . import comparisons
+from . import comparisons, mirrors
 from .backfills import FillEvents
 from .definitions import WRITTEN, Shape
 from .migrations import MigrateEvents
+from .mirrors import OF_MIRRORS
 from .operations import (
     OPERATIONS,
     Certify,
@@ -31,10 +32,11 @@ from .operations import (
 )
 from .parts import AFTER_PARTS, OF_PARTS, BeginParts, CommitParts, Expire, JoinPart, VerifyParts
 from .predictions import OF_PREDICTIONS
+from .replays import OF_REPLAYS
 from .session import EARLIER_PROGRAM, Session, Setup
 from .skew import MeasureSkew
 from .upgrades import Upgrade, UpgradeStore
-from .watched_files import OF_SOURCES
+from .watched_files import OF_SOURCES, Pause, Resume
 
 Numbered = tuple[int, object]
 """An operation, and the number by which later ones refer to it."""
@@ -97,6 +99,9 @@ def explore(seed: int, steps: int) -> Run:
         # Without an identity, `arrival` gives rows the moment of their reading, which the model cannot know.
         known = of_source.choice(["arrival", "source"]) if getattr(setup, view).get("identity") else "source"
         setup.source = {"view": view, "known": known if has_created else None}
+        can_mirror = getattr(setup, view).get("identity") != "row" and not os.environ.get(EARLIER_PROGRAM)
+        if can_mirror and of_source.random() < 0.5:
+            setup.source["changes"] = "mirror"
     return _run(setup, lambda session: enumerate(_draw(session, seed, random, of_source, steps)))
 
 
@@ -161,10 +166,16 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
     of_parts = Random(f"parts {seed}")
     of_corrections = Random(f"corrections {seed}")
     apart = BEFORE_COMPARING + AFTER_COMPARING + AT_THE_END + OF_SOURCES + OF_PREDICTIONS + OF_PARTS + AFTER_PARTS
-    apart += (Correct, FillEvents, MeasureSkew, MigrateEvents, UpgradeStore)
+    apart += (Correct, FillEvents, MeasureSkew, MigrateEvents, UpgradeStore, *OF_MIRRORS, *OF_REPLAYS)
     kinds = [kind for kind in OPERATIONS.values() if kind not in apart]
     weights = [kind.weight * random.choice([1, 1, 3]) for kind in kinds]
     longest_step = random.choice([1, 3, 6, 6])
+    has_mirror = any(map(session.model.is_mirrored, WRITTEN))
+    source_kinds = (*OF_MIRRORS, Pause, Resume) if has_mirror else OF_SOURCES
+    if not session.is_earlier_release:
+        source_kinds += OF_REPLAYS
+    if has_mirror:
+        yield mirrors.MirrorFile.draw(session, of_source)
     yield Load.draw(session, random)
     for _ in range(steps):
         for _ in range(random.randint(1, longest_step)):
@@ -172,8 +183,8 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
                 pass
             yield drawn
             yield from filter(None, (kind.draw(session, of_parts) for kind in OF_PARTS))
-            while session.model.watch and of_source.random() < 0.4:
-                (kind,) = of_source.choices(OF_SOURCES, [kind.weight for kind in OF_SOURCES])
+            while session.model.watch and of_source.random() < 0.55:
+                (kind,) = of_source.choices(source_kinds, [kind.weight for kind in source_kinds])
                 yield from filter(None, [kind.draw(session, of_source)])
         if seed >= SOURCES_FROM and of_corrections.random() < 0.25:
             yield from _draw_corrections(session, of_corrections)
@@ -191,6 +202,8 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
     if seed >= SOURCES_FROM:
         if migration := MigrateEvents.draw(session, of_corrections):
             yield from [migration, Compare.draw(session, of_corrections)]
+        if has_mirror:
+            yield Pause()
         yield from [BeginParts(seed, "cards", of_parts.choice(comparisons.MODES)), JoinPart(), Expire()]
     yield from [CommitParts(), VerifyParts(), Verify()]
 
@@ -217,7 +230,8 @@ def _run(setup: Setup, operations: Callable[[Session], Iterable[Numbered]]) -> R
                 for number, operation in operations(session):
                     run.operations.append((number, operation))
                     session.operation = number
-                    run.effects.update((type(operation).__name__, effect) for effect in operation.run(session))
+                    effects = [*operation.run(session), *mirrors.follow(session)]
+                    run.effects.update((type(operation).__name__, effect) for effect in effects)
                     if not isinstance(operation, OF_PREDICTIONS + OF_PARTS + AFTER_PARTS):
                         session.settled = comparisons.present_lookups(session)
                         session.model.moments.append(session.settled)

@@ -14,7 +14,7 @@ from lineate._times import to_us
 from program import serving
 
 from .definitions import DAY_US, EMBEDDING, LATEST_REVISION, Shape, document, embedding
-from .model import History, Model, Row, Watch, WatchedFile, Write
+from .model import History, Model, Row, View, Watch, WatchedFile, Write
 
 TIMESTAMP = pa.timestamp("us", "UTC")
 EARLIER_PROGRAM = "LINEATE_MODEL_FROM"
@@ -33,7 +33,7 @@ class Setup:
     profile_table: str
     cache_bytes: str
     source: dict | None = None
-    """The `view` that watches files, and its `known`."""
+    """The `view` that watches files, its `known` and its `changes`."""
     is_governed: bool = False
 
 
@@ -121,7 +121,7 @@ class Session:
 
     def cells(self, row: Row) -> dict:
         """The inverse of `row`, but never a deletion."""
-        values = {feature: value for feature, value in row.values.items() if feature != "emb"}
+        values = {feature: value for feature, value in row.values.items() if feature not in ("emb", "nested")}
         return {"card": row.card, "time": self.time(row.time), "created": self.time(row.created), **values}
 
     def table(self, view: str, rows: list[Row]) -> pa.Table:
@@ -134,7 +134,21 @@ class Session:
             for feature, (name, kind) in version.shape.features().items():
                 arrow_type = pa.list_(pa.float32()) if kind == EMBEDDING else kind
                 columns[name] = pa.array([row.values[feature] for row in rows], arrow_type)
+        if any(version.shape.is_extra_nested for version in self.model.versions[view]) or "nested" in rows[0].values:
+            nested = [{"extra": row.values.get("nested", row.values["extra"])} for row in rows]
+            columns["nested"] = pa.array(nested, pa.struct([("extra", pa.float64())]))
         return pa.table(columns | {"__deleted": [row.deleted for row in rows]})
+
+    def rows_of_commit(self, view: View, exported: list[dict], commit: int) -> list[Row]:
+        """The rows of the model for those of one commit in an exported history."""
+        rows = []
+        for ordinal, cells in enumerate(one for one in exported if one["__commit_time"] == commit):
+            values = {feature: cells[name] for feature, (name, _) in view.shape.features().items()}
+            row = Row(cells["card"], cells["time"], cells.get(view.shape.created_name), values, cells["__deleted"])
+            if self.time(row.time) is None:
+                self.name_time(f"compared{self.operation}", row.time)
+            rows.append(view.stored(row, commit, ordinal))
+        return rows
 
     def wrote(self, kind: str, view: str, commit: int, record: str, histories: list[History]) -> None:
         """Notes a write, so that it can be withdrawn."""

@@ -1,6 +1,7 @@
 """A monitor's skew is the share of a model's predictions for which its training set would have another value today.
 
-A difference that comes from withdrawn or erased rows is counted apart. The logs are so short that all rows are sampled.
+A difference that comes from withdrawn, rewritten or erased rows is counted apart. The logs are so short that all rows
+are sampled.
 """
 
 import json
@@ -50,13 +51,15 @@ class MeasureSkew:
             yield "spared a feature"
 
         withdrawn = {write.commit for write in model.withdrawn}
+        rewritten = {one.commit for write in model.writes + model.withdrawn for one in write.rewritten}
         used = {one: origins.by_rule(model, one) for one in logged}
         for column, predictions in differing.items():
             finding = findings[column]
             where = f"{self.version}, {column}: {finding.detail}"
             # The server may not know which rows an erasure took, or which ones a computed load has read.
             least = sum(not one.precedes_erasure and bool(used[one][column].own & withdrawn) for one in predictions)
-            most = sum(one.precedes_erasure or bool(used[one][column].possible & withdrawn) for one in predictions)
+            hidden = withdrawn | rewritten
+            most = sum(one.precedes_erasure or bool(used[one][column].possible & hidden) for one in predictions)
             apart = sum(map(int, APART.findall(finding.detail)))
             if not least <= apart <= most:
                 raise Difference("skew", where, apart, f"{least} to {most} counted apart")

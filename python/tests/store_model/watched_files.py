@@ -10,7 +10,7 @@ from lineate._times import to_us
 
 from . import corrections
 from .comparisons import expect
-from .model import WatchedFile
+from .model import Row, View, WatchedFile
 from .operations import _draw_rows, _now, operation
 from .session import Session, Time
 
@@ -36,8 +36,15 @@ class WriteFile:
         return cls(name, rows, modified, random.random() < 0.6, random.random() < 0.2)
 
     def run(self, session):
+        self.write(session)
+        yield from _follow(session)
+
+    def write(self, session):
         watch, path = session.model.watch, f"x/{self.name}.parquet"
         rows = [session.row(watch.view, cells) for cells in self.rows]
+        for position, row in enumerate(rows):
+            row.message = session.operation, position
+            row.values["nested"] = 100 + (row.values["extra"] or 0.0)
         rows = rows if self.has_created else [replace(row, created=None) for row in rows]
         # No two files have the same time, so their order is certain.
         modified = session.micros(self.modified) + (0 if isinstance(self.modified, str) else session.operation)
@@ -48,7 +55,6 @@ class WriteFile:
         os.utime(part, ns=(modified * 1000, modified * 1000))
         part.replace(session.lake / path)
         session.files[path] = WatchedFile(path, session.operation, modified, rows, self.is_broken)
-        yield from _follow(session)
 
     def table(self, session, rows):
         """It has the columns of all versions that can be defined before it is read, and other bytes than any file."""
@@ -138,10 +144,26 @@ OF_SOURCES = (WriteFile, CopyFile, Pause, Resume, RetryFiles)
 """Only runs with a source have these."""
 
 
+def rows_in_files(session: Session, view: View) -> list[Row]:
+    """What a version makes of the files that are not rejected, the oldest first and without erased rows."""
+    model = session.model
+    files = [file for file in session.files.values() if file.path not in model.watch.rejected]
+    rows = [row for file in sorted(files, key=lambda file: file.modified) for row in file.rows]
+    return [view.stored(row, *row.message) for row in rows if not model.is_erased(row.keys(), row.time)]
+
+
+def new_loads(session: Session) -> dict[int, str]:
+    """The commits of the source since the last operation, each with the record of its first load."""
+    lineage = session.store.trace(f"view:{session.model.watch.view}")
+    loads = [node for node in lineage.nodes if node.kind == "load" and to_us(node.time) > session.settled]
+    loads.sort(key=lambda node: int(node.title.rpartition("/l")[2]), reverse=True)
+    return {to_us(node.time): node.id for node in loads}
+
+
 def _follow(session: Session):
     """Lets the source and the model read what has changed, unless they are paused. Yields the effects."""
     model, watch = session.model, session.model.watch
-    if watch.is_paused:
+    if watch.is_paused or watch.changes == "mirror":
         return
     session.store.wait_for_source(watch.view, timeout=WAIT_S)
     rows, paths = [], []
@@ -157,13 +179,12 @@ def _follow(session: Session):
                 for row in file.rows
             ]
 
-    lineage = session.store.trace(f"view:{watch.view}")
-    loads = [node for node in lineage.nodes if node.kind == "load" and to_us(node.time) > session.settled]
-    commits = sorted({to_us(node.time) for node in loads})
+    loads = new_loads(session)
+    commits = sorted(loads)
     if commits or any(model.verdict(watch.view, row) != "erased" for row in rows):
         expect("source", f"the number of loads for {paths}", len(commits), int(bool(paths)))
-        (commit,), first = commits, min(loads, key=lambda node: int(node.title.rpartition("/l")[2]))
-        session.wrote("file", watch.view, commit, first.id, model.write(watch.view, rows, commit))
+        (commit,) = commits
+        session.wrote("file", watch.view, commit, loads[commit], model.write(watch.view, rows, commit))
         session.changed_at(commit)
         yield from corrections.follow(session, watch.view, commit)
         yield "several files" if len(paths) > 1 else "one file"
