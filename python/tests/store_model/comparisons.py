@@ -364,7 +364,8 @@ def table(session: Session, view: View, suffix: str, point: Point) -> None:
         columns, values = f"card, {feature}", answers.derived(view, point)
         rows = [{"card": card, feature: value} for card, value in values.items() if value != EXPIRED]
     elif suffix == "__history":
-        rows = shown(view, answers.history(view, point.snapshot), as_history=True)
+        dated = [delays.in_delta_table(view, row, point.snapshot) for row in answers.history(view, point.snapshot)]
+        rows = shown(view, dated, as_history=True)
     else:
         rows = shown(view, answers.events(view, point) if suffix else answers.current(view, point))
     statement = f'SELECT {columns} FROM "{view.reference}{suffix}"'

@@ -11,7 +11,9 @@ from .session import Session
 def follow(session: Session, name: str, commit: int) -> Iterator[str]:
     """Learns the created times that the server has taken from its clock, and yields the effects of a commit."""
     for view in session.model.histories(name):
-        if dated := [row for row in view.history.rows if row.commit == commit and delays.needs_its_time(view, row)]:
+        held = delays.ever_held(session.model, name)
+        written = [row for row in view.history.rows if row.commit == commit]
+        if dated := [row for row in written if delays.needs_its_time(view, row, held)]:
             time = _time_of_dating(session, view, commit)
             for row in dated:
                 row.created = row.known = time
@@ -21,7 +23,9 @@ def follow(session: Session, name: str, commit: int) -> Iterator[str]:
 
 def _time_of_dating(session: Session, view: View, commit: int) -> int:
     stored = rows_of(_query(session, f'SELECT known_at, __commit_time FROM "{view.reference}__history"'))
-    time = max((row["known_at"] for row in stored if row["known_at"] <= row["__commit_time"] == commit), default=0)
+    times = [row["known_at"] for row in stored if session.settled <= row["known_at"] <= row["__commit_time"] == commit]
+    # The other corrections of the write show its commit.
+    time = max(times, key=lambda time: (time < commit, time), default=0)
     expect("correction", f"whether {view.reference} has dated it during its write", session.settled <= time, True)
     return time
 

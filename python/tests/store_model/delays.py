@@ -9,15 +9,41 @@ from . import answers
 from .answers import Point
 
 
-def needs_its_time(view, row) -> bool:
-    """Whether a new correction is stored with the present time, since it would lose to an earlier one without that."""
+def needs_its_time(view, row, held: list) -> bool:
+    """Whether a new correction is stored with the present time, since it would lose, or pass for a first one."""
     if not answers.is_streamed_undated(view, row):
         return False
     same = _versions_of(view, row, answers.history(view))
     if row.is_of_file and any(_repeats(row, one) for one in same):
         return False
     stated = [(one.commit, one.ordinal) for one in same if row.created < one.created <= row.commit]
-    return any(one.commit < row.commit for one in same) and bool(stated) and max(stated) < (row.commit, row.ordinal)
+    is_last = all(place < (row.commit, row.ordinal) for place in stated)
+    if any(one.commit < row.commit for one in same):
+        return bool(stated) and is_last
+    return is_last and row.created <= row.commit and _corrects_held(view, row, held)
+
+
+def _corrects_held(view, row, held: list) -> bool:
+    return any(one.commit < row.commit for one in _versions_of(view, row, held))
+
+
+def ever_held(model, name: str) -> list:
+    """The rows that rules have held for any version of a view, unless they are withdrawn."""
+    rows = [row for view in model.histories(name) for row in view.history.held]
+    return [row for row in rows if row.withdrawn > answers.NEWEST and not row.deleted]
+
+
+def holds_corrected_copy(model, source) -> bool:
+    """Whether a rule holds the copy of a row that ties with a streamed first version in the newest history."""
+    view = model.view(source.name)
+    for row in model.missing(source):
+        own = _versions_of(view, row, answers.history(view))
+        first = min(own, key=lambda one: (one.commit, one.created or 0), default=None)
+        is_early = first and answers.is_streamed_undated(view, first) and first.created < first.commit
+        is_held = model.verdict(view.name, row) == "held"
+        if is_early and is_held and first.created == model._created_of_copy(source, row):
+            return True
+    return False
 
 
 def _repeats(row, stored) -> bool:
@@ -26,11 +52,12 @@ def _repeats(row, stored) -> bool:
     return all(stored.values.get(name) == value for name, value in row.values.items())
 
 
-def keep_stated_delays(view, commit: int, pushed: list) -> None:
+def keep_stated_delays(view, commit: int, pushed: list, held: list) -> None:
     """Adds a microsecond to the corrections of a push that state the time of the delay."""
     rows = [row for row in view.history.rows if row.commit == commit and pushed[row.ordinal].created == row.delayed]
     for row in rows:
-        if row.created <= commit and answers.is_late_change(view, row, Point(answers.NEWEST)):
+        corrects_held = answers.is_streamed_undated(view, row) and _corrects_held(view, row, held)
+        if row.created <= commit and (corrects_held or answers.is_late_change(view, row, Point(answers.NEWEST))):
             row.created = row.known = row.created + 1
 
 
@@ -60,16 +87,16 @@ def corrects_before_fill(view, source, row) -> bool:
     return winner.commit in commits and bool(hiding)
 
 
-def in_delta_table(view, row):
+def in_delta_table(view, row, snapshot: int = answers.NEWEST):
     """A late change states its commit, or the last time before it with which it stays below the next version."""
-    present = Point(answers.NEWEST)
+    present = Point(answers.NEWEST, snapshot=snapshot)
     if not answers.is_late_change(view, row, present):
         return row
     same = answers.visible(view, present, _versions_of(view, row, view.history.rows))
     time = row.commit
     for greater in same[same.index(row) + 1 :][:1]:
         wins_tie = (greater.commit, greater.ordinal) < (row.commit, row.ordinal)
-        time = min(time, in_delta_table(view, greater).created - wins_tie)
+        time = min(time, in_delta_table(view, greater, snapshot).created - wins_tie)
     return replace(row, created=max(row.created, time))
 
 

@@ -406,6 +406,11 @@ class Model:
 
         def is_missing(row: Row) -> bool:
             created = (row.created, self._created_of_copy(source, row))
+            if newest.shape.has_delay and newest.shape.revision >= 6 and row.is_streamed:
+                # One write can date a correction differently in each version.
+                place = (row.card, row.time, row.commit)
+                twins = [one for one in history.rows if (one.card, one.time, one.commit) == place]
+                created += tuple(one.created for one in twins if one.created != one.delayed)
             same = [one for one in present if (one.card, one.time) == (row.card, row.time) and one.created in created]
             pushed = [one for one in corrections if (one.card, one.time) == (row.card, row.time)]
             if pushed and row.commit < pushed[0].commit:

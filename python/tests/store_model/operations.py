@@ -296,6 +296,7 @@ class Fill:
         sources = earlier if self.age is None else earlier[self.age : self.age + 1]
         newest = model.view("limits")
         may_fail = any(self.rejects(model, answers.history(one)) or delays.refuses_fill(newest, one) for one in sources)
+        may_fail = may_fail or any(delays.holds_corrected_copy(model, one) for one in sources)
         if self.age is None and sources and not may_fail:
             yield from self.fill(session, sources, None)
             return
@@ -304,6 +305,7 @@ class Fill:
             causes = {
                 REFUSALS["rejected"]: self.rejects(model, model.missing(source)),
                 "reach earlier labels": delays.refuses_fill(newest, source),
+                "that a rule holds": delays.holds_corrected_copy(model, source),
             }
             try:
                 yield from self.fill(session, [source], source.reference)
@@ -836,7 +838,7 @@ def _write(session: Session, kind: str, name: str, cells: list[dict], send):
     if len(histories) > 1 and "written" in verdicts:
         yield "fed an earlier history"
     for version in model.histories(name):
-        delays.keep_stated_delays(version, commit, rows)
+        delays.keep_stated_delays(version, commit, rows, delays.ever_held(model, name))
     yield from corrections.follow(session, name, commit)
 
 

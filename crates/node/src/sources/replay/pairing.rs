@@ -84,15 +84,26 @@ impl RowPairing {
                         waiting.entry(message.row.content).or_default().push(message);
                     }
                 }
+                // For each content, the last row that a repeating message was paired with.
+                let mut repeated: HashMap<Digest, (MessageRow, StoredRow)> = HashMap::new();
                 for row in latest_first(stored.read(partition)?) {
                     if row.committed < version.defined || self.paired_rows.contains(row.number) {
                         continue;
                     }
-                    let Some(message) = waiting.get_mut(&row.row.content).and_then(Vec::pop) else {
+                    // An earlier replay has copied a compared row into the past. Both stand for the same message.
+                    let copy = repeated.get(&row.row.content).filter(|(_, copy)| {
+                        copy.committed == row.committed || copy.row.created < row.row.created
+                    });
+                    let of_copy = copy.map(|(message, _)| *message);
+                    let equal = waiting.get_mut(&row.row.content);
+                    let Some(message) = equal.and_then(Vec::pop).or(of_copy) else {
                         continue;
                     };
                     // A message that is newer than the row is a later version, which differs in a column that was not read.
                     let is_repeated = message.repeats_from.is_some_and(|time| time <= row.committed);
+                    if is_repeated && row.row.id.is_some() {
+                        repeated.entry(row.row.content).or_insert((message, row));
+                    }
                     if is_repeated || !self.paired_messages.contains(message.number) {
                         self.pair(&message, row)?;
                     }
@@ -111,9 +122,14 @@ impl RowPairing {
     ) -> Result<()> {
         for partition in stored.numbers() {
             self.cancellation.check()?;
-            let mut waiting: HashMap<_, Vec<MessageRow>> = HashMap::new();
+            let mut waiting: HashMap<(Digest, Option<Digest>), Vec<MessageRow>> = HashMap::new();
+            let mut compared = HashSet::new();
             for message in in_order(messages.read(partition)?) {
-                if !self.paired_messages.contains(message.number) {
+                // A comparison stores only one of several duplicates, so the others are not the earlier versions of its row.
+                let is_compared = message.repeats_from == Some(0) && message.row.id.is_some();
+                if is_compared && !compared.insert(message.row.identity()) {
+                    waiting.remove(&message.row.identity());
+                } else if !self.paired_messages.contains(message.number) {
                     waiting.entry(message.row.identity()).or_default().push(message);
                 }
             }
