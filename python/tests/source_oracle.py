@@ -244,7 +244,7 @@ class CheckedView:
         self.store.wait_for_source("followed", timeout=DEADLINE_S)
         self.added_features.append(column)
         self.define()
-        self.store.replay_source("followed")
+        self.store.replay_source("followed", yes=True)
 
     def kill_while_reading(self, seconds: float) -> None:
         with contextlib.suppress(lineate.TimedOutError):

@@ -50,10 +50,12 @@ class Lake:
         self.store = store
         self.identity = "row"
         self.is_delta = False
+        self.options = ""
         self.writes = 0
 
     def define(self, name, **mistake):
         origin = "delta: table" if self.is_delta else 'files: "*.parquet"'
+        origin += self.options
         path = self.directory / "view.yaml"
         path.write_text(VIEW.format(name=name, identity=self.identity, origin=origin, **RIGHT | mistake))
         self.store.apply(path, yes=True)
@@ -142,6 +144,34 @@ def test_an_erased_person_stays_out(lake):
     assert [row[0] for row in lake.versions("orders")[0]] == [0, 2, 0, 2]
 
 
+def test_a_mirror_gets_one_feature_after_another(lake):
+    lake.identity = "[number]"
+    lake.options = ", changes: mirror"
+    lake.define("orders", more="")
+    lake.write(range(3))
+    for more in (", {name: net, type: int64}", ", {name: net, type: int64}" + RIGHT["more"]):
+        lake.define("orders", more=more)
+        replayed = lake.store.replay_source("orders")
+        assert (replayed.replaced, replayed.unchanged, replayed.kept) == (3, 0, 0)
+    assert None not in [row[-1] for row in lake.versions("orders")[0]]
+    again = lake.store.replay_source("orders")
+    assert (again.load, again.unchanged, again.kept) == (None, 3, 0)
+
+
+def test_earlier_versions_that_keep_nulls_need_a_confirmation(lake):
+    lake.identity = "[number]"
+    lake.options = ", changes: mirror"
+    lake.define("orders", more="")
+    lake.write(range(3))
+    lake.write(range(3, 4))
+    (lake.directory / "2.parquet").unlink()
+    lake.store.wait_for_source("orders")
+    lake.define("orders")
+    with pytest.raises(lineate.InvalidError, match=r"null for an added feature \(up to 1\)"):
+        lake.store.replay_source("orders")
+    assert lake.store.replay_source("orders", yes=True).replaced == 3
+
+
 READERS = """
 project: shop
 entities: [{name: order, keys: [{name: number, type: int64}]}]
@@ -218,13 +248,39 @@ def follow_with_tax(followed, source, view):
 @pytest.mark.parametrize("identity", [EVENTS, "identity: row,"])
 def test_a_topic_gets_the_rows_of_its_new_filter(topic, identity):  # noqa: F811
     topic.follow("where: {type: [a, b]}", identity)
+    topic.send({"type": "click"}, 1)
     for number, kind in enumerate("abc"):
         topic.send(message(number, 5, number=number, type=kind, tax=number), 1)
     topic.wait()
     follow_with_tax(topic, "where: {type: [b, c]}", identity)
-    topic.store.replay_source("v")
+    with pytest.raises(lineate.InvalidError, match=r"would be removed \(1\)"):
+        topic.store.replay_source("v")
+    topic.store.replay_source("v", yes=True)
     assert topic.rows("SELECT number, tax FROM v__events") == [(1, 1), (2, 2)]
     assert topic.store.replay_source("v").load is None
+
+
+def test_rows_that_may_count_twice_need_a_confirmation(topic):  # noqa: F811
+    topic.follow("where: {type: a}", EVENTS)
+    topic.send(message(1, 5, type="b"), 1)
+    topic.wait()
+    topic.store.push("v", [message(1, 5, made="1816-03-30T00:00:00Z")])
+    follow_with_tax(topic, "where: {type: b}", EVENTS)
+    with pytest.raises(lineate.InvalidError, match="count twice"):
+        topic.store.replay_source("v")
+
+
+def test_a_misspelt_path_and_rejected_messages_are_reported(topic):  # noqa: F811
+    text = DEFINITIONS.replace("VIEW", EVENTS).replace(", SOURCE", "")
+    topic.store.apply(text.replace("float64}", "float64, from: price.net}"))
+    topic.send({"id": 1, "made": DAY.isoformat(), "number": 1, "price": {"net": 5}}, 1)
+    topic.send({"id": "none"}, 1)
+    topic.wait()
+    topic.store.apply(text.replace("float64}", "float64, from: price.nett}"), yes=True)
+    with pytest.raises(lineate.InvalidError, match=r"nulls in place of values \(1\)"):
+        topic.store.replay_source("v")
+    notices = " ".join(topic.store.replay_source("v", plan=True).notices)
+    assert "no value for `amount`" in notices and "retry" in notices
 
 
 def test_changes_get_an_added_feature_and_skipped_ones_need_a_confirmation(topic):  # noqa: F811

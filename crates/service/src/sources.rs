@@ -159,15 +159,14 @@ pub fn replay(app: &App, request: &v1::ReplaySourceRequest) -> Result<Events<v1:
                 () = worker.stop().cancelled() => return Err(Error::Stopping),
             };
             let source = worker.node().sources().stored(&project, &view)?.source;
-            let report = replay_report(&project, &view, rows, options);
-            Ok(v1::ReplayedSource { notices: replay_notices(&source, rows), ..report })
+            Ok(replay_report(&project, &source, &rows, options))
         },
         |progress| v1::ReplaySourceEvent { event: Some(Event::Progress(progress)) },
         |report| v1::ReplaySourceEvent { event: Some(Event::Report(report)) },
     )
 }
 
-fn replay_notices(source: &Source, rows: ReplayedRows) -> Vec<String> {
+fn replay_notices(source: &Source, rows: &ReplayedRows) -> Vec<String> {
     let is_table = matches!(source.origin, Origin::Table { .. } | Origin::Delta { .. });
     let is_mirror = source.changes == Some(Changes::Mirror);
     let mut notices = Vec::new();
@@ -181,41 +180,34 @@ fn replay_notices(source: &Source, rows: ReplayedRows) -> Vec<String> {
         notices
             .push("kept rows stay as they are: the source no longer has them, or they were not read again");
     }
-    if rows.kept > 0 && rows.replaced > 0 && (is_table || is_mirror) {
+    if rows.outdated > 0 && rows.load.is_some() {
         notices.push(
             "labels from before a row was updated or deleted still get its old values, and null for an added feature; a model can learn \
              from that which rows change later",
         );
     }
-    if rows.kept > 0 && is_table && source.filter.is_some() {
-        notices.push("rows that `where` leaves out now are kept, too; to remove them from the past, withdraw them and replay again");
-    }
     if rows.rewrites {
         notices.push("earlier loads and pushes are rewritten, and can then only be withdrawn together");
     }
-    notices.into_iter().map(str::to_owned).collect()
+    let mut notices: Vec<String> = notices.into_iter().map(str::to_owned).collect();
+    if !rows.empty_features.is_empty() {
+        let names = rows.empty_features.join("`, `");
+        notices.push(format!("the source has no value for `{names}`; check the name or `from` in the view"));
+    }
+    if rows.rejected > 0 {
+        notices.push(format!(
+            "the source has rejected messages or files ({}); `lineate source retry {}` reads them again",
+            rows.rejected, source.view
+        ));
+    }
+    notices
 }
 
-fn replay_report(
-    project: &Name,
-    view: &Name,
-    rows: ReplayedRows,
-    options: ReplayOptions,
-) -> v1::ReplayedSource {
-    let ReplayedRows {
-        replaced,
-        added,
-        returned,
-        unchanged,
-        kept,
-        left_behind,
-        unfit,
-        removed,
-        skipped,
-        rewrites,
-        guessed,
-        load,
-    } = rows;
+/// What a caller must confirm.
+fn replay_warnings(source: &Source, rows: &ReplayedRows) -> Vec<String> {
+    let ReplayedRows { returned, skipped, guessed, left_behind, doubled, outdated, emptied, removed, .. } =
+        *rows;
+    let view = &source.view;
     let mut warnings = Vec::new();
     if returned > 0 {
         warnings.push(format!("withdrawn rows would return (up to {returned})"));
@@ -238,21 +230,59 @@ fn replay_report(
              `lineate fill {view}` first"
         ));
     }
+    if doubled > 0 {
+        warnings.push(format!(
+            "rows would be added beside stored ones of the same period that were not found in the source ({doubled}); if those are the \
+             same rows with another form of a key, id or time, they would count twice, so withdraw them first"
+        ));
+    }
+    if outdated > 0 {
+        warnings.push(format!(
+            "rows that were updated, deleted or not read again would keep their old values, and null for an added feature (up to \
+             {outdated}); a model can learn from that which rows change later, so train on labels after the replay"
+        ));
+        if source.compare.is_some() {
+            warnings.push("rows whose cursor is null are not read again".to_owned());
+        }
+        if source.filter.is_some() {
+            warnings.push(
+                "rows that `where` leaves out now stay in the past, unless you withdraw them".to_owned(),
+            );
+        }
+    }
+    if emptied > 0 {
+        warnings.push(format!(
+            "rows would get nulls in place of values ({emptied}); check each `from` of the view"
+        ));
+    }
+    if removed > 0 {
+        warnings.push(format!("rows whose messages `where` leaves out now would be removed ({removed})"));
+    }
+    warnings
+}
+
+fn replay_report(
+    project: &Name,
+    source: &Source,
+    rows: &ReplayedRows,
+    options: ReplayOptions,
+) -> v1::ReplayedSource {
+    let must_ask = rows.needs_confirmation() && !options.is_confirmed;
     v1::ReplayedSource {
-        view: format!("{project}/{view}"),
-        load: load.map(|load| format!("load:l{}", load.0)),
-        replaced,
-        added,
-        returned,
-        unchanged,
-        kept,
-        left_behind,
-        unfit,
-        rewrites,
-        removed,
-        skipped,
-        notices: Vec::new(),
-        confirmation: (rows.needs_confirmation() && !options.is_confirmed).then(|| warnings.join("; ")),
+        view: format!("{project}/{}", source.view),
+        load: rows.load.map(|load| format!("load:l{}", load.0)),
+        replaced: rows.replaced,
+        added: rows.added,
+        returned: rows.returned,
+        unchanged: rows.unchanged,
+        kept: rows.kept,
+        left_behind: rows.left_behind,
+        unfit: rows.unfit,
+        rewrites: rows.rewrites,
+        removed: rows.removed,
+        skipped: rows.skipped,
+        notices: replay_notices(source, rows),
+        confirmation: must_ask.then(|| replay_warnings(source, rows).join("; ")),
     }
 }
 

@@ -23,7 +23,7 @@ Examples:
 
 It reads what the source still has, with the newest version of the view. The new rows replace the earlier ones in one commit, and \
 keep the times at which those were known. Rows that the source no longer has stay, and erased people stay out. It asks before \
-withdrawn rows return. It is safe to run it again.";
+withdrawn rows return, and if rows could be lost, stay wrong or count twice. It is safe to run it again.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]

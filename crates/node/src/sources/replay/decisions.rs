@@ -158,7 +158,14 @@ pub(super) fn rows_to_write(
     rewritten_from: Option<i64>,
     counts: &mut ReplayedRows,
 ) -> Vec<PlannedRow> {
-    for one in &rows {
+    // A message can stand for several versions of its row. It counts once, and only as unchanged if they all are.
+    let mut counted = BTreeSet::new();
+    let changed = rows.iter().filter(|one| !one.is_unchanged());
+    for one in changed.chain(rows.iter().filter(|one| one.is_unchanged())) {
+        let is_live = one.stored.is_some_and(|stored| stored.standing == Standing::Live);
+        if is_live && one.message.is_some_and(|message| !counted.insert(message.number)) {
+            continue;
+        }
         match one.stored {
             Some(stored) if one.is_kept() => counts.kept += u64::from(stored.committed < rules.began),
             Some(_) if one.is_unchanged() => counts.unchanged += 1,
@@ -198,7 +205,8 @@ mod tests {
     }
 
     fn replaced(stored: StoredRow, place: u64) -> Vec<PlannedRow> {
-        let row = RowSummary { place: (place, 0), id: stored.row.id, content: (1, 1), created: None };
+        let row =
+            RowSummary { place: (place, 0), id: stored.row.id, content: (1, 1), ..RowSummary::default() };
         let message = MessageRow { row, ..MessageRow::default() };
         let (new, removal) = PlannedRow::replacing(message, &PairedRow { message: 0, stated: None, stored });
         removal.into_iter().chain([new]).collect()

@@ -15,6 +15,7 @@ use tokio::{sync::mpsc, task::spawn_blocking};
 
 use super::{
     ReplayOptions, ReplayedRows,
+    candidates::with_required_fields,
     decisions::ReplayRules,
     partitions::ReplayDirectory,
     plan::ReplayPlan,
@@ -55,6 +56,9 @@ struct ReplayWork {
     last_fill: Option<LoadId>,
     /// Whether some rows of its history had the times at which they were read.
     had_times_of_reading: bool,
+    /// Whether the source has only the last version of each row.
+    has_only_present: bool,
+    has_filter: bool,
     /// The messages that are rejected, once all are read.
     rejected: u64,
     has_caught_up: bool,
@@ -113,6 +117,9 @@ impl<'a> HistoryReplay<'a> {
                 .iter()
                 .any(|view| view.history == newest.history && has_times_of_reading(source, view)),
             newest,
+            has_only_present: rules.compares
+                || matches!(source.origin, Origin::Table { .. } | Origin::Delta { .. }),
+            has_filter: source.filter.is_some(),
             rejected: 0,
             has_caught_up: false,
         };
@@ -215,7 +222,17 @@ impl<'a> HistoryReplay<'a> {
         let read = self.work.read.clone();
         let began = self.began;
         let converting = spawn_blocking(move || -> Result<()> {
-            let converted = targets.converter.convert(&all, &erased, began)?;
+            let obeys_filter = index < read.lock().selecting_versions();
+            let converted = if obeys_filter {
+                targets.converter.convert(&all, &erased, began)?
+            } else {
+                let (candidates, positions) = with_required_fields(&all, &targets.newest);
+                let mut converted = targets.converter.convert(&candidates, &erased, began)?;
+                for position in &mut converted.positions {
+                    *position = positions[*position];
+                }
+                converted
+            };
             let envelopes: Vec<&Envelope> = all.iter().flat_map(|messages| &messages.envelopes).collect();
 
             // A batch can be grouped by schema, so messages are numbered by their offsets.
@@ -311,7 +328,14 @@ impl ReplayWork {
             .await??;
         self.check_additions(&plan)?;
         let rewritten_from = plan.rewritten_from;
-        let counts = ReplayedRows { rewrites: rewritten_from.is_some(), ..plan.counts };
+        // Earlier conditions are not stored, so any kept row can be one that `where` leaves out now.
+        let may_be_outdated = self.has_only_present && (plan.counts.replaced > 0 || self.has_filter);
+        let counts = ReplayedRows {
+            rewrites: rewritten_from.is_some(),
+            outdated: if may_be_outdated { plan.kept_values } else { 0 },
+            rejected: self.rejected,
+            ..plan.counts.clone()
+        };
         if has_dependent_changes && (counts.rewrites || counts.added + counts.returned > 0) {
             return Err(refusal(
                 "the updates and deletions of its topic depend on the rows before them, so only the features of present rows can be \

@@ -3,6 +3,7 @@
 //! A stored row does not say which message it was. So each message is converted by every version of the view (`reading`), and paired with
 //! the row that equals one of the results (`pairing`). Its new row takes the time from which that one counts (`decisions`).
 
+mod candidates;
 mod decisions;
 mod history;
 mod pairing;
@@ -29,7 +30,7 @@ pub struct ReplayOptions {
 }
 
 /// What a replay does.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReplayedRows {
     /// Rows that get other values, keys or times.
     pub replaced: u64,
@@ -51,6 +52,16 @@ pub struct ReplayedRows {
     pub skipped: u64,
     /// Replaced rows without an id that may be other events than their messages.
     pub guessed: u64,
+    /// Kept rows that may be added ones with another form of their keys, id or time.
+    pub doubled: u64,
+    /// Kept rows of a table or mirror that may differ from what the definition would have stored.
+    pub outdated: u64,
+    /// Rows in which a value becomes null.
+    pub emptied: u64,
+    /// The features that are null in all that was read.
+    pub empty_features: Vec<String>,
+    /// The messages or files that wait for a retry.
+    pub rejected: u64,
     /// Whether its load takes the place of earlier commits.
     pub rewrites: bool,
     /// Its load, once that is committed.
@@ -58,10 +69,11 @@ pub struct ReplayedRows {
 }
 
 impl ReplayedRows {
-    /// Whether withdrawn rows would return, or the newest version would lack some.
+    /// Whether withdrawn rows would return, or rows could be lost, stay wrong or count twice.
     pub fn needs_confirmation(&self) -> bool {
-        self.load.is_none()
-            && (self.returned + self.skipped + self.guessed > 0 || (self.left_behind > 0 && self.added > 0))
+        let lost = self.skipped + self.guessed + self.removed + self.emptied;
+        let doubtful = self.returned + self.doubled + self.outdated;
+        self.load.is_none() && (lost + doubtful > 0 || (self.left_behind > 0 && self.added > 0))
     }
 
     fn is_to_commit(&self, options: ReplayOptions) -> bool {

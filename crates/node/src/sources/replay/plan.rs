@@ -34,6 +34,8 @@ pub(super) struct ReplayPlan {
     pub(super) counts: ReplayedRows,
     /// The added rows that no version has had.
     pub(super) never_stored: u64,
+    /// The kept rows that are not deletions.
+    pub(super) kept_values: u64,
     /// The commit time from which the load takes the place of all rows, if it does.
     pub(super) rewritten_from: Option<TimestampUs>,
     live: ViewRows,
@@ -76,11 +78,13 @@ impl ReplayPlan {
         let mut plan = Self {
             counts: ReplayedRows {
                 unfit: read.unfit,
+                empty_features: read.empty_features(),
                 guessed: pairing.guessed,
                 left_behind: left_behind(read, &mut stored, &pairing)?,
                 ..counts
             },
             never_stored: 0,
+            kept_values: 0,
             rewritten_from: None,
             live,
             of_stored: Partitions::new(&read.directory)?,
@@ -89,12 +93,18 @@ impl ReplayPlan {
 
         // The first pass finds the oldest row that has to go. All rows from its commit on are written again.
         let mut first: Option<i64> = None;
+        let mut added_from = i64::MAX;
         let counts_copies =
             read.newest.identity != Some(EventIdentity::Row) && is_read_without_ids(replica, &read.newest);
         for partition in planned.numbers() {
             cancellation.check()?;
             for rows in by_place(planned.read(partition)?) {
                 let settled = settle(rows, read.rules, &mut first)?;
+                for one in settled.iter().filter(|one| one.stored.is_none()) {
+                    // A time in the future does not say when its row could have been stored.
+                    let time = one.row.event_time;
+                    added_from = added_from.min(if time > read.rules.began { i64::MIN } else { time });
+                }
                 // Windows over an earlier version without ids would count a copy beside its original.
                 if counts_copies && !settled.iter().all(PlannedRow::is_unchanged) {
                     first = Some(0);
@@ -110,12 +120,30 @@ impl ReplayPlan {
             cancellation.check()?;
             for rows in by_place(planned.read(partition)?) {
                 let settled = settle(rows, read.rules, &mut None)?;
+                plan.count_doubts(&settled, added_from, read.rules.began);
                 for row in rows_to_write(settled, read.rules, first, &mut plan.counts) {
                     plan.choose(&row)?;
                 }
             }
         }
         Ok(plan)
+    }
+
+    /// Counts what needs a confirmation. `added_from` is the first event time of the rows that were never stored.
+    fn count_doubts(&mut self, settled: &[PlannedRow], added_from: i64, began: i64) {
+        for one in settled {
+            let Some(stored) = one.stored else { continue };
+            if stored.row.is_deletion {
+                continue;
+            }
+            if one.message.is_some() {
+                self.counts.emptied += u64::from(one.row.lacks_value_of(&stored.row));
+            } else if stored.committed < began {
+                self.kept_values += 1;
+                // Its event time can be what is wrong, so the time of its commit counts, too.
+                self.counts.doubled += u64::from(stored.committed.max(stored.row.event_time) >= added_from);
+            }
+        }
     }
 
     fn choose(&mut self, planned: &PlannedRow) -> Result<()> {
@@ -192,7 +220,7 @@ fn planned_rows(
                 add(PlannedRow::added(message, arrival))?;
             }
             // A deletion is stored at the times of the row that it finds, or not at all.
-            counts.skipped += u64::from(is_missing && read.has_dependent_changes && !message.is_deletion);
+            counts.skipped += u64::from(is_missing && read.has_dependent_changes && !message.row.is_deletion);
             for pair in &own {
                 let (new, removal) = PlannedRow::replacing(message, pair);
                 add(new)?;

@@ -103,9 +103,11 @@ impl<'a> StateReplay<'a> {
         let may_return = !node.meta().read().withdrawn_by_callers(view.history).is_empty();
         let deleted = if deletes { differences.vanished } else { 0 };
         let returned = if may_return { differences.written.saturating_sub(deleted) } else { 0 };
+        let rejected = writer.count_rejected().await?;
         let mut counts = ReplayedRows {
             replaced: differences.written - returned,
             returned,
+            rejected,
             kept: differences.vanished - deleted,
             ..ReplayedRows::default()
         };

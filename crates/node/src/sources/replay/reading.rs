@@ -7,7 +7,7 @@ use std::{
 };
 
 use arrow::{
-    array::{AsArray, RecordBatch, TimestampMicrosecondArray},
+    array::{Array, AsArray, RecordBatch, TimestampMicrosecondArray},
     datatypes::TimestampMicrosecondType,
     ipc::{reader::StreamReader, writer::StreamWriter},
 };
@@ -47,6 +47,8 @@ pub(super) struct ReadMessages {
     pub(super) unfit: u64,
     /// Whether a topic has changes whose rows depend on what the view had when they came.
     pub(super) has_dependent_changes: bool,
+    /// For each feature, whether a row has a value in it.
+    has_values: Vec<bool>,
     filter: RowFilter,
     spool: StreamWriter<BufWriter<File>>,
     spooled: u64,
@@ -69,6 +71,7 @@ impl ReadMessages {
         let spool = StreamWriter::try_new_buffered(file, ViewSchema::of(&newest).arrow())?;
         let fitting = Partitions::new(&directory)?;
         Ok(Self {
+            has_values: vec![false; newest.features.len()],
             directory,
             newest,
             rules,
@@ -85,6 +88,18 @@ impl ReadMessages {
     /// The number of [`Self::versions`] that obey `where`.
     pub(super) fn selecting_versions(&self) -> usize {
         if self.rules.removes_excluded { self.versions.len() / 2 } else { self.versions.len() }
+    }
+
+    /// The features that are null in all rows, if there are rows.
+    pub(super) fn empty_features(&self) -> Vec<String> {
+        if self.spooled == 0 {
+            return Vec::new();
+        }
+        let features = self.newest.features.iter().zip(&self.has_values);
+        features
+            .filter(|(_, has_values)| !**has_values)
+            .map(|(feature, _)| feature.name.to_string())
+            .collect()
     }
 
     /// Adds canonical rows of the version at an index. Their created time is [`ReplayRules::began`] if they have none of their own.
@@ -109,6 +124,9 @@ impl ReadMessages {
 
     fn add_newest(&mut self, rows: &RecordBatch, messages: Vec<MessageRow>) -> Result<()> {
         let schema = ViewSchema::of(&self.newest);
+        for (has_values, column) in self.has_values.iter_mut().zip(&rows.columns()[schema.features()]) {
+            *has_values |= column.null_count() < column.len();
+        }
         let verdict = self.filter.rules.as_ref().map(|rules| rules.judge(rows.clone())).transpose()?;
 
         // With the earliest event time, each erasure of a key covers its row.
@@ -126,7 +144,6 @@ impl ReadMessages {
                 self.unfit += 1;
             } else if times.value(row) >= self.filter.since {
                 message.position = self.spooled + row as u64;
-                message.is_deletion = rows.column(schema.deleted()).as_boolean().value(row);
                 message.may_be_added = times.value(row) >= retained_from
                     && never_erased.as_ref().is_none_or(|marks| marks.value(row));
                 self.fitting.add(message.number / NUMBERS_IN_PARTITION, &message)?;

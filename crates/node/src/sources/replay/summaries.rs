@@ -37,6 +37,16 @@ pub(super) struct RowSummary {
     /// The created time. In a message, `None` leaves it to the arrival.
     #[n(3)]
     pub(super) created: Option<i64>,
+    #[n(4)]
+    pub(super) event_time: i64,
+    /// A bit for each feature that has a value. Beyond 64 features, they share bits.
+    #[n(5)]
+    pub(super) value_bits: u64,
+    /// The number of those features.
+    #[n(6)]
+    pub(super) value_count: u32,
+    #[n(7)]
+    pub(super) is_deletion: bool,
 }
 
 /// What one version of the view makes of a message.
@@ -56,8 +66,6 @@ pub(super) struct MessageRow {
     /// Whether it may become a row without having been one. An erasure or the retention may have removed it.
     #[n(4)]
     pub(super) may_be_added: bool,
-    #[n(5)]
-    pub(super) is_deletion: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, Encode, Decode)]
@@ -100,6 +108,10 @@ impl RowSummary {
     pub(super) fn identity(&self) -> (Digest, Option<Digest>) {
         (self.place, self.id)
     }
+
+    pub(super) fn lacks_value_of(&self, old: &Self) -> bool {
+        (old.value_bits & !self.value_bits) != 0 || old.value_count > self.value_count
+    }
 }
 
 /// Summarises rows that begin with the canonical columns of `version`. A feature that this lacks counts as null, as in its stored rows.
@@ -124,6 +136,17 @@ pub(super) fn summarise(
         }
         columns.push(values);
     }
+    let mut present = vec![(0_u64, 0_u32); rows.num_rows()];
+    for (feature, values) in columns[schema.event_time() + 1..].iter().enumerate() {
+        for (row, (bits, count)) in present.iter_mut().enumerate() {
+            if values.is_valid(row) {
+                *bits |= 1_u64 << (feature % 64);
+                *count += 1;
+            }
+        }
+    }
+    let event_times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
+    let deletions = rows.column(schema.deleted()).as_boolean();
     columns.push(rows.column(schema.deleted()).clone());
     let contents = sort_keys(&columns)?;
     let ids = EventIds::of(&ids)?;
@@ -135,6 +158,10 @@ pub(super) fn summarise(
         id: if has_versions { ids.get(row).map(digest) } else { None },
         content: digest(contents.row(row).as_ref()),
         created: created.filter(|times| times.is_valid(row)).map(|times| times.value(row)),
+        event_time: event_times.value(row),
+        value_bits: present[row].0,
+        value_count: present[row].1,
+        is_deletion: deletions.value(row),
     };
     Ok((0..rows.num_rows()).map(summary).collect())
 }
