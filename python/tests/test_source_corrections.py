@@ -1,5 +1,6 @@
 """Sources whose first definition was wrong, and is corrected as their messages advise."""
 
+import deltalake
 import lineate
 import pyarrow as pa
 import pytest
@@ -47,7 +48,6 @@ def test_another_condition_names_the_replay(topic, capsys):  # noqa: F811
 
 
 def test_a_mirror_of_delta_is_compared_when_its_condition_changes(tmp_path):
-    deltalake = pytest.importorskip("deltalake")
     deltalake.write_deltalake(tmp_path / "lake/t", pa.Table.from_pylist([row(1, 5.0), row(2, 6.0, number=2)]))
     connection = {"name": "c", "projects": ["main"], "url": (tmp_path / "lake").as_uri()}
     definitions = DEFINITIONS.replace("VIEW", "").replace("topic: t", "delta: t, changes: mirror")

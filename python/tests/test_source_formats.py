@@ -10,12 +10,13 @@ import subprocess
 import threading
 import uuid
 
+import confluent_kafka
+import fastavro
 import lineate
 import pytest
+from google.protobuf import type_pb2
 from program import DEADLINE_S, binary
 
-confluent_kafka = pytest.importorskip("confluent_kafka")
-fastavro = pytest.importorskip("fastavro")
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
 SECRET = "the-secret-of-the-client"
@@ -121,7 +122,6 @@ def test_the_last_message_wins_if_the_records_of_a_union_alternate(world):
 
 
 def test_a_retry_decodes_protobuf_and_its_keys_once_the_registry_has_their_schemas(world):
-    type_pb2 = pytest.importorskip("google.protobuf.type_pb2")
     key = record("Key", id="long")
     for card, number in [(1, 0), (2, -5)]:
         value = type_pb2.EnumValue(name="x", number=number).SerializeToString()

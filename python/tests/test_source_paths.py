@@ -4,6 +4,7 @@ import datetime
 import json
 from unittest import mock
 
+import fastavro
 import lineate
 import psycopg
 import pyarrow as pa
@@ -77,7 +78,6 @@ def test_a_primary_is_found_although_sessions_are_read_only(postgresql, tmp_path
 
 
 def test_a_union_of_numbers_in_avro_fits_floats(tmp_path):
-    fastavro = pytest.importorskip("fastavro")
     fields = {"id": "long", "at": "string", "x": ["null", "long", "double"]}
     schema = {"type": "record", "name": "Row", "fields": [{"name": name, "type": of} for name, of in fields.items()]}
     lake = tmp_path / "lake"

@@ -31,6 +31,7 @@
 //! There is no mode that coerces: it would lose values without a trace, and training sets would differ from the data.
 
 mod arrow_columns;
+mod connect_decimals;
 mod conversion_error;
 mod created_times;
 mod date_and_time;
@@ -59,6 +60,7 @@ mod text_times;
 mod unpacked;
 pub mod values;
 
+pub use connect_decimals::decimal_text;
 pub use created_times::{Calendar, CreatedTimeRule};
 pub use dialect::check_file_options;
 pub use file_schema::FileSchema;

@@ -17,7 +17,7 @@ use lineate_node::{
     sources::{ConvertedBatch, SourceWriter, SpooledRows},
 };
 use lineate_state::{
-    catalog::sources::{ENVELOPE, KEY},
+    catalog::sources::{ENVELOPE, KEY, is_timed_by_source},
     command::{SourceStep, StreamedFrom},
 };
 use lineate_types::{DataType, EventIdentity, Name, TimestampUs, ViewDefinition};
@@ -261,9 +261,7 @@ pub(crate) fn columns(views: &[&ViewDefinition]) -> Columns {
         ids,
         created_time,
         identity,
-        is_timed_by_source: views
-            .iter()
-            .all(|view| view.source_of(&view.event_time) == Some(lineate_state::catalog::sources::TIMESTAMP)),
+        is_timed_by_source: views.iter().copied().all(is_timed_by_source),
         shortest_ttl: views.iter().filter_map(|view| view.ttl).min(),
     }
 }

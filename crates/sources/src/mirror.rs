@@ -11,7 +11,7 @@ use lineate_node::{
     sources::{ComparedFile, SourceFile, SourceWriter},
 };
 use lineate_state::{
-    catalog::sources::TIMESTAMP,
+    catalog::sources::is_timed_by_source,
     command::{KnownFile, SourcePosition, SourceStep},
 };
 use lineate_types::{EventIdentity, Hash, TimestampUs, limits};
@@ -139,8 +139,8 @@ fn renewal_us(writer: &SourceWriter<'_>) -> Option<i64> {
 }
 
 /// Whether the rows have no event time of their own.
-fn is_snapshot(writer: &SourceWriter<'_>) -> bool {
-    writer.views().any(|view| view.source_of(&view.event_time) == Some(TIMESTAMP))
+fn lacks_event_times(writer: &SourceWriter<'_>) -> bool {
+    writer.views().any(is_timed_by_source)
 }
 
 impl FolderMirror<'_> {
@@ -166,7 +166,7 @@ impl FolderMirror<'_> {
 
     async fn tag_of(&self, writer: &SourceWriter<'_>, listed: &[ListedFile]) -> Result<String, Failure> {
         // An erased key can only come back once a snapshot after its erasure has lacked it.
-        let erasures = if is_snapshot(writer) { writer.count_erasures().await? } else { 0 };
+        let erasures = if lacks_event_times(writer) { writer.count_erasures().await? } else { 0 };
         let text = format!("folder {} {} {erasures}", hash_of_files(listed), newest_version(writer));
         let tags = self.task.node.sources().tags(&[text]).await?;
         Ok(tags.iter().map(Hash::to_string).collect())
@@ -179,7 +179,7 @@ impl FolderMirror<'_> {
         listed: &[ListedFile],
         now: TimestampUs,
     ) -> Result<bool, Failure> {
-        if is_snapshot(writer) {
+        if lacks_event_times(writer) {
             return Ok(false);
         }
         let mut changed = files::tagged(self.task, listed.to_vec()).await?;
@@ -212,7 +212,7 @@ impl FolderMirror<'_> {
         let mut known: Vec<(Hash, KnownFile)> = Vec::new();
         let mut notices: BTreeSet<String> = BTreeSet::new();
         // The rows of an unchanged file are only written again for a new version, a renewal, or after a withdrawal.
-        let names_unchanged = !self.has_read || is_snapshot(writer) || has_withdrawals(task, writer);
+        let names_unchanged = !self.has_read || lacks_event_times(writer) || has_withdrawals(task, writer);
         let mut changed_files: Vec<ComparedFile> = Vec::new();
         let mut unchanged_files: Vec<ComparedFile> = Vec::new();
 
@@ -245,7 +245,7 @@ impl FolderMirror<'_> {
                 }
                 // No modification time says when a file was restored, or when the one that hid its rows was deleted.
                 let may_change_rows = scope == FileScope::All && self.position.read_at > 0;
-                let time = if may_change_rows || is_snapshot(writer) {
+                let time = if may_change_rows || lacks_event_times(writer) {
                     at
                 } else {
                     one.file.modified.clamp(earliest, at)

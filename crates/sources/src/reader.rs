@@ -15,13 +15,15 @@ use arrow::datatypes::{Schema, SchemaRef};
 use bytes::Bytes;
 use lineate_intake::folded;
 use lineate_types::TimestampUs;
-use tokio::{runtime::Handle, sync::mpsc::Sender};
+use tokio::{
+    runtime::Handle,
+    sync::{mpsc::Sender, oneshot},
+};
 
 pub use lineate_node::{
     api::{Content, Envelope, Messages, RowHistory, RowTiming},
     sources::SurveyNeed,
 };
-pub use lineate_state::catalog::sources::Changes as ChangeMode;
 pub use lineate_state::{
     catalog::sources::{Changes, MessageFormat, Origin, Source},
     command::{Offsets, SourcePosition as Position},
@@ -182,10 +184,10 @@ pub(crate) enum Event {
     Batch(Batch),
     Progress(Progress),
     Alive,
-    HasExpiredRows(TimestampUs, tokio::sync::oneshot::Sender<bool>),
-    LastRelease(tokio::sync::oneshot::Sender<Option<TimestampUs>>),
-    CountViewRows(tokio::sync::oneshot::Sender<Option<u64>>),
-    SurveyNeed(tokio::sync::oneshot::Sender<SurveyNeed>),
+    HasExpiredRows(TimestampUs, oneshot::Sender<bool>),
+    LastRelease(oneshot::Sender<Option<TimestampUs>>),
+    CountViewRows(oneshot::Sender<Option<u64>>),
+    SurveyNeed(oneshot::Sender<SurveyNeed>),
 }
 
 /// Takes what a reader has read. Its methods block while the store is busy, and fail with [`Failure::Closed`] when the reader should end.
@@ -228,33 +230,29 @@ impl Sink {
 
     /// Asks whether erasures call for a look at the whole table. Waits for the commits so far.
     pub fn survey_need(&mut self) -> Result<SurveyNeed, Failure> {
-        let (answer, answered) = tokio::sync::oneshot::channel();
-        self.send(Event::SurveyNeed(answer))?;
-        answered.blocking_recv().map_err(|_| Failure::Closed)
+        self.ask(Event::SurveyNeed)?.ok_or(Failure::Closed)
     }
 
     /// Asks when held rows were last released into the view.
     pub fn last_release(&mut self) -> Result<Option<TimestampUs>, Failure> {
-        let (answer, answered) = tokio::sync::oneshot::channel();
-        self.send(Event::LastRelease(answer))?;
-        // A replay does not answer.
-        Ok(answered.blocking_recv().ok().flatten())
+        Ok(self.ask(Event::LastRelease)?.flatten())
     }
 
     /// Counts the keys or events of the view after the commits so far. `None` if they need not be checked against the table.
     pub fn count_view_rows(&mut self) -> Result<Option<u64>, Failure> {
-        let (answer, answered) = tokio::sync::oneshot::channel();
-        self.send(Event::CountViewRows(answer))?;
-        // A replay does not answer.
-        Ok(answered.blocking_recv().ok().flatten())
+        Ok(self.ask(Event::CountViewRows)?.flatten())
     }
 
     /// Asks whether a comparison at this time would delete expired rows, even if the table is unchanged. Waits for the commits so far.
     pub fn has_expired_rows(&mut self, at: TimestampUs) -> Result<bool, Failure> {
-        let (answer, answered) = tokio::sync::oneshot::channel();
-        self.send(Event::HasExpiredRows(at, answer))?;
-        // A replay does not answer.
-        Ok(answered.blocking_recv().unwrap_or(false))
+        Ok(self.ask(|answer| Event::HasExpiredRows(at, answer))?.unwrap_or(false))
+    }
+
+    /// Sends a question, and waits for its answer. `None` if the question is dropped, as most are in a replay.
+    fn ask<T>(&mut self, question: impl FnOnce(oneshot::Sender<T>) -> Event) -> Result<Option<T>, Failure> {
+        let (answer, answered) = oneshot::channel();
+        self.send(question(answer))?;
+        Ok(answered.blocking_recv().ok())
     }
 
     /// Shows that the reader has not stalled, and checks that it should go on.

@@ -80,8 +80,11 @@ struct ComparisonPass<'a> {
     remainder: u64,
     passes: u64,
     remains: HashMap<RowIdentity, Remains>,
+    /// For each identity, the latest created time of the rows that the version removes.
     old_times: CreatedTimes<'a>,
+    /// The same for the rows that the table has afterwards, as far as they were searched.
     remaining_times: CreatedTimes<'a>,
+    /// The files with unchanged rows that must be sent again.
     with_duplicates: Vec<Part>,
 }
 

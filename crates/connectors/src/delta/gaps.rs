@@ -9,7 +9,7 @@ use std::{
 };
 
 use delta_kernel::{FileMeta, Snapshot, SnapshotRef};
-use lineate_sources::reader::{ChangeMode, Failure, Gap, Identity, Request};
+use lineate_sources::reader::{Changes as ChangeMode, Failure, Gap, Identity, Request};
 
 use super::{
     log::Changes,

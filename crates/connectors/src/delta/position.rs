@@ -29,7 +29,7 @@ pub(super) struct TablePosition {
     /// The first and the last version for which vacuumed files could not be searched for duplicates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) unsearched: Option<(u64, u64)>,
-    /// The first and the last version whose deletions hide earlier rows that the table still has.
+    /// The first and the last version whose deletions hide earlier rows that the table still has. The node reads this field, too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) hiding: Option<(u64, u64)>,
     /// Tells the store that the rows of one commit were the whole table at this time. It removes the field.
@@ -42,6 +42,7 @@ pub(super) struct TablePosition {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) conditions: Option<u32>,
     /// Whether all versions since the first snapshot only added rows. Then the view has the created times that the table states.
+    /// The node reads this field, too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) only_appends: bool,
     /// Whether a snapshot is read once the source has caught up, to replace lost rows.

@@ -63,9 +63,10 @@ async fn answer(request: RequestBuilder, setting: &str) -> Result<(StatusCode, V
 }
 
 fn unanswered(error: reqwest::Error) -> String {
-    match error.is_timeout() {
-        true => format!("does not answer within {} s", TIMEOUT.as_secs()),
-        false => format!("cannot be reached: {}", root_cause(&error.without_url())),
+    if error.is_timeout() {
+        format!("does not answer within {} s", TIMEOUT.as_secs())
+    } else {
+        format!("cannot be reached: {}", root_cause(&error.without_url()))
     }
 }
 

@@ -9,7 +9,6 @@
 mod avro;
 mod batch;
 mod client;
-mod decimal;
 mod decoder;
 mod follower;
 mod framing;

@@ -30,7 +30,7 @@ pub(super) enum Payload {
 
 /// What the messages of a run have in common.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Form {
+enum PayloadForm {
     Tombstone,
     Json,
     Avro(RecordTypeId),
@@ -38,7 +38,7 @@ enum Form {
 }
 
 /// The decoded records of one type.
-struct Rows {
+struct DecodedRecords {
     batch: RecordBatch,
     /// How many of them are in earlier runs.
     taken: usize,
@@ -54,12 +54,12 @@ impl Payload {
         }
     }
 
-    fn form(&self) -> Form {
+    fn form(&self) -> PayloadForm {
         match self {
-            Self::Tombstone => Form::Tombstone,
-            Self::Json(_) => Form::Json,
-            Self::Avro(record) => Form::Avro(record.record_type_id()),
-            Self::Unreadable(..) => Form::Unreadable,
+            Self::Tombstone => PayloadForm::Tombstone,
+            Self::Json(_) => PayloadForm::Json,
+            Self::Avro(record) => PayloadForm::Avro(record.record_type_id()),
+            Self::Unreadable(..) => PayloadForm::Unreadable,
         }
     }
 }
@@ -77,7 +77,7 @@ pub(super) fn grouped(mut messages: Vec<Message>) -> Vec<Message> {
 pub(super) fn runs(mut messages: Vec<Message>) -> Vec<Messages> {
     let mut decoded = decode_avro(&mut messages);
     let alike = messages.chunk_by(|one, next| one.payload.form() == next.payload.form());
-    let forms: Vec<(Form, usize)> = alike.map(|run| (run[0].payload.form(), run.len())).collect();
+    let forms: Vec<(PayloadForm, usize)> = alike.map(|run| (run[0].payload.form(), run.len())).collect();
     let mut messages = messages.into_iter();
     let mut runs = Vec::with_capacity(forms.len());
     for (form, length) in forms {
@@ -94,9 +94,9 @@ pub(super) fn runs(mut messages: Vec<Message>) -> Vec<Messages> {
             }
         }
         let content = match form {
-            Form::Json => Content::Json(objects),
-            Form::Tombstone | Form::Unreadable => Content::Unreadable(unreadable),
-            Form::Avro(id) => {
+            PayloadForm::Json => Content::Json(objects),
+            PayloadForm::Tombstone | PayloadForm::Unreadable => Content::Unreadable(unreadable),
+            PayloadForm::Avro(id) => {
                 let rows =
                     decoded.get_mut(&id).expect("invariant: a record without a row has become unreadable");
                 rows.taken += length;
@@ -109,10 +109,10 @@ pub(super) fn runs(mut messages: Vec<Message>) -> Vec<Messages> {
 }
 
 /// Decodes the records of each type as one batch. Those that fail become unreadable.
-fn decode_avro(messages: &mut [Message]) -> BTreeMap<RecordTypeId, Rows> {
+fn decode_avro(messages: &mut [Message]) -> BTreeMap<RecordTypeId, DecodedRecords> {
     let mut by_type: BTreeMap<RecordTypeId, Vec<&mut Payload>> = BTreeMap::new();
     for message in messages {
-        if let Form::Avro(id) = message.payload.form() {
+        if let PayloadForm::Avro(id) = message.payload.form() {
             by_type.entry(id).or_default().push(&mut message.payload);
         }
     }
@@ -125,7 +125,7 @@ fn decode_avro(messages: &mut [Message]) -> BTreeMap<RecordTypeId, Rows> {
         });
         match batch {
             Ok(batch) => {
-                decoded.insert(id, Rows { batch, taken: 0 });
+                decoded.insert(id, DecodedRecords { batch, taken: 0 });
             }
             Err(why) => reject_where(&mut payloads, |_| Some(why.clone())),
         }

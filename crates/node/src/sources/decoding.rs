@@ -30,7 +30,7 @@ const TOO_LARGE: &str = "it decodes now, but is too large to be retried; send it
 
 /// What is decoded of a message.
 #[derive(Clone, Copy)]
-enum Part {
+enum MessagePart {
     Value,
     Key,
 }
@@ -45,7 +45,7 @@ impl SourceWriter<'_> {
         &mut self,
         decode: impl Fn(&[Bytes]) -> Result<Vec<Messages>> + Clone + Send + 'static,
     ) -> Result<()> {
-        self.decode_part(Part::Value, decode).await
+        self.decode_part(MessagePart::Value, decode).await
     }
 
     /// The same for their keys, which `decode` returns in envelopes. Internal.
@@ -57,12 +57,12 @@ impl SourceWriter<'_> {
         &mut self,
         decode: impl Fn(&[Bytes]) -> Result<Vec<Messages>> + Clone + Send + 'static,
     ) -> Result<()> {
-        self.decode_part(Part::Key, decode).await
+        self.decode_part(MessagePart::Key, decode).await
     }
 
     async fn decode_part(
         &mut self,
-        part: Part,
+        part: MessagePart,
         decode: impl Fn(&[Bytes]) -> Result<Vec<Messages>> + Clone + Send + 'static,
     ) -> Result<()> {
         for keys in self.undecoded_groups(part).await? {
@@ -71,8 +71,8 @@ impl SourceWriter<'_> {
                 let decode = decode.clone();
                 let decoding = tokio::task::spawn_blocking(move || {
                     let changed = match part {
-                        Part::Value => decode_some(&mut left, decode)?,
-                        Part::Key => decode_some_keys(&mut left, decode)?,
+                        MessagePart::Value => decode_some(&mut left, decode)?,
+                        MessagePart::Key => decode_some_keys(&mut left, decode)?,
                     };
                     Ok::<_, Error>((changed, left))
                 });
@@ -85,7 +85,7 @@ impl SourceWriter<'_> {
     }
 
     /// The keys of the undecoded messages, in groups that fit into memory.
-    async fn undecoded_groups(&self, part: Part) -> Result<Vec<Vec<EntityKey>>> {
+    async fn undecoded_groups(&self, part: MessagePart) -> Result<Vec<Vec<EntityKey>>> {
         // The ids of schemas in the messages of an earlier topic can be those of another registry.
         let start = self.start_of_places();
         let add = move |groups: &mut Vec<(usize, Vec<EntityKey>)>, rows: RecordBatch| {
@@ -106,7 +106,7 @@ impl SourceWriter<'_> {
         Ok(groups.into_iter().map(|(_, keys)| keys).collect())
     }
 
-    async fn undecoded_at(&self, part: Part, keys: Vec<EntityKey>) -> Result<Vec<Rejected>> {
+    async fn undecoded_at(&self, part: MessagePart, keys: Vec<EntityKey>) -> Result<Vec<Rejected>> {
         let add = move |all: &mut Vec<Rejected>, rows: RecordBatch| {
             all.extend(undecoded(&rows, part)?);
             Ok(())
@@ -118,7 +118,7 @@ impl SourceWriter<'_> {
     /// Commits what became of some messages of a group, except those that were erased or discarded while the registry answered.
     async fn replace_undecoded(
         &mut self,
-        part: Part,
+        part: MessagePart,
         group: Vec<EntityKey>,
         mut changed: Vec<Rejected>,
     ) -> Result<()> {
@@ -140,13 +140,13 @@ impl SourceWriter<'_> {
 }
 
 /// The messages among rows of the rejected view in which a part begins like the id of a schema. Such a value is their payload.
-fn undecoded(rows: &RecordBatch, part: Part) -> Result<Vec<Rejected>> {
+fn undecoded(rows: &RecordBatch, part: MessagePart) -> Result<Vec<Rejected>> {
     let all = Rejected::of_rows(rows)?;
     // `of_rows` has checked its type.
     let values = rows.column(PAYLOAD_BYTES_COLUMN).as_binary::<i32>();
     let is_framed = |bytes: &[u8]| matches!(bytes, [0 | 1, ..]);
     let selected = |(one, value): (Rejected, Option<&[u8]>)| match part {
-        Part::Value => {
+        MessagePart::Value => {
             let payload = one
                 .payload
                 .as_deref()
@@ -155,7 +155,7 @@ fn undecoded(rows: &RecordBatch, part: Part) -> Result<Vec<Rejected>> {
                 .map(Bytes::copy_from_slice)?;
             Some(Rejected { payload: Some(payload), ..one })
         }
-        Part::Key => {
+        MessagePart::Key => {
             // A message that has only bytes is not retried, and would lose them if it were written again here.
             let is_whole = one.payload.is_some() || value.is_none();
             let is_undecoded = one.envelope.decoded_key.is_none() && is_framed(&framed_key(&one));

@@ -13,7 +13,7 @@ use arrow::{
 use lineate_intake::values;
 use lineate_replica::{ErasedEntities, read::WantedRows};
 use lineate_segment::schema::{EntityKeys, ViewSchema};
-use lineate_state::catalog::sources::{Changes, Origin, TIMESTAMP};
+use lineate_state::catalog::sources::{Changes, Origin, is_timed_by_source};
 use lineate_types::{EntityKey, Hash, KeyType, TimestampUs, ViewDefinition, limits};
 
 use super::{SourceWriter, lingering_keys::LingeringKeys, rejected};
@@ -152,6 +152,7 @@ impl SourceWriter<'_> {
         // Find the erased keys, in the rows that fit and in those that do not.
         let erased = erasures.of_view(self.node.replica(), view);
         let Some(rows) = converted.rows.first() else { return Ok(Vec::new()) };
+        // Find the erased keys: first in the rows that fit the view, then in the rejected ones.
         let mut mentions = mentions_in(rows, view, &erased)?;
         let fitting = mentions.len();
         let only_keys =
@@ -174,12 +175,13 @@ impl SourceWriter<'_> {
             returned,
             has_events: view.identity.is_some(),
             has_ids: !id_positions(view).is_empty(),
-            renews_times: repeats_rows && view.source_of(&view.event_time) == Some(TIMESTAMP),
+            renews_times: repeats_rows && is_timed_by_source(view),
             is_first_read: self.stored_position().is_none(),
             hides_moves: view.identity.is_some()
                 && self.stored.source.changes != Some(Changes::Append)
                 && matches!(self.stored.source.origin, Origin::Table { .. } | Origin::Files { .. }),
         };
+        // Decide on each row that fits.
         let (fitting, unfitting) = mentions.split_at(fitting);
         let mut fates = vec![RowFate::Kept; envelopes.len()];
         for mention in fitting {
@@ -202,6 +204,7 @@ impl SourceWriter<'_> {
             decoded: None,
             rejected_at: now,
         };
+        // An old row that was rejected for another reason must lose its payload.
         for mention in unfitting {
             if let Some((_, message)) =
                 converted.rejected.iter_mut().find(|(position, _)| *position == mention.row)
@@ -239,7 +242,7 @@ impl SourceWriter<'_> {
         }
         let mut returned = self.returned(&mentions).await?;
         let is_event = view.identity.is_some();
-        let has_own_time = is_event && view.source_of(&view.event_time) != Some(TIMESTAMP);
+        let has_own_time = is_event && !is_timed_by_source(view);
         let mut staying: BTreeSet<usize> = (0..rows.num_rows()).collect();
         for mention in &mentions {
             let is_old = batch.changes.get(mention.row).is_some_and(|change| match change.kind {

@@ -30,6 +30,12 @@ pub const ENVELOPE: [&str; 4] = [TIMESTAMP, KEY, PARTITION, OFFSET];
 #[doc(hidden)]
 pub const SCHEMA: &str = "__schema";
 
+/// Whether the event time of a view is [`TIMESTAMP`], instead of a column of its data. Internal.
+#[doc(hidden)]
+pub fn is_timed_by_source(view: &ViewDefinition) -> bool {
+    view.source_of(&view.event_time) == Some(TIMESTAMP)
+}
+
 /// Whether a topic has what a `from` names beside the value of a message. Internal.
 #[doc(hidden)]
 pub fn is_in_envelope(from: &str) -> bool {

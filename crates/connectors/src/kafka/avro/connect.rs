@@ -6,9 +6,8 @@ use arrow::{
     array::{Array, ArrayRef, AsArray, BinaryArray, Int32Array, RecordBatch, StringArray, StructArray},
     datatypes::{DECIMAL256_MAX_PRECISION, DataType, Field, Int32Type},
 };
+use lineate_intake::decimal_text;
 use serde_json::{Value, json};
-
-use crate::kafka::decimal::decimal_text;
 
 /// The record for a `numeric` without a declared scale.
 pub(super) const VARIABLE_DECIMAL: &str = "io.debezium.data.VariableScaleDecimal";

@@ -26,7 +26,7 @@ const MOST_DEPTH: usize = 32;
 const MOST_BYTES: usize = 8 * 1024 * 1024;
 
 /// The texts from the registry, by the names with which they are imported.
-struct Files(BTreeMap<String, String>);
+struct RegisteredFiles(BTreeMap<String, String>);
 
 pub(super) fn compile(text: &str, imports: &[(String, String)]) -> Result<FileDescriptor, String> {
     let mut texts: BTreeMap<String, String> = imports.iter().cloned().collect();
@@ -37,12 +37,12 @@ pub(super) fn compile(text: &str, imports: &[(String, String)]) -> Result<FileDe
     if texts.values().any(|text| depth_of(text) > MOST_DEPTH) {
         return Err(format!("it has more than {MOST_DEPTH} levels"));
     }
-    let mut compiler = Compiler::with_file_resolver(Files(texts));
+    let mut compiler = Compiler::with_file_resolver(RegisteredFiles(texts));
     compiler.open_file(ROOT).map_err(|cause| format!("it does not compile: {cause}"))?;
     compiler.descriptor_pool().get_file_by_name(ROOT).ok_or_else(|| "it does not compile".to_owned())
 }
 
-impl FileResolver for Files {
+impl FileResolver for RegisteredFiles {
     fn open_file(&self, name: &str) -> Result<File, protox::Error> {
         if let Ok(well_known) = GoogleFileResolver::new().open_file(name) {
             return Ok(well_known);

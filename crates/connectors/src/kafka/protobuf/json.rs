@@ -7,30 +7,28 @@ use std::collections::HashMap;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
-use lineate_intake::values::odd_float;
+use lineate_intake::{decimal_text, values::odd_float};
 use lineate_types::TimestampUs;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, ReflectMessage, Value};
 use serde::Serialize;
-
-use crate::kafka::decimal::decimal_text;
 
 /// Room for a small message.
 const FIRST_BYTES: usize = 256;
 
 type Written = Result<(), String>;
 
-struct Writer {
+struct JsonWriter {
     text: Vec<u8>,
     most_bytes: usize,
 }
 
 pub(super) fn of_message(message: &DynamicMessage, most_bytes: usize) -> Result<Bytes, String> {
-    let mut writer = Writer { text: Vec::with_capacity(FIRST_BYTES), most_bytes };
+    let mut writer = JsonWriter { text: Vec::with_capacity(FIRST_BYTES), most_bytes };
     writer.message(message)?;
     Ok(Bytes::from(writer.text))
 }
 
-impl Writer {
+impl JsonWriter {
     fn message(&mut self, message: &DynamicMessage) -> Written {
         let descriptor = message.descriptor();
         match (descriptor.package_name(), descriptor.name()) {

@@ -16,11 +16,8 @@ use lineate_replica::{
     read::{ViewRows, WantedRows, WantedVersions},
     rules::Rules,
 };
-use lineate_segment::{
-    schema::{EntityKeys, ViewSchema},
-    segment::TimeRange,
-};
-use lineate_types::{EntityKey, KeyType, TimestampUs, ViewDefinition, limits};
+use lineate_segment::{schema::ViewSchema, segment::TimeRange};
+use lineate_types::{EntityKey, TimestampUs, ViewDefinition, limits};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -31,7 +28,10 @@ use super::{
 };
 use crate::{
     Error, Node, Result,
-    sources::spool::{END_OF_TIME, Spool},
+    sources::{
+        erased_rows::entity_keys,
+        spool::{END_OF_TIME, Spool},
+    },
     write::SourceFile,
 };
 
@@ -166,9 +166,7 @@ impl VersionComparison {
             let event_times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
             earliest = event_times.values().iter().copied().fold(earliest, i64::min);
             if let Some(keys) = &mut keys {
-                let columns: Vec<(&ArrayRef, KeyType)> =
-                    rows.columns().iter().zip(self.view.keys.iter().map(|key| key.key_type)).collect();
-                keys.extend(EntityKeys::of_rows(&columns, rows.num_rows())?.all()?.into_iter().flatten());
+                keys.extend(entity_keys(&rows, &self.view)?.into_iter().flatten());
             }
             keys = keys.filter(|keys| keys.len() <= LISTED_KEYS);
         }

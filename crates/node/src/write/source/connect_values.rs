@@ -2,8 +2,8 @@
 
 use std::{borrow::Cow, collections::BTreeMap};
 
-use arrow::datatypes::i256;
 use base64::{Engine, prelude::BASE64_STANDARD};
+use lineate_intake::decimal_text;
 use lineate_types::{DataType, KeyValue, TimestampUs};
 use serde_json::{Value, value::RawValue};
 
@@ -13,8 +13,6 @@ use super::{
 };
 use crate::{Error, Result};
 
-/// The most digits after the point of a decimal, or zeros at its end.
-const MOST_SCALE: u64 = 1_000;
 /// The days that Debezium sends for the date `infinity` of PostgreSQL.
 const INFINITE_DATE: &str = "2146033979";
 
@@ -205,21 +203,9 @@ fn nested_by_schema(json: &str, schema: &Value, wanted: &WantedValue) -> Option<
 
 /// The digits of a decimal, from the JSON of its scale and of its big-endian two's complement in base64.
 fn decimal(base64: &str, scale: &str) -> Option<String> {
-    let scale = unquoted(scale).parse::<i64>().ok().filter(|scale| scale.unsigned_abs() <= MOST_SCALE)?;
-    let bytes = BASE64_STANDARD.decode(unquoted(base64).as_bytes()).ok()?;
-    let is_negative = *bytes.first()? >= 0x80;
-    let mut wide = [if is_negative { u8::MAX } else { 0 }; 32];
-    let start = wide.len().checked_sub(bytes.len())?;
-    wide.get_mut(start..)?.copy_from_slice(&bytes);
-    let unscaled = i256::from_be_bytes(wide).to_string();
-    let places = usize::try_from(scale.unsigned_abs()).ok()?;
-    if scale <= 0 {
-        let zeros = "0".repeat(if unscaled == "0" { 0 } else { places });
-        return Some(format!("{unscaled}{zeros}"));
-    }
-    let digits = format!("{:0>width$}", unscaled.trim_start_matches('-'), width = places + 1);
-    let (whole, fraction) = digits.split_at(digits.len() - places);
-    Some(format!("{}{whole}.{fraction}", if is_negative { "-" } else { "" }))
+    let unscaled =
+        BASE64_STANDARD.decode(unquoted(base64).as_bytes()).ok().filter(|bytes| !bytes.is_empty())?;
+    decimal_text(&unscaled, unquoted(scale).parse().ok()?)
 }
 
 #[cfg(test)]

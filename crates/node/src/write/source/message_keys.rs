@@ -120,9 +120,9 @@ fn text_at<'e>(
         return plain_text(key, is_entity_key);
     }
     let json = json_text(envelope)?.unwrap_or("null");
-    let Some(path) = path else { return unquoted(json, is_entity_key) };
+    let Some(path) = path else { return text_of_json(json, is_entity_key) };
     let absent = || Error::Invalid(format!("the key of the message has no field `{path}`; correct `from`"));
-    unquoted(paths::in_json(json, path).ok_or_else(absent)?, is_entity_key)
+    text_of_json(paths::in_json(json, path).ok_or_else(absent)?, is_entity_key)
 }
 
 /// The text of a key that no registry has decoded. Lookups and erasures must find it, so it must have nothing of a serializer around it.
@@ -133,7 +133,7 @@ fn plain_text(key: &[u8], is_entity_key: bool) -> Result<Option<Cow<'_, str>>> {
         return Err(wrong_key("is not text, but binary, and no `registry` of the connection decodes it"));
     }
     if let Some(payload) = connect_payload(text) {
-        return unquoted(payload, is_entity_key);
+        return text_of_json(payload, is_entity_key);
     }
     if text.starts_with('"')
         && let Ok(inner) = serde_json::from_str::<String>(text)
@@ -179,7 +179,7 @@ fn has_schema_id(key: &[u8]) -> bool {
 }
 
 /// The text of a value of JSON. A string loses its quotes, and a number keeps its digits.
-fn unquoted(json: &str, is_entity_key: bool) -> Result<Option<Cow<'_, str>>> {
+fn text_of_json(json: &str, is_entity_key: bool) -> Result<Option<Cow<'_, str>>> {
     if json.starts_with('"') {
         let text: String = serde_json::from_str(json).map_err(|_| wrong_key("is not text"))?;
         return Ok(Some(text.into()));

@@ -179,6 +179,7 @@ pub(super) fn for_each_version(
 }
 
 /// The ranks of rows with the columns of `schema.stored(true)`. Internal.
+#[doc(hidden)]
 pub fn ranks_of(rows: &RecordBatch, schema: &ViewSchema) -> Vec<Rank> {
     let event_times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
     let commit_times = rows.column(schema.deleted() + 1).as_primitive::<TimestampMicrosecondType>();
