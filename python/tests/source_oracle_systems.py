@@ -31,7 +31,6 @@ class PostgresqlTable(System):
         self.connection = {"database": "postgresql", "allow": ["public.*"], "options": {"uri": uri}}
         self.source = {"table": "public.followed", **source}
         self.has_primary_key = "cursor" not in source
-        self.is_delayed = "compare" in source
         event = "event int8 PRIMARY KEY" if self.has_primary_key else "event int8"
         others = "id int8, at timestamptz, amount int8, updated_at timestamptz DEFAULT now()"
         self.execute(f"CREATE TABLE followed ({event}, {others}, created_at timestamptz DEFAULT now())")

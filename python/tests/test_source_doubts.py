@@ -38,6 +38,41 @@ def test_an_erased_row_outside_where_cannot_move_in(database):  # noqa: F811
         assert view.values("n", [1, 13]) == [1, None]
 
 
+def test_a_wait_brings_the_comparison_forward(database):  # noqa: F811
+    database.run(f"CREATE TABLE awaited ({KEYS}, n int8); INSERT INTO awaited (id, n) VALUES (1, 1), (2, 2)")
+    with database.by_cursor("awaited", N, {"compare": "1d"}) as view:
+        view.wait()
+        database.run("DELETE FROM awaited WHERE id = 2")
+        assert view.values("n", [1, 2]) == [1, None]
+
+
+def test_duplicate_events_hide_no_deletion(database):  # noqa: F811
+    database.run(f"CREATE TABLE twice ({KEYS}, n int8)")
+    database.run("INSERT INTO twice (id, n) VALUES (1, 1), (1, 1), (1, NULL), (1, NULL), (2, 3)")
+    with database.by_cursor("twice", N, identity=["n"]) as view:
+        assert not view.wait().doubt
+        with view.paused():
+            database.run("DELETE FROM twice WHERE id = 2")
+        assert "more rows than the table" in (view.wait().doubt or "")
+
+
+def test_an_overwritten_file_that_alters_earlier_labels_is_a_doubt(lake):  # noqa: F811
+    def write(value, day):
+        pq.write_table(rows({1: value}, made=[AT + dt.timedelta(days=day)]), lake.directory / "dated.parquet")
+
+    write(10, 0)
+    with Followed(
+        lake.store, "dated", {"connection": "lake", "files": "dated.parquet"}, N, created_time="made"
+    ) as view:
+        view.wait()
+        write(11, 1)
+        assert not view.wait().doubt
+        write(12, 1)
+        assert "earlier labels" in (view.wait().doubt or "")
+        view.accept_gap()
+        assert not view.wait().doubt
+
+
 def test_several_rows_of_a_key_hide_no_deletion(database):  # noqa: F811
     database.run(f"CREATE TABLE daily ({KEYS}, n int8); INSERT INTO daily (id, n) VALUES (1, 1), (1, 2), (2, 3)")
     with database.by_cursor("daily", N) as view:

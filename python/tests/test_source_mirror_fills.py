@@ -55,6 +55,26 @@ def test_released_rows_only_stay_if_the_table_still_has_them(mirror: Mirror) -> 
     assert view.history("id") == written
 
 
+@pytest.mark.parametrize(("remedy", "history"), [("fill", [(10.0,), (11.0,)]), ("accept", [(11.0,)])])
+def test_an_empty_version_is_not_compared(mirror: Mirror, remedy: str, history: list[tuple[float]]) -> None:
+    view = mirror.view
+    mirror.overwrite({1: 11})
+    view.define({"n": "float64"})
+    assert "lineate fill v" in view.error("retrying")
+    if remedy == "fill":
+        view.store.fill("v")
+    else:
+        view.accept_gap()
+        view.wait()
+        view.store.replay_source("v")
+    assert view.history("n") == history
+
+
+def test_apply_suggests_no_fill_that_a_mirror_refuses(mirror: Mirror, caplog: pytest.LogCaptureFixture) -> None:
+    Followed(mirror.view.store, "renamed", mirror.view.source, {"n": "int64"})
+    assert "--from" not in caplog.text
+
+
 def test_apply_says_how_a_changed_type_keeps_the_past(mirror: Mirror, caplog: pytest.LogCaptureFixture) -> None:
     view = mirror.view
     mirror.overwrite({1: 11})

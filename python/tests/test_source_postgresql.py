@@ -279,5 +279,5 @@ def test_an_event_that_a_cursor_finds_under_another_key_is_not_known_at_the_old_
     with database.by_cursor("given", {"n": "int32"}, source, identity=["n"], created_time="made") as view:
         view.wait()
         [moved_at] = database.run("UPDATE given SET id = 2, updated = now() RETURNING updated").fetchone()
-        known = dict(view.history("id", "made"))
+        known = {key: made for key, made, is_deleted in view.history("id", "made", "__deleted") if not is_deleted}
         assert known[1] == dt.datetime(2024, 3, 1, tzinfo=UTC) and known[2] >= moved_at

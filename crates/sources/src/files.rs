@@ -363,7 +363,10 @@ async fn load(
                 }
                 match refusal {
                     Some(error) => decided.reject(&one, &error),
-                    None => files.push(one),
+                    None => {
+                        watch.note_backdated_rows(task, writer, &one.file).await?;
+                        files.push(one);
+                    }
                 }
             }
         }

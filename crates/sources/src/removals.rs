@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, time::Instant};
 
-use lineate_node::sources::SourceWriter;
+use lineate_node::sources::{SourceFile, SourceWriter};
 use lineate_state::{
     command::{SourcePosition, SourceStep},
     level::Level,
@@ -23,6 +23,8 @@ use crate::{
 
 const HAS_LOST_ROWS: &str = "files were overwritten, replaced or deleted, and the view has rows that the files do not have now; add \
                              `changes: mirror` to the source to delete such rows, or `changes: append` to keep them";
+/// The stored name of the doubt about a change that has reached earlier labels.
+const BACKDATED_ROW: &str = "backdated_row";
 /// Unless a caller waits, the pause after a comparison is so many times as long as the comparison.
 const PAUSE_FACTOR: u32 = 10;
 /// The most emptied directories that are remembered.
@@ -42,6 +44,9 @@ pub(crate) struct WatchPosition {
     /// The tag of the path of its oldest file that is neither empty nor rejected.
     #[serde(skip_serializing_if = "Option::is_none")]
     oldest: Option<String>,
+    /// The doubts that fail the check until an operator accepts them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    doubts: BTreeSet<String>,
 }
 
 /// What a task knows about removed rows.
@@ -136,6 +141,29 @@ impl RemovalWatch {
             self.position.edited = Some(true);
         }
         if self.position == stored { Ok(()) } else { self.store(task, writer).await }
+    }
+
+    /// Stores a doubt if a file that is about to be loaded again will alter earlier labels.
+    pub(crate) async fn note_backdated_rows(
+        &mut self,
+        task: &Task,
+        writer: &mut SourceWriter<'_>,
+        file: &SourceFile,
+    ) -> Result<(), Failure> {
+        let level = task.node.meta().read().level();
+        if !file.is_again || level < Level::FEEDS || self.position.doubts.contains(BACKDATED_ROW) {
+            return Ok(());
+        }
+        let is_backdated = match writer.repeats_created_time(file).await {
+            // Loading it finds the same error.
+            Err(error) if SourceWriter::is_about_content(&error) => false,
+            found => found?,
+        };
+        if !is_backdated {
+            return Ok(());
+        }
+        self.position.doubts.insert(BACKDATED_ROW.to_owned());
+        self.store(task, writer).await
     }
 
     /// Compares the listed files with the view if that is due.

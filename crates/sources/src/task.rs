@@ -101,6 +101,7 @@ impl Task {
         if writer.stored().mode != SourceMode::Running {
             return Err(Failure::Closed);
         }
+        writer.check_filled()?;
         let Err(failure) = match &source.origin {
             Origin::Files { pattern } => files::follow(self, &mut writer, pattern).await,
             _ => following::follow(self, &mut writer).await,

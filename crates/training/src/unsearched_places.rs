@@ -60,8 +60,8 @@ pub(crate) fn warnings(
             let is_own_project = keys.keys().any(|(erased_in, _)| erased_in == project);
             let origin = if is_own_project { format!(" ({source})") } else { String::new() };
             let message = format!(
-                "the source of view {project}/{view}{origin} is not searched, and can bring the person back; if it has them, remove \
-                 them there, run `lineate source wait {project}/{view}`, and erase after that"
+                "the source of view {project}/{view}{origin} is not searched; its old rows stay out, unless a later time makes them look \
+                 new; if it has the person, remove them there, run `lineate source wait {project}/{view}`, and erase after that"
             );
             warnings.insert((Some(project.clone()), message));
         }

@@ -75,6 +75,9 @@ def follow(session: Session) -> Iterator[str]:
         return
     files = {path: file.operation for path, file in session.files.items()}
     is_whole = watch.compared is not model.view(watch.view) or not watch.read.items() <= files.items()
+    if watch.compared and watch.compared.history is not model.view(watch.view).history:
+        # Otherwise, an empty version waits for a fill.
+        session.store.resume_source(watch.view, accept_gap=True)
     if is_whole or files != watch.read:
         session.store.wait_for_source(watch.view, timeout=WAIT_S)
         yield from _take_comparison(session)

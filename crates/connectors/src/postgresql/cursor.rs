@@ -61,6 +61,10 @@ impl Cursor<'_> {
         let mut survey = ErasureSurvey::new(self.request);
         let mut surplus = SurplusCount::default();
         let mut doubt: Option<String> = None;
+        let mut compared_until =
+            TimestampUs(stored.as_ref().and_then(|position| position.compared).unwrap_or(0));
+        // The time up to which a caller waits for a comparison. Later callers do not put it off.
+        let mut awaited: Option<TimestampUs> = None;
         loop {
             let session = Session::open(&self.request.connection, sink)?;
             let bound = Bound::find(&session, self.table, settle, sink)?;
@@ -103,7 +107,13 @@ impl Cursor<'_> {
             }
             self.read(&opened, &mut position, bound.cursor, &progress, sink)?;
             let mut compared = None;
-            if self.until_comparison(&position, sink).is_zero() {
+            if self.request.source.compare.is_some() && awaited.is_none() && sink.wanted() > compared_until {
+                awaited = Some(sink.wanted());
+            }
+            let ends_wait = awaited.is_some_and(|time| time <= bound.in_store);
+            if ends_wait || self.until_comparison(&position, sink).is_zero() {
+                compared_until = compared_until.max(bound.in_store);
+                awaited = None;
                 compared = Some(self.send_whole_table(&opened, &mut position, sink)?);
                 doubt = None;
             }
@@ -113,7 +123,7 @@ impl Cursor<'_> {
                 sink.commit(commit)?;
             }
             sink.progress(Progress {
-                complete_until: Some(bound.in_store),
+                complete_until: awaited.is_none().then_some(bound.in_store),
                 doubt: doubt.as_ref().or(surplus.doubt.as_ref()).cloned(),
                 ..progress
             })?;

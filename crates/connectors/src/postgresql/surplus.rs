@@ -74,10 +74,7 @@ fn count_table_rows(
     columns: &Columns,
     sink: &mut Sink,
 ) -> Result<u64, Failure> {
-    let statement = match table.state_keys(columns) {
-        Some(keys) => format!("SELECT count(*) FROM (SELECT FROM {} GROUP BY {keys}) entities", table.from),
-        None => format!("SELECT count(*) FROM {}", table.from),
-    };
+    let statement = table.count_statement(columns);
     let mut rows = session.stream(&statement, sink)?;
     let Some(row) = rows.next_row(sink)? else { return Ok(0) };
     Ok(get::<i64>(&row, 0)?.unsigned_abs())

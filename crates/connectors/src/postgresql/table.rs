@@ -124,18 +124,41 @@ impl Table {
         )
     }
 
-    /// The expressions by which the rows of one entity are grouped. `None` for a view of events.
-    pub(super) fn state_keys(&self, wanted: &Columns) -> Option<String> {
-        let mut keys = wanted.keys_and_time.clone();
-        keys.retain(|names| !wanted.event_time.contains(names));
-        let read = tables::selected(&keys, &self.names());
+    /// The statement that counts the keys or events that a view would have.
+    pub(super) fn count_statement(&self, wanted: &Columns) -> String {
+        let from = &self.from;
+        let mut names = wanted.keys_and_time.clone();
+        names.retain(|names| !wanted.event_time.contains(names));
+        let keys = self.grouping(&names);
+        if wanted.identity == Identity::KeysAndTime && !keys.is_empty() {
+            return format!(
+                "SELECT count(*) FROM (SELECT FROM {from} GROUP BY {}) entities",
+                keys.join(", ")
+            );
+        }
+        let ids = self.grouping(&wanted.ids);
+        let time = self.grouping(&wanted.event_time);
+        if wanted.identity != Identity::Event || ids.is_empty() || time.is_empty() {
+            return format!("SELECT count(*) FROM {from}");
+        }
+        // Each row without an id is an event of its own.
+        let events = format!("CASE WHEN num_nulls({}) > 0 THEN count(*) ELSE 1 END", ids.join(", "));
+        let identity = [keys, time, ids].concat().join(", ");
+        format!(
+            "SELECT coalesce(sum(events), 0)::int8 FROM (SELECT {events} AS events FROM {from} GROUP BY {identity}) identities"
+        )
+    }
+
+    /// The expressions that group rows by some columns of a view.
+    fn grouping(&self, wanted: &[Vec<String>]) -> Vec<String> {
+        let read = tables::selected(wanted, &self.names());
         let mut expressions: Vec<String> = Vec::new();
         for column in self.columns.iter().filter(|column| read.contains(&column.name.as_str())) {
             // `json` cannot be compared, and `citext` would join keys that the view tells apart.
             let cast = if column.kind == ValueKind::Other { "::text" } else { "" };
             expressions.push(format!("{}{cast}", column.reference()));
         }
-        (wanted.identity == Identity::KeysAndTime && !expressions.is_empty()).then(|| expressions.join(", "))
+        expressions
     }
 
     fn names(&self) -> Vec<&str> {

@@ -19,6 +19,8 @@ use crate::Result;
 pub(super) enum LastingDoubt {
     ErasedEvent,
     HiddenRow,
+    /// The watcher of files sets this one.
+    BackdatedRow,
     /// The reader of a topic sets this one.
     Truncation,
 }
@@ -30,6 +32,8 @@ pub(super) struct PositionFindings {
     pub(super) doubts: BTreeSet<LastingDoubt>,
     /// When the first row expires that a comparison has stored under a later time than its own.
     pub(super) restored_until: Option<i64>,
+    /// The history that an operator has allowed to start without the rows of earlier versions.
+    pub(super) unfilled: Option<u32>,
 }
 
 impl LastingDoubt {
@@ -37,6 +41,9 @@ impl LastingDoubt {
         match self {
             Self::ErasedEvent => {
                 "an erased key has an event after its erasure, which may be an old one whose time was changed"
+            }
+            Self::BackdatedRow => {
+                "an overwritten file changed a row and repeated its created time, so earlier labels see the change"
             }
             Self::HiddenRow => {
                 "rows were appended before the time of a deleted row, which keeps their key absent"
@@ -49,6 +56,9 @@ impl LastingDoubt {
         match self {
             Self::ErasedEvent => {
                 "unless the person has come back, delete them from the table and erase them again; then"
+            }
+            Self::BackdatedRow => {
+                "unless that was meant, withdraw its load, and add `changes: mirror` to the source; then"
             }
             Self::HiddenRow => "add `changes: mirror` to the source to serve them; to leave the key absent,",
             Self::Truncation => {
@@ -73,6 +83,9 @@ impl PositionFindings {
         if let Some(time) = self.restored_until {
             fields.insert("restored_until".to_owned(), Value::from(time));
         }
+        if let Some(history) = self.unfilled {
+            fields.insert("unfilled".to_owned(), Value::from(history));
+        }
         position.state = Value::Object(fields).to_string();
     }
 }
@@ -88,14 +101,19 @@ impl SourceWriter<'_> {
         self.findings().restored_until.is_some_and(|until| until < at.0)
     }
 
-    /// Ends the first lasting doubt, or else those about fields, and records that. Returns what was accepted.
+    /// Ends the wait for a fill, the first lasting doubt, or else those about fields, and records that. Returns what was accepted.
     ///
     /// # Errors
     /// It is outdated, the cluster is below level 15, or this node does not lead.
     pub async fn accept_doubt(self, principal: &Principal) -> Result<Option<String>> {
         let mut findings = PositionFindings::at(self.stored.position.as_ref());
-        let Some((accepted, mut position)) = findings.doubts.pop_first().zip(self.stored.position.clone())
-        else {
+        let accepted = if self.check_filled().is_err() {
+            findings.unfilled = Some(self.targets.newest.history.0);
+            Some("the newest version starts without the rows of earlier ones")
+        } else {
+            findings.doubts.pop_first().map(LastingDoubt::finding)
+        };
+        let Some((accepted, mut position)) = accepted.zip(self.stored.position.clone()) else {
             return self.accept_absent_fields(principal).await;
         };
         findings.store_in(&mut position);
@@ -105,8 +123,8 @@ impl SourceWriter<'_> {
             ..SourceStep::default()
         };
         let source = (&self.stored.project, &self.stored.source.view);
-        self.node.sources().step(principal, source, step, Some(accepted.finding())).await?;
-        Ok(Some(accepted.finding().to_owned()))
+        self.node.sources().step(principal, source, step, Some(accepted)).await?;
+        Ok(Some(accepted.to_owned()))
     }
 }
 

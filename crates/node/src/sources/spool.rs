@@ -152,6 +152,25 @@ impl<'a> SourceWriter<'a> {
             .await
     }
 
+    /// Whether a watched file changes a row and repeats its created time, so that loading it alters earlier labels. Internal.
+    ///
+    /// # Errors
+    /// The file does not fit ([`Self::is_about_content`]), the disk is full, or a segment is damaged.
+    #[doc(hidden)]
+    pub async fn repeats_created_time(&self, file: &SourceFile) -> Result<bool> {
+        let view = &self.targets.newest;
+        // With a delay, readers keep corrections from earlier labels.
+        if view.created_time.is_none() || view.known_after().is_some() {
+            return Ok(false);
+        }
+        let at = self.node.time().now();
+        let mut load = self.begin_load()?;
+        self.spool_file(&mut load, file, "file", at).await?;
+        let files = finish_all(load.rows, "file").await?;
+        let table = SpooledTable { files, rejected_keys: load.rejected_keys, is_whole: false };
+        Ok(self.compare(table, "file", Comparison { at, deletes: false }).await?.repeats_created_time)
+    }
+
     /// Commits a load with a step. The lineage calls its rows `origin`. If they are a snapshot at some time, the view and its rejected
     /// rows are made equal to them.
     ///
@@ -200,7 +219,7 @@ impl<'a> SourceWriter<'a> {
         };
         let is_whole = snapshot.is_some();
         let table = SpooledTable { files, rejected_keys: load.rejected_keys, is_whole };
-        let Differences { rows, written, vanished, restored_until } =
+        let Differences { rows, written, vanished, restored_until, .. } =
             self.compare(table, origin, how).await?;
         if how.deletes {
             findings.doubts.remove(&LastingDoubt::HiddenRow);

@@ -59,6 +59,8 @@ pub(super) struct DifferenceFinder {
     pub(super) vanished: u64,
     /// Those of them that cannot be deleted.
     pub(super) vanished_anonymous: u64,
+    /// Whether a changed row states the created time of the one that it replaces.
+    pub(super) repeats_created_time: bool,
     /// When the first row expires that stands in for a later one.
     pub(super) restored_until: Option<i64>,
 }
@@ -83,8 +85,10 @@ struct GroupProgress {
     latest_in_table: Option<RowDigest>,
     /// The latest stored row, if it is later than all of the table.
     unmatched: Option<RowDigest>,
-    /// The positions of the table's rows that have no stored version.
-    new_rows: Vec<i64>,
+    /// The table's rows that have no stored version.
+    new_rows: Vec<RowDigest>,
+    /// When an event with this id was last deleted. A new row that was created by then has moved, too.
+    deleted_at: Option<i64>,
     /// Whether these take the place of a stored row with another key or time.
     has_moved: bool,
 }
@@ -159,6 +163,8 @@ impl DifferenceFinder {
         }
         if !self.rules.has_events {
             self.follow_key(&mut slot, last.slot[0]);
+        } else if let Some(deletion) = slot.stored.filter(|stored| stored.is_deleted) {
+            self.group.deleted_at = self.group.deleted_at.max(Some(deletion.known));
         }
         match (slot.table, slot.stored) {
             (Some(row), _) => self.write_if_changed(row, &slot),
@@ -244,7 +250,7 @@ impl DifferenceFinder {
             if row.known != OWN_TIME && Some(row.known) < self.rules.moved_before {
                 self.write(row, OWN_TIME, at);
             } else {
-                self.group.new_rows.push(row.position);
+                self.group.new_rows.push(row);
             }
             if self.group.new_rows.len() >= WAITING_ROWS {
                 self.write_new_rows();
@@ -264,19 +270,18 @@ impl DifferenceFinder {
         }
 
         // A change keeps its created time only if that has advanced.
+        self.repeats_created_time |= row.known == stored.known && row.known < at;
         let event_time = if is_present { at.max(stored.event_time) } else { OWN_TIME };
         let wins = event_time > stored.event_time || row.known > stored.known;
         self.write(row, event_time, if wins { OWN_TIME } else { at.max(stored.known) });
     }
 
     fn write_new_rows(&mut self) {
-        let least_created_time = if self.group.has_moved { self.rules.at } else { OWN_TIME };
-        self.writes.extend(self.group.new_rows.drain(..).map(|position| PlannedWrite {
-            side: RowSide::Table,
-            position,
-            least_event_time: OWN_TIME,
-            least_created_time,
-        }));
+        for row in mem::take(&mut self.group.new_rows) {
+            let was_deleted = row.known != OWN_TIME && Some(row.known) <= self.group.deleted_at;
+            let has_moved = self.group.has_moved || (self.rules.deletes && was_deleted);
+            self.write(row, OWN_TIME, if has_moved { self.rules.at } else { OWN_TIME });
+        }
     }
 
     fn write(&mut self, row: RowDigest, least_event_time: i64, least_created_time: i64) {
@@ -440,6 +445,27 @@ mod tests {
         compare(&mut stored, &[moved, ModelRow { time: 3, created: 6, value: 8 }], rules);
         assert_eq!(answer(&stored, 9, true), [8]);
         assert_eq!(answer(&stored, 10, true), [8, 7]);
+    }
+
+    #[test]
+    fn a_deleted_event_that_returns_at_another_time_counts_from_then() {
+        for time in [1, 3] {
+            let mut stored = vec![ModelRow { time: 2, created: 2, value: 7 }];
+            let rules = DecisionRules {
+                at: 10,
+                deletes: true,
+                has_events: true,
+                has_created_time: true,
+                ..DecisionRules::default()
+            };
+            compare(&mut stored, &[], rules);
+            compare(
+                &mut stored,
+                &[ModelRow { time, created: 2, value: 8 }],
+                DecisionRules { at: 20, ..rules },
+            );
+            assert_eq!([9, 19, 20].map(|label| answer(&stored, label, true)), [vec![7], vec![], vec![8]]);
+        }
     }
 
     #[test]

@@ -15,7 +15,7 @@ use arrow::array::AsArray;
 use lineate_replica::read::{WantedRows, WantedVersions};
 use lineate_segment::{schema::ViewSchema, segment::TimeRange};
 use lineate_state::{catalog::sources::Origin, level::Level};
-use lineate_types::{DurationUs, TimestampUs, ViewDefinition, limits};
+use lineate_types::{DurationUs, TimestampUs, VersionedName, ViewDefinition, limits};
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::digests::RejectedKeys;
@@ -51,6 +51,8 @@ pub(super) struct Differences {
     pub(super) written: u64,
     /// The stored rows that the table lacks, whether or not they are deleted.
     pub(super) vanished: u64,
+    /// Whether a changed row states the created time of the one that it replaces.
+    pub(super) repeats_created_time: bool,
     /// When the first row of any version expires that stands in for a later one.
     pub(super) restored_until: Option<i64>,
 }
@@ -93,6 +95,35 @@ impl SourceWriter<'_> {
             Ok::<_, Error>(Some(count))
         });
         counting.await?
+    }
+
+    /// Checks that a comparison would not give today's rows to the earlier labels of a version that has started empty. Internal.
+    ///
+    /// # Errors
+    /// The version must be filled first.
+    #[doc(hidden)]
+    pub fn check_filled(&self) -> Result<()> {
+        let view = &self.targets.newest;
+        let has_compared = self.stored.source.rereads_table() && self.stored.position.is_some();
+        let is_accepted = self.findings().unfilled == Some(view.history.0);
+        if !has_compared || is_accepted || view.created_time.is_none() || is_timed_by_source(view) {
+            return Ok(());
+        }
+        let meta = self.node.meta().read();
+        let has_rows = |version: &ViewDefinition| {
+            meta.loads().any(|(_, load)| load.history == version.history && load.rows > 0)
+        };
+        let name = VersionedName { name: view.name.clone(), version: None };
+        let Ok((_, earlier)) = meta.catalog().filling(&view.project, &name, None) else { return Ok(()) };
+        let has_past = earlier.into_iter().any(|version| version.created_time.is_some() && has_rows(version));
+        if !has_past || has_rows(view) {
+            return Ok(());
+        }
+        Err(Error::Invalid(format!(
+            "{view} is empty, and a comparison would give today's rows to earlier labels; run `lineate fill {0}` to keep the past, or \
+             `lineate source resume {0} --accept-gap` and then `lineate source replay {0}` to start from today's rows",
+            view.name
+        )))
     }
 
     /// Compares a table with each version that gets rows. Commits nothing.
@@ -154,11 +185,17 @@ impl SourceWriter<'_> {
             };
             let (file, written, finder) = tokio::task::spawn_blocking(move || comparison.run()).await??;
             changed.push(file);
-            counts = counts.or(Some((written, finder.vanished)));
+            counts = counts.or(Some((written, finder.vanished, finder.repeats_created_time)));
             restored_until = restored_until.into_iter().chain(finder.restored_until).min();
         }
-        let (written, vanished) = counts.unwrap_or_default();
-        Ok(Differences { rows: SourceRows::Compared(changed), written, vanished, restored_until })
+        let (written, vanished, repeats_created_time) = counts.unwrap_or_default();
+        Ok(Differences {
+            rows: SourceRows::Compared(changed),
+            written,
+            vanished,
+            repeats_created_time,
+            restored_until,
+        })
     }
 
     /// Returns those rejected rows of a table that are not stored yet. If they are all that it has, the other stored ones are removed.
@@ -214,8 +251,10 @@ impl SourceWriter<'_> {
         let source = &self.stored.source;
         let is_timed_by_cursor = self.is_timed_by_cursor(view);
         let can_miss_moves = !is_whole && !is_timed_by_cursor && source.deletes_vanished_rows();
+        // The clock of a Delta table can be ahead. Its deletions count from now, so the rows that replace them must, too.
+        let at = if is_timed_by_source(view) { how.at } else { how.at.min(self.node.time().now()) };
         DecisionRules {
-            at: how.at.0,
+            at: at.0,
             deletes: how.deletes,
             restores_latest: is_timed_by_cursor && source.compare.is_some(),
             writes_all: !is_whole && source.compare.is_none(),
@@ -225,7 +264,7 @@ impl SourceWriter<'_> {
             is_timed_by_source: is_timed_by_source(view),
             holds_rows: view.id == self.targets.newest.id,
             renews_until: self.renewal_period_of(view).map(|period| how.at.saturating_sub(period).0),
-            expired_before: self.longest_ttl(view).map(|ttl| how.at.saturating_sub(ttl).0),
+            expired_before: self.longest_ttl(view).map(|ttl| at.saturating_sub(ttl).0),
             moved_before: if can_miss_moves { self.next_cursor_value() } else { None },
         }
     }

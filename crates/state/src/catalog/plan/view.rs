@@ -28,7 +28,12 @@ impl Planner<'_> {
         self.note_columns(NodeKind::View, &authored.name, features);
         let Some(present) = present else {
             let details = vec![summary(&view)];
-            let breaks = history::fill_after_rename(&self.not_in_file, &view).into_iter().collect();
+            let source = authored.source.as_ref().and_then(|written| written.resolve(&view.name).ok());
+            let takes_fills = source.is_none_or(|source| !source.deletes_vanished_rows());
+            let breaks = history::fill_after_rename(&self.not_in_file, &view)
+                .filter(|_| takes_fills)
+                .into_iter()
+                .collect();
             self.add_view(ChangeKind::New, view, details, breaks);
             return Ok(());
         };
