@@ -70,9 +70,16 @@ def test_an_empty_version_is_not_compared(mirror: Mirror, remedy: str, history: 
     assert view.history("n") == history
 
 
-def test_apply_suggests_no_fill_that_a_mirror_refuses(mirror: Mirror, caplog: pytest.LogCaptureFixture) -> None:
-    Followed(mirror.view.store, "renamed", mirror.view.source, {"n": "int64"})
-    assert "--from" not in caplog.text
+def test_apply_suggests_no_fill_that_a_mirror_refuses(mirror: Mirror) -> None:
+    definitions = """
+        project: shop
+        entities: [{name: thing, keys: [{name: id, type: int64}]}]
+        views:
+          - {name: MODE, entity: thing, event_time: at, features: [{name: n, type: int64}],
+             source: {connection: lake, delta: table, changes: MODE}}
+    """
+    assert "a new name" in str(mirror.view.store.apply(definitions.replace("MODE", "append"), quiet=True))
+    assert "a new name" not in str(mirror.view.store.apply(definitions.replace("MODE", "mirror"), quiet=True))
 
 
 def test_apply_says_how_a_changed_type_keeps_the_past(mirror: Mirror, caplog: pytest.LogCaptureFixture) -> None:
