@@ -6,6 +6,7 @@ import time
 import warnings
 from concurrent.futures import ThreadPoolExecutor
 
+import grpc
 import lineate as ln
 import loaded_before
 import pandas as pd
@@ -171,6 +172,18 @@ def test_only_ad_hoc_queries_of_the_history_date_corrections(store):
     assert store.sql("SELECT known_at FROM joined__history LIMIT 3").to_arrow().num_rows == 3
 
 
+def test_the_history_of_a_loaded_view_dates_its_first_correction(store):
+    define(store, "loaded")
+    known = f"SELECT amount FROM loaded__history WHERE known_at <= '{LABELLED.isoformat()}'"
+    store.ingest("loaded", [row(1, 10)])
+    assert store.sql(known).to_arrow()["amount"].to_pylist() == [10]
+    store.push("loaded", row(1, 20))
+    assert store.sql(known).to_arrow()["amount"].to_pylist() == [10]
+    # The download seals the correction.
+    assert store.history("loaded").to_arrow().num_rows == 2
+    assert store.sql(known).to_arrow()["amount"].to_pylist() == [10]
+
+
 def test_a_correction_before_the_migration_counts_from_its_push(store):
     define(store, "early")
     store.push("early", [row(1, 10), row(2, 10)])
@@ -237,6 +250,44 @@ def test_a_delta_table_has_the_times_from_which_corrections_count(tmp_path):
         for load in (first, repair):
             served.withdraw(load, yes=True)
         assert written_and_joined() == (2, [20, 21])
+
+
+class RepairingProxy(grpc.GenericRpcHandler):
+    """Passes calls on to a server, and loads a repair before the first download."""
+
+    def __init__(self, channel, repair):
+        self.channel = channel
+        self.repairs = [repair]
+
+    def service(self, details):
+        def forward(request, _context):
+            if details.method.endswith("/DoGet") and self.repairs:
+                self.repairs.pop()()
+            yield from self.channel.unary_stream(details.method)(request)
+
+        return grpc.unary_stream_rpc_method_handler(forward)
+
+
+def test_a_repair_during_a_delta_export_leaks_no_correction(tmp_path):
+    with (
+        serving(tmp_path) as server,
+        ln.connect(server.address) as served,
+        grpc.insecure_channel(server.address) as channel,
+    ):
+        define(served, "raced")
+        for amount in (10, 20):
+            served.push("raced", row(1, amount))
+        handler = RepairingProxy(channel, lambda: served.ingest("raced", [row(1, 30)]))
+        proxy = grpc.server(ThreadPoolExecutor(2), handlers=[handler])
+        port = proxy.add_insecure_port("127.0.0.1:0")
+        proxy.start()
+        try:
+            output = ("--as", "delta", "--output", tmp_path / "table")
+            server.client.json("export", "raced", *output, "--addr", f"127.0.0.1:{port}")
+        finally:
+            proxy.stop(None).wait()
+    rows = pa.concat_tables(map(pq.read_table, DeltaTable(tmp_path / "table").file_uris())).to_pandas()
+    assert rows[rows.known_at <= LABELLED].sort_values(["known_at", "__commit_time"]).amount.iloc[-1] == 30
 
 
 def correct_two_and_repair_one(store, name):

@@ -41,8 +41,8 @@ pub enum Error {
         /// What it did.
         why: String,
     },
-    /// Other exports were faster each time.
-    #[error("other exports keep changing {}; retry later", path.display())]
+    /// Other exports were faster each time, or the rows changed while they were read.
+    #[error("other exports keep changing {}, or writes keep changing earlier rows of its view; retry later", path.display())]
     Busy {
         /// The directory.
         path: PathBuf,

@@ -137,9 +137,9 @@ impl DeltaTables {
         )?;
         if rows.checksum_of_table_times()?.is_some() {
             return Err(Error::Invalid(format!(
-                "{view} cannot have a table in place, because its files give pushed corrections the `known_at` of the delay, so they \
-                 would reach earlier labels; use --output instead of --in-place, which copies the rows with their real times, and \
-                 delete an existing table with --stop"
+                "{view} cannot have a table in place, because its files give pushed corrections and repeats the `known_at` of the delay, \
+                 so they would reach earlier labels; use --output instead of --in-place, which copies the rows with their real times; \
+                 an existing table keeps getting rows until you delete it with --stop"
             )));
         }
         Ok(())

@@ -18,7 +18,7 @@ use crate::{
     output::{Output, Page, Report, number, progress::Bar},
 };
 
-/// How often an export restarts if another one changed the table.
+/// How often an export restarts if another one changed the table, or a write changed rows that it has read.
 const ATTEMPTS: u32 = 8;
 
 /// What to export.
@@ -59,7 +59,7 @@ async fn update(client: &Client, export: &Export) -> Result<Updated, Error> {
     Err(lineate_delta::Error::Busy { path: export.place.path.clone() }.into())
 }
 
-/// Writes the next version of the table, unless it is up to date. `None` if another export was faster.
+/// Writes the next version of the table, unless it is up to date. `None` if another export was faster, or the rows changed meanwhile.
 async fn try_to_update(client: &Client, export: &Export) -> Result<Option<Updated>, Error> {
     let Export { view, place, force, .. } = export;
     let table = Table::open_at(place)?;
@@ -96,6 +96,10 @@ async fn try_to_update(client: &Client, export: &Export) -> Result<Option<Update
     }
     let next = NewVersion::begin(table, source, &*schema_of(&counted)?, counted.up_to_us)?;
     let (next, written) = write(client, &counted, &plan, next).await?;
+    // A repair or withdrawal since the count gives pushed corrections earlier times. Without that write, the table would leak them.
+    if client.count_rows(view, Vec::new()).await?.content != counted.content {
+        return Ok(None);
+    }
     Ok(next.commit()?.map(|version| updated(version, written)))
 }
 

@@ -109,6 +109,11 @@ impl ViewSource {
         Ok(take(Piece::Rows(RecordBatch::new_empty(Arc::new(Schema::empty()))))?)
     }
 
+    /// Whether the scan must search for corrections, which is much slower than reading whole segments.
+    fn needs_dating(&self) -> Result<bool> {
+        Ok(self.dated_column.is_some() && self.open()?.may_have_late_changes())
+    }
+
     fn open(&self) -> Result<Arc<ViewRows>> {
         self.opened.get(|| {
             let served = &self.session.served;
@@ -138,7 +143,7 @@ impl Source for ViewSource {
             self.session.scanned.add(batch.num_rows());
             take(batch)
         };
-        if self.dated_column.is_some() {
+        if self.needs_dating()? {
             return Ok(rows.read_for_table(&rows, buckets, &self.columns, part.limit, &mut counted)?);
         }
         let except = part.except.iter().copied().collect();
@@ -164,7 +169,7 @@ impl Source for ViewSource {
     }
 
     fn segments(&self) -> Result<Option<(SchemaRef, Segments)>> {
-        if self.wanted.keys.is_some() || self.events_at.is_some() || self.dated_column.is_some() {
+        if self.wanted.keys.is_some() || self.events_at.is_some() || self.needs_dating()? {
             return Ok(None);
         }
         let (rows, are_whole) = (self.open()?, self.wanted.versions == WantedVersions::All);

@@ -59,6 +59,17 @@ impl ViewRows {
         has_late_changes(view, view.revision) && holds_rows_of(view).is_none()
     }
 
+    /// Whether a row may have been pushed, or come from a source, under a delay. Reads no run. Internal.
+    #[doc(hidden)]
+    pub fn may_have_late_changes(&self) -> bool {
+        let Some(rule) = self.visibility.late_change_rule() else { return false };
+        !self.in_memory.is_empty()
+            || self.segments.iter().any(|segment| {
+                let commits = segment.info().commit_times();
+                commits.is_none_or(|times| times.min != times.max || !rule.repairs.contains(&times.min))
+            })
+    }
+
     /// Like [`Self::read_dated`], for a Delta or SQL table. `whole` has the rows of all commits, which tell the corrections. Internal.
     ///
     /// # Errors
