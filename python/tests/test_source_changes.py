@@ -273,3 +273,75 @@ def test_conditions_select_the_rows_of_a_table(postgresql, tmp_path, reading):  
         session.execute("UPDATE plans SET closed = now(), at = now() WHERE id = 2")
         status = view.until(lambda _: view.values("n", [1, 2, 3]) == [None, None, 3])
         assert (status.doubt, status.rejected) == (None, 0)
+
+
+@pytest.mark.parametrize("view", ["", EVENTS], ids=["states", "events"])
+def test_a_cancellation_with_the_old_created_time_spares_earlier_labels(topic, view):
+    topic.follow("deleted: {type: cancelled}", view)
+    topic.send(row(1, 5, type="paid"), 1)
+    topic.wait()
+    topic.send(row(2, 6, type="paid"), 1)
+    for key in (1, 2):
+        topic.send(row(key, None, type="cancelled"), 10)
+    topic.wait()
+    assert topic.served(1, 2, at=time(9)) == [5, 6]
+    assert topic.served(1, 2, at=time(11)) == [None, None]
+
+
+@pytest.mark.parametrize("changes", ["upsert", "debezium"])
+def test_a_delayed_deletion_is_trained_as_it_is_served(topic, changes):
+    definitions = DEFINITIONS.replace("created_time: known, VIEW", "created_time: made + 1h,")
+    topic.store.apply(definitions.replace("SOURCE", f"changes: {changes}"), quiet=True)
+    present = int(datetime.datetime.now().timestamp()) - START_MS // 1000
+    for key, deleted_at in [(1, present - 7200), (2, present - 60)]:
+        if changes == "upsert":
+            topic.send(row(key, 5), 1)
+            topic.send(None, deleted_at, key=str(key))
+        else:
+            topic.change("c", 1, after=row(key, 5))
+            topic.change("d", deleted_at, before=row(key, 5))
+    topic.wait()
+    labels = [{"id": key, "event_timestamp": datetime.datetime.now(datetime.timezone.utc)} for key in (1, 2)]
+    trained = topic.store.training_set(labels, "s").to_arrow().sort_by("id")["v__amount"].to_pylist()
+    assert trained == topic.served(1, 2) == [None, 5]
+
+
+@pytest.mark.parametrize("changes", ["upsert", "debezium"])
+def test_deletions_outside_the_primary_key_are_confirmed_once(topic, changes):
+    def doubt_after_deleting(entity, key):
+        if changes == "upsert":
+            topic.send(row(entity, 5) | {"__deleted": "true"}, 2, json.dumps(key))
+        else:
+            topic.change("d", 2, before=row(entity, 5), key=key)
+        return topic.wait().doubt
+
+    topic.follow(f"changes: {changes}")
+    assert not doubt_after_deleting(1, {"id": 1})
+    assert "REPLICA IDENTITY FULL" in doubt_after_deleting(2, {"number": 1})
+    topic.store.resume_source("v", accept_gap=True)
+    assert not doubt_after_deleting(3, {"number": 1})
+
+
+def test_the_deletion_of_an_event_with_a_default_for_its_entity_is_rejected(topic):
+    topic.follow("changes: debezium", EVENTS)
+    key = {"number": 1, "made": time(0).isoformat()}
+    topic.change("c", 1, after=row(1, 5), key=key)
+    topic.change("d", 2, before=row(7, None), key=key)
+    assert topic.wait().rejected == 1
+
+
+def test_a_value_that_never_comes_is_a_doubt(topic):
+    topic.follow("where: {type: [payed, refunded]}")
+    topic.send(row(1, 5, type="paid"), 1)
+    assert "payed" in topic.wait().doubt
+    topic.store.resume_source("v", accept_gap=True)
+    assert not topic.wait().doubt
+    topic.send(row(1, 5, type="refunded"), 2)
+    assert 'no message has had "payed" in `type`' in topic.wait().notices
+
+
+@pytest.mark.parametrize("feature", ["updated_at", "shipped_at"])
+def test_a_plain_topic_is_only_warned_of_if_it_names_updates(topic, capsys, feature):
+    definitions = DEFINITIONS.replace("created_time: known, VIEW", "").replace(", SOURCE", "")
+    topic.store.apply(definitions.replace("number, type: int64", f"{feature}, type: timestamp"))
+    assert ("also alters labels" in capsys.readouterr().out) == (feature == "updated_at")

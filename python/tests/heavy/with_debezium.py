@@ -93,6 +93,9 @@ def test_a_view_equals_its_table(
     seed: int,
 ) -> None:
     table = CapturedOracleTable(postgresql.database(), debezium, settings)
+    if shape == "states":
+        # A deletion has only the primary key, so that must be the entity's.
+        table.execute("ALTER TABLE followed DROP CONSTRAINT followed_pkey, ADD PRIMARY KEY (id), ADD UNIQUE (event)")
     table.execute(f"ALTER TABLE followed REPLICA IDENTITY {identity}")
     with table.running:
         follow_random_changes(table, shape, tmp_path, seed, steps=18)
@@ -218,6 +221,6 @@ def test_a_truncation_stops_the_source_until_it_is_accepted(table: CapturedTable
     view.wait()
     table.change("TRUNCATE things; INSERT INTO things VALUES (2, 20)")
     error = view.error("stopped")
-    assert "was truncated" in error and "--accept-gap" in error
+    assert "was truncated" in error and "accept_gap=True" in error
     assert "deletes no rows" in view.accept_gap()
     assert view.values("amount", [1, 2]) == [10, 20]

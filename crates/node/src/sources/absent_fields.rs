@@ -10,7 +10,7 @@ use lineate_state::{
 };
 use lineate_types::Principal;
 
-use super::SourceWriter;
+use super::{SourceWriter, filters};
 use crate::{Result, work::seen_fields, write::Converted};
 
 impl SourceWriter<'_> {
@@ -81,12 +81,20 @@ impl SourceWriter<'_> {
     pub(super) async fn accept_absent_fields(self, principal: &Principal) -> Result<Option<String>> {
         let mut stored = self.stored.fields.clone().unwrap_or_default();
         let seen = self.counted_fields().unwrap_or_else(|| stored.clone());
-        let accepted = seen_fields::accept(&seen, &mut stored, &self.targets.newest);
-        if accepted.is_empty() {
-            return Ok(None);
-        }
+        // In the order in which the status shows them.
+        let gap = if stored.trusts_unkeyed_deletions == Some(false) {
+            stored.trusts_unkeyed_deletions = Some(true);
+            "a deletion removes its entity, although its message has another key".to_owned()
+        } else if let Some(gap) = filters::accept_unmet(&seen, &mut stored, &self.stored.source) {
+            gap
+        } else {
+            let accepted = seen_fields::accept(&seen, &mut stored, &self.targets.newest);
+            if accepted.is_empty() {
+                return Ok(None);
+            }
+            format!("rows may lack a field for {}", accepted.join(", "))
+        };
         self.node.replica().require_level(Level::FEEDS).await?;
-        let gap = format!("rows may lack a field for {}", accepted.join(", "));
         let step = SourceStep { fields: Some(stored), ..SourceStep::default() };
         let source = (&self.stored.project, &self.stored.source.view);
         self.node.sources().step(principal, source, step, Some(gap.as_str())).await?;
@@ -106,7 +114,20 @@ impl SourceWriter<'_> {
         let meta = self.node.meta().read();
         let stored = meta.source(&self.stored.project, &self.stored.source.view)?;
         counted.optional = stored.fields.as_ref().map(|fields| fields.optional.clone()).unwrap_or_default();
+        counted.trusts_unkeyed_deletions =
+            stored.fields.as_ref().and_then(|fields| fields.trusts_unkeyed_deletions);
         (meta.level() >= Level::FEEDS && stored.fields.as_ref() != Some(&counted)).then_some(counted)
+    }
+
+    /// What a step stores that deletes a state by a message whose key is not that of its entity.
+    pub(super) fn fields_with_unkeyed_deletions(&self) -> SeenFields {
+        let stored = || {
+            let meta = self.node.meta().read();
+            meta.source(&self.stored.project, &self.stored.source.view)?.fields.clone()
+        };
+        let mut fields = self.fields_to_store().or_else(stored).unwrap_or_default();
+        fields.trusts_unkeyed_deletions.get_or_insert(false);
+        fields
     }
 
     fn counted_fields(&self) -> Option<SeenFields> {

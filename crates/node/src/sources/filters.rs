@@ -1,4 +1,4 @@
-//! Counts what `where` skips, and notices conditions whose fields never come.
+//! Counts what `where` skips, and notices conditions whose fields or values never come.
 
 use lineate_state::{
     catalog::sources::{FieldCondition, Source},
@@ -43,22 +43,85 @@ impl SourceWriter<'_> {
             seen.compared
                 .insert(hash, counts.found_paths.contains(path) || earlier.get(&hash) == Some(&true));
         }
+        for (position, condition) in source.filter.iter().flatten().enumerate() {
+            for (at, hash) in value_hashes(condition).into_iter().enumerate() {
+                let has_come =
+                    counts.found_values.contains(&(position, at)) || earlier.get(&hash) == Some(&true);
+                seen.compared.insert(hash, has_come);
+            }
+        }
         observation.fields = Some((self.stored.start, seen));
     }
 }
 
-/// Says so if a field that messages should have has never come.
-pub(super) fn doubt(seen: Option<&SeenFields>, source: &Source) -> Option<String> {
-    absent_fields(seen, source).into_iter().find(|(_, is_optional)| !is_optional).map(|(text, _)| text)
+/// Says so if a field that messages should have has never come, or no message has met a condition. `stored` has what was accepted.
+pub(super) fn doubt(
+    seen: Option<&SeenFields>,
+    stored: Option<&SeenFields>,
+    source: &Source,
+) -> Option<String> {
+    if let Some((text, _)) = absent_fields(seen, source).into_iter().find(|(_, is_optional)| !is_optional) {
+        return Some(text);
+    }
+    let FieldCondition { path, values, .. } = unmet_condition(seen?, stored, source)?;
+    Some(format!(
+        "all messages were skipped, since none has had {} in `{path}`; correct `where` and replay the source; if that value is only \
+         rare, wait for it, or run `lineate source resume {} --accept-gap` while the source is running",
+        values.join(" or "),
+        source.view
+    ))
 }
 
-/// The number of skipped messages, and the optional fields that have never come.
+/// Ends the doubt about the first condition that no message has met, and returns what was accepted.
+pub(super) fn accept_unmet(seen: &SeenFields, stored: &mut SeenFields, source: &Source) -> Option<String> {
+    let condition = unmet_condition(seen, Some(&*stored), source)?;
+    stored.optional.extend(value_hashes(condition));
+    Some(format!("no message has met the condition on `{}`", condition.path))
+}
+
+fn unmet_condition<'s>(
+    seen: &SeenFields,
+    stored: Option<&SeenFields>,
+    source: &'s Source,
+) -> Option<&'s FieldCondition> {
+    let is_missed = |hash: &u64| {
+        seen.compared.get(hash) == Some(&false) && stored.is_none_or(|stored| !stored.optional.contains(hash))
+    };
+    source
+        .filter
+        .iter()
+        .flatten()
+        .find(|condition| !condition.is_negated && value_hashes(condition).iter().all(is_missed))
+}
+
+/// The keys in [`SeenFields::compared`] of the values of a condition.
+fn value_hashes(FieldCondition { path, values, .. }: &FieldCondition) -> Vec<u64> {
+    values.iter().map(|value| fingerprint(&format!("{path}={value}"))).collect()
+}
+
+/// A line for each condition of `where` with values that no message has had.
+fn absent_values(seen: Option<&SeenFields>, source: &Source) -> Vec<String> {
+    let mut lines = Vec::new();
+    for condition in source.filter.iter().flatten().filter(|condition| !condition.is_negated) {
+        let hashed = condition.values.iter().zip(value_hashes(condition));
+        let absent: Vec<&str> = hashed
+            .filter(|(_, hash)| seen.is_some_and(|seen| seen.compared.get(hash) == Some(&false)))
+            .map(|(value, _)| value.as_str())
+            .collect();
+        if !absent.is_empty() {
+            lines.push(format!("no message has had {} in `{}`", absent.join(" or "), condition.path));
+        }
+    }
+    lines
+}
+
+/// The number of skipped messages, and the optional fields and the values that have never come.
 pub(super) fn notices(count: u64, seen: Option<&SeenFields>, source: &Source) -> Vec<String> {
     let plural = if count == 1 { "" } else { "s" };
     let skipped = (count > 0)
         .then(|| format!("skipped {count} message{plural} since this node began to follow the source"));
     let optional = absent_fields(seen, source).into_iter().filter(|(_, is_optional)| *is_optional);
-    skipped.into_iter().chain(optional.map(|(text, _)| text)).collect()
+    skipped.into_iter().chain(optional.map(|(text, _)| text)).chain(absent_values(seen, source)).collect()
 }
 
 /// A line for each path that no message has had, and whether that is ordinary: producers leave out nulls and unset marks.

@@ -216,8 +216,9 @@ fn status_of(
         error,
         retrying_for: failure.map(|(_, since)| microseconds(since)),
         doubt: findings::doubt(stored)
+            .or_else(|| reconcile::doubt(stored))
             .or(seen.doubt)
-            .or_else(|| filters::doubt(fields, source))
+            .or_else(|| filters::doubt(fields, stored.fields.as_ref(), source))
             .or(of_features)
             .or_else(|| empty_rows::doubt(stored.empty_rows)),
         notices: [seen.of_reader, filters::notices(seen.skipped, fields, source), seen.of_rows].concat(),

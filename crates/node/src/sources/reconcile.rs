@@ -13,7 +13,10 @@ use lineate_segment::{
     schema::{EntityKeys, ViewSchema},
     segment::TimeRange,
 };
-use lineate_state::catalog::sources::{Changes, TIMESTAMP};
+use lineate_state::{
+    catalog::sources::{Changes, TIMESTAMP},
+    meta::StoredSource,
+};
 use lineate_types::{EntityKey, KeyType, TimestampUs, ViewDefinition, limits};
 
 use super::{
@@ -22,7 +25,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    write::{ChangeKind, Converted, RowChange, is_keyed_by_entity},
+    write::{ChangeKind, Converted, RowChange, has_keys_in_message_key, is_keyed_by_entity},
 };
 
 const UNKNOWN_ROW: &str = "it changes a row that the view does not have under these keys, and lacks the old values that would find it; \
@@ -51,10 +54,15 @@ impl SourceWriter<'_> {
         let is_debezium = changes == Some(Changes::Debezium);
         let is_event = view.identity.is_some();
         for (change, position) in batch.changes.iter_mut().zip(&batch.positions) {
-            change.may_be_replaced = is_debezium
+            if changes.is_some()
                 && !is_event
                 && change.kind.deletes()
-                && batch.sent.envelope(*position).is_some_and(|sent| !is_keyed_by_entity(view, sent));
+                && let Some(sent) = batch.sent.envelope(*position)
+            {
+                change.may_be_replaced = is_debezium && !is_keyed_by_entity(view, sent);
+                batch.has_unkeyed_deletions |=
+                    change.may_be_replaced || has_keys_in_message_key(view, sent) == Some(false);
+            }
         }
         let has_rivals = batch.changes.iter().any(|change| change.may_be_replaced);
         let mut known = self.known_versions(&rows, &batch.changes, &erased).await?;
@@ -203,6 +211,18 @@ impl SourceWriter<'_> {
         });
         reading.await?
     }
+}
+
+/// Says so if states were deleted by messages with other keys. Only an operator knows whether those deletions are right.
+pub(super) fn doubt(stored: &StoredSource) -> Option<String> {
+    (stored.fields.as_ref()?.trusts_unkeyed_deletions == Some(false)).then(|| {
+        format!(
+            "an entity was deleted by a message with another key; that is only right if deletions have the whole old row (`REPLICA \
+             IDENTITY FULL`), and no entity gets a second row, not even as a replacement; if both hold, run `lineate source resume {} \
+             --accept-gap` once while the source is running; otherwise follow the table itself with `changes: mirror`",
+            stored.source.view
+        )
+    })
 }
 
 pub(super) fn is_timed_by_source(view: &ViewDefinition) -> bool {

@@ -361,7 +361,8 @@ impl<'a> SourceWriter<'a> {
     }
 
     fn next(&self, step: SourceStep) -> SourceStep {
-        SourceStep { expected: Some(self.stored.number), fields: self.fields_to_store(), ..step }
+        let fields = step.fields.or_else(|| self.fields_to_store());
+        SourceStep { expected: Some(self.stored.number), fields, ..step }
     }
 
     /// The number of empty rows that a step stores with these rows of the newest version, if it changes. Only messages can lack columns.

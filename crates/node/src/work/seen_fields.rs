@@ -147,6 +147,7 @@ pub(crate) fn accept(seen: &SeenFields, stored: &mut SeenFields, view: &ViewDefi
     };
     // What the view no longer reads is forgotten.
     let earlier = std::mem::take(&mut stored.optional);
+    stored.optional.extend(seen.compared.keys().filter(|value| earlier.contains(*value)));
     let mut accepted = Vec::new();
     for feature in &view.features {
         let key = key_of(view, &feature.name);

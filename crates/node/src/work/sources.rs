@@ -38,6 +38,8 @@ pub(crate) struct FilterCounts {
     pub(crate) has_compared: bool,
     /// The paths that some message has had.
     pub(crate) found_paths: std::collections::BTreeSet<String>,
+    /// The values of `where` that some message has had: the position of their condition, and their position in it.
+    pub(crate) found_values: std::collections::BTreeSet<(usize, usize)>,
 }
 
 impl Observation {

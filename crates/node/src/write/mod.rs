@@ -32,8 +32,8 @@ pub use push::{InputRows, LATER_ROW, Push, Pusher, Written};
 pub use recent_notices::RecentNotices;
 pub(crate) use release::release;
 pub(crate) use source::{
-    ChangeKind, Converted, Converter, FilterCounts, Rejected, RejectedChange, RowChange, is_keyed_by_entity,
-    rejected_rows,
+    ChangeKind, Converted, Converter, FilterCounts, Rejected, RejectedChange, RowChange,
+    has_keys_in_message_key, is_keyed_by_entity, rejected_rows,
 };
 pub use uploads::{Upload, UploadSink, Uploads};
 pub use withdraw::WithdrawRequest;

@@ -18,8 +18,12 @@ pub struct SeenFields {
     #[n(2)]
     pub optional: BTreeSet<u64>,
     /// By the hash of a path in `where` or `deleted`: whether any of the compared messages has had it.
+    /// The same for each value that `where` asks for.
     #[n(3)]
     pub compared: BTreeMap<u64, bool>,
+    /// Whether an operator has accepted that states are deleted by messages whose key is not that of their entity. `None` until one is.
+    #[n(4)]
+    pub trusts_unkeyed_deletions: Option<bool>,
 }
 
 /// How regularly the field of a feature comes. A file counts as one row, and counts of rows stop at 1,000. Internal.

@@ -7,7 +7,7 @@ use arrow::array::RecordBatch;
 use bytes::Bytes;
 use lineate_intake::{folded, paths, values};
 use lineate_segment::schema::DELETED_COLUMN;
-use lineate_state::catalog::sources::{Changes, is_in_envelope};
+use lineate_state::catalog::sources::{Changes, KEY, is_in_envelope};
 use lineate_types::{DataType, Name, TimestampUs, ViewDefinition, limits};
 use serde_json::{Value, value::RawValue};
 
@@ -120,11 +120,15 @@ impl<'a> ChangeReader<'a> {
             return self.read_debezium(&row, envelope);
         }
         let is_marked = row.get(DELETED_COLUMN).is_some_and(is_true);
+        let mut undecoded = None;
         // A condition or a path would take the placeholder for a value.
         if self.schema.is_wrapped() || (self.changes.is_some() && text.contains(placeholders::UNAVAILABLE)) {
-            self.decode(&mut row, !is_marked)?;
+            undecoded = self.decode(&mut row, !is_marked)?;
         }
         let selection = self.select(&row, envelope)?;
+        if let Some(error) = undecoded.filter(|_| selection == Selection::Kept) {
+            return Err(error);
+        }
         let Some(mut change) = self.flat_change(selection, is_marked, envelope) else {
             return Ok(Vec::new());
         };
@@ -243,23 +247,33 @@ impl<'a> ChangeReader<'a> {
             milliseconds => TimestampUs(milliseconds.saturating_mul(1_000)),
         };
         let change = RowChange::new(kind, made_at);
-        let before = self.decoded_row(message.get("before"), false)?;
+        let row_at = |field: &str| {
+            message.get(field).filter(|json| *json != "null").map(JsonFields::parse).transpose()
+        };
+        let mut before = row_at("before")?;
+        if let Some(before) = &mut before {
+            self.decode(before, false)?;
+        }
         if kind == ChangeKind::Delete {
             return self.debezium_deletion(before.unwrap_or_default(), envelope, change);
         }
-        let after = self.decoded_row(message.get("after"), true)?.ok_or_else(|| lacks("after"))?;
+        let after = row_at("after")?.ok_or_else(|| lacks("after"))?;
         self.debezium_write(before, after, envelope, change)
     }
 
     fn debezium_write(
         &mut self,
         before: Option<JsonFields<'_>>,
-        after: JsonFields<'_>,
+        mut after: JsonFields<'_>,
         envelope: &Envelope,
         change: RowChange,
     ) -> Result<Vec<ChangedRow>> {
+        let undecoded = self.decode(&mut after, true)?;
         let selection = self.select(&after, envelope)?;
         let is_kept = selection == Selection::Kept;
+        if let Some(error) = undecoded.filter(|_| is_kept) {
+            return Err(error);
+        }
         let is_event = self.newest.identity.is_some();
         let may_have_moved = before.is_none() && change.kind != ChangeKind::Insert;
         // Without the old row, an update can have come from other keys, unless these are in the primary key.
@@ -330,6 +344,11 @@ impl<'a> ChangeReader<'a> {
             }
             change.kind = ChangeKind::Leave;
         }
+        // A time in the primary key does not show that the old row is whole. Its other keys can be the defaults of their columns.
+        change.must_be_known |= view.identity.is_some()
+            && change.kind == ChangeKind::Delete
+            && self.has_fixed_keys(envelope) == Some(false)
+            && in_message_key(view, &view.event_time, envelope).is_some();
         Ok(vec![ChangedRow { json: Some(self.deletion(before, envelope, change.made_at)?), change }])
     }
 
@@ -357,14 +376,8 @@ impl<'a> ChangeReader<'a> {
 
     /// Whether all keys and ids are in the key of a message, so that no update changes them. `None` if that key is no record.
     fn has_fixed_keys(&mut self, envelope: &Envelope) -> Option<bool> {
-        let view = self.newest;
-        if self.is_in_primary_key.is_none()
-            && let Ok(Some(Value::Object(fields))) = key_json(envelope)
-        {
-            self.is_in_primary_key = Some(keys_and_ids(view).all(|column| {
-                let from = name_in_data(view, column);
-                is_in_envelope(from) || fields.keys().any(|field| folded(field) == folded(from))
-            }));
+        if self.is_in_primary_key.is_none() {
+            self.is_in_primary_key = has_keys_in_message_key(self.newest, envelope);
         }
         self.is_in_primary_key
     }
@@ -405,15 +418,10 @@ impl<'a> ChangeReader<'a> {
         Ok(deletion.to_bytes())
     }
 
-    fn decoded_row<'j>(&mut self, json: Option<&'j str>, is_new: bool) -> Result<Option<JsonFields<'j>>> {
-        let Some(json) = json.filter(|json| *json != "null") else { return Ok(None) };
-        let mut row = JsonFields::parse(json)?;
-        self.decode(&mut row, is_new)?;
-        Ok(Some(row))
-    }
-
-    /// Decodes the fields that are read. A value that cannot be is an error in a new row, and null in an old one.
-    fn decode(&mut self, row: &mut JsonFields<'_>, is_new: bool) -> Result<()> {
+    /// Decodes the fields that are read. A value that cannot be is null. In a new row, that fails if a condition reads it. Otherwise
+    /// its error is returned, since it only matters if the row is kept.
+    fn decode(&mut self, row: &mut JsonFields<'_>, is_new: bool) -> Result<Option<Error>> {
+        let mut undecoded = None;
         if self.wanted.len() > limits::NOTICES + row.0.len() {
             self.wanted.clear();
         }
@@ -429,8 +437,11 @@ impl<'a> ChangeReader<'a> {
             {
                 Ok(Some(decoded)) => *json = Cow::Owned(decoded),
                 Ok(None) => {}
-                Err(error) if is_new => return Err(error),
-                Err(_) => *json = Cow::Borrowed("null"),
+                Err(error) if is_new && self.conditions.reads(name) => return Err(error),
+                Err(error) => {
+                    undecoded = undecoded.or(is_new.then_some(error));
+                    *json = Cow::Borrowed("null");
+                }
             }
             // A column of JSON comes as text.
             let is_document = json.starts_with("\"{") || json.starts_with("\"[");
@@ -443,7 +454,7 @@ impl<'a> ChangeReader<'a> {
                 }
             }
         }
-        Ok(())
+        Ok(undecoded)
     }
 
     fn wanted_of(&self, field: &str) -> Option<WantedValue> {
@@ -472,7 +483,18 @@ impl<'a> ChangeReader<'a> {
 pub(crate) fn is_keyed_by_entity(view: &ViewDefinition, envelope: &Envelope) -> bool {
     let Ok(Some(Value::Object(fields))) = key_json(envelope) else { return true };
     let name_of = |column: &Name| folded(name_in_data(view, column).trim_start_matches("__key."));
-    fields.keys().all(|field| view.keys.iter().any(|key| name_of(&key.name) == folded(field)))
+    let takes_whole_key = view.keys.iter().any(|key| name_in_data(view, &key.name) == KEY);
+    takes_whole_key
+        || fields.keys().all(|field| view.keys.iter().any(|key| name_of(&key.name) == folded(field)))
+}
+
+/// Whether the key of a message has all keys and ids of a view. `None` if it is no record.
+pub(crate) fn has_keys_in_message_key(view: &ViewDefinition, envelope: &Envelope) -> Option<bool> {
+    let Ok(Some(Value::Object(fields))) = key_json(envelope) else { return None };
+    Some(keys_and_ids(view).all(|column| {
+        let from = name_in_data(view, column);
+        is_in_envelope(from) || fields.keys().any(|field| folded(field) == folded(from))
+    }))
 }
 
 fn keys_and_ids(view: &ViewDefinition) -> impl Iterator<Item = &Name> {

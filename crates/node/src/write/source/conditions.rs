@@ -80,7 +80,7 @@ impl MessageConditions {
         counts: &mut FilterCounts,
     ) -> Result<Selection> {
         counts.has_compared = true;
-        let mut holds = |condition: &FieldCondition| -> Result<bool> {
+        let mut holds = |condition: &FieldCondition, in_filter: Option<usize>| -> Result<bool> {
             let found = match envelope_value(envelope, &condition.path).transpose()? {
                 Some(Value::Null) => None,
                 Some(value) => Some(Cow::Owned(value.to_string())),
@@ -90,16 +90,18 @@ impl MessageConditions {
                 counts.found_paths.insert(condition.path.clone());
             }
             let json = found.as_deref().unwrap_or("null");
-            Ok(condition.values.iter().any(|constant| equals(json, constant)) != condition.is_negated)
+            let equal = condition.values.iter().position(|constant| equals(json, constant));
+            counts.found_values.extend(in_filter.zip(equal));
+            Ok(equal.is_some() != condition.is_negated)
         };
         // No condition is left out, so that each path has a chance to be found.
         let mut is_deleted = !self.deleted.is_empty();
         for condition in &self.deleted {
-            is_deleted &= holds(condition)?;
+            is_deleted &= holds(condition, None)?;
         }
         let mut selection = if is_deleted { Selection::Deleted } else { Selection::Kept };
-        for condition in &self.filter {
-            if !holds(condition)? && selection != Selection::OtherKey {
+        for (position, condition) in self.filter.iter().enumerate() {
+            if !holds(condition, Some(position))? && selection != Selection::OtherKey {
                 selection = if is_of_key(condition) { Selection::OtherKey } else { Selection::Outside };
             }
         }

@@ -68,6 +68,8 @@ pub(crate) struct Converted {
     pub(crate) changes: Vec<RowChange>,
     pub(crate) sent: SentMessages,
     pub(crate) filtered: FilterCounts,
+    /// Whether a state is deleted by a message whose key is not that of its entity. Reconciling finds that out.
+    pub(crate) has_unkeyed_deletions: bool,
     /// The other messages, with their positions.
     pub(crate) rejected: Vec<(usize, Rejected)>,
     /// For snapshots and Delta tables: the positions of those that have a key, with it and the event time as first columns.
@@ -245,6 +247,7 @@ impl Converter {
             changes: Vec::new(),
             sent: SentMessages::default(),
             filtered: FilterCounts::default(),
+            has_unkeyed_deletions: false,
             notices,
             absent_features,
             unknown_fields,

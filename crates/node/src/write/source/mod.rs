@@ -12,6 +12,6 @@ mod placeholders;
 mod rejected;
 
 pub(crate) use crate::work::sources::FilterCounts;
-pub(crate) use change_reader::{ChangeKind, RowChange, is_keyed_by_entity};
+pub(crate) use change_reader::{ChangeKind, RowChange, has_keys_in_message_key, is_keyed_by_entity};
 pub(crate) use convert::{Converted, Converter};
 pub(crate) use rejected::{Rejected, RejectedChange, rejected_rows};
