@@ -228,10 +228,13 @@ def test_only_an_insertion_brings_an_erased_person_back(topic):
     topic.change("r", later, after=person)
     topic.change("u", later, person, person)
     topic.change("d", later, person)
-    assert topic.wait().rejected == 0
+    # The same transaction inserts the row again, in this batch and in a later one.
+    for _ in range(2):
+        topic.change("c", later, after=person)
+        assert topic.wait().rejected == 0
     assert topic.rows("SELECT amount FROM v__history") == []
-    topic.change("c", later, after=person | {"amount": 6})
-    topic.change("u", later, after=person | {"amount": 7})
+    topic.change("c", later + 1, after=person | {"amount": 6})
+    topic.change("u", later + 1, after=person | {"amount": 7})
     topic.wait()
     assert topic.rows("SELECT amount FROM v__history") == [(6,), (7,)]
 

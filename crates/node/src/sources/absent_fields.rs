@@ -1,5 +1,7 @@
 //! Counts which fields the messages of a source have, for its check. The next step stores the counts.
 
+use std::collections::BTreeSet;
+
 use arrow::array::AsArray;
 use lineate_intake::Notice;
 use lineate_segment::schema::ViewSchema;
@@ -12,6 +14,9 @@ use lineate_types::Principal;
 
 use super::{SourceWriter, filters};
 use crate::{Result, work::seen_fields, write::Converted};
+
+/// The most times that are stored of deletions of erased keys.
+const ERASED_DELETIONS: usize = 64;
 
 impl SourceWriter<'_> {
     /// Counts the rows of the newest version that are not deletions, if a task follows the source.
@@ -116,18 +121,34 @@ impl SourceWriter<'_> {
         counted.optional = stored.fields.as_ref().map(|fields| fields.optional.clone()).unwrap_or_default();
         counted.trusts_unkeyed_deletions =
             stored.fields.as_ref().and_then(|fields| fields.trusts_unkeyed_deletions);
+        counted.erased_deletions = stored.fields.as_ref().and_then(|fields| fields.erased_deletions.clone());
         (meta.level() >= Level::FEEDS && stored.fields.as_ref() != Some(&counted)).then_some(counted)
     }
 
-    /// What a step stores that deletes a state by a message whose key is not that of its entity.
-    pub(super) fn fields_with_unkeyed_deletions(&self) -> SeenFields {
-        let stored = || {
-            let meta = self.node.meta().read();
-            meta.source(&self.stored.project, &self.stored.source.view)?.fields.clone()
-        };
-        let mut fields = self.fields_to_store().or_else(stored).unwrap_or_default();
-        fields.trusts_unkeyed_deletions.get_or_insert(false);
-        fields
+    /// What a step stores if reconciling has found such deletions (see [`Converted`]).
+    pub(super) fn fields_after_deletions(
+        &self,
+        has_unkeyed: bool,
+        of_erased: BTreeSet<i64>,
+    ) -> Option<SeenFields> {
+        if !has_unkeyed && of_erased.is_empty() {
+            return None;
+        }
+        let mut fields = self.fields_to_store().or_else(|| self.committed_fields()).unwrap_or_default();
+        if has_unkeyed {
+            fields.trusts_unkeyed_deletions.get_or_insert(false);
+        }
+        // By the order of reading, since one partition can be far behind another.
+        let mut times = fields.erased_deletions.take().unwrap_or_default();
+        times.retain(|time| !of_erased.contains(time));
+        times.extend(of_erased);
+        fields.erased_deletions = Some(times.split_off(times.len().saturating_sub(ERASED_DELETIONS)));
+        Some(fields)
+    }
+
+    pub(super) fn committed_fields(&self) -> Option<SeenFields> {
+        let meta = self.node.meta().read();
+        meta.source(&self.stored.project, &self.stored.source.view)?.fields.clone()
     }
 
     fn counted_fields(&self) -> Option<SeenFields> {

@@ -41,7 +41,8 @@ impl SourceWriter<'_> {
     pub async fn write(&mut self, batch: ConvertedBatch, step: SourceStep) -> Result<bool> {
         let ConvertedBatch { mut converted, topic } = batch;
         self.reconcile(&mut converted, false).await?;
-        let Converted { rows, mut rejected, filtered, has_unkeyed_deletions, .. } = converted;
+        let Converted { rows, mut rejected, filtered, has_unkeyed_deletions, erased_deletions, .. } =
+            converted;
         let (bytes, since) = (rows.iter().map(batch_bytes).sum::<usize>(), Instant::now());
         while bytes >= BACKLOG_BYTES && self.is_sealing_behind() && since.elapsed() < SEALING_WAIT {
             sleep(SEALING_POLL).await;
@@ -56,7 +57,7 @@ impl SourceWriter<'_> {
         }
         let additions = self.additions(rejected);
         self.count_filtered(&filtered);
-        let fields = has_unkeyed_deletions.then(|| self.fields_with_unkeyed_deletions());
+        let fields = self.fields_after_deletions(has_unkeyed_deletions, erased_deletions);
         self.write_rows(rows, &additions, SourceStep { fields, ..step }).await
     }
 

@@ -72,6 +72,8 @@ impl SourceWriter<'_> {
 
         let may_move_states = changes.is_some() && !is_retry && !is_timed_by_source(view);
         let now = self.node.time().now();
+        let earlier_deletions =
+            self.committed_fields().and_then(|fields| fields.erased_deletions).unwrap_or_default();
         let mut order: Vec<usize> = Vec::with_capacity(rows.len());
         let mut edits: Vec<(RowVersion, RowVersion)> = Vec::with_capacity(rows.len());
         // The position of the message that has written the latest version of a row.
@@ -88,7 +90,14 @@ impl SourceWriter<'_> {
                     .is_some_and(|latest| !erasure.covers_late(TimestampUs(latest.event_time)));
                 let is_old =
                     change.kind == ChangeKind::Update || (change.kind == ChangeKind::Read && !is_event);
-                if !is_back && (is_old || change.kind.deletes()) {
+                // A transaction that deletes erased states and inserts them again only rewrites its table.
+                let made_at = change.made_at.0;
+                let is_rewritten = change.kind == ChangeKind::Insert
+                    && (batch.erased_deletions.contains(&made_at) || earlier_deletions.contains(&made_at));
+                if !is_back && (is_old || is_rewritten || change.kind.deletes()) {
+                    if is_debezium && !is_event && change.kind.deletes() {
+                        batch.erased_deletions.insert(made_at);
+                    }
                     continue;
                 }
             }

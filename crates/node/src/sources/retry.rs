@@ -190,7 +190,7 @@ impl SourceWriter<'_> {
     async fn retry_some(&mut self, old: Vec<Rejected>, up_to: TimestampUs) -> Result<u64> {
         let mut converted = self.convert(old.iter().map(Rejected::message).collect::<Result<_>>()?).await?;
         self.reconcile(&mut converted, true).await?;
-        let Converted { rows, rejected, positions, has_unkeyed_deletions, .. } = converted;
+        let Converted { rows, rejected, positions, has_unkeyed_deletions, erased_deletions, .. } = converted;
         let mut errors: BTreeMap<usize, String> =
             rejected.into_iter().map(|(at, one)| (at, one.error)).collect();
         let written = match rows.first() {
@@ -238,7 +238,7 @@ impl SourceWriter<'_> {
         let rows = rows.iter().map(|rows| Ok(filter_record_batch(rows, &stays)?)).collect::<Result<_>>()?;
         let streamed =
             Some(StreamedFrom { origin: format!("retried messages of {}", self.stored.source), offsets });
-        let fields = has_unkeyed_deletions.then(|| self.fields_with_unkeyed_deletions());
+        let fields = self.fields_after_deletions(has_unkeyed_deletions, erased_deletions);
         match self
             .write_rows(rows, &changes, SourceStep { streamed, fields, ..SourceStep::default() })
             .await?

@@ -24,6 +24,9 @@ pub struct SeenFields {
     /// Whether an operator has accepted that states are deleted by messages whose key is not that of their entity. `None` until one is.
     #[n(4)]
     pub trusts_unkeyed_deletions: Option<bool>,
+    /// The times of the last transactions of Debezium that have deleted states of erased keys, in microseconds.
+    #[n(5)]
+    pub erased_deletions: Option<Vec<i64>>,
 }
 
 /// How regularly the field of a feature comes. A file counts as one row, and counts of rows stop at 1,000. Internal.

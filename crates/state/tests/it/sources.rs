@@ -176,10 +176,11 @@ fn seen_fields_need_level_15_and_are_stored() {
         optional: [8].into(),
         compared: [(9, true)].into(),
         trusts_unkeyed_deletions: Some(false),
+        erased_deletions: Some(vec![10]),
     };
     assert_eq!(
         minicbor::to_vec(&fields).expect("encodes"),
-        b"\x85\x81\x01\xa1\x02\x87\x03\x04\x05\x06\xf5\x07\xf4\x81\x08\xa1\x09\xf5\xf4"
+        b"\x86\x81\x01\xa1\x02\x87\x03\x04\x05\x06\xf5\x07\xf4\x81\x08\xa1\x09\xf5\xf4\x81\x0a"
     );
 
     let counting = SourceStep { fields: Some(fields.clone()), ..step(1, 5) }.command(ViewId(1), None);

@@ -70,6 +70,8 @@ pub(crate) struct Converted {
     pub(crate) filtered: FilterCounts,
     /// Whether a state is deleted by a message whose key is not that of its entity. Reconciling finds that out.
     pub(crate) has_unkeyed_deletions: bool,
+    /// When Debezium's database deleted states of erased keys. Reconciling finds that out, too.
+    pub(crate) erased_deletions: BTreeSet<i64>,
     /// The other messages, with their positions.
     pub(crate) rejected: Vec<(usize, Rejected)>,
     /// For snapshots and Delta tables: the positions of those that have a key, with it and the event time as first columns.
@@ -248,6 +250,7 @@ impl Converter {
             sent: SentMessages::default(),
             filtered: FilterCounts::default(),
             has_unkeyed_deletions: false,
+            erased_deletions: BTreeSet::new(),
             notices,
             absent_features,
             unknown_fields,
