@@ -604,7 +604,7 @@ class Store:
         """Reads what the source of a view still has, such as after a feature was added or a `from` corrected.
 
         The new rows replace the earlier ones in one commit, and keep the times at which those were known. `plan` only
-        counts them. `yes` confirms that withdrawn rows return, or that rows stay behind in an earlier version.
+        counts them. `yes` confirms that withdrawn rows return, or that rows may be lost, stay wrong or count twice.
         """
         self._edits.warn_if_edited(view)
         name = self._client.reference(_name(view))

@@ -7,7 +7,6 @@ import abc
 import contextlib
 import datetime as dt
 import json
-import time
 from collections.abc import Iterable
 from pathlib import Path
 from random import Random
@@ -35,8 +34,6 @@ class System(abc.ABC):
     """Without `connection`."""
     has_primary_key = False
     """Then no row is appended twice."""
-    is_delayed = False
-    """Whether a change can reach the view after `source wait` has returned."""
     created_time: str | None = "known_at"
     """That of the view. If the table has this column, updates leave it as it is."""
 
@@ -262,9 +259,8 @@ class CheckedView:
         expected = [self._values_of(row for row in rows if row["id"] == key) for key in KEYS]
 
         # Lookups equal the table.
-        deadline = time.monotonic() + (DEADLINE_S if self.system.is_delayed else 0)
-        while (found := (self._caught_up(), self._wrong_rows(table))) != (expected, []):
-            assert time.monotonic() < deadline, f"lookups: {found} instead of {expected}; {rows} {self.store.sources()}"
+        found = (self._caught_up(), self._wrong_rows(table))
+        assert found == (expected, []), f"lookups: {found} instead of {expected}; {rows} {self.store.sources()}"
 
         # So do labels of this moment, and all earlier ones have kept their values.
         now = dt.datetime.now(dt.UTC)

@@ -5,14 +5,15 @@ import json
 import random
 import subprocess
 
+import confluent_kafka
 import lineate
+import psycopg
 import pytest
 from followed import Followed, store_with
 from program import DEADLINE_S, binary
 from source_servers import kafka, postgresql  # noqa: F401
 from test_source_formats import avro, record, world  # noqa: F401
 
-confluent_kafka = pytest.importorskip("confluent_kafka")
 pytestmark = [pytest.mark.long, pytest.mark.filterwarnings("ignore::lineate.DataWarning")]
 
 START_MS = 1_704_067_200_000
@@ -260,7 +261,6 @@ def test_changes_can_be_avro(world, changes):  # noqa: F811
 
 @pytest.mark.parametrize("reading", [{}, {"cursor": "at", "settle": "1s", "compare": "1s"}], ids=["mirror", "cursor"])
 def test_conditions_select_the_rows_of_a_table(postgresql, tmp_path, reading):  # noqa: F811
-    psycopg = pytest.importorskip("psycopg")
     uri = postgresql.database()
     connection = {"name": "crm", "database": "postgresql", "allow": ["public.*"], "options": {"uri": uri}}
     conditions = {"where": {"details.real": True}, "deleted": {"closed": {"not": None}}}

@@ -71,6 +71,6 @@ def test_the_oracle_notices_a_fault(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     elif fault == "no created time":
         table.created_time = None
     else:
-        monkeypatch.setattr(lineate.Store, "replay_source", lambda *_: None)
+        monkeypatch.setattr(lineate.Store, "replay_source", lambda *_, **__: None)
     with pytest.raises(AssertionError, match=failure):
         follow_random_changes(table, "events", tmp_path, seed=1, steps=9)

@@ -91,8 +91,8 @@ impl Planner<'_> {
                     .push(format!("{replay} reads what the source still has; if you `fill`, do that first"));
                 if source.changes == Some(Changes::Mirror) || source.compare.is_some() {
                     change.details.push(format!(
-                        "warning: the next comparison gives the empty version today's rows, also for earlier labels; to keep the past, run \
-                         `lineate source pause {0}` now, and resume it after `lineate fill {0}`",
+                        "warning: to keep the past, run `lineate fill {}` now; if today's rows would take its place, the source feeds no \
+                         version until then",
                         view.name
                     ));
                 }
