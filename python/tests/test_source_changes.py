@@ -348,3 +348,77 @@ def test_a_plain_topic_is_only_warned_of_if_it_names_updates(topic, capsys, feat
     definitions = DEFINITIONS.replace("created_time: known, VIEW", "").replace(", SOURCE", "")
     topic.store.apply(definitions.replace("number, type: int64", f"{feature}, type: timestamp"))
     assert ("also alters labels" in capsys.readouterr().out) == (feature == "updated_at")
+
+
+def test_values_that_never_come_are_named_in_all_conditions(topic):
+    topic.follow("where: {type: {not: tset}}, deleted: {type: canceled}")
+    topic.send(row(1, 5, type="cancelled"), 1)
+    status = topic.wait()
+    assert not status.doubt
+    assert {f'no message has had "{value}" in `type`' for value in ("tset", "canceled")} <= set(status.notices)
+
+
+def test_deletions_without_a_primary_key_are_a_doubt(topic):
+    topic.follow("changes: debezium")
+    topic.change("c", 1, after=row(1, 5))
+    topic.change("c", 2, after=row(1, 6))
+    topic.change("d", 3, before=row(1, 5))
+    assert "second row" in topic.wait().doubt
+
+
+@pytest.mark.parametrize("ending", ["null", "confirmation"])
+def test_a_default_that_may_be_a_null_is_a_doubt(topic, ending):
+    columns = [{"field": name, "optional": True, "default": 1.0} for name in ("amount", "unread")]
+    schema = {"fields": [{"field": "after", "fields": columns}]}
+
+    def doubt_after(amount, unread=1):
+        change = {"op": "c", "after": row(1, amount, unread=unread), "source": {"ts_ms": START_MS}}
+        topic.send({"schema": schema, "payload": change}, 1)
+        return topic.wait().doubt
+
+    topic.follow("changes: debezium")
+    assert not doubt_after(5)
+    assert "replace.null.with.default" in doubt_after(1)
+    if ending == "null":
+        assert not doubt_after(1, unread=None)
+    else:
+        topic.store.resume_source("v", accept_gap=True)
+    assert not doubt_after(1)
+
+
+@pytest.mark.parametrize("changes", ["debezium", "upsert"])
+def test_a_default_of_avro_is_a_doubt_until_a_null_comes(world, changes):  # noqa: F811
+    day = {"type": "int", "connect.name": "io.debezium.time.Date", "connect.default": 0}
+    schema = record("Value", number=[{"type": "int", "connect.default": 1}, "null"], day=[day, "null"])
+    if changes == "debezium":
+        schema = record("Envelope", after=["null", schema], source=record("Source", ts_ms="long"), op="string")
+    world.web.schemas["ids/1"] = {"schema": json.dumps(schema)}
+    for number in (5, 1, None):
+        value = {"number": number, "day": 0}
+        if changes == "debezium":
+            value = {"after": value, "source": {"ts_ms": START_MS}, "op": "c"}
+        world.send(json.dumps({"id": 1}), b"\0\0\0\0\1" + avro(schema, value))
+        world.follow(format="avro", changes=changes)
+        assert world.rows() == [(1, number, schema["name"])]
+        assert ("in place of a null" in (world.store.sources()[0].doubt or "")) == (number == 1)
+
+
+def test_refilling_a_truncated_table_does_not_bring_an_erased_person_back(topic):
+    topic.follow("changes: debezium", "from: {made: __timestamp},")
+    person = {"id": 1, "number": 1, "amount": 5}
+    topic.change("c", 1, after=person)
+    topic.wait()
+    words = ["erase", "--entity", "customer=1", "--order", "case 7", "--yes"]
+    subprocess.run([binary(), "--addr", topic.store.address, *words], check=True, timeout=DEADLINE_S)
+    later = int(datetime.datetime.now().timestamp()) - START_MS // 1000 + 1
+    topic.change("t", later)
+    topic.change("c", later + 1, after=person)
+    with pytest.raises(lineate.LineateError, match="truncated"):
+        topic.wait()
+    topic.store.resume_source("v", accept_gap=True)
+    topic.wait()
+    assert topic.rows("SELECT payload FROM v_rejected") == [(None,)]
+    topic.change("d", later + 2, before=person)
+    topic.change("c", later + 3, after=person | {"amount": 6})
+    topic.wait()
+    assert topic.rows("SELECT amount FROM v__history") == [(6,)]

@@ -308,3 +308,16 @@ def test_a_table_gets_an_added_feature(database, table):  # noqa: F811
         view.define({"n": "int32", "tax": "int32"})
         database.store.replay_source(table)
         assert view.values("tax", [1]) == [3]
+
+
+def test_a_narrower_filter_finds_messages_that_spell_a_column_otherwise(topic):  # noqa: F811
+    def follow(kinds):
+        text = DEFINITIONS.replace("VIEW", EVENTS).replace("SOURCE", f"where: {{type: {kinds}}}")
+        topic.store.apply(text.replace("event_time: made", "event_time: made_at"), quiet=True, yes=True)
+
+    follow("[a, b]")
+    for number, kind in enumerate("ab"):
+        topic.send(message(1, 5, number=number, type=kind, madeAt="2024-01-01T00:00:00Z"), 1)
+    assert topic.wait().rejected == 0
+    follow("a")
+    assert topic.store.replay_source("v", yes=True).removed == 1

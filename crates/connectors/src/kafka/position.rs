@@ -27,6 +27,9 @@ pub(super) struct TopicPosition {
     /// When that truncation was made, if accepting it deletes all rows. This stays until they are deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) truncated_at_ms: Option<i64>,
+    /// When the last truncation was made. The store keeps erased people out of the refilled table by this. Since level 15.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) last_truncation_ms: Option<i64>,
     /// These fail the check of the source. The store removes them once they are accepted. Since level 15.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) doubts: Vec<String>,

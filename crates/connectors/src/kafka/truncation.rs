@@ -44,6 +44,8 @@ pub(super) fn cut_batch(
         return Ok((runs, offsets));
     }
     position.last = None;
+    let latest = ends.values().filter_map(|(_, origin)| origin.ts_ms).max();
+    position.last_truncation_ms = position.last_truncation_ms.max(latest);
     // Other partitions can be ahead or behind, so with several, the view need not have exactly the rows that were truncated.
     if position.next.len() == 1 {
         position.truncated_at_ms = ends.values().find_map(|(_, origin)| origin.ts_ms);
@@ -81,7 +83,8 @@ pub(super) fn check(source: &Source, position: &TopicPosition) -> Result<(), Fai
     let outcome = if position.truncated_at_ms.is_some() {
         "deletes them all, and goes on"
     } else {
-        "goes on and keeps them, since it cannot tell them from later rows; the check then fails until you confirm their deletion"
+        "goes on and keeps them, since it cannot tell them from later rows; the check then fails until you confirm their deletion; \
+         if the table was refilled with erased people, erase them again"
     };
     Err(Failure::Stop(format!(
         "the table of {source} was truncated at offset {offset} of partition {partition}, but the view still has its rows; \

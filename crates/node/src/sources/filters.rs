@@ -1,4 +1,4 @@
-//! Counts what `where` skips, and notices conditions whose fields or values never come.
+//! Counts what `where` skips, and notices what never comes: the fields and values of conditions, and the nulls of Kafka Connect.
 
 use lineate_state::{
     catalog::sources::{FieldCondition, Source},
@@ -7,6 +7,9 @@ use lineate_state::{
 
 use super::SourceWriter;
 use crate::{Result, api::Messages, work::seen_fields::fingerprint, write::FilterCounts};
+
+/// Stands in [`SeenFields::compared`] for a null in any optional column with a default.
+const KEPT_NULL: &str = "=null";
 
 impl SourceWriter<'_> {
     /// The rows of a table that meet `where`, with `__deleted` in those that meet `deleted`.
@@ -22,7 +25,7 @@ impl SourceWriter<'_> {
     /// The next step stores which paths have come. The number of skipped messages is not stored, so each task counts anew.
     pub(super) fn count_filtered(&self, counts: &FilterCounts) {
         let source = &self.stored.source;
-        if source.filter.is_none() && source.deleted.is_none() {
+        if source.filter.is_none() && source.deleted.is_none() && counts.keeps_nulls.is_none() {
             return;
         }
         let key = (self.stored.project.clone(), source.view.clone());
@@ -38,12 +41,16 @@ impl SourceWriter<'_> {
         };
         // What the source no longer compares is forgotten.
         let earlier = std::mem::take(&mut seen.compared);
+        let of_nulls = fingerprint(KEPT_NULL);
+        if let Some(has_come) = earlier.get(&of_nulls).copied().max(counts.keeps_nulls) {
+            seen.compared.insert(of_nulls, has_come);
+        }
         for FieldCondition { path, .. } in source.filter.iter().chain(&source.deleted).flatten() {
             let hash = fingerprint(path);
             seen.compared
                 .insert(hash, counts.found_paths.contains(path) || earlier.get(&hash) == Some(&true));
         }
-        for (position, condition) in source.filter.iter().flatten().enumerate() {
+        for (position, condition) in source.filter.iter().chain(&source.deleted).flatten().enumerate() {
             for (at, hash) in value_hashes(condition).into_iter().enumerate() {
                 let has_come =
                     counts.found_values.contains(&(position, at)) || earlier.get(&hash) == Some(&true);
@@ -60,6 +67,14 @@ pub(super) fn doubt(
     stored: Option<&SeenFields>,
     source: &Source,
 ) -> Option<String> {
+    if is_missed(seen?, stored, fingerprint(KEPT_NULL)) {
+        return Some(format!(
+            "Kafka Connect may have sent the default of an optional column in place of a null; set `replace.null.with.default` to \
+             `false` in its converter and transforms (for Avro, `ignore.default.for.nullables` to `true`), and take a new snapshot; if \
+             that is done, or such columns have no nulls, run `lineate source resume {} --accept-gap` once while the source is running",
+            source.view
+        ));
+    }
     if let Some((text, _)) = absent_fields(seen, source).into_iter().find(|(_, is_optional)| !is_optional) {
         return Some(text);
     }
@@ -72,8 +87,12 @@ pub(super) fn doubt(
     ))
 }
 
-/// Ends the doubt about the first condition that no message has met, and returns what was accepted.
+/// Ends the doubt about nulls, or else about the first condition that no message has met, and returns what was accepted.
 pub(super) fn accept_unmet(seen: &SeenFields, stored: &mut SeenFields, source: &Source) -> Option<String> {
+    if is_missed(seen, Some(&*stored), fingerprint(KEPT_NULL)) {
+        stored.optional.insert(fingerprint(KEPT_NULL));
+        return Some("the defaults of optional columns do not stand for nulls".to_owned());
+    }
     let condition = unmet_condition(seen, Some(&*stored), source)?;
     stored.optional.extend(value_hashes(condition));
     Some(format!("no message has met the condition on `{}`", condition.path))
@@ -84,14 +103,14 @@ fn unmet_condition<'s>(
     stored: Option<&SeenFields>,
     source: &'s Source,
 ) -> Option<&'s FieldCondition> {
-    let is_missed = |hash: &u64| {
-        seen.compared.get(hash) == Some(&false) && stored.is_none_or(|stored| !stored.optional.contains(hash))
-    };
-    source
-        .filter
-        .iter()
-        .flatten()
-        .find(|condition| !condition.is_negated && value_hashes(condition).iter().all(is_missed))
+    source.filter.iter().flatten().find(|condition| {
+        !condition.is_negated && value_hashes(condition).into_iter().all(|hash| is_missed(seen, stored, hash))
+    })
+}
+
+/// Whether a value has never come, and nobody has accepted that.
+fn is_missed(seen: &SeenFields, stored: Option<&SeenFields>, hash: u64) -> bool {
+    seen.compared.get(&hash) == Some(&false) && stored.is_none_or(|stored| !stored.optional.contains(&hash))
 }
 
 /// The keys in [`SeenFields::compared`] of the values of a condition.
@@ -99,17 +118,19 @@ fn value_hashes(FieldCondition { path, values, .. }: &FieldCondition) -> Vec<u64
     values.iter().map(|value| fingerprint(&format!("{path}={value}"))).collect()
 }
 
-/// A line for each condition of `where` with values that no message has had.
+/// A line for each condition with values that no message has had. Null cannot be misspelt.
 fn absent_values(seen: Option<&SeenFields>, source: &Source) -> Vec<String> {
-    let mut lines = Vec::new();
-    for condition in source.filter.iter().flatten().filter(|condition| !condition.is_negated) {
+    let mut lines: Vec<String> = Vec::new();
+    for condition in source.filter.iter().chain(&source.deleted).flatten() {
         let hashed = condition.values.iter().zip(value_hashes(condition));
         let absent: Vec<&str> = hashed
             .filter(|(_, hash)| seen.is_some_and(|seen| seen.compared.get(hash) == Some(&false)))
             .map(|(value, _)| value.as_str())
+            .filter(|value| *value != "null")
             .collect();
-        if !absent.is_empty() {
-            lines.push(format!("no message has had {} in `{}`", absent.join(" or "), condition.path));
+        let line = format!("no message has had {} in `{}`", absent.join(" or "), condition.path);
+        if !absent.is_empty() && !lines.contains(&line) {
+            lines.push(line);
         }
     }
     lines

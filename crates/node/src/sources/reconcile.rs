@@ -14,7 +14,7 @@ use lineate_segment::{
     segment::TimeRange,
 };
 use lineate_state::{
-    catalog::sources::{Changes, TIMESTAMP},
+    catalog::sources::{Changes, TIMESTAMP, is_in_envelope},
     meta::StoredSource,
 };
 use lineate_types::{EntityKey, KeyType, TimestampUs, ViewDefinition, limits};
@@ -25,7 +25,8 @@ use super::{
 };
 use crate::{
     Error, Result,
-    write::{ChangeKind, Converted, RowChange, has_keys_in_message_key, is_keyed_by_entity},
+    api::Envelope,
+    write::{ChangeKind, Converted, Rejected, RowChange, has_keys_in_message_key, is_keyed_by_entity},
 };
 
 const UNKNOWN_ROW: &str = "it changes a row that the view does not have under these keys, and lacks the old values that would find it; \
@@ -34,6 +35,9 @@ const UNKNOWN_ROW: &str = "it changes a row that the view does not have under th
 const REPLACED_ROW: &str = "it deletes a row whose entity may have got a newer one under another primary key; if the table has no row \
                             for this entity, push its deletion; then discard this message; to keep such changes in order, name the \
                             entity's keys in `message.key.columns` of Debezium";
+
+const REFILLED_ROW: &str = "its key was erased, and the table was truncated since, so this may be the old row; delete it from the table; \
+                            if the person has come back, insert it again in a later transaction";
 
 /// The keys of a row, and the ids of its event.
 pub(super) type RowName = (EntityKey, Vec<serde_json::Value>);
@@ -53,6 +57,8 @@ impl SourceWriter<'_> {
         let changes = self.stored.source.changes;
         let is_debezium = changes == Some(Changes::Debezium);
         let is_event = view.identity.is_some();
+        let takes_keys_from_rows =
+            view.keys.iter().any(|key| !view.source_of(&key.name).is_some_and(is_in_envelope));
         for (change, position) in batch.changes.iter_mut().zip(&batch.positions) {
             if changes.is_some()
                 && !is_event
@@ -60,8 +66,10 @@ impl SourceWriter<'_> {
                 && let Some(sent) = batch.sent.envelope(*position)
             {
                 change.may_be_replaced = is_debezium && !is_keyed_by_entity(view, sent);
-                batch.has_unkeyed_deletions |=
-                    change.may_be_replaced || has_keys_in_message_key(view, sent) == Some(false);
+                // Without a primary key, nothing shows that a table has one row for each entity.
+                let is_keyed =
+                    has_keys_in_message_key(view, sent).unwrap_or(!(is_debezium && takes_keys_from_rows));
+                batch.has_unkeyed_deletions |= change.may_be_replaced || !is_keyed;
             }
         }
         let has_rivals = batch.changes.iter().any(|change| change.may_be_replaced);
@@ -74,6 +82,7 @@ impl SourceWriter<'_> {
         let now = self.node.time().now();
         let earlier_deletions =
             self.committed_fields().and_then(|fields| fields.erased_deletions).unwrap_or_default();
+        let truncated_at = if is_debezium && !is_event { self.last_truncation() } else { None };
         let mut order: Vec<usize> = Vec::with_capacity(rows.len());
         let mut edits: Vec<(RowVersion, RowVersion)> = Vec::with_capacity(rows.len());
         // The position of the message that has written the latest version of a row.
@@ -98,6 +107,20 @@ impl SourceWriter<'_> {
                     if is_debezium && !is_event && change.kind.deletes() {
                         batch.erased_deletions.insert(made_at);
                     }
+                    continue;
+                }
+                // A table that was truncated after the erasure can be refilled with old rows, until one of those is deleted.
+                if let Some(truncation) = truncated_at
+                    && !is_back
+                    && !erasure.covers_late(truncation)
+                    && made_at >= truncation.0
+                    && earlier_deletions
+                        .iter()
+                        .chain(&batch.erased_deletions)
+                        .all(|time| *time <= truncation.0)
+                    && let Some(sent) = batch.sent.envelope(position)
+                {
+                    batch.rejected.push((position, refilled_row(sent, now)));
                     continue;
                 }
             }
@@ -157,6 +180,12 @@ impl SourceWriter<'_> {
             *rows = edited(rows, &ViewSchema::of(view), &edits)?;
         }
         Ok(())
+    }
+
+    /// When the table of a topic was last truncated, by the committed position.
+    fn last_truncation(&self) -> Option<TimestampUs> {
+        let position: serde_json::Value = serde_json::from_str(&self.stored_position()?).ok()?;
+        Some(TimestampUs(position["last_truncation_ms"].as_i64()?.saturating_mul(1_000)))
     }
 
     /// The stored versions of those rows whose changes depend on them.
@@ -222,13 +251,21 @@ impl SourceWriter<'_> {
     }
 }
 
+/// Rejects the message of an erased person, without its key and payload.
+fn refilled_row(sent: &Envelope, now: TimestampUs) -> Rejected {
+    let envelope =
+        Envelope { place: sent.place.clone(), time: sent.time, offset: sent.offset, ..Envelope::default() };
+    Rejected { envelope, error: REFILLED_ROW.to_owned(), payload: None, decoded: None, rejected_at: now }
+}
+
 /// Says so if states were deleted by messages with other keys. Only an operator knows whether those deletions are right.
 pub(super) fn doubt(stored: &StoredSource) -> Option<String> {
     (stored.fields.as_ref()?.trusts_unkeyed_deletions == Some(false)).then(|| {
         format!(
-            "an entity was deleted by a message with another key; that is only right if deletions have the whole old row (`REPLICA \
-             IDENTITY FULL`), and no entity gets a second row, not even as a replacement; if both hold, run `lineate source resume {} \
-             --accept-gap` once while the source is running; otherwise follow the table itself with `changes: mirror`",
+            "an entity was deleted by a message whose key does not name just that entity; that is only right if deletions have the \
+             whole old row (`REPLICA IDENTITY FULL`), and no entity gets a second row, not even as a replacement; if both hold, run \
+             `lineate source resume {} --accept-gap` once while the source is running; otherwise follow the table itself with \
+             `changes: mirror`",
             stored.source.view
         )
     })

@@ -190,6 +190,7 @@ impl SourceWriter<'_> {
     async fn retry_some(&mut self, old: Vec<Rejected>, up_to: TimestampUs) -> Result<u64> {
         let mut converted = self.convert(old.iter().map(Rejected::message).collect::<Result<_>>()?).await?;
         self.reconcile(&mut converted, true).await?;
+        self.count_filtered(&converted.filtered);
         let Converted { rows, rejected, positions, has_unkeyed_deletions, erased_deletions, .. } = converted;
         let mut errors: BTreeMap<usize, String> =
             rejected.into_iter().map(|(at, one)| (at, one.error)).collect();

@@ -38,8 +38,11 @@ pub(crate) struct FilterCounts {
     pub(crate) has_compared: bool,
     /// The paths that some message has had.
     pub(crate) found_paths: std::collections::BTreeSet<String>,
-    /// The values of `where` that some message has had: the position of their condition, and their position in it.
+    /// The values that some message has had: the position of their condition (`where`, then `deleted`), and their position in it.
     pub(crate) found_values: std::collections::BTreeSet<(usize, usize)>,
+    /// True if an optional column with a default was null. Otherwise false if one that is read had its default, which Kafka Connect
+    /// can have written for a null.
+    pub(crate) keeps_nulls: Option<bool>,
 }
 
 impl Observation {

@@ -41,6 +41,21 @@ pub(super) fn as_logical_type(schema: &Value) -> Option<Value> {
     Some(json!({"type": primitive, "logicalType": logical_type}))
 }
 
+/// Copies the default of an optional type to its rewritten form, so that it is in the metadata of its field. A default that is encoded
+/// otherwise than the decoded values becomes null.
+pub(super) fn keep_default(union: &Value, rewritten: &mut Value) {
+    let default = &union[0]["connect.default"];
+    if default.is_null() || union[1] != "null" {
+        return;
+    }
+    let Some(first) = rewritten.get_mut(0) else { return };
+    if let Some(primitive) = first.as_str() {
+        *first = json!({"type": primitive, "connect.default": (primitive != "bytes").then_some(default)});
+    } else if let Some(attributes) = first.as_object_mut() {
+        attributes.insert("connect.default".to_owned(), Value::Null);
+    }
+}
+
 /// Replaces each [`VARIABLE_DECIMAL`] outside of arrays and maps with its digits. No decimal of Arrow has a scale for each row.
 pub(super) fn with_decimals_as_text(batch: RecordBatch) -> Result<RecordBatch, String> {
     replace_decimals(&StructArray::from(batch)).map(RecordBatch::from)

@@ -57,7 +57,12 @@ impl<'a> Inliner<'a> {
             (Value::Array(branches), _) => {
                 let branches = branches.iter().map(|branch| self.inline(branch, namespace, depth));
                 let (branches, shapes) = branches.collect::<Result<(Vec<Value>, Vec<Shape>), String>>()?;
-                Ok((Value::Array(branches), Shape::union(shapes)))
+                let mut rewritten = Value::Array(branches);
+                if self.has_connect_types {
+                    self.spend(schema[0]["connect.default"].to_string().len())?;
+                    connect::keep_default(schema, &mut rewritten);
+                }
+                Ok((rewritten, Shape::union(shapes)))
             }
             (_, Some(kind @ ("record" | "enum" | "fixed"))) => self.define(schema, kind, namespace, depth),
             (_, Some("array")) => {

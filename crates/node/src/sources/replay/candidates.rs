@@ -8,7 +8,7 @@ use crate::api::{Content, Messages};
 
 /// The messages that name a field for each key and for the event time, with their positions among all.
 pub(super) fn with_required_fields(all: &[Messages], view: &ViewDefinition) -> (Vec<Messages>, Vec<usize>) {
-    // For each of these columns, the fields that it can come from, in quotes and in lower case.
+    // For each of these columns, the fields that it can come from, as `comparable` spells them.
     let mut required: Vec<Vec<String>> = Vec::new();
     for name in view.keys.iter().map(|key| &key.name).chain([&view.event_time]) {
         let path = view.source_of(name).unwrap_or(name.as_str());
@@ -28,7 +28,7 @@ pub(super) fn with_required_fields(all: &[Messages], view: &ViewDefinition) -> (
                 let mut envelopes = Vec::new();
                 let mut chosen = Vec::new();
                 for (at, (payload, envelope)) in payloads.iter().zip(&messages.envelopes).enumerate() {
-                    if names_all(&String::from_utf8_lossy(payload).to_ascii_lowercase()) {
+                    if names_all(&comparable(payload)) {
                         envelopes.push(envelope.clone());
                         chosen.push(payload.clone());
                         positions.push(first + at);
@@ -52,5 +52,11 @@ pub(super) fn with_required_fields(all: &[Messages], view: &ViewDefinition) -> (
 }
 
 fn quoted(field: &str) -> String {
-    format!("\"{}\"", field.to_ascii_lowercase())
+    format!("\"{}\"", comparable(field.as_bytes()))
+}
+
+/// Keeps only quotes, digits and letters, in lower case, since `customerId` is read as `customer_id`.
+fn comparable(text: &[u8]) -> String {
+    let kept = text.iter().filter(|byte| byte.is_ascii_alphanumeric() || **byte == b'"');
+    kept.map(|byte| char::from(byte.to_ascii_lowercase())).collect()
 }

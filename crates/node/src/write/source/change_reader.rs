@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use arrow::array::RecordBatch;
+use arrow::array::{Array, AsArray, RecordBatch};
 use bytes::Bytes;
 use lineate_intake::{folded, paths, values};
 use lineate_segment::schema::DELETED_COLUMN;
@@ -13,7 +13,7 @@ use serde_json::{Value, value::RawValue};
 
 use super::{
     FilterCounts,
-    conditions::{ComparedColumns, MessageConditions, Selection, is_true, unquoted},
+    conditions::{ComparedColumns, MessageConditions, Selection, equals, is_true, unquoted},
     connect_values::{ConnectSchema, WantedValue},
     envelopes::key_json,
     json_fields::{JsonFields, message_text, quoted},
@@ -156,6 +156,9 @@ impl<'a> ChangeReader<'a> {
         envelope: &Envelope,
     ) -> Result<Vec<ChangedRow>> {
         self.schema = ConnectSchema::default();
+        if self.changes.is_some() && !columns.is_deletion(at) {
+            self.note_avro_defaults(rows, at);
+        }
         if self.changes == Some(Changes::Debezium) {
             return self.read_debezium(&JsonFields::of_row(rows, at), envelope);
         }
@@ -421,16 +424,20 @@ impl<'a> ChangeReader<'a> {
     /// Decodes the fields that are read. A value that cannot be is null. In a new row, that fails if a condition reads it. Otherwise
     /// its error is returned, since it only matters if the row is kept.
     fn decode(&mut self, row: &mut JsonFields<'_>, is_new: bool) -> Result<Option<Error>> {
+        if is_new {
+            for (name, default) in &self.schema.defaults {
+                let Some(json) = row.get(name) else { continue };
+                self.counts.keeps_nulls =
+                    self.keeps_nulls_after(name, json == "null", || equals(json, default));
+            }
+        }
         let mut undecoded = None;
         if self.wanted.len() > limits::NOTICES + row.0.len() {
             self.wanted.clear();
         }
         for (name, json) in &mut row.0 {
             let name: &str = name;
-            if !self.wanted.contains_key(name) {
-                let wanted = self.wanted_of(name);
-                self.wanted.insert(name.to_owned(), wanted);
-            }
+            self.remember_wanted(name);
             let Some(Some(wanted)) = self.wanted.get(name) else { continue };
             match placeholders::check_available(name, json)
                 .and_then(|()| self.schema.decode(name, json, wanted))
@@ -455,6 +462,45 @@ impl<'a> ChangeReader<'a> {
             }
         }
         Ok(undecoded)
+    }
+
+    /// Looks for nulls and defaults in the new row of a decoded message. The reader of Avro marks the optional fields with defaults.
+    fn note_avro_defaults(&mut self, rows: &RecordBatch, at: usize) {
+        let (fields, columns) = match rows.column_by_name("after").and_then(|after| after.as_struct_opt()) {
+            Some(after) if after.is_null(at) => return,
+            Some(after) => (after.fields(), after.columns()),
+            None => (rows.schema_ref().fields(), rows.columns()),
+        };
+        for (field, column) in fields.iter().zip(columns) {
+            let Some(default) = field.metadata().get("connect.default") else { continue };
+            self.remember_wanted(field.name());
+            let may_be_default =
+                || default == "null" || equals(&values::json(field, column, at).to_string(), default);
+            self.counts.keeps_nulls =
+                self.keeps_nulls_after(field.name(), column.is_null(at), may_be_default);
+        }
+    }
+
+    /// What is known about nulls after a value of an optional field that has a default.
+    fn keeps_nulls_after(
+        &self,
+        field: &str,
+        is_null: bool,
+        may_be_default: impl FnOnce() -> bool,
+    ) -> Option<bool> {
+        if is_null {
+            return Some(true);
+        }
+        let is_read =
+            || self.wanted.get(field).map_or_else(|| self.wanted_of(field).is_some(), Option::is_some);
+        self.counts.keeps_nulls.or_else(|| (is_read() && may_be_default()).then_some(false))
+    }
+
+    fn remember_wanted(&mut self, name: &str) {
+        if !self.wanted.contains_key(name) {
+            let wanted = self.wanted_of(name);
+            self.wanted.insert(name.to_owned(), wanted);
+        }
     }
 
     fn wanted_of(&self, field: &str) -> Option<WantedValue> {

@@ -80,7 +80,7 @@ impl MessageConditions {
         counts: &mut FilterCounts,
     ) -> Result<Selection> {
         counts.has_compared = true;
-        let mut holds = |condition: &FieldCondition, in_filter: Option<usize>| -> Result<bool> {
+        let mut holds = |condition: &FieldCondition, position: usize| -> Result<bool> {
             let found = match envelope_value(envelope, &condition.path).transpose()? {
                 Some(Value::Null) => None,
                 Some(value) => Some(Cow::Owned(value.to_string())),
@@ -91,17 +91,17 @@ impl MessageConditions {
             }
             let json = found.as_deref().unwrap_or("null");
             let equal = condition.values.iter().position(|constant| equals(json, constant));
-            counts.found_values.extend(in_filter.zip(equal));
+            counts.found_values.extend(equal.map(|at| (position, at)));
             Ok(equal.is_some() != condition.is_negated)
         };
         // No condition is left out, so that each path has a chance to be found.
         let mut is_deleted = !self.deleted.is_empty();
-        for condition in &self.deleted {
-            is_deleted &= holds(condition, None)?;
+        for (position, condition) in self.deleted.iter().enumerate() {
+            is_deleted &= holds(condition, self.filter.len() + position)?;
         }
         let mut selection = if is_deleted { Selection::Deleted } else { Selection::Kept };
         for (position, condition) in self.filter.iter().enumerate() {
-            if !holds(condition, Some(position))? && selection != Selection::OtherKey {
+            if !holds(condition, position)? && selection != Selection::OtherKey {
                 selection = if is_of_key(condition) { Selection::OtherKey } else { Selection::Outside };
             }
         }
@@ -250,7 +250,7 @@ fn is_of_key(condition: &FieldCondition) -> bool {
 }
 
 /// Compares two values of JSON. Quotes do not matter, since keys and decimals are text in one format, and numbers in another.
-fn equals(json: &str, constant: &str) -> bool {
+pub(super) fn equals(json: &str, constant: &str) -> bool {
     if json == "null" || constant == "null" {
         return json == constant;
     }

@@ -23,6 +23,8 @@ pub(super) struct ConnectSchema {
     text: String,
     /// The schemas of those fields of a row whose values may need decoding.
     fields: BTreeMap<String, Value>,
+    /// The optional fields of a row that have a default, with its JSON.
+    pub(super) defaults: Vec<(String, String)>,
 }
 
 /// What a view wants of a field.
@@ -65,7 +67,7 @@ impl ConnectSchema {
             return Ok(None);
         }
         if schema != self.text {
-            *self = Self { text: schema.to_owned(), fields: Self::fields_of(schema).unwrap_or_default() };
+            *self = Self { text: schema.to_owned(), ..Self::parse(schema).unwrap_or_default() };
         }
         JsonFields::parse(payload).map(Some)
     }
@@ -114,17 +116,21 @@ impl ConnectSchema {
         rest.strip_suffix('}')
     }
 
-    fn fields_of(text: &str) -> Option<BTreeMap<String, Value>> {
+    fn parse(text: &str) -> Option<Self> {
         let schema: Value = serde_json::from_str(text).ok()?;
         let outer = schema["fields"].as_array()?;
         let after = outer.iter().find(|field| field["field"] == "after");
         let mut fields = BTreeMap::new();
+        let mut defaults = Vec::new();
         for field in after.and_then(|after| after["fields"].as_array()).unwrap_or(outer) {
             if field["name"].is_string() || field["items"]["name"].is_string() || field["fields"].is_array() {
                 fields.insert(field["field"].as_str()?.to_owned(), field.clone());
             }
+            if field["optional"].as_bool() == Some(true) && !field["default"].is_null() {
+                defaults.push((field["field"].as_str()?.to_owned(), field["default"].to_string()));
+            }
         }
-        Some(fields)
+        Some(Self { text: String::new(), fields, defaults })
     }
 }
 
