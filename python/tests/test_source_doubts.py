@@ -73,6 +73,82 @@ def test_an_overwritten_file_that_alters_earlier_labels_is_a_doubt(lake):  # noq
         assert not view.wait().doubt
 
 
+def test_a_new_file_that_alters_earlier_labels_is_a_doubt(lake):  # noqa: F811
+    source = {"connection": "lake", "files": "redated*.parquet"}
+    with Followed(lake.store, "redated", source, N, created_time="made") as view:
+        for number, values in enumerate([{1: 10}, {1: 10, 2: 20}, {1: 11}]):
+            pq.write_table(rows(values, made=[AT] * len(values)), lake.directory / f"redated{number}.parquet")
+            assert ("earlier labels" in (view.wait().doubt or "")) == (number == 2)
+
+
+def test_a_partial_file_is_checked_against_those_that_arrive_with_it(lake):  # noqa: F811
+    pq.write_table(rows({1: 10}, more=[5]), lake.directory / "partial1.parquet")
+    pq.write_table(rows({1: 11}), lake.directory / "partial2.parquet")
+    source = {"connection": "lake", "files": "partial*.parquet"}
+    with Followed(lake.store, "partial", source, N | {"more": "int64"}) as view:
+        assert (view.values("more", [1]), view.status().rejected) == ([5], 1)
+
+
+@pytest.mark.parametrize("origin", ["delta", "files"])
+def test_a_removed_event_that_is_appended_at_another_time_counts_from_then(lake, origin):  # noqa: F811
+    def write(table, mode):
+        if origin == "delta":
+            lake.write("back", table, mode=mode)
+        else:
+            pq.write_table(table, lake.directory / f"back_{mode}.parquet")
+
+    write(rows({1: 10, 2: 20}, made=[AT, AT]), "overwrite")
+    source = {"connection": "lake", origin: "back" if origin == "delta" else "back_*.parquet", "changes": "mirror"}
+    with Followed(lake.store, f"back_{origin}", source, N, created_time="made", identity=["n"]) as view:
+        view.wait()
+        write(rows({2: 20}, made=[AT]), "overwrite")
+        view.wait()
+        write(rows({1: 10, 3: 30}, at=[AT - dt.timedelta(days=1)] * 2, made=[AT, AT]), "append")
+        assert [key for key, made in view.history("id", "made") if made == AT] == [1, 2, 3]
+
+
+def test_a_moved_event_that_is_kept_is_a_doubt(lake):  # noqa: F811
+    lake.write("kept", rows({1: 10, 2: 20}))
+    with lake.follow("kept", source={"changes": "append"}, identity=["n"]) as view:
+        view.wait()
+        lake.write("kept", rows({2: 20, 3: 30}), mode="overwrite")
+        assert not view.wait().doubt
+        lake.table("kept").update({"id": "4"}, predicate="id = 3")
+        assert "counts twice" in (view.wait().doubt or "")
+        lake.store.pause_source("kept")
+        view.accept_gap()
+        assert not view.wait().doubt
+
+
+@pytest.mark.parametrize(("name", "source", "keys"), [("marked", {"deleted": {"n": 0}}, 1), ("many", {}, 100_001)])
+def test_any_hidden_key_is_a_doubt(lake, name, source, keys):  # noqa: F811
+    lake.write(name, day_of(keys, 5, 10), configuration=FEED)
+    with lake.follow(name, source=source) as view:
+        view.wait()
+        lake.table(name).delete(f"id = {keys}")
+        assert not view.wait().doubt
+        lake.write(name, rows(dict.fromkeys(range(1, keys + 1), 10)))
+        assert "absent" in (view.wait().doubt or "")
+
+
+def test_a_row_that_where_cannot_read_is_rejected_alone(lake):  # noqa: F811
+    lake.write("mixed", rows({1: 1, 2: 1, 3: 1, 4: 0}, doc=['{"a":1}', '{"a":2}', "{secret", "{secret"]))
+    with lake.follow("mixed", source={"where": {"doc.a": 1, "n": 1}}) as view:
+        assert not view.until(lambda status: status.error or status.rejected).error
+        assert (view.values("n", [1, 2, 3, 4]), view.status().rejected) == ([1, None, None, None], 1)
+        assert lake.store.retry_source("mixed").repaired == 0
+
+
+def test_a_replay_adds_no_duplicate_of_a_held_row(lake):  # noqa: F811
+    pq.write_table(pa.concat_tables([rows({1: 10, 2: 20}), rows({1: -1})]), lake.directory / "rival.parquet")
+    source = {"connection": "lake", "files": "rival.parquet", "changes": "mirror"}
+    rule = {"name": "positive", "check": "n > 0", "else": "hold"}
+    with Followed(lake.store, "rival", source, N, rules=[rule]) as view:
+        assert view.history("n") == [(20,)]
+        lake.store.replay_source("rival", yes=True)
+        assert view.history("n") == [(20,)]
+
+
 def test_several_rows_of_a_key_hide_no_deletion(database):  # noqa: F811
     database.run(f"CREATE TABLE daily ({KEYS}, n int8); INSERT INTO daily (id, n) VALUES (1, 1), (1, 2), (2, 3)")
     with database.by_cursor("daily", N) as view:

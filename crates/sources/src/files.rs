@@ -285,6 +285,8 @@ async fn download(
     left: &mut Vec<Changed>,
 ) -> Result<Vec<Downloaded>, Failure> {
     let (mut all, mut bytes) = (Vec::new(), 0);
+    let replaces_rows = writer.views().all(|view| view.identity != Some(EventIdentity::Row));
+    let mut features: BTreeSet<String> = BTreeSet::new();
     while all.len() < LOAD_FILES
         && bytes < LOAD_BYTES
         && let Some(changed) = settled.pop_front()
@@ -295,6 +297,18 @@ async fn download(
             left.push(changed);
             continue;
         };
+        // A file with fewer features begins the next load, so that it is checked against the rows of this one.
+        if replaces_rows
+            && changed.file.bytes > 0
+            && let Some(mut columns) = writer.columns_in_file(&file).await
+        {
+            columns.retain(|name| writer.views().any(|view| view.feature(name.as_str()).is_some()));
+            if !columns.is_empty() && !columns.is_superset(&features) {
+                settled.push_front(changed);
+                break;
+            }
+            features.append(&mut columns);
+        }
         let is_again = changed.before.is_some_and(|known| known.loaded.is_some());
         bytes += changed.file.bytes;
         // Its load sets both times.

@@ -271,6 +271,10 @@ impl FolderMirror<'_> {
             }
         }
 
+        if scope == FileScope::Added && writer.may_return_events(&load) {
+            return Ok(false);
+        }
+
         // The position decides what is read next. A file that a crash leaves unrecorded only costs a comparison.
         let position = MirrorPosition { mirrored, read_at: at.0, unfit };
         let shown = if listed.len() == 1 { "1 file".to_owned() } else { format!("{} files", listed.len()) };

@@ -143,7 +143,7 @@ impl RemovalWatch {
         if self.position == stored { Ok(()) } else { self.store(task, writer).await }
     }
 
-    /// Stores a doubt if a file that is about to be loaded again will alter earlier labels.
+    /// Stores a doubt if a file that is about to be loaded will alter earlier labels.
     pub(crate) async fn note_backdated_rows(
         &mut self,
         task: &Task,
@@ -151,7 +151,7 @@ impl RemovalWatch {
         file: &SourceFile,
     ) -> Result<(), Failure> {
         let level = task.node.meta().read().level();
-        if !file.is_again || level < Level::FEEDS || self.position.doubts.contains(BACKDATED_ROW) {
+        if level < Level::FEEDS || self.position.doubts.contains(BACKDATED_ROW) {
             return Ok(());
         }
         let is_backdated = match writer.repeats_created_time(file).await {

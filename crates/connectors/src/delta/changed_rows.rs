@@ -1,6 +1,7 @@
 //! Finds out which row counts for each identity that a version changes, and sends that or a deletion.
 
 mod latest_rows;
+mod moved_events;
 
 use std::{
     collections::{HashMap, HashSet},

@@ -142,6 +142,7 @@ impl<'a> Round<'a> {
         position.unsearched = None;
         if deletes_absent_rows(self.request) {
             position.hiding = None;
+            position.moved = None;
         }
         position.surveyed = position.time;
         position.conditions = if is_mirror(self.request) { conditions_checksum(self.request) } else { None };
@@ -237,6 +238,35 @@ impl<'a> Round<'a> {
         look(&files, sink).map(Some)
     }
 
+    /// Whether the old row of an event that a version moves would be kept like a dropped one.
+    fn may_keep_moved_events(&self, changes: &Changes) -> bool {
+        let has_feed = self.latest.table_properties().enable_change_data_feed == Some(true);
+        let hides_updates = changes.rewrites && !has_feed && !changes.added.is_empty();
+        let compares_updates = self.request.source.filter.is_some() && !changes.feed.is_empty();
+        ignores_deletions(self.request)
+            && self.request.columns.identity == Identity::Event
+            && (hides_updates || compares_updates)
+    }
+
+    /// Raises a doubt if a version moves an event. Reading that version commits it.
+    fn note_moved_events(
+        &self,
+        pending: &Pending<'_>,
+        version: u64,
+        position: &mut TablePosition,
+        sink: &mut Sink,
+    ) -> Result<(), Failure> {
+        let keys: Vec<&str> = self.keys.iter().map(String::as_str).collect();
+        let ids: Vec<String> =
+            tables::selected(&self.request.columns.ids, &keys).into_iter().map(String::from).collect();
+        let moves = self.revisit(pending, version, sink, |files, sink| {
+            let mut sender = RowSender::new(self.request, sink, position, "moves");
+            self.changed_rows(files, version, position).moves_events(&ids, &mut sender)
+        })?;
+        position.moved = (moves == Some(true)).then_some(version);
+        Ok(())
+    }
+
     /// Finds the duplicates that were in vacuumed files. Reading the whole table again would also bring back withdrawn rows.
     fn search_again(&self, position: &mut TablePosition, sink: &mut Sink) -> Result<(), Failure> {
         let Some((first, last)) = position.unsearched else { return Ok(()) };
@@ -298,6 +328,9 @@ impl<'a> Round<'a> {
                 continue;
             };
             self.survey_before(&changes, position, sink)?;
+            if position.moved.is_none() && self.may_keep_moved_events(&changes) {
+                self.note_moved_events(&pending, version, position, sink)?;
+            }
             if pending.is_compared(&changes) {
                 let Some(snapshot) = self.readable_at(version, sink)? else {
                     position.reread = true;
@@ -415,8 +448,16 @@ impl<'a> Round<'a> {
                 tables::accept_gap(self.request)
             )
         });
+        let of_moved = position.moved.map(|first| {
+            format!(
+                "version {first} gave the id of an event other keys or another time, and `changes: append` keeps its old row, so it \
+                 counts twice; push the deletion of that row, pause the source, and run {}; with a change feed and no `where`, the \
+                 source follows such updates",
+                tables::accept_gap(self.request)
+            )
+        });
         Progress {
-            doubt,
+            doubt: doubt.or(of_moved),
             behind: Some(self.latest.version() - version),
             notices: self.notices.clone(),
             ..Progress::default()

@@ -86,11 +86,14 @@ pub(crate) fn skip_gap(request: &Request) -> Result<Option<Gap>, Failure> {
     });
     let of_hidden =
         position.hiding.take().map(|_| "keys whose latest rows were deleted stay absent".to_owned());
+    let of_moved = position.moved.take().map(|_| "the old rows of moved events stay".to_owned());
     position.reread |= lost.last().is_some() && !has_no_identity;
     (position.lost, position.changed) =
         (position.lost.max(lost.last()), position.changed.max(changed.last()));
-    let description =
-        [of_lost, of_changed, of_hidden].into_iter().flatten().reduce(|one, other| format!("{one}; {other}"));
+    let description = [of_lost, of_changed, of_hidden, of_moved]
+        .into_iter()
+        .flatten()
+        .reduce(|one, other| format!("{one}; {other}"));
     Ok(description
         .map(|what| Gap { position: position.to_position(), description: format!("{source}: {what}") }))
 }

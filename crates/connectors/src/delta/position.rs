@@ -32,6 +32,9 @@ pub(super) struct TablePosition {
     /// The first and the last version whose deletions hide earlier rows that the table still has. The node reads this field, too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) hiding: Option<(u64, u64)>,
+    /// The first version that has moved an event whose old row the view keeps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) moved: Option<u64>,
     /// Tells the store that the rows of one commit were the whole table at this time. It removes the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) surveyed: Option<i64>,

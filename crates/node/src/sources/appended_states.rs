@@ -17,11 +17,17 @@ use crate::{
     write::{ChangeKind, RowChange},
 };
 
-/// The most keys of one load that are checked.
+/// About so many keys are looked up at a time.
 const MOST_KEYS: usize = 100_000;
 
-/// The latest row of each key in a load.
-pub(super) type LatestStates = HashMap<EntityKey, RowVersion>;
+/// The keys of a load that may be hidden.
+#[derive(Default)]
+pub(super) struct LatestStates {
+    /// The latest row of each.
+    rows: HashMap<EntityKey, RowVersion>,
+    /// Whether too many were hidden to wait for later rows of them.
+    has_overflowed: bool,
+}
 
 impl SourceWriter<'_> {
     /// Whether deletions can hide the next rows, while neither a comparison nor a doubt of the reader takes care of that.
@@ -36,34 +42,53 @@ impl SourceWriter<'_> {
         };
         matches!(source.origin, Origin::Delta { .. })
             && is_plain
-            && source.deleted.is_none()
+            // A row that is only marked as deleted hides earlier ones in the table, too.
+            && (source.deleted.is_none() || self.findings().removed_at.is_some())
             && view.identity.is_none()
             && !is_timed_by_source(view)
             && self.stored_position().is_some_and(has_removed_rows)
     }
 
     /// Adds canonical rows of the newest version.
-    pub(super) fn note_states(&self, states: &mut LatestStates, rows: &RecordBatch) -> Result<()> {
+    pub(super) async fn note_states(&self, states: &mut LatestStates, rows: &RecordBatch) -> Result<()> {
+        if states.has_overflowed {
+            return Ok(());
+        }
         let view = &self.targets.newest;
         for ((key, _), row) in named_versions(&rows.project(&compared_columns(view))?, view)? {
-            if !row.is_deleted && (states.len() < MOST_KEYS || states.contains_key(&key)) {
-                let latest = states.entry(key).or_insert(row);
+            if !row.is_deleted {
+                let latest = states.rows.entry(key).or_insert(row);
                 latest.event_time = latest.event_time.max(row.event_time);
             }
         }
+        if states.rows.len() < MOST_KEYS {
+            return Ok(());
+        }
+        // Only the deleted keys stay, since the rest of the load can have further rows of them.
+        let deleted = self.deleted_keys(states).await?;
+        let has_room = deleted.len() < MOST_KEYS / 2;
+        states.rows.retain(|key, _| deleted.get(key).is_some_and(|is_hidden| has_room || *is_hidden));
+        states.has_overflowed = states.rows.len() >= MOST_KEYS / 2;
         Ok(())
     }
 
     /// Whether the view ends one of these keys with a later deletion.
     pub(super) async fn hides_states(&self, states: LatestStates) -> Result<bool> {
+        Ok(self.deleted_keys(&states).await?.into_values().any(|is_hidden| is_hidden))
+    }
+
+    /// The keys that the view ends with a deletion, and whether that is later than their row.
+    async fn deleted_keys(&self, states: &LatestStates) -> Result<HashMap<EntityKey, bool>> {
         let view = &self.targets.newest;
-        let rows: Vec<_> = states.into_iter().map(|(key, row)| ((key, Vec::<Value>::new()), row)).collect();
+        let rows: Vec<_> =
+            states.rows.iter().map(|(key, row)| ((key.clone(), Vec::<Value>::new()), *row)).collect();
         let changes = vec![RowChange::new(ChangeKind::Insert, TimestampUs::MAX); rows.len()];
         let erased = self.node.replica().erased_keys().await?.of_entity(&view.project, &view.entity);
         let known = self.known_versions(&rows, &changes, &erased).await?;
-        Ok(rows.iter().any(|(name, row)| {
-            let latest = known.get(name).and_then(|versions| versions.latest());
-            latest.is_some_and(|latest| latest.is_deleted && latest.event_time > row.event_time)
-        }))
+        let deleted = rows.into_iter().filter_map(|(name, row)| {
+            let deletion = known.get(&name)?.latest().filter(|latest| latest.is_deleted)?;
+            Some((name.0, deletion.event_time > row.event_time))
+        });
+        Ok(deleted.collect())
     }
 }

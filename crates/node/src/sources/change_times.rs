@@ -6,8 +6,8 @@
 use std::{collections::HashMap, sync::Arc};
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, RecordBatch, TimestampMicrosecondArray},
-    compute::{max, min},
+    array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, TimestampMicrosecondArray},
+    compute::{filter_record_batch, max, min},
     datatypes::TimestampMicrosecondType,
 };
 use lineate_replica::read::WantedRows;
@@ -24,7 +24,19 @@ use crate::{
     api::{Envelope, RowHistory, RowTiming},
 };
 
+/// The stored rows that a row is compared with. All have its keys and id.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum StoredRivals {
+    AtItsTime,
+    DeletedAtAnyTime,
+}
+
 impl SourceWriter<'_> {
+    /// When the source last removed a row, if a view has events with ids.
+    pub(super) fn last_removal_of_event(&self, view: &ViewDefinition) -> Option<i64> {
+        if id_positions(view).is_empty() { None } else { self.findings().removed_at }
+    }
+
     /// Sets the created times of canonical rows, each of which has the envelope at its position.
     pub(super) async fn date_changes(
         &self,
@@ -36,9 +48,28 @@ impl SourceWriter<'_> {
         if envelopes.iter().all(|envelope| envelope.timing == RowTiming::Stated) {
             return Ok(());
         }
-        let stored = self.latest_created_times(view, rows, created).await?;
+        let mut stored = self.latest_created_times(view, rows, created, StoredRivals::AtItsTime).await?;
         let now = self.node.time().now();
         let stated = rows.column(created).as_primitive::<TimestampMicrosecondType>();
+
+        // An inserted event that was created before the last removal can be a removed one at another time.
+        let removed_at = self.last_removal_of_event(view);
+        let may_return: Vec<bool> = stated
+            .iter()
+            .zip(envelopes)
+            .map(|(time, envelope)| {
+                envelope.timing == RowTiming::Latest && time.is_some() && time <= removed_at
+            })
+            .collect();
+        if may_return.contains(&true) {
+            let may_return = BooleanArray::from(may_return);
+            let returning = filter_record_batch(rows, &may_return)?;
+            let deletions =
+                self.latest_created_times(view, &returning, created, StoredRivals::DeletedAtAnyTime).await?;
+            for (row, deleted_at) in may_return.values().set_indices().zip(deletions) {
+                stored[row] = stored[row].max(deleted_at);
+            }
+        }
         let times: TimestampMicrosecondArray = stated
             .iter()
             .zip(stored)
@@ -51,25 +82,32 @@ impl SourceWriter<'_> {
         Ok(())
     }
 
-    /// For each row, the latest created time of the stored rows and deletions with its keys, event time and id.
+    /// For each row, the latest created time of its rivals.
     async fn latest_created_times(
         &self,
         view: &ViewDefinition,
         rows: &RecordBatch,
         created: usize,
+        rivals: StoredRivals,
     ) -> Result<Vec<Option<i64>>> {
         let schema = ViewSchema::of(view);
         let mut columns: Vec<usize> = (0..=schema.event_time()).chain(id_positions(view)).collect();
+        let is_at_its_time = rivals == StoredRivals::AtItsTime;
+        columns.retain(|column| is_at_its_time || *column != schema.event_time());
         let identifying: Vec<ArrayRef> = columns.iter().map(|column| rows.column(*column).clone()).collect();
         let commit_time = schema.deleted() + 1;
-        columns.extend([created, commit_time]);
+        columns.extend([created, schema.deleted(), commit_time]);
 
         // The range of event times rules out most segments.
         let times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
         let Some((first, last)) = min(times).zip(max(times)) else { return Ok(Vec::new()) };
         let wanted = WantedRows {
             keys: Some(entity_keys(rows, view)?.into_iter().flatten().collect()),
-            event_times: TimeRange { min: TimestampUs(first), max: TimestampUs(last) },
+            event_times: if is_at_its_time {
+                TimeRange { min: TimestampUs(first), max: TimestampUs(last) }
+            } else {
+                TimeRange { min: TimestampUs::MIN, max: TimestampUs::MAX }
+            },
             ..WantedRows::EVERYTHING
         };
         let up_to = rejected::read_point(self.node).await?;
@@ -82,9 +120,12 @@ impl SourceWriter<'_> {
             stored.read(0..limits::BUCKETS, &columns, None, &mut |batch| {
                 let (identity, times) = batch.columns().split_at(identifying.len());
                 let created = times[0].as_primitive::<TimestampMicrosecondType>();
-                let committed = times[1].as_primitive::<TimestampMicrosecondType>();
+                let deleted = times[1].as_boolean();
+                let committed = times[2].as_primitive::<TimestampMicrosecondType>();
                 for (row, identity) in sort_keys(identity)?.iter().enumerate() {
-                    if let Some(latest) = latest.get_mut(identity.data()) {
+                    if (is_at_its_time || deleted.value(row))
+                        && let Some(latest) = latest.get_mut(identity.data())
+                    {
                         let time =
                             if created.is_valid(row) { created.value(row) } else { committed.value(row) };
                         *latest = (*latest).max(Some(time));

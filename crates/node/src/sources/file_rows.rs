@@ -1,12 +1,15 @@
 //! Reads files as the rows of a table, so that a folder can be compared with its view.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use arrow::{
     array::{ArrayRef, RecordBatch},
     datatypes::{Field, Schema},
 };
-use lineate_intake::{Intake, IntakeBatches, Notice};
+use lineate_intake::{FileFormat, Intake, IntakeBatches, Notice};
 use lineate_replica::read::history_schema;
 use lineate_segment::schema::ViewSchema;
 use lineate_state::catalog::sources::TIMESTAMP;
@@ -117,6 +120,23 @@ impl<'a> SourceWriter<'a> {
                  column if nulls are meant; if the column has another name, add `from` to the feature, and run `lineate source retry`"
             )
         }))
+    }
+
+    /// The columns of the newest version that a file has. `None` if it cannot be read, or is JSON, whose rows can all differ. Internal.
+    #[doc(hidden)]
+    pub async fn columns_in_file(&self, file: &SourceFile) -> Option<BTreeSet<String>> {
+        let targets = self.targets.clone();
+        let file = file.clone();
+        let reading = spawn_blocking(move || {
+            let opened = file.upload.open(&file.name).ok()?;
+            if matches!(opened.format().ok()?, FileFormat::Ndjson) {
+                return None;
+            }
+            let options = targets.newest.files.clone().unwrap_or_default();
+            let intake = Intake::new(&targets.newest).with_file_options(options).allowing_schema_changes();
+            intake.columns_in(&opened).ok()
+        });
+        reading.await.ok()?
     }
 
     /// Whether the view has rows that a load lacks. Commits nothing.

@@ -34,6 +34,8 @@ pub(super) struct PositionFindings {
     pub(super) restored_until: Option<i64>,
     /// The history that an operator has allowed to start without the rows of earlier versions.
     pub(super) unfilled: Option<u32>,
+    /// When a Delta table or a mirrored folder last removed a row.
+    pub(super) removed_at: Option<i64>,
 }
 
 impl LastingDoubt {
@@ -43,7 +45,7 @@ impl LastingDoubt {
                 "an erased key has an event after its erasure, which may be an old one whose time was changed"
             }
             Self::BackdatedRow => {
-                "an overwritten file changed a row and repeated its created time, so earlier labels see the change"
+                "a file changed a row and repeated its created time, so earlier labels see the change"
             }
             Self::HiddenRow => {
                 "rows were appended before the time of a deleted row, which keeps their key absent"
@@ -82,6 +84,9 @@ impl PositionFindings {
         }
         if let Some(time) = self.restored_until {
             fields.insert("restored_until".to_owned(), Value::from(time));
+        }
+        if let Some(time) = self.removed_at {
+            fields.insert("removed_at".to_owned(), Value::from(time));
         }
         if let Some(history) = self.unfilled {
             fields.insert("unfilled".to_owned(), Value::from(history));

@@ -14,7 +14,7 @@ use arrow::{
 use lineate_replica::read::{WantedRows, WantedVersions, history_schema};
 use lineate_segment::schema::{DELETED_COLUMN, EntityKeys, ViewSchema};
 use lineate_state::{
-    catalog::sources::{Changes, TIMESTAMP},
+    catalog::sources::{Changes, Origin, TIMESTAMP},
     command::{SourcePosition, SourceStep},
     level::Level,
 };
@@ -30,7 +30,7 @@ use super::{
 };
 use crate::{
     Error, Node, Result, UploadSink,
-    api::{Content, Envelope, Messages},
+    api::{Content, Envelope, Messages, RowHistory},
     write::{Converted, RejectedChange, SourceRows, rejected_rows},
 };
 
@@ -55,6 +55,10 @@ pub struct SpooledRows<'a> {
     has_old_created_times: bool,
     /// `None` if stored deletions need not be checked against its rows.
     states: Option<LatestStates>,
+    /// Whether a Delta table has removed one of its rows.
+    has_removals: bool,
+    /// The earliest created time of its rows in the newest version.
+    first_created: Option<i64>,
 }
 
 /// Canonical rows of a view in an upload, under the names that it expects in data.
@@ -79,7 +83,9 @@ impl<'a> SourceWriter<'a> {
             rejected_keys: RejectedKeys::default(),
             earliest: None,
             has_old_created_times: false,
-            states: self.may_hide_states().then(LatestStates::new),
+            states: self.may_hide_states().then(LatestStates::default),
+            has_removals: false,
+            first_created: None,
             has_unreadable: false,
             lingering: LingeringKeys::none(),
         })
@@ -94,6 +100,8 @@ impl<'a> SourceWriter<'a> {
         let messages = self.select_rows(messages)?;
         load.has_unreadable |= matches!(messages.content, Content::Unreadable(_));
         load.rejected_keys.covers_all |= load.has_unreadable;
+        load.has_removals |=
+            messages.envelopes.iter().any(|envelope| envelope.history == RowHistory::Removed);
         let latest = messages.envelopes.iter().filter_map(|envelope| envelope.time).max();
         load.earliest =
             messages.envelopes.iter().filter_map(|envelope| envelope.time).chain(load.earliest).min();
@@ -124,7 +132,11 @@ impl<'a> SourceWriter<'a> {
         }
         load.has_old_created_times |= self.has_created_times_before(&rows, latest);
         if let Some((states, rows)) = load.states.as_mut().zip(rows.first()) {
-            self.note_states(states, rows)?;
+            self.note_states(states, rows).await?;
+        }
+        if let Some((rows, column)) = rows.first().zip(ViewSchema::of(&self.targets.newest).created_time()) {
+            let first = min(rows.column(column).as_primitive::<TimestampMicrosecondType>());
+            load.first_created = load.first_created.into_iter().chain(first).min();
         }
         self.spool_rows(load, &rows).await?;
         load.rejected
@@ -152,6 +164,13 @@ impl<'a> SourceWriter<'a> {
             .await
     }
 
+    /// Whether a load may have a removed event at another time, which only a comparison keeps from earlier labels. Internal.
+    #[doc(hidden)]
+    pub fn may_return_events(&self, load: &SpooledRows<'a>) -> bool {
+        let removed_at = self.last_removal_of_event(&self.targets.newest);
+        load.first_created.is_some() && load.first_created <= removed_at
+    }
+
     /// Whether a watched file changes a row and repeats its created time, so that loading it alters earlier labels. Internal.
     ///
     /// # Errors
@@ -160,8 +179,21 @@ impl<'a> SourceWriter<'a> {
     pub async fn repeats_created_time(&self, file: &SourceFile) -> Result<bool> {
         let view = &self.targets.newest;
         // With a delay, readers keep corrections from earlier labels.
-        if view.created_time.is_none() || view.known_after().is_some() {
+        if view.created_time.is_none()
+            || view.known_after().is_some()
+            || view.identity == Some(EventIdentity::Row)
+        {
             return Ok(false);
+        }
+        // Most new files need no comparison, since they state no created times or replace no row.
+        if !file.is_again {
+            let columns = self.columns_in_file(file).await;
+            let is_undated = view.created_time.as_ref().zip(columns).is_some_and(|(name, columns)| {
+                view.source_of(name).is_none() && !columns.contains(name.as_str())
+            });
+            if is_undated || self.node.writes().overlapping_loads(view, file).await?.is_empty() {
+                return Ok(false);
+            }
         }
         let at = self.node.time().now();
         let mut load = self.begin_load()?;
@@ -201,6 +233,9 @@ impl<'a> SourceWriter<'a> {
             );
         }
         let mut findings = self.findings();
+        if load.has_removals && self.stored.source.changes != Some(Changes::Append) {
+            findings.removed_at = load.earliest.map(|time| time.0);
+        }
         if load.lingering.may_have_moved {
             findings.doubts.insert(LastingDoubt::ErasedEvent);
         }
@@ -223,6 +258,9 @@ impl<'a> SourceWriter<'a> {
             self.compare(table, origin, how).await?;
         if how.deletes {
             findings.doubts.remove(&LastingDoubt::HiddenRow);
+            if vanished > 0 && !matches!(self.stored.source.origin, Origin::Table { .. }) {
+                findings.removed_at = Some(how.at.0);
+            }
         }
         if is_whole {
             findings.restored_until = restored_until;
@@ -258,7 +296,7 @@ impl<'a> SourceWriter<'a> {
         if let Some(at) = snapshot {
             let source = &self.stored.source;
             // Such a source only compares to make up for lost files, and its view can have rows from elsewhere.
-            let fills_gap = matches!(source.origin, lineate_state::catalog::sources::Origin::Delta { .. })
+            let fills_gap = matches!(source.origin, Origin::Delta { .. })
                 && source.changes.is_none()
                 && source.filter.is_none();
             let deletes = source.changes != Some(Changes::Append) && !fills_gap;

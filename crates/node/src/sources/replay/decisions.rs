@@ -98,6 +98,7 @@ pub(super) fn settle(
     rules: ReplayRules,
     rewritten_from: &mut Option<i64>,
 ) -> Result<Vec<PlannedRow>> {
+    drop_held_rows(&mut rows);
     rows.sort_unstable_by_key(|one| (one.row.id, one.written()));
     let mut counting = Vec::new();
     for versions in rows.chunk_by(|one, next| one.row.id.is_some() && one.row.id == next.row.id) {
@@ -149,6 +150,20 @@ pub(super) fn settle(
         counting.extend(by_time.into_values());
     }
     Ok(counting)
+}
+
+/// Removes the held rows of a mirror, and the duplicates that were never stored because a comparison chose those.
+fn drop_held_rows(rows: &mut Vec<PlannedRow>) {
+    let rank = |one: &PlannedRow| (one.row.created, one.written());
+    let mut highest_held = BTreeMap::new();
+    for one in rows.iter().filter(|one| one.message.is_some_and(|message| message.is_held)) {
+        let own = rank(one);
+        let highest = highest_held.entry(one.row.id).or_insert(own);
+        *highest = own.max(*highest);
+    }
+    rows.retain(|one| {
+        one.stored.is_some() || highest_held.get(&one.row.id).is_none_or(|held| rank(one) > *held)
+    });
 }
 
 /// Counts the settled rows of one place, and returns those that must be written.

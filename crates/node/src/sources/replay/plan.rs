@@ -214,6 +214,10 @@ fn planned_rows(
             pairs.entry(pair.message).or_insert_with(|| Vec::with_capacity(1)).push(pair);
         }
         for message in read.fitting.read(partition)? {
+            if message.is_held {
+                add(PlannedRow::added(message, arrival))?;
+                continue;
+            }
             let own = pairs.remove(&message.number).unwrap_or_default();
             let is_missing = own.is_empty() && message.may_be_added;
             if is_missing && may_add {

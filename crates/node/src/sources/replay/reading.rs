@@ -41,7 +41,7 @@ pub(super) struct ReadMessages {
     pub(super) rules: ReplayRules,
     /// The newest version first. With [`ReplayRules::removes_excluded`], they all follow again without `where`.
     pub(super) versions: Vec<MappedMessages>,
-    /// The rows of the newest version that may be written, by their numbers.
+    /// The rows of the newest version that may be written, and the held ones of a mirror, by their numbers.
     pub(super) fitting: Partitions<MessageRow>,
     /// The messages that do not fit it, or that its rules stop.
     pub(super) unfit: u64,
@@ -142,6 +142,10 @@ impl ReadMessages {
         for (row, mut message) in messages.into_iter().enumerate() {
             if verdict.as_ref().is_some_and(|verdict| verdict.is_stopped.value(row)) {
                 self.unfit += 1;
+                if self.rules.compares && message.row.id.is_some() {
+                    message.is_held = true;
+                    self.fitting.add(message.number / NUMBERS_IN_PARTITION, &message)?;
+                }
             } else if times.value(row) >= self.filter.since {
                 message.position = self.spooled + row as u64;
                 message.may_be_added = times.value(row) >= retained_from

@@ -66,6 +66,9 @@ pub(super) struct MessageRow {
     /// Whether it may become a row without having been one. An erasure or the retention may have removed it.
     #[n(4)]
     pub(super) may_be_added: bool,
+    /// Whether a rule holds it. Then it only keeps out the duplicates that it outranks.
+    #[n(5)]
+    pub(super) is_held: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, Encode, Decode)]

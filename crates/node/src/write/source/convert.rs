@@ -154,7 +154,7 @@ impl Converter {
     /// Applies `where` and `deleted` to rows of a table. For a topic, [`Self::convert`] does that.
     ///
     /// # Errors
-    /// A path leads into text that is not JSON.
+    /// A row cannot be decoded.
     pub(crate) fn select_rows(&self, messages: Messages) -> Result<(Messages, FilterCounts)> {
         let mut counts = FilterCounts::default();
         let selected = self.conditions.select_rows(messages, &mut counts)?;
@@ -164,7 +164,7 @@ impl Converter {
     /// The rows that [`Self::select_rows`] leaves out.
     ///
     /// # Errors
-    /// A path leads into text that is not JSON.
+    /// A row cannot be decoded.
     pub(crate) fn unselected_rows(&self, messages: Messages) -> Result<Messages> {
         self.conditions.unselected_rows(messages)
     }
@@ -292,6 +292,13 @@ impl Converter {
         erased: &ErasedEntities,
         now: TimestampUs,
     ) -> Result<(Vec<RecordBatch>, Vec<Notice>)> {
+        // The selection passes on the rows of a table in which it cannot follow a path.
+        if !self.is_topic
+            && !self.conditions.is_empty()
+            && let Content::Arrow(rows) = &messages.content
+        {
+            self.conditions.columns_of(&rows.slice(range.start, range.len()))?;
+        }
         let (mut all, mut notices) = (Vec::with_capacity(self.targets.len()), Vec::new());
         let envelopes = messages.envelopes.get(range.clone()).unwrap_or_default();
         for Target { view, intake, earlier } in &self.targets {
