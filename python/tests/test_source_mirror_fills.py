@@ -60,7 +60,7 @@ def test_an_empty_version_is_not_compared(mirror: Mirror, remedy: str, history: 
     view = mirror.view
     mirror.overwrite({1: 11})
     view.define({"n": "float64"})
-    assert "lineate fill v" in view.error("retrying")
+    assert 'store.fill("v")' in view.error("retrying")
     if remedy == "fill":
         view.store.fill("v")
     else:
