@@ -14,7 +14,7 @@ use arrow::{
 use lineate_replica::read::{WantedRows, WantedVersions, history_schema};
 use lineate_segment::schema::{DELETED_COLUMN, EntityKeys, ViewSchema};
 use lineate_state::{
-    catalog::sources::{Changes, Origin, TIMESTAMP},
+    catalog::sources::{Origin, Changes, TIMESTAMP},
     command::{SourcePosition, SourceStep},
     level::Level,
 };
