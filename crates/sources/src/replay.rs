@@ -84,7 +84,7 @@ impl Sources {
                 break;
             }
         }
-        let compares = source.changes == Some(Changes::Mirror) || source.compare.is_some();
+        let compares = source.mirrors_or_compares();
         let is_paused =
             node.sources().stored(project, view)?.mode == lineate_state::command::SourceMode::Paused;
         match outcome {

@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 
 use arrow::array::RecordBatch;
-use lineate_state::catalog::sources::{Changes, Origin};
+use lineate_state::catalog::sources::{Changes, Origin, is_timed_by_source};
 use lineate_types::{EntityKey, TimestampUs};
 use serde_json::Value;
 
 use super::{
     SourceWriter,
-    reconcile::{compared_columns, is_timed_by_source, named_versions},
+    reconcile::{compared_columns, named_versions},
     row_versions::RowVersion,
 };
 use crate::{

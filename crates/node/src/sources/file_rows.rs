@@ -10,13 +10,14 @@ use arrow::{
     datatypes::{Field, Schema},
 };
 use lineate_intake::{FileFormat, Intake, IntakeBatches, Notice};
-use lineate_replica::read::history_schema;
-use lineate_segment::schema::ViewSchema;
 use lineate_state::catalog::sources::TIMESTAMP;
-use lineate_types::{Name, TimestampUs, ViewDefinition};
+use lineate_types::{TimestampUs, ViewDefinition};
 use tokio::task::spawn_blocking;
 
-use super::{ComparedFile, SourceFile, SourceWriter, SpooledRows, advice, comparison::Comparison};
+use super::{
+    ComparedFile, SourceFile, SourceWriter, SpooledRows, advice, comparison::Comparison,
+    spool::fields_in_data,
+};
 use crate::{
     Error, Result,
     api::{Content, Envelope, Messages},
@@ -214,14 +215,4 @@ impl FileReader {
 fn line_of(Notice { column, message, .. }: &Notice, view: &ViewDefinition) -> String {
     let line = if column.is_empty() { message.clone() } else { format!("`{column}`: {message}") };
     advice::for_view(&line, view)
-}
-
-fn fields_in_data(view: &ViewDefinition) -> Vec<Field> {
-    let schema = history_schema(view);
-    let mut fields = Vec::new();
-    for field in schema.fields().iter().take(ViewSchema::of(view).arrow().fields().len()) {
-        let from = Name::new(field.name().as_str()).ok().and_then(|name| view.source_of(&name));
-        fields.push(field.as_ref().clone().with_name(from.unwrap_or(field.name())));
-    }
-    fields
 }

@@ -1,6 +1,6 @@
 //! Completes the changes of a batch with what its view has, just before they are written. `row_versions` has the rules.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use arrow::{
     array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, TimestampMicrosecondArray},
@@ -9,18 +9,17 @@ use arrow::{
 use foldhash::HashMap;
 use lineate_intake::values;
 use lineate_replica::{ErasedEntities, read::WantedRows};
-use lineate_segment::{
-    schema::{EntityKeys, ViewSchema},
-    segment::TimeRange,
-};
+use lineate_segment::{schema::ViewSchema, segment::TimeRange};
 use lineate_state::{
     catalog::sources::{Changes, TIMESTAMP, is_in_envelope},
     meta::StoredSource,
 };
-use lineate_types::{EntityKey, KeyType, TimestampUs, ViewDefinition, limits};
+use lineate_types::{EntityKey, TimestampUs, ViewDefinition, limits};
 
 use super::{
-    SourceWriter, rejected,
+    SourceWriter,
+    erased_rows::entity_keys,
+    rejected,
     row_versions::{RowVersion, RowVersions},
 };
 use crate::{
@@ -271,10 +270,6 @@ pub(super) fn doubt(stored: &StoredSource) -> Option<String> {
     })
 }
 
-pub(super) fn is_timed_by_source(view: &ViewDefinition) -> bool {
-    view.source_of(&view.event_time) == Some(TIMESTAMP)
-}
-
 /// The positions of the keys, the times, the ids and the tombstone mark among the canonical columns.
 pub(super) fn compared_columns(view: &ViewDefinition) -> Vec<usize> {
     let schema = ViewSchema::of(view);
@@ -291,24 +286,27 @@ pub(super) fn named_versions(
 ) -> Result<Vec<(RowName, RowVersion)>> {
     let schema = ViewSchema::of(view);
     let ids = schema.features().start..compared_columns(view).len() - 1;
-    let keys: Vec<(&ArrayRef, KeyType)> =
-        rows.columns().iter().zip(view.keys.iter().map(|key| key.key_type)).collect();
     let times_at = |position: usize| rows.column(position).as_primitive::<TimestampMicrosecondType>();
     let event_times = times_at(schema.event_time());
     let created_times = schema.created_time().map(times_at);
     let deleted = rows.column(ids.end).as_boolean();
     let mut all = Vec::with_capacity(rows.num_rows());
-    for (row, key) in EntityKeys::of_rows(&keys, rows.num_rows())?.all()?.into_iter().enumerate() {
+    for (row, key) in entity_keys(rows, view)?.into_iter().enumerate() {
         let key = key.ok_or_else(|| Error::Internal("a canonical row has no key".into()))?;
-        let id = ids.clone().map(|at| values::json(rows.schema_ref().field(at), rows.column(at), row));
+        let id = values_of_row(rows, ids.clone(), row);
         let version = RowVersion {
             event_time: event_times.value(row),
             created_time: created_times.filter(|times| times.is_valid(row)).map(|times| times.value(row)),
             is_deleted: deleted.value(row),
         };
-        all.push(((key, id.collect()), version));
+        all.push(((key, id), version));
     }
     Ok(all)
+}
+
+/// The values in some columns of a row, in a form that can be compared and hashed.
+pub(super) fn values_of_row(rows: &RecordBatch, columns: Range<usize>, row: usize) -> Vec<serde_json::Value> {
+    columns.map(|at| values::json(rows.schema_ref().field(at), rows.column(at), row)).collect()
 }
 
 /// Changes the rows of one version of a view as those of the newest one were changed: from the first of each pair to the second.

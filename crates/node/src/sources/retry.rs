@@ -6,24 +6,22 @@ use std::{
 };
 
 use arrow::{
-    array::{ArrayRef, AsArray, BooleanArray, RecordBatch},
+    array::{AsArray, BooleanArray, RecordBatch},
     compute::{filter_record_batch, max, min},
     datatypes::TimestampMicrosecondType,
 };
 use bytes::Bytes;
-use lineate_intake::values;
 use lineate_replica::read::WantedRows;
-use lineate_segment::{
-    schema::{EntityKeys, ViewSchema},
-    segment::TimeRange,
-};
+use lineate_segment::{schema::ViewSchema, segment::TimeRange};
 use lineate_state::{
-    catalog::sources::{Origin, TIMESTAMP},
+    catalog::sources::{Origin, is_timed_by_source},
     command::{Offsets, SourceStep, StreamedFrom},
 };
-use lineate_types::{EntityKey, EventIdentity, KeyType, KeyValue, Name, TimestampUs, ViewDefinition, limits};
+use lineate_types::{EntityKey, EventIdentity, KeyValue, Name, TimestampUs, ViewDefinition, limits};
 
-use super::{RejectedFile, SourceFile, SourceWriter, rejected};
+use super::{
+    RejectedFile, SourceFile, SourceWriter, erased_rows::entity_keys, reconcile::values_of_row, rejected,
+};
 use crate::{
     Error, Result,
     write::{Converted, Rejected, RejectedChange},
@@ -117,7 +115,7 @@ impl SourceWriter<'_> {
             self.targets = Arc::new(targets);
         }
         let (up_to, view) = (rejected::read_point(self.node).await?, self.targets.rejected.clone());
-        let has_changes = self.is_topic_of_changes();
+        let has_changes = self.stored.source.is_topic_of_changes();
         let list = move |all: &mut Vec<Listed>, rows: RecordBatch| {
             let listed = |Rejected { envelope, payload, decoded, rejected_at, .. }| {
                 let bytes =
@@ -251,17 +249,12 @@ impl SourceWriter<'_> {
         }
     }
 
-    fn is_topic_of_changes(&self) -> bool {
-        let source = &self.stored.source;
-        source.changes.is_some() && matches!(source.origin, Origin::Topic { .. })
-    }
-
     /// Marks the canonical rows of the newest version that delete a state at the time of their message, while other rows state their
     /// own times. Such a deletion can hide the row of a later message.
     fn deletions_of_keys(&self, rows: &RecordBatch) -> Vec<bool> {
         let view = &self.targets.newest;
-        let has_own_times = view.identity.is_none() && view.source_of(&view.event_time) != Some(TIMESTAMP);
-        if has_own_times && self.is_topic_of_changes() {
+        let has_own_times = view.identity.is_none() && !is_timed_by_source(view);
+        if has_own_times && self.stored.source.is_topic_of_changes() {
             rows.column(ViewSchema::of(view).deleted()).as_boolean().values().iter().collect()
         } else {
             vec![false; rows.num_rows()]
@@ -302,9 +295,7 @@ impl SourceWriter<'_> {
         let Some((first, last)) = min(times).zip(max(times)) else { return Ok(Vec::new()) };
         let (own, mut columns): (Vec<usize>, Vec<usize>) = identifying(newest, &view).into_iter().unzip();
         let own = rows.project(&own)?;
-        let keys: Vec<(&ArrayRef, KeyType)> =
-            rows.columns().iter().zip(view.keys.iter().map(|key| key.key_type)).collect();
-        let keys = Some(EntityKeys::of_rows(&keys, rows.num_rows())?.all()?.into_iter().flatten().collect());
+        let keys = Some(entity_keys(rows, &view)?.into_iter().flatten().collect());
         let key_count = view.keys.len();
         let deletes_key = self.deletions_of_keys(rows);
         let earliest = if deletes_key.contains(&true) { TimestampUs::MIN } else { TimestampUs(first) };
@@ -317,13 +308,14 @@ impl SourceWriter<'_> {
             let count = own.num_columns();
             // The deletion of a key replaces its rows of all earlier times, so its name has no time.
             let lengths = deletes_key.iter().map(|is_deletion| if *is_deletion { key_count } else { count });
-            let names: Vec<_> = lengths.enumerate().map(|(row, length)| name_of(&own, length, row)).collect();
+            let names: Vec<_> =
+                lengths.enumerate().map(|(row, length)| values_of_row(&own, 0..length, row)).collect();
             let mut last: HashMap<&[serde_json::Value], Option<TimestampUs>> =
                 names.iter().map(|name| (&name[..], None)).collect();
             stored.read(0..limits::BUCKETS, &columns, None, &mut |batch| {
                 let commits = batch.column(count).as_primitive::<TimestampMicrosecondType>();
                 for (row, time) in commits.values().iter().enumerate() {
-                    let name = name_of(&batch, count, row);
+                    let name = values_of_row(&batch, 0..count, row);
                     for length in [key_count, count] {
                         if let Some((known, before)) =
                             last.get_key_value(&name[..length]).map(|(known, before)| (*known, *before))
@@ -371,12 +363,6 @@ fn identifying(view: &ViewDefinition, other: &ViewDefinition) -> Vec<(usize, usi
         (own.1 == others.1).then_some((own.0, others.0))
     });
     (0..=view.keys.len()).map(|column| (column, column)).chain(ids).collect()
-}
-
-/// The values in the first columns of a row.
-fn name_of(rows: &RecordBatch, columns: usize, row: usize) -> Vec<serde_json::Value> {
-    let columns = rows.schema_ref().fields().iter().zip(rows.columns()).take(columns);
-    columns.map(|(field, column)| values::json(field, column, row)).collect()
 }
 
 /// The parts of a place, such that numbers are in order.

@@ -14,7 +14,7 @@ use arrow::{
 use lineate_replica::read::{WantedRows, WantedVersions, history_schema};
 use lineate_segment::schema::{DELETED_COLUMN, EntityKeys, ViewSchema};
 use lineate_state::{
-    catalog::sources::{Origin, Changes, TIMESTAMP},
+    catalog::sources::{Changes, Origin, TIMESTAMP, name_in_data},
     command::{SourcePosition, SourceStep},
     level::Level,
 };
@@ -79,7 +79,7 @@ impl<'a> SourceWriter<'a> {
         Ok(SpooledRows {
             rows: self.views().map(|view| Spool::new(self.node, view)).collect::<Result<_>>()?,
             rejected: Spool::new(self.node, &self.targets.rejected)?,
-            keys: self.stores_whole_snapshots().then(HashSet::new),
+            keys: self.stored.source.stores_whole_snapshots().then(HashSet::new),
             rejected_keys: RejectedKeys::default(),
             earliest: None,
             has_old_created_times: false,
@@ -216,7 +216,7 @@ impl<'a> SourceWriter<'a> {
         mut step: SourceStep,
     ) -> Result<()> {
         if let Some(at) = snapshot
-            && self.stores_whole_snapshots()
+            && self.stored.source.stores_whole_snapshots()
         {
             let up_to = rejected::read_point(self.node).await?;
             self.delete_vanished(&mut load, at, up_to).await?;
@@ -281,11 +281,6 @@ impl<'a> SourceWriter<'a> {
         }
     }
 
-    /// Definitions from before level 15 do so until they are upgraded.
-    fn stores_whole_snapshots(&self) -> bool {
-        self.stored.source.reads_snapshots() && self.stored.source.changes.is_none()
-    }
-
     /// `None` if the rows of a load are written as they are.
     fn comparison_of(
         &self,
@@ -300,7 +295,7 @@ impl<'a> SourceWriter<'a> {
                 && source.changes.is_none()
                 && source.filter.is_none();
             let deletes = source.changes != Some(Changes::Append) && !fills_gap;
-            return (!self.stores_whole_snapshots()).then_some(Comparison { at, deletes });
+            return (!source.stores_whole_snapshots()).then_some(Comparison { at, deletes });
         }
         self.cursor()?;
         // A cursor lags behind a comparison. That has either written these rows already, or written others that they must outrank.
@@ -320,7 +315,7 @@ impl<'a> SourceWriter<'a> {
             else {
                 return false;
             };
-            let column = view.source_of(name).unwrap_or(name.as_str());
+            let column = name_in_data(view, name);
             let earliest = min(rows.column(position).as_primitive::<TimestampMicrosecondType>());
             column != TIMESTAMP
                 && !column.eq_ignore_ascii_case(cursor)
@@ -411,9 +406,7 @@ impl<'a> SourceWriter<'a> {
 
 impl<'a> Spool<'a> {
     pub(super) fn new(node: &'a Node, view: &ViewDefinition) -> Result<Self> {
-        let (shown, columns) = (history_schema(view), ViewSchema::of(view).arrow().fields().len());
-        let fields = shown.fields().iter().take(columns).map(|field| in_data(field, view));
-        let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+        let schema = Arc::new(Schema::new(fields_in_data(view)));
         Ok(Self { node, encoder: StreamWriter::try_new(Vec::new(), &schema)?, schema, sink: None })
     }
 
@@ -454,6 +447,12 @@ async fn finish_all(spools: Vec<Spool<'_>>, name: &str) -> Result<Vec<SourceFile
         files.extend(spool.finish(name.to_owned()).await?);
     }
     Ok(files)
+}
+
+/// The canonical columns of a view under their names in the data.
+pub(super) fn fields_in_data(view: &ViewDefinition) -> Vec<Field> {
+    let columns = ViewSchema::of(view).arrow().fields().len();
+    history_schema(view).fields().iter().take(columns).map(|field| in_data(field, view)).collect()
 }
 
 /// A column of a view under its name in the data.

@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_intake::{Intake, Notice, NoticeKind};
-use lineate_state::command::{FieldPresence, SeenFields};
+use lineate_state::{
+    catalog::sources::name_in_data,
+    command::{FieldPresence, SeenFields},
+};
 use lineate_types::{Hash, Name, ViewDefinition, limits};
 
 /// Where counts of rows stop. So many rows in sequence make a field regular, and are too long a gap for any field.
@@ -197,7 +200,7 @@ fn seems_renamed(presence: &FieldPresence, unknown: u32) -> bool {
 }
 
 fn key_of(view: &ViewDefinition, feature: &Name) -> u64 {
-    fingerprint(view.source_of(feature).unwrap_or(feature.as_str()))
+    fingerprint(name_in_data(view, feature))
 }
 
 pub(crate) fn fingerprint(name: &str) -> u64 {

@@ -36,6 +36,12 @@ pub fn is_timed_by_source(view: &ViewDefinition) -> bool {
     view.source_of(&view.event_time) == Some(TIMESTAMP)
 }
 
+/// The name or path that a column has in the data: its `from`, or else its own name. Internal.
+#[doc(hidden)]
+pub fn name_in_data<'v>(view: &'v ViewDefinition, column: &'v Name) -> &'v str {
+    view.source_of(column).unwrap_or(column.as_str())
+}
+
 /// Whether a topic has what a `from` names beside the value of a message. Internal.
 #[doc(hidden)]
 pub fn is_in_envelope(from: &str) -> bool {
@@ -219,10 +225,28 @@ impl Source {
             || matches!(self.origin, Origin::Topic { format: MessageFormat::Protobuf, .. })
     }
 
+    /// Whether it has `changes: upsert` or `changes: debezium`, which only topics can have. Internal.
+    #[doc(hidden)]
+    pub fn is_topic_of_changes(&self) -> bool {
+        matches!(self.changes, Some(Changes::Upsert | Changes::Debezium))
+    }
+
+    /// Whether it has `changes: mirror` or `compare`. Internal.
+    #[doc(hidden)]
+    pub fn mirrors_or_compares(&self) -> bool {
+        self.changes == Some(Changes::Mirror) || self.compare.is_some()
+    }
+
+    /// Whether it also stores the unchanged rows of each snapshot, as definitions from before level 15 do until they are upgraded. Internal.
+    #[doc(hidden)]
+    pub fn stores_whole_snapshots(&self) -> bool {
+        self.reads_snapshots() && self.changes.is_none()
+    }
+
     /// Whether it reads its whole table again and again. Internal.
     #[doc(hidden)]
     pub fn rereads_table(&self) -> bool {
-        self.reads_snapshots() || self.compare.is_some() || self.changes == Some(Changes::Mirror)
+        self.reads_snapshots() || self.mirrors_or_compares()
     }
 
     /// Whether it then deletes all rows of its view that the table lacks. Internal.

@@ -10,7 +10,10 @@ use lineate_segment::{
     schema::ViewSchema,
     versions::{RowOrder, id_fields, sort_keys},
 };
-use lineate_state::catalog::{Catalog, sources::TIMESTAMP};
+use lineate_state::catalog::{
+    Catalog,
+    sources::{TIMESTAMP, is_timed_by_source},
+};
 use lineate_types::{EventIdentity, Hash, TimestampUs, ViewDefinition};
 
 use crate::Result;
@@ -244,11 +247,6 @@ impl RowDigester {
         }
         Ok(digests)
     }
-}
-
-/// Whether the event time of a view is `__timestamp`.
-pub(super) fn is_timed_by_source(view: &ViewDefinition) -> bool {
-    view.source_of(&view.event_time) == Some(TIMESTAMP)
 }
 
 /// For each row, the fingerprint of its values in some columns. They must not be stored.

@@ -14,14 +14,17 @@ use std::sync::Arc;
 use arrow::array::AsArray;
 use lineate_replica::read::{WantedRows, WantedVersions};
 use lineate_segment::{schema::ViewSchema, segment::TimeRange};
-use lineate_state::{catalog::sources::Origin, level::Level};
+use lineate_state::{
+    catalog::sources::{Origin, is_timed_by_source, name_in_data},
+    level::Level,
+};
 use lineate_types::{DurationUs, TimestampUs, VersionedName, ViewDefinition, limits};
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::digests::RejectedKeys;
 use self::{
     decisions::DecisionRules,
-    digests::{RowDigester, is_timed_by_source},
+    digests::RowDigester,
     version::{HoldingRules, VersionComparison},
 };
 use super::{SourceFile, SourceWriter, rejected};
@@ -231,7 +234,7 @@ impl SourceWriter<'_> {
 
     /// Whether each update of a row gives it a later event time.
     pub(super) fn is_timed_by_cursor(&self, view: &ViewDefinition) -> bool {
-        let event_time = view.source_of(&view.event_time).unwrap_or(view.event_time.as_str());
+        let event_time = name_in_data(view, &view.event_time);
         self.cursor()
             .is_some_and(|cursor| is_timed_by_source(view) || cursor.eq_ignore_ascii_case(event_time))
     }

@@ -1,7 +1,7 @@
 //! Leaves out the messages that cannot have become rows. Most that `where` skips are of other types, and rejecting each is slow.
 
 use lineate_intake::paths;
-use lineate_state::catalog::sources::is_in_envelope;
+use lineate_state::catalog::sources::{is_in_envelope, name_in_data};
 use lineate_types::ViewDefinition;
 
 use crate::api::{Content, Messages};
@@ -11,7 +11,7 @@ pub(super) fn with_required_fields(all: &[Messages], view: &ViewDefinition) -> (
     // For each of these columns, the fields that it can come from, as `comparable` spells them.
     let mut required: Vec<Vec<String>> = Vec::new();
     for name in view.keys.iter().map(|key| &key.name).chain([&view.event_time]) {
-        let path = view.source_of(name).unwrap_or(name.as_str());
+        let path = name_in_data(view, name);
         if !is_in_envelope(path) && path.is_ascii() {
             required.push(paths::roots(path).chain([name.as_str()]).map(quoted).collect());
         }

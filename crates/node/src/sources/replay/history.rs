@@ -85,7 +85,7 @@ impl<'a> HistoryReplay<'a> {
         };
         let rules = ReplayRules {
             began: began.0,
-            compares: source.changes == Some(Changes::Mirror) || source.compare.is_some(),
+            compares: source.mirrors_or_compares(),
             has_delay: newest.known_after().is_some(),
             // In a topic of changes, a message outside `where` is a deletion.
             removes_excluded: matches!(source.origin, Origin::Topic { .. })

@@ -1,7 +1,7 @@
 //! Replays a table of states whose rows have the time at which they were read. Its past is unknown, so this is a comparison.
 
 use lineate_state::{
-    catalog::sources::{Changes, Origin, Source, TIMESTAMP},
+    catalog::sources::{Changes, Origin, Source, is_timed_by_source},
     command::SourceStep,
 };
 use lineate_types::{Principal, TimestampUs, ViewDefinition};
@@ -25,7 +25,7 @@ pub struct StateReplay<'a> {
 /// Whether the event time of a row is that of its snapshot or table version, which reading it again does not repeat.
 pub(super) fn has_times_of_reading(source: &Source, view: &ViewDefinition) -> bool {
     let has_own_times = matches!(source.origin, Origin::Topic { .. } | Origin::Table { cursor: Some(_), .. });
-    !has_own_times && view.source_of(&view.event_time) == Some(TIMESTAMP)
+    !has_own_times && is_timed_by_source(view)
 }
 
 impl<'a> StateReplay<'a> {

@@ -7,16 +7,16 @@ use arrow::array::{Array, AsArray, RecordBatch};
 use bytes::Bytes;
 use lineate_intake::{folded, paths, values};
 use lineate_segment::schema::DELETED_COLUMN;
-use lineate_state::catalog::sources::{Changes, KEY, is_in_envelope};
+use lineate_state::catalog::sources::{Changes, KEY, is_in_envelope, name_in_data};
 use lineate_types::{DataType, Name, TimestampUs, ViewDefinition, limits};
 use serde_json::{Value, value::RawValue};
 
 use super::{
     FilterCounts,
-    conditions::{ComparedColumns, MessageConditions, Selection, equals, is_true, unquoted},
+    conditions::{ComparedColumns, MessageConditions, Selection, equals, is_true},
     connect_values::{ConnectSchema, WantedValue},
     envelopes::key_json,
-    json_fields::{JsonFields, message_text, quoted},
+    json_fields::{JsonFields, message_text, quoted, unquoted},
     placeholders::{self, FULL_IDENTITY_ADVICE},
 };
 use crate::{Error, Result, api::Envelope};
@@ -545,10 +545,6 @@ pub(crate) fn has_keys_in_message_key(view: &ViewDefinition, envelope: &Envelope
 
 fn keys_and_ids(view: &ViewDefinition) -> impl Iterator<Item = &Name> {
     view.keys.iter().map(|key| &key.name).chain(view.id_features().into_iter().flatten())
-}
-
-fn name_in_data<'v>(view: &'v ViewDefinition, column: &'v Name) -> &'v str {
-    view.source_of(column).unwrap_or(column.as_str())
 }
 
 /// Refuses an upsert whose tombstone would delete another entity, because the whole key of its message would be taken for that of

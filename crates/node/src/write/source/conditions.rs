@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::{
     FilterCounts,
     envelopes::envelope_value,
-    json_fields::{JsonFields, message_text},
+    json_fields::{JsonFields, message_text, unquoted},
 };
 use crate::{
     Error, Result,
@@ -147,7 +147,7 @@ impl MessageConditions {
     /// The rows of a table that do not meet `where`.
     ///
     /// # Errors
-    /// A path leads into text that is not JSON.
+    /// A row cannot be decoded.
     pub(super) fn unselected_rows(&self, messages: Messages) -> Result<Messages> {
         let inverse = Self { filter: self.filter.clone(), deleted: Vec::new(), is_inverted: true };
         inverse.select_rows(messages, &mut FilterCounts::default())
@@ -156,24 +156,30 @@ impl MessageConditions {
     /// The rows of a table that meet `where`, with `__deleted` in those that meet `deleted`.
     ///
     /// # Errors
-    /// A path leads into text that is not JSON.
+    /// A row cannot be decoded.
     pub(super) fn select_rows(&self, messages: Messages, counts: &mut FilterCounts) -> Result<Messages> {
         let rows = match &messages.content {
             Content::Arrow(rows) => rows,
             Content::Json(rows) => return self.select_json_rows(rows, &messages.envelopes, counts),
             Content::Unreadable(_) => return Ok(messages),
         };
-        let columns = self.columns_of(rows)?;
+        let columns = self.columns_of(rows).ok();
         let mut envelopes = Vec::new();
         let mut stays = Vec::with_capacity(rows.num_rows());
         let mut deletions = Vec::new();
         for (row, envelope) in messages.envelopes.iter().enumerate() {
-            let selection = self.select(envelope, |path| columns.json_at(path, row), counts)?;
+            let (selection, is_marked) = match &columns {
+                Some(columns) => (
+                    self.select(envelope, |path| columns.json_at(path, row), counts)?,
+                    columns.is_deletion(row),
+                ),
+                None => self.select_alone(&rows.slice(row, 1), envelope, counts)?,
+            };
             let is_selected = matches!(selection, Selection::Kept | Selection::Deleted);
             stays.push(is_selected);
             if is_selected {
                 envelopes.push(envelope.clone());
-                deletions.push(selection == Selection::Deleted || columns.is_deletion(row));
+                deletions.push(selection == Selection::Deleted || is_marked);
             } else {
                 counts.skipped += 1;
             }
@@ -182,7 +188,29 @@ impl MessageConditions {
         Ok(Messages { envelopes, content: Content::Arrow(with_deletions(rows, deletions)?) })
     }
 
-    /// The same for rows in JSON, as those of PostgreSQL are.
+    /// Compares one row by the conditions whose paths can be followed, and says whether it has `__deleted`. If there are others and the
+    /// row stays, its conversion rejects it.
+    fn select_alone(
+        &self,
+        row: &RecordBatch,
+        envelope: &Envelope,
+        counts: &mut FilterCounts,
+    ) -> Result<(Selection, bool)> {
+        let is_readable = |condition: &FieldCondition| paths::in_batch(row, &condition.path).is_ok();
+        let mut readable = Self { filter: self.filter.clone(), deleted: self.deleted.clone(), ..*self };
+        readable.filter.retain(is_readable);
+        if !self.deleted.iter().all(is_readable) {
+            readable.deleted.clear();
+        }
+        // Values are counted by the positions of their conditions.
+        let mut uncounted = FilterCounts::default();
+        let counts = if readable.filter.len() == self.filter.len() { counts } else { &mut uncounted };
+        let columns = readable.columns_of(row)?;
+        let selection = readable.select(envelope, |path| columns.json_at(path, 0), counts)?;
+        Ok((selection, columns.is_deletion(0)))
+    }
+
+    /// [`Self::select_rows`] for rows in JSON, as those of PostgreSQL are.
     fn select_json_rows(
         &self,
         rows: &[Bytes],
@@ -263,15 +291,6 @@ pub(super) fn equals(json: &str, constant: &str) -> bool {
         return one == other;
     }
     constant.parse::<f64>().is_ok_and(|number| text.parse::<f64>() == Ok(number))
-}
-
-/// The text of a string of JSON. Any other value stays as it is written.
-pub(super) fn unquoted(json: &str) -> Cow<'_, str> {
-    match json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
-        Some(text) if !text.contains('\\') => Cow::Borrowed(text),
-        Some(_) => serde_json::from_str::<String>(json).map_or(Cow::Borrowed(json), Cow::Owned),
-        None => Cow::Borrowed(json),
-    }
 }
 
 #[cfg(test)]

@@ -7,10 +7,7 @@ use lineate_intake::decimal_text;
 use lineate_types::{DataType, KeyValue, TimestampUs};
 use serde_json::{Value, value::RawValue};
 
-use super::{
-    conditions::unquoted,
-    json_fields::{JsonFields, quoted},
-};
+use super::json_fields::{JsonFields, quoted, unquoted};
 use crate::{Error, Result};
 
 /// The days that Debezium sends for the date `infinity` of PostgreSQL.

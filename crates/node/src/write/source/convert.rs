@@ -100,7 +100,7 @@ impl Converter {
         };
         let rules = newest.map(|view| replica.rules_of(view)).transpose()?.flatten();
         let needs_keys = matches!(source.origin, Origin::Table { .. } | Origin::Delta { .. });
-        let is_compared = source.compare.is_some() || source.changes == Some(Changes::Mirror);
+        let is_compared = source.mirrors_or_compares();
         let keys = newest.filter(|_| needs_keys || is_compared).map(|view| {
             let view =
                 ViewDefinition { features: Vec::new(), created_time: None, identity: None, ..view.clone() };

@@ -8,7 +8,7 @@ use lineate_intake::{folded, paths, values};
 use lineate_types::{Name, ViewDefinition};
 use serde_json::{Value, value::RawValue};
 
-use super::{conditions::unquoted, envelopes::after_registry_header};
+use super::envelopes::after_registry_header;
 use crate::{Error, Result};
 
 /// What Python writes for floats that JSON lacks.
@@ -112,6 +112,15 @@ pub(super) fn message_text(message: &[u8]) -> Result<&str> {
 /// Some text as a string of JSON.
 pub(super) fn quoted(text: &str) -> String {
     Value::from(text).to_string()
+}
+
+/// The text of a string of JSON. Any other value stays as it is written.
+pub(super) fn unquoted(json: &str) -> Cow<'_, str> {
+    match json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        Some(text) if !text.contains('\\') => Cow::Borrowed(text),
+        Some(_) => serde_json::from_str::<String>(json).map_or(Cow::Borrowed(json), Cow::Owned),
+        None => Cow::Borrowed(json),
+    }
 }
 
 fn with_quoted_floats(json: &str) -> String {

@@ -7,7 +7,10 @@ use crate::{
     Error,
     catalog::{
         authored,
-        sources::{Changes, ENVELOPE, Known, Origin, Source, TIMESTAMP, rejects_of, watch_name},
+        sources::{
+            Changes, ENVELOPE, Known, Origin, Source, TIMESTAMP, is_timed_by_source, name_in_data,
+            rejects_of, watch_name,
+        },
         watches::Watch,
     },
 };
@@ -27,7 +30,7 @@ impl Planner<'_> {
             self.warn_of_unread_features(view, &source);
             let of_conditions = self.warning_about_conditions(&source);
             let of_changes = source_changes::warnings(view, &source, written.known.is_some());
-            let outdated = stores_whole_snapshots(&source).then(|| {
+            let outdated = source.stores_whole_snapshots().then(|| {
                 "each period stores all rows again, even unchanged ones; once all nodes have release 0.15, `lineate apply --upgrade` makes \
                  it store only the differences"
                     .to_owned()
@@ -53,8 +56,7 @@ impl Planner<'_> {
     fn warning_about_conditions(&self, source: &Source) -> Option<String> {
         let earlier = self.before.source(&self.project, &source.view)?;
         let is_same = earlier.filter == source.filter && earlier.deleted == source.deleted;
-        let compares = source.changes == Some(Changes::Mirror) || source.compare.is_some();
-        if is_same || compares || !earlier.shares_position(source) {
+        if is_same || source.mirrors_or_compares() || !earlier.shares_position(source) {
             return None;
         }
         Some(format!(
@@ -89,7 +91,7 @@ impl Planner<'_> {
                 change
                     .details
                     .push(format!("{replay} reads what the source still has; if you `fill`, do that first"));
-                if source.changes == Some(Changes::Mirror) || source.compare.is_some() {
+                if source.mirrors_or_compares() {
                     change.details.push(format!(
                         "warning: to keep the past, run `lineate fill {}` now; if today's rows would take its place, the source feeds no \
                          version until then",
@@ -181,25 +183,27 @@ fn check_view(view: &ViewDefinition, source: &Source, states_known: bool) -> Res
         ));
     }
     check_comparison(view, source)?;
-    if stores_whole_snapshots(source) && view.identity.is_some() {
+    if source.stores_whole_snapshots() && view.identity.is_some() {
         return Err(
             "each snapshot of a table would repeat its events; add `changes: mirror`, name a `cursor`, or remove `identity`".into(),
         );
     }
-    let is_timed_by_source = view.source_of(&view.event_time) == Some(TIMESTAMP);
-    if is_mirrored_folder(source) && is_timed_by_source && view.identity.is_some() {
+    if is_mirrored_folder(source) && is_timed_by_source(view) && view.identity.is_some() {
         return Err(format!(
             "each reading of mirrored files has another `{TIMESTAMP}`, so their events would move; take the event time from a column, or \
              remove `identity`"
         ));
     }
-    if matches!(source.origin, Origin::Delta { .. }) && view.id_features().is_some() && is_timed_by_source {
+    if matches!(source.origin, Origin::Delta { .. })
+        && view.id_features().is_some()
+        && is_timed_by_source(view)
+    {
         return Err(format!(
             "an update or deletion in a Delta table has another `{TIMESTAMP}` than its event, so it would not replace that; take the event \
              time from a column, or say `identity: row` if rows are only added"
         ));
     }
-    if stores_whole_snapshots(source) && !is_timed_by_source {
+    if source.stores_whole_snapshots() && !is_timed_by_source(view) {
         return Err(format!(
             "without a `cursor`, each period reads the whole table, and its rows have the time of that snapshot; say so with \
              `from: {{{}: {TIMESTAMP}}}` in the view, add `changes: mirror`, or name a `cursor`",
@@ -213,10 +217,7 @@ fn check_view(view: &ViewDefinition, source: &Source, states_known: bool) -> Res
 fn check_comparison(view: &ViewDefinition, source: &Source) -> Result<(), String> {
     let has_no_ids = view.identity == Some(EventIdentity::Row);
     let is_mirror = source.reads_snapshots() && source.changes == Some(Changes::Mirror);
-    if source.reads_snapshots()
-        && view.identity.is_some()
-        && view.source_of(&view.event_time) == Some(TIMESTAMP)
-    {
+    if source.reads_snapshots() && view.identity.is_some() && is_timed_by_source(view) {
         return Err(format!(
             "each snapshot of a table would repeat its events with another `{TIMESTAMP}`; take the event time from a column, name a \
              `cursor`, or remove `identity`"
@@ -229,10 +230,7 @@ fn check_comparison(view: &ViewDefinition, source: &Source) -> Result<(), String
                 .into(),
         );
     }
-    if source.compare.is_some()
-        && view.identity.is_some()
-        && view.source_of(&view.event_time) == Some(TIMESTAMP)
-    {
+    if source.compare.is_some() && view.identity.is_some() && is_timed_by_source(view) {
         return Err(format!(
             "each comparison would give an event whose cursor is null another `{TIMESTAMP}`; take the event time from a column"
         ));
@@ -245,13 +243,9 @@ fn check_comparison(view: &ViewDefinition, source: &Source) -> Result<(), String
     Ok(())
 }
 
-fn stores_whole_snapshots(source: &Source) -> bool {
-    source.reads_snapshots() && source.changes.is_none()
-}
-
 /// Says how updates of a table would give wrong values, if its definition suggests that it has some.
 fn warning_about_updates(view: &ViewDefinition, source: &Source) -> Option<String> {
-    let event_time = view.source_of(&view.event_time).unwrap_or(view.event_time.as_str());
+    let event_time = name_in_data(view, &view.event_time);
     match (&source.origin, &view.identity) {
         (Origin::Files { .. }, Some(EventIdentity::Row)) if is_mirrored_folder(source) => Some(
             "events with `identity: row` cannot be deleted, so the source stops if one changes or vanishes; name their id in `identity`".to_owned(),
@@ -280,7 +274,7 @@ fn warning_about_updates(view: &ViewDefinition, source: &Source) -> Option<Strin
 
 /// Warns if a source can replace or delete a row, and the view cannot say when that became known.
 fn warning_about_earlier_labels(view: &ViewDefinition, source: &Source) -> Option<String> {
-    let event_time = view.source_of(&view.event_time).unwrap_or(view.event_time.as_str());
+    let event_time = name_in_data(view, &view.event_time);
     let can_change = match &source.origin {
         Origin::Delta { .. } | Origin::Table { cursor: None, .. } => true,
         Origin::Table { cursor: Some(cursor), .. } => {
@@ -323,14 +317,13 @@ fn consequences(view: &ViewDefinition, source: &Source) -> Vec<String> {
     let corrections = (sets_created_times && ranks_undated_lowest && !source.reads_snapshots()).then_some(
         "its rows always get a created time, so a correction that you write needs a later one; with null there, it loses",
     );
-    let is_known_on_arrival = source.known == Known::Arrival && !source_changes::is_topic_of_changes(source);
+    let is_known_on_arrival = source.known == Known::Arrival && !source.is_topic_of_changes();
     let arrival = (is_known_on_arrival && sets_created_times).then_some(
         "rows without a created time count as known from their commit, so earlier labels do not see the past that is read now; \
          `known: source` trusts the times of the source instead",
     );
-    let deletes_facts = view.identity.is_none()
-        && view.source_of(&view.event_time) != Some(TIMESTAMP)
-        && source.changes != Some(Changes::Append);
+    let deletes_facts =
+        view.identity.is_none() && !is_timed_by_source(view) && source.changes != Some(Changes::Append);
     let of_origin = match &source.origin {
         Origin::Files { .. } if is_mirrored_folder(source) => {
             Some("rows that the files lack are deleted, also those of files that were moved away")

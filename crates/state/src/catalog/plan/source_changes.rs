@@ -4,20 +4,16 @@ use lineate_types::{EventIdentity, Name, ViewDefinition};
 
 use crate::catalog::sources::{Changes, KEY, Known, OFFSET, Origin, Source, TIMESTAMP};
 
-pub(super) fn is_topic_of_changes(source: &Source) -> bool {
-    matches!(source.changes, Some(Changes::Upsert | Changes::Debezium))
-}
-
 /// Refuses a view that updates or deletions would leave with wrong values.
 pub(super) fn check_view(view: &ViewDefinition, source: &Source) -> Result<(), String> {
     let has_row_identity = view.identity == Some(EventIdentity::Row);
-    if has_row_identity && (is_topic_of_changes(source) || source.deleted.is_some()) {
+    if has_row_identity && (source.is_topic_of_changes() || source.deleted.is_some()) {
         return Err("with `identity: row`, nothing says which event an update or deletion means; name the features that identify an \
                     event, as in `identity: [payment_id]`"
             .into());
     }
     if let Some(ids) = view.id_features()
-        && is_topic_of_changes(source)
+        && source.is_topic_of_changes()
     {
         let mut identifying = ids.into_iter().chain([&view.event_time]);
         if let Some(column) =
@@ -60,7 +56,7 @@ pub(super) fn warnings(view: &ViewDefinition, source: &Source, states_known: boo
              pushed or loaded; say `changes: mirror` to accept that, or `changes: append` to keep them",
         );
     }
-    if is_topic_of_changes(source) && states_known && source.known == Known::Arrival {
+    if source.is_topic_of_changes() && states_known && source.known == Known::Arrival {
         warnings.push("`known: arrival` has no effect, since a change is known when it was made");
     }
     warnings.into_iter().map(str::to_owned).collect()
