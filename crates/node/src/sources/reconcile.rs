@@ -11,7 +11,7 @@ use lineate_intake::values;
 use lineate_replica::{ErasedEntities, read::WantedRows};
 use lineate_segment::{schema::ViewSchema, segment::TimeRange};
 use lineate_state::{
-    catalog::sources::{Changes, TIMESTAMP, is_in_envelope},
+    catalog::sources::{Changes, is_in_envelope, is_timed_by_source},
     meta::StoredSource,
 };
 use lineate_types::{EntityKey, TimestampUs, ViewDefinition, limits};
