@@ -422,3 +422,12 @@ def test_refilling_a_truncated_table_does_not_bring_an_erased_person_back(topic)
     topic.change("c", later + 3, after=person | {"amount": 6})
     topic.wait()
     assert topic.rows("SELECT amount FROM v__history") == [(6,)]
+
+
+def test_json_with_its_schema_in_a_registry_gets_a_notice_about_nulls(topic):
+    topic.follow("changes: debezium")
+    change = {"op": "c", "after": row(1, 5), "source": {"ts_ms": START_MS}}
+    topic.producer.produce("t", b"\0\0\0\0\1" + json.dumps(change).encode(), partition=0)
+    status = topic.wait()
+    assert not status.doubt and not status.rejected
+    assert any("replace.null.with.default" in notice for notice in status.notices)

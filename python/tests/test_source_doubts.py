@@ -240,3 +240,39 @@ def test_a_field_of_the_first_message_is_no_rename(topic):  # noqa: F811
     topic.producer.flush()
     topic.follow("format: json")
     assert not topic.wait().doubt
+
+
+@pytest.mark.parametrize(
+    ("table", "where", "kept", "rejected"), [("narrowed", {"id": 2}, [(2,)], 0), ("unread", {"kind": 1}, [], 2)]
+)
+def test_a_retry_applies_a_changed_filter(database, table, where, kept, rejected):  # noqa: F811
+    database.run(f"CREATE TABLE {table} ({KEYS}, n text, kind int8)")
+    database.run(f"INSERT INTO {table} (id, n, kind) VALUES (1, 'a', 0), (2, 'b', 1)")
+    rule = {"name": "short", "check": "n = 'c'", "else": "reject"}
+    with database.by_cursor(table, {"n": "string"}, {"changes": "append"}, rules=[rule]) as view:
+        assert view.wait().rejected == 2
+        view.source["where"] = where
+        view.view["rules"] = []
+        view.define({"n": "string"})
+        database.store.retry_source(table)
+        assert (view.history("id"), view.status().rejected) == (kept, rejected)
+
+
+def test_held_rows_that_can_hide_deletions_are_a_doubt(database):  # noqa: F811
+    database.run(f"CREATE TABLE holding ({KEYS}, n int8); INSERT INTO holding (id, n) VALUES (1, 1)")
+    with database.by_cursor("holding", N, rules=[{"name": "positive", "check": "n > 0", "else": "hold"}]) as view:
+        assert not view.wait().doubt
+        database.run("INSERT INTO holding (id, n) VALUES (2, -1); DELETE FROM holding WHERE id = 1")
+        assert "rows are held" in (view.wait().doubt or "")
+
+
+def test_an_erased_event_that_moves_in_its_file_is_a_doubt(lake):  # noqa: F811
+    path = lake.directory / "shifted.parquet"
+    pq.write_table(rows({-71: 10}), path)
+    with Followed(lake.store, "shifted", {"connection": "lake", "files": path.name}, N, identity=["n"]) as view:
+        view.wait()
+        view.erase(-71)
+        pq.write_table(rows({-71: 10, 2: 20}), path)
+        assert not view.wait().doubt
+        pq.write_table(rows({-71: 10, 2: 20}, at=[dt.datetime.now(dt.timezone.utc), AT]), path)
+        assert "an erased key" in (view.wait().doubt or "")

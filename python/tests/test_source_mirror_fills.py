@@ -65,11 +65,10 @@ def test_an_empty_version_is_not_compared(mirror: Mirror, remedy: str, history: 
         view.store.fill("v")
     else:
         view.accept_gap()
-        view.wait()
+        assert view.history("n") == history
         view.store.replay_source("v", yes=True)
-        if "files" in view.source:
-            # A folder is compared at once, and the replay copies that row to when it was first known.
-            history = history * 2
+        # The replay copies that row to when it was first known.
+        history = history * 2
     assert view.history("n") == history
 
 

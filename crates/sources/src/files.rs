@@ -378,7 +378,7 @@ async fn load(
                 match refusal {
                     Some(error) => decided.reject(&one, &error),
                     None => {
-                        watch.note_backdated_rows(task, writer, &one.file).await?;
+                        watch.note_doubtful_rows(task, writer, &one.file).await?;
                         files.push(one);
                     }
                 }

@@ -25,6 +25,8 @@ const HAS_LOST_ROWS: &str = "files were overwritten, replaced or deleted, and th
                              `changes: mirror` to the source to delete such rows, or `changes: append` to keep them";
 /// The stored name of the doubt about a change that has reached earlier labels.
 const BACKDATED_ROW: &str = "backdated_row";
+/// That of the doubt about an erased event that may have returned.
+const ERASED_EVENT: &str = "erased_event";
 /// Unless a caller waits, the pause after a comparison is so many times as long as the comparison.
 const PAUSE_FACTOR: u32 = 10;
 /// The most emptied directories that are remembered.
@@ -143,27 +145,31 @@ impl RemovalWatch {
         if self.position == stored { Ok(()) } else { self.store(task, writer).await }
     }
 
-    /// Stores a doubt if a file that is about to be loaded will alter earlier labels.
-    pub(crate) async fn note_backdated_rows(
+    /// Stores a doubt if a file that is about to be loaded will alter earlier labels, or may bring back an erased event.
+    pub(crate) async fn note_doubtful_rows(
         &mut self,
         task: &Task,
         writer: &mut SourceWriter<'_>,
         file: &SourceFile,
     ) -> Result<(), Failure> {
         let level = task.node.meta().read().level();
-        if level < Level::FEEDS || self.position.doubts.contains(BACKDATED_ROW) {
+        if level < Level::FEEDS {
             return Ok(());
         }
-        let is_backdated = match writer.repeats_created_time(file).await {
+        let unless_unfit = |found: lineate_node::Result<bool>| match found {
             // Loading it finds the same error.
-            Err(error) if SourceWriter::is_about_content(&error) => false,
-            found => found?,
+            Err(error) if SourceWriter::is_about_content(&error) => Ok(false),
+            found => found,
         };
-        if !is_backdated {
-            return Ok(());
+        let doubts = &mut self.position.doubts;
+        let count_before = doubts.len();
+        if !doubts.contains(BACKDATED_ROW) && unless_unfit(writer.repeats_created_time(file).await)? {
+            doubts.insert(BACKDATED_ROW.to_owned());
         }
-        self.position.doubts.insert(BACKDATED_ROW.to_owned());
-        self.store(task, writer).await
+        if !doubts.contains(ERASED_EVENT) && unless_unfit(writer.may_move_erased_event(file).await)? {
+            doubts.insert(ERASED_EVENT.to_owned());
+        }
+        if doubts.len() == count_before { Ok(()) } else { self.store(task, writer).await }
     }
 
     /// Compares the listed files with the view if that is due.

@@ -16,7 +16,7 @@ use lineate_segment::schema::{EntityKeys, ViewSchema};
 use lineate_state::catalog::sources::{Changes, Origin, is_timed_by_source};
 use lineate_types::{EntityKey, Hash, KeyType, TimestampUs, ViewDefinition, limits};
 
-use super::{SourceWriter, lingering_keys::LingeringKeys, rejected};
+use super::{SourceFile, SourceWriter, lingering_keys::LingeringKeys, rejected};
 use crate::{
     Error, Result,
     api::{Envelope, Messages, RowHistory},
@@ -257,6 +257,34 @@ impl SourceWriter<'_> {
             }
         }
         batch.take_rows(&Vec::from_iter(staying))
+    }
+
+    /// Whether an overwritten file has a new event of an erased key, which can be an old one at a later time. Internal.
+    ///
+    /// # Errors
+    /// The file does not fit ([`Self::is_about_content`]), or a segment is damaged.
+    #[doc(hidden)]
+    pub async fn may_move_erased_event(&self, file: &SourceFile) -> Result<bool> {
+        let view = &self.targets.newest;
+        let may_move = file.is_again && view.identity.is_some() && self.stored.source.changes.is_none();
+        if !may_move || self.count_erasures().await? == 0 {
+            return Ok(false);
+        }
+        let erased = self.node.replica().erased_keys().await?.of_view(self.node.replica(), view);
+        let (sender, mut batches) = tokio::sync::mpsc::channel::<RecordBatch>(1);
+        let searching = async move {
+            while let Some(rows) = batches.recv().await {
+                let mut mentions = mentions_in(&rows, view, &erased)?;
+                mentions.retain(|mention| !mention.is_covered && !mention.is_deletion);
+                let returned = self.returned(&mentions).await?;
+                if mentions.iter().any(|mention| !returned.contains(&mention.name)) {
+                    return Ok::<_, Error>(true);
+                }
+            }
+            Ok(false)
+        };
+        let (read, is_found) = tokio::join!(file.send_rows(self.node.replica(), view, sender), searching);
+        if is_found? { Ok(true) } else { read.map(|()| false) }
     }
 
     /// Those names and contents of some mentions that a version has in a row from after the erasure.

@@ -10,6 +10,10 @@ use crate::{Result, api::Messages, work::seen_fields::fingerprint, write::Filter
 
 /// Stands in [`SeenFields::compared`] for a null in any optional column with a default.
 const KEPT_NULL: &str = "=null";
+/// The notice about JSON whose schema is in a registry.
+pub(super) const UNEXAMINED_NULLS: &str = "the schemas of JSON are not read from the registry, so the check cannot tell whether Kafka \
+                                           Connect sends defaults in place of nulls; make sure that `replace.null.with.default` is \
+                                           `false` in its converter";
 
 impl SourceWriter<'_> {
     /// The rows of a table that meet `where`, with `__deleted` in those that meet `deleted`.
@@ -25,14 +29,17 @@ impl SourceWriter<'_> {
     /// The next step stores which paths have come. The number of skipped messages is not stored, so each task counts anew.
     pub(super) fn count_filtered(&self, counts: &FilterCounts) {
         let source = &self.stored.source;
-        if source.filter.is_none() && source.deleted.is_none() && counts.keeps_nulls.is_none() {
+        let tracks_values =
+            source.filter.is_some() || source.deleted.is_some() || counts.keeps_nulls.is_some();
+        if !tracks_values && !counts.has_unexamined_nulls {
             return;
         }
         let key = (self.stored.project.clone(), source.view.clone());
         let mut observations = self.node.observations().lock();
         let Some(observation) = observations.get_mut(&key) else { return };
         observation.skipped += counts.skipped;
-        if !counts.has_compared {
+        observation.has_unexamined_nulls |= counts.has_unexamined_nulls;
+        if !tracks_values || !counts.has_compared {
             return;
         }
         let mut seen = match observation.fields.take() {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use lineate_state::{
+    catalog::sources::Origin,
     command::{SourcePosition, SourceStep},
     meta::StoredSource,
 };
@@ -112,7 +113,8 @@ impl SourceWriter<'_> {
     /// It is outdated, the cluster is below level 15, or this node does not lead.
     pub async fn accept_doubt(self, principal: &Principal) -> Result<Option<String>> {
         let mut findings = PositionFindings::at(self.stored.position.as_ref());
-        let accepted = if self.check_filled().is_err() {
+        let is_unfilled = self.check_filled().is_err();
+        let accepted = if is_unfilled {
             findings.unfilled = Some(self.targets.newest.history.0);
             Some("the newest version starts without the rows of earlier ones")
         } else {
@@ -122,6 +124,14 @@ impl SourceWriter<'_> {
             return self.accept_absent_fields(principal).await;
         };
         findings.store_in(&mut position);
+        // Without the time of its last comparison, a Delta mirror reads its whole table.
+        if is_unfilled
+            && matches!(self.stored.source.origin, Origin::Delta { .. })
+            && let Ok(mut fields) = serde_json::from_str::<Map<String, Value>>(&position.state)
+        {
+            fields.retain(|name, _| name != "compared");
+            position.state = Value::Object(fields).to_string();
+        }
         let step = SourceStep {
             expected: Some(self.stored.number),
             position: Some(position),

@@ -12,6 +12,7 @@ mod erased_rows;
 mod file_rows;
 mod filters;
 mod findings;
+mod held_rows;
 mod leader;
 mod lingering_keys;
 mod reconcile;
@@ -70,6 +71,9 @@ impl SourcesHandle<'_> {
         all.retain(|status| view.is_none_or(|view| *view == status.view));
         for status in &mut all {
             status.rejected = rejected::count(self.node, &status.project, &status.view, up_to).await?;
+            if status.doubt.is_none() {
+                status.doubt = held_rows::doubt(self.node, &status.project, &status.view, up_to).await?;
+            }
         }
         Ok(all)
     }
@@ -221,6 +225,12 @@ fn status_of(
             .or_else(|| filters::doubt(fields, stored.fields.as_ref(), source))
             .or(of_features)
             .or_else(|| empty_rows::doubt(stored.empty_rows)),
-        notices: [seen.of_reader, filters::notices(seen.skipped, fields, source), seen.of_rows].concat(),
+        notices: [
+            seen.of_reader,
+            filters::notices(seen.skipped, fields, source),
+            Vec::from_iter(seen.has_unexamined_nulls.then(|| filters::UNEXAMINED_NULLS.to_owned())),
+            seen.of_rows,
+        ]
+        .concat(),
     }
 }

@@ -11,6 +11,7 @@ use arrow::{
     datatypes::TimestampMicrosecondType,
 };
 use bytes::Bytes;
+use lineate_intake::paths;
 use lineate_replica::read::WantedRows;
 use lineate_segment::{schema::ViewSchema, segment::TimeRange};
 use lineate_state::{
@@ -18,12 +19,14 @@ use lineate_state::{
     command::{Offsets, SourceStep, StreamedFrom},
 };
 use lineate_types::{EntityKey, EventIdentity, KeyValue, Name, TimestampUs, ViewDefinition, limits};
+use serde_json::value::RawValue;
 
 use super::{
     RejectedFile, SourceFile, SourceWriter, erased_rows::entity_keys, reconcile::values_of_row, rejected,
 };
 use crate::{
     Error, Result,
+    api::{Content, Messages},
     write::{Converted, Rejected, RejectedChange},
 };
 
@@ -185,13 +188,46 @@ impl SourceWriter<'_> {
         }
     }
 
+    /// A rejected message as the source would read it now. `None` for a row of a table that `where` leaves out.
+    fn select_again(&self, rejected: &Rejected) -> Result<Option<Messages>> {
+        let source = &self.stored.source;
+        // The conditions of a topic are part of its conversion.
+        if matches!(source.origin, Origin::Topic { .. })
+            || (source.filter.is_none() && source.deleted.is_none())
+        {
+            return rejected.message().map(Some);
+        }
+        let columns: BTreeMap<String, &RawValue> =
+            serde_json::from_slice(rejected.payload.as_deref().unwrap_or_default()).unwrap_or_default();
+        for condition in source.filter.iter().chain(&source.deleted).flatten() {
+            if !paths::roots(&condition.path).any(|root| columns.contains_key(root)) {
+                let error = format!(
+                    "it was read without `{}`, which the source compares now; discard it here, and replay the source",
+                    condition.path
+                );
+                return Ok(Some(unreadable(rejected, error)));
+            }
+        }
+        let selected = self.select_rows(rejected.message()?)?;
+        Ok((!selected.envelopes.is_empty()).then_some(selected))
+    }
+
     async fn retry_some(&mut self, old: Vec<Rejected>, up_to: TimestampUs) -> Result<u64> {
-        let mut converted = self.convert(old.iter().map(Rejected::message).collect::<Result<_>>()?).await?;
+        // A row that is left out keeps its position through a placeholder, whose error is dropped.
+        let mut messages = Vec::with_capacity(old.len());
+        let mut is_selected = Vec::with_capacity(old.len());
+        for one in &old {
+            let selected = self.select_again(one)?;
+            is_selected.push(selected.is_some());
+            messages.push(selected.unwrap_or_else(|| unreadable(one, String::new())));
+        }
+        let mut converted = self.convert(messages).await?;
         self.reconcile(&mut converted, true).await?;
         self.count_filtered(&converted.filtered);
         let Converted { rows, rejected, positions, has_unkeyed_deletions, erased_deletions, .. } = converted;
         let mut errors: BTreeMap<usize, String> =
             rejected.into_iter().map(|(at, one)| (at, one.error)).collect();
+        errors.retain(|at, _| is_selected.get(*at) == Some(&true));
         let written = match rows.first() {
             Some(rows) => self.last_written(rows, up_to).await?,
             None => Vec::new(),
@@ -330,6 +366,11 @@ impl SourceWriter<'_> {
         });
         reading.await?
     }
+}
+
+/// A message that its conversion rejects with this error.
+fn unreadable(rejected: &Rejected, error: String) -> Messages {
+    Messages { envelopes: vec![rejected.envelope.clone()], content: Content::Unreadable(vec![(error, None)]) }
 }
 
 /// Gives a tombstone the payload that stands for one, if it was rejected before its topic had `changes`.

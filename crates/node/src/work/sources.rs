@@ -27,6 +27,8 @@ pub struct Observation {
     pub(crate) skipped: u64,
     /// What its messages have shown about their fields, and in which start of the source. This can be ahead of what is stored.
     pub(crate) fields: Option<(u32, SeenFields)>,
+    /// Whether Debezium has sent JSON whose schema, with the defaults of its columns, is in a registry.
+    pub(crate) has_unexamined_nulls: bool,
 }
 
 /// What `where` and `deleted` have seen in some messages.
@@ -43,6 +45,8 @@ pub(crate) struct FilterCounts {
     /// True if an optional column with a default was null. Otherwise false if one that is read had its default, which Kafka Connect
     /// can have written for a null.
     pub(crate) keeps_nulls: Option<bool>,
+    /// Whether Debezium has sent JSON whose schema, with the defaults of its columns, is in a registry.
+    pub(crate) has_unexamined_nulls: bool,
 }
 
 impl Observation {

@@ -52,7 +52,9 @@ pub(super) fn keep_default(union: &Value, rewritten: &mut Value) {
     if let Some(primitive) = first.as_str() {
         *first = json!({"type": primitive, "connect.default": (primitive != "bytes").then_some(default)});
     } else if let Some(attributes) = first.as_object_mut() {
-        attributes.insert("connect.default".to_owned(), Value::Null);
+        // Zero is the same time in all units. Debezium states it for `DEFAULT now()`.
+        let zero = default.as_i64().filter(|number| *number == 0);
+        attributes.insert("connect.default".to_owned(), json!(zero));
     }
 }
 

@@ -3,7 +3,11 @@
 
 use std::borrow::Cow;
 
-use arrow::array::{Array, AsArray, RecordBatch};
+use arrow::{
+    array::{Array, AsArray, RecordBatch},
+    compute::cast,
+    datatypes::{DataType as ArrowType, Int64Type},
+};
 use bytes::Bytes;
 use lineate_intake::{folded, paths, values};
 use lineate_segment::schema::DELETED_COLUMN;
@@ -15,7 +19,7 @@ use super::{
     FilterCounts,
     conditions::{ComparedColumns, MessageConditions, Selection, equals, is_true},
     connect_values::{ConnectSchema, WantedValue},
-    envelopes::key_json,
+    envelopes::{after_registry_header, key_json},
     json_fields::{JsonFields, message_text, quoted, unquoted},
     placeholders::{self, FULL_IDENTITY_ADVICE},
 };
@@ -117,6 +121,7 @@ impl<'a> ChangeReader<'a> {
         };
         let Some(mut row) = payload else { return self.read_tombstone(envelope) };
         if self.changes == Some(Changes::Debezium) {
+            self.counts.has_unexamined_nulls |= after_registry_header(message).is_some();
             return self.read_debezium(&row, envelope);
         }
         let is_marked = row.get(DELETED_COLUMN).is_some_and(is_true);
@@ -474,8 +479,13 @@ impl<'a> ChangeReader<'a> {
         for (field, column) in fields.iter().zip(columns) {
             let Some(default) = field.metadata().get("connect.default") else { continue };
             self.remember_wanted(field.name());
-            let may_be_default =
-                || default == "null" || equals(&values::json(field, column, at).to_string(), default);
+            let may_be_default = || {
+                if default == "0" && field.data_type().is_temporal() {
+                    let number = cast(&column.slice(at, 1), &ArrowType::Int64).ok();
+                    return number.is_none_or(|number| number.as_primitive::<Int64Type>().value(0) == 0);
+                }
+                default == "null" || equals(&values::json(field, column, at).to_string(), default)
+            };
             self.counts.keeps_nulls =
                 self.keeps_nulls_after(field.name(), column.is_null(at), may_be_default);
         }
