@@ -4,6 +4,7 @@ use lineate_node::{
     Node,
     api::{SourceState, SourceStatus},
 };
+use lineate_state::catalog::sources::{Changes, Origin, Source};
 use lineate_types::{DurationUs, Name};
 
 use crate::{
@@ -39,16 +40,39 @@ pub(crate) async fn run(
         let last = results::latest(node, writers, &result.project, present).await?.remove(&result.check);
         before.extend(last.into_iter().flat_map(|last| last.findings));
     }
+    let unseen = node.meta().read().catalog().source(&result.project, view).and_then(unseen_changes);
     let (node, project, views) = (node.clone(), result.project.clone(), [view.clone()].into());
     let models = blocking(move || Ok(models::at_risk(&node, &project, &views, &[]))).await?;
     result.findings = findings(&status, has_worked, &before);
     result.summary = summary(&status, &result.findings);
+    if result.findings.is_empty()
+        && status.state == SourceState::Following
+        && let Some((detail, unseen)) = result.summary.detail.as_mut().zip(unseen)
+    {
+        detail.push_str("; ");
+        detail.push_str(unseen);
+    }
     if status.rejected > 0 {
         result.query = format!(r#"SELECT * FROM "{}"."{view}_rejected" LIMIT 100"#, result.project);
     }
     result.cause = status.error.unwrap_or_default();
     models.add_to(result);
     Ok(())
+}
+
+/// The changes that a source of this kind can miss without noticing, so that a passed check does not promise too much.
+fn unseen_changes(source: &Source) -> Option<&'static str> {
+    match (&source.origin, source.changes) {
+        (Origin::Table { cursor: Some(_), .. }, None) if source.compare.is_none() => {
+            Some("without `compare`, it can miss deletions and late commits")
+        }
+        (Origin::Files { .. }, None) => Some("without `changes: mirror`, the rows of removed files stay"),
+        (_, Some(Changes::Append)) => Some("with `changes: append`, removed rows stay"),
+        (_, Some(Changes::Debezium)) => {
+            Some("it misses truncations unless Debezium has `skipped.operations: none`")
+        }
+        _ => None,
+    }
 }
 
 /// Whether a result was made before the leader had seen the source work or fail for good.
