@@ -204,3 +204,14 @@ def test_a_bucket_is_mirrored(s3: S3, tmp_path: Path, monkeypatch: pytest.Monkey
         s3.fs.delete_file(f"{folder}/b.csv")
         assert view.values("n", [1, 2, 3]) == [11, None, 30]
         assert store.check("source:sales").passed
+
+
+def test_no_doubt_hides_one_that_accepting_would_end(folders: Folders) -> None:
+    file = folders.write("twofold/a.ndjson", '{"id": 1, "at": "2024-01-01T00:00:00Z", "n": 1}\n')
+    source = {"connection": "lake", "files": "twofold", "changes": "mirror"}
+    with Followed(folders.store, "twofold", source, {"n": "int64", "never": "int64"}) as view:
+        assert "`never`" in view.wait().doubt
+        shutil.rmtree(file.parent)
+        doubt = view.wait().doubt
+        assert "not mounted" in doubt
+        assert "`never`" in doubt

@@ -204,6 +204,10 @@ fn status_of(
     let of_features = newest.and_then(|(newest, _)| {
         crate::work::seen_fields::doubt(fields?, stored.fields.as_ref(), meta.catalog().view_by_id(newest)?)
     });
+    // `--accept-gap` would end the doubt about fields, so that of the reader must not hide it.
+    let of_fields = filters::doubt(fields, stored.fields.as_ref(), source).or(of_features);
+    let shown_together =
+        [seen.doubt, of_fields].into_iter().flatten().reduce(|first, next| format!("{first}; also, {next}"));
     SourceStatus {
         project: project.clone(),
         view: source.view.clone(),
@@ -221,9 +225,7 @@ fn status_of(
         retrying_for: failure.map(|(_, since)| microseconds(since)),
         doubt: findings::doubt(stored)
             .or_else(|| reconcile::doubt(stored))
-            .or(seen.doubt)
-            .or_else(|| filters::doubt(fields, stored.fields.as_ref(), source))
-            .or(of_features)
+            .or(shown_together)
             .or_else(|| empty_rows::doubt(stored.empty_rows)),
         notices: [
             seen.of_reader,

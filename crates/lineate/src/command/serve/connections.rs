@@ -24,7 +24,7 @@ pub(super) struct Connection {
     url: Option<String>,
     /// For topics: some brokers as `HOST:PORT`, with commas between them.
     kafka: Option<String>,
-    /// The URL of the schema registry, for topics in Avro.
+    /// The URL of the schema registry, for Avro and Protobuf.
     registry: Option<String>,
     /// For tables: `postgresql`. The option `uri` says where it is.
     database: Option<String>,
