@@ -150,7 +150,11 @@ impl RowPairing {
                 !is_paired && !recognised.contains(&row.row.identity())
             });
             for row in rows.into_iter().rev() {
-                if let Some(message) = waiting.get_mut(&row.row.identity()).and_then(Vec::pop) {
+                let Some(candidates) = waiting.get_mut(&row.row.identity()) else { continue };
+                // A message whose cursor is later than the commit of a row is a later version. It must not replace that past.
+                let is_old_enough =
+                    |message: &MessageRow| message.repeats_from.is_none_or(|time| time <= row.committed);
+                if let Some(message) = std::iter::from_fn(|| candidates.pop()).find(is_old_enough) {
                     let is_guess = row.row.id.is_none() && row.row.content != message.row.content;
                     self.guessed += u64::from(is_guess && row.standing == Standing::Live);
                     self.pair(&message, row)?;
