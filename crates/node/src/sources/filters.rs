@@ -115,7 +115,7 @@ fn unmet_condition<'s>(
     })
 }
 
-/// Whether a value has never come, and nobody has accepted that.
+/// Whether a value has never come, and no operator has accepted that.
 fn is_missed(seen: &SeenFields, stored: Option<&SeenFields>, hash: u64) -> bool {
     seen.compared.get(&hash) == Some(&false) && stored.is_none_or(|stored| !stored.optional.contains(&hash))
 }

@@ -195,7 +195,7 @@ impl Converter {
     }
 }
 
-/// Raises created times to those of the database's commits, before which nobody knew of a change. Rows of snapshots keep theirs.
+/// Raises created times to those of the database's commits, before which a change was unknown. Rows of snapshots keep theirs.
 fn known_from_commits(
     rows: &RecordBatch,
     schema: &ViewSchema,
