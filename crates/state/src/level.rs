@@ -49,8 +49,10 @@ impl Level {
     pub const SKEW: Self = Self(14);
     /// The level with sources that filter, follow changes, mirror tables, read Protobuf and are replayed.
     pub const FEEDS: Self = Self(15);
+    /// Erasures that wait for a sweep, hashes of the rows that a removal leaves, and lineage that is bounded by event times.
+    pub const AGEING: Self = Self(16);
     /// The greatest level that this release supports.
-    pub const SUPPORTED: Self = Self::FEEDS;
+    pub const SUPPORTED: Self = Self::AGEING;
 }
 
 impl fmt::Display for Level {
