@@ -33,20 +33,21 @@ impl Copies {
     /// `views` has a version for each history that is read.
     pub(super) fn of(meta: &Meta, views: &[&ViewDefinition]) -> Self {
         let is_read = |history| views.iter().any(|view| view.history == history);
-        let copies = meta.loads().filter(|(_, load)| is_read(load.history)).filter_map(|(_, load)| {
-            let filled = load.filled_from?;
-            let from = meta.catalog().view_by_id(filled.view)?;
-            let origin = match is_read(from.history) && !load.fills_values() {
-                true => Origin::Copied,
-                false => Origin::Unknown(filled.up_to),
-            };
-            let copied = Copied { from: from.history, up_to: filled.up_to, origin };
-            // The rows of another view are new to this one.
-            views
-                .iter()
-                .any(|view| view.name == from.name)
-                .then_some(((load.history, load.commit_time), copied))
-        });
+        let copies =
+            meta.filling_loads().filter(|(_, load)| is_read(load.history)).filter_map(|(_, load)| {
+                let filled = load.filled_from?;
+                let from = meta.catalog().view_by_id(filled.view)?;
+                let origin = match is_read(from.history) && !load.fills_values() {
+                    true => Origin::Copied,
+                    false => Origin::Unknown(filled.up_to),
+                };
+                let copied = Copied { from: from.history, up_to: filled.up_to, origin };
+                // The rows of another view are new to this one.
+                views
+                    .iter()
+                    .any(|view| view.name == from.name)
+                    .then_some(((load.history, load.commit_time), copied))
+            });
         Self(copies.collect())
     }
 

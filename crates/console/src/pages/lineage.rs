@@ -9,6 +9,7 @@ use lineate_service::{
     },
     models,
 };
+use lineate_types::ViewDefinition;
 
 use super::parts;
 use crate::{
@@ -23,6 +24,8 @@ const STEPS: [(&str, &str); 5] =
 const LISTED_FILES: usize = 50;
 const TOO_LARGE: &str =
     "this lineage is too large for a page, so distant nodes are missing; `lineate trace` has all";
+const ONLY_OUTLINE: &str =
+    "this lineage has many loads, so the picture has only files, views and services; `lineate trace` has all";
 
 /// The lineage that a visit asks for.
 struct Asked {
@@ -91,6 +94,15 @@ pub(super) fn around(app: &App, node: &graph::Node, up: u32, down: u32) -> Resul
     Ok(Section::new("Lineage", picture)
         .and_all(cut)
         .beside(Cell::link("Explore, or see it as a table", address)))
+}
+
+/// The section with the neighbours of a view. Its cost does not grow with the number of loads.
+pub(super) fn around_view(app: &App, node: &graph::Node, view: &ViewDefinition) -> Result<Section> {
+    let Some(flow) = flow::outline(app, view)? else { return around(app, node, 1, 1) };
+    let picture = picture(app, &flow).unwrap_or_else(|| table(app, &flow).into());
+    Ok(Section::new("Lineage", picture)
+        .and(Block::text(Cell::message(ONLY_OUTLINE)))
+        .beside(Cell::link("Explore, or see it as a table", links::lineage(&node.title()))))
 }
 
 /// The loaded files with the name that is asked for. None if there are none.

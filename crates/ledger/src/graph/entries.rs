@@ -53,6 +53,13 @@ impl Graph {
         slots.into_iter().flatten().filter_map(move |slot| self.entry_at(*slot))
     }
 
+    /// Returns the entries of the links and erasures about a view, in log order. Internal.
+    #[doc(hidden)]
+    pub fn about_view(&self, view: &Hash) -> impl Iterator<Item = Entry> {
+        let slots = self.slot(view).and_then(|slot| self.about_views.get(&slot));
+        slots.into_iter().flatten().filter_map(move |slot| self.entry_at(*slot))
+    }
+
     /// Returns the real time at which a record was removed, according to the last assertion that says so.
     pub fn removed_at(&self, record: &Hash) -> Option<TimestampUs> {
         let removal = self.removals_of(self.slot(record)?).next_back()?;
@@ -123,9 +130,17 @@ impl Graph {
         self.runs.get(start..end).unwrap_or_default()
     }
 
-    /// Notes an event with its run, and an assertion with its subject. Its edges must be there.
+    /// Notes an event with its run, an assertion with its subject, and a link or erasure with its views. Its edges must be there.
     pub(super) fn note_subject(&mut self, slot: Slot) {
         let kind = self.kind_at(slot);
+        if matches!(kind, Some(Kind::Link | Kind::Erasure)) {
+            let edges: Vec<(Role, Slot)> = self.edges_of(slot, Direction::Up, self.size()).collect();
+            for (role, about) in edges {
+                if role == Role::About && self.kind_at(about) == Some(Kind::View) {
+                    self.about_views.entry(about).or_default().push(slot);
+                }
+            }
+        }
         if !matches!(kind, Some(Kind::RunEvent | Kind::Assertion)) {
             return;
         }

@@ -35,7 +35,7 @@ pub(crate) use files::scrub::Scrubber;
 pub(crate) use retention::OldRowRemover;
 pub(crate) use seal::Sealer;
 
-use files::copies::FileBalancer;
+use files::{copies::FileBalancer, text_packs::TextPacker};
 
 use crate::{Result, api::ObjectOptions, meta::forget_unnamed_texts, work::running::WorkList};
 
@@ -111,9 +111,11 @@ impl Background {
         let moving = self.object_mover.clone().run(stop.clone());
         let linking = self.delta_tables.clone().run(stop.clone());
         let copying = self.copy_filler.clone().run(stop.clone());
+        let packing = TextPacker::new(self.replica.clone()).run(stop.clone());
         tokio::join!(
             self.run_maintenance(&changes, &stop),
             compacting,
+            packing,
             removing,
             scrubbing,
             moving,

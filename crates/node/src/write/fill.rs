@@ -612,7 +612,7 @@ struct Copied {
 
 impl Copies {
     fn of(meta: &Meta, history: HistoryId) -> Self {
-        let loads = meta.loads().filter(|(_, load)| load.history == history);
+        let loads = meta.filling_loads_of(history);
         let copied = loads.filter_map(|(_, load)| {
             let FilledFrom { view, up_to } = load.filled_from?;
             // Rows that got new values in their own history were written then.

@@ -37,9 +37,12 @@ pub(super) fn loaded_without_features(
         files.filter(|file| !narrow.is_empty() && first_load(file).is_some_and(is_narrow)).collect();
     if !found.is_empty() {
         // Some were loaded again since.
-        let complete = meta.loads().filter(|(_, load)| load.history == view.history && !is_narrow(load));
-        let complete = complete.filter(|(_, load)| meta.withdrawn_at(load).is_none() && !load.fills_values());
-        for file in complete.flat_map(|(_, load)| load.files.iter().flatten()) {
+        let complete = meta
+            .loads_with_hashes(&found)
+            .into_iter()
+            .filter(|load| load.history == view.history && !is_narrow(load));
+        let complete = complete.filter(|load| meta.withdrawn_at(load).is_none() && !load.fills_values());
+        for file in complete.flat_map(|load| load.files.iter().flatten()) {
             found.remove(file);
         }
     }
@@ -73,10 +76,14 @@ pub(super) fn notices(replica: &Replica, view: &ViewDefinition, files: &BTreeSet
     let last_written = last_commit(replica, view.history);
     let meta = replica.meta();
     let has_some = |load: &LoadState| load.files.iter().flatten().any(|file| files.contains(file));
-    let loads = meta.loads().map(|(_, load)| load).filter(|load| load.history == view.history);
+    let loads = meta
+        .loads_with_hashes(files)
+        .into_iter()
+        .filter(|load| load.history == view.history && has_some(load));
     // Rows of an earlier version can have come with their files.
-    let loads = loads.filter(|load| (load.filled_from.is_some() && load.files.is_empty()) || has_some(load));
-    let last_loaded = loads.map(|load| load.commit_time).max();
+    let fills =
+        meta.filling_loads_of(view.history).map(|(_, load)| load).filter(|load| load.files.is_empty());
+    let last_loaded = loads.chain(fills).map(|load| load.commit_time).max();
     let notice =
         |kind, message| Notice { kind, file: String::new(), column: String::new(), message, rows: 0 };
     let mut notices = Vec::new();
@@ -94,9 +101,7 @@ pub(super) fn notices(replica: &Replica, view: &ViewDefinition, files: &BTreeSet
             true => "the files lack some, or have other types",
             false => "loading the files again would count their events twice, so load them into a new view",
         };
-        let is_filled = meta.loads().any(|(_, load)| {
-            load.history == view.history && load.fills_values() && meta.withdrawn_at(load).is_none()
-        });
+        let is_filled = meta.last_value_fill(view.history).is_some();
         let message = match is_filled {
             true => format!(
                 "{view} got features after these files, so their rows have only the values that were filled in since"

@@ -66,8 +66,9 @@ fn identify(meta: &Meta, load: LoadId, requested: &mut [RequestedFile<'_>]) {
     }
     let wanted: BTreeSet<Hash> = requested.iter().map(|file| file.hash).collect();
     let known: BTreeMap<Hash, Hash> = meta
-        .loads()
-        .flat_map(|(_, load)| load.contents.iter().flatten())
+        .loads_with_hashes(&wanted)
+        .into_iter()
+        .flat_map(|load| load.contents.iter().flatten())
         .filter(|(identity, content)| {
             wanted.contains(content) && meta.load_of_file(state.history, identity).is_some()
         })

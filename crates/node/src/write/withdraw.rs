@@ -7,7 +7,7 @@ use lineate_state::{
     LoadId,
     command::{Command, Reply, Withdraw, WithdrawnRows},
     level::Level,
-    meta::Meta,
+    meta::{LoadState, Meta},
 };
 use lineate_types::{Hash, HistoryId, Principal, TimestampUs};
 
@@ -32,8 +32,13 @@ impl WithdrawRequest {
 
     /// Whether a load is one of those that lose their rows.
     pub(super) fn takes(&self, meta: &Meta, load: LoadId) -> bool {
-        let WithdrawnRows::Load(id) = self.rows else { return false };
-        meta.loads_with(id).is_ok_and(|loads| loads.iter().any(|(id, _)| *id == load))
+        self.loads(meta).iter().any(|(id, _)| *id == load)
+    }
+
+    /// The loads that it withdraws.
+    pub(super) fn loads<'a>(&self, meta: &'a Meta) -> Vec<(LoadId, &'a LoadState)> {
+        let WithdrawnRows::Load(id) = self.rows else { return Vec::new() };
+        meta.loads_with(id).unwrap_or_default()
     }
 
     /// The text of the record. A record about a view does not say which rows, so the text does.

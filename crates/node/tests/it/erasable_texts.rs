@@ -125,6 +125,32 @@ async fn texts_and_agents_survive_the_loss_of_the_stored_state() {
     close(node).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_texts_of_many_loads_share_a_file_and_can_be_erased_from_it() {
+    let place = tempfile::tempdir().expect("a directory");
+    let node = open(place.path(), limits::CACHE_BYTES).await;
+    let mut paths = Vec::new();
+    for number in 1..=140 {
+        let path = format!("zq-{number:03}.ndjson");
+        load_files(&node, &tester(), &[(path.as_str(), number)], false).await;
+        paths.push((committed(&node).0, OpenedText::Text(path.into())));
+    }
+    let blobs = place.path().join("blobs");
+    eventually_async!(holding(&blobs, "zq-").len() < 40, "{:?}", holding(&blobs, "zq-"));
+
+    node.erasures().erase(&tester(), &"load:l1".parse().expect("a node"), &[], None).await.expect("erases");
+    gone(place.path(), "zq-001").await;
+    paths[0].1 = OpenedText::Erased;
+    close(node).await;
+    let node = open(place.path(), limits::CACHE_BYTES).await;
+    for (commitment, expected) in paths {
+        assert_eq!(text(&node, commitment), expected);
+    }
+    let check = node.maintenance().verify_store(Arc::new(|_| ())).await.expect("checks");
+    assert_eq!((check.faults, check.unnamed_blobs), (vec![], 0));
+    close(node).await;
+}
+
 /// With another secret on each node or after each start, all principals would become new agents each time.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_secret_is_replaced_by_the_same_one_each_time() {

@@ -12,8 +12,9 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use bytes::Bytes;
 use lineate_ledger::{Commitment, SealedText};
-use lineate_state::command::TextBlob;
+use lineate_state::command::{RewrittenBlob, TextBlob};
 use lineate_storage::{
     Error as StorageError,
     blob::{BlobStore, Lease},
@@ -46,6 +47,9 @@ type Texts = BTreeMap<Hash, SealedText>;
 
 /// The number of blobs whose texts are cached.
 const BLOBS_IN_MEMORY: NonZero<usize> = NonZero::new(16).expect("invariant: 16 is not 0");
+
+/// A blob with so many texts may be a pack, in which a search is cheaper than hashing all texts for the cache.
+const SEARCHED_TEXTS: usize = 64;
 
 /// The texts of one command that wait for the next blob.
 struct Waiting {
@@ -169,7 +173,11 @@ impl ErasableTexts {
             Some(texts) => texts,
             None => {
                 self.inner.blobs.prefer_intact(blob);
-                let texts = Arc::new(self.read_blob(blob)?.into_iter().map(named).collect());
+                let bytes = self.read_bytes(blob)?;
+                if let Some(text) = search_pack(&bytes, commitment) {
+                    return Ok(text);
+                }
+                let texts = Arc::new(self.decode_blob(blob, &bytes)?.into_iter().map(named).collect());
                 self.read().get_or_insert(*blob, || texts).clone()
             }
         };
@@ -240,16 +248,52 @@ impl ErasableTexts {
         }
     }
 
+    /// Copies the referenced texts of several blobs to one, in the order of their commitments. Returns the blobs that it replaces. One that
+    /// lacks a text is left out, so that it can still be repaired. Call this only while [new texts are blocked](Self::block_new_texts).
+    /// Internal.
+    ///
+    /// # Errors
+    /// Returns an error if the new blob cannot be written.
+    #[doc(hidden)]
+    pub fn pack(&self, lease: &Lease, inputs: &[(Hash, Vec<Hash>)]) -> Result<Vec<RewrittenBlob>> {
+        let mut packed = Texts::new();
+        let mut replaced: Vec<(Hash, u32)> = Vec::new();
+        for (blob, referenced) in inputs {
+            let Ok(texts) = self.read_blob(blob) else { continue };
+            let mut found: Texts = texts.into_iter().map(named).collect();
+            if referenced.iter().all(|text| found.contains_key(text)) {
+                packed.extend(referenced.iter().filter_map(|text| found.remove_entry(text)));
+                replaced.push((*blob, referenced.len() as u32));
+            }
+        }
+        if replaced.len() < 2 {
+            return Ok(Vec::new());
+        }
+        let replacement = Some(write(lease, packed.values())?);
+        Ok(replaced
+            .into_iter()
+            .map(|(blob, referenced)| RewrittenBlob { blob, referenced, replacement })
+            .collect())
+    }
+
     /// Removes rewritten blobs from the cache.
     pub fn forget(&self, blobs: &[Hash]) {
         self.read().retain(|known, _| !blobs.contains(known));
     }
 
     fn read_blob(&self, blob: &Hash) -> Result<Vec<SealedText>> {
+        self.decode_blob(blob, &self.read_bytes(blob)?)
+    }
+
+    fn read_bytes(&self, blob: &Hash) -> Result<Bytes> {
         let file = self.inner.blobs.store().open(blob)?;
         let length =
             usize::try_from(file.len()).map_err(|_| Error::Corrupt(format!("blob {blob} is too large")))?;
-        let texts = decode(&file.read_at(0, length)?);
+        Ok(file.read_at(0, length)?)
+    }
+
+    fn decode_blob(&self, blob: &Hash, bytes: &[u8]) -> Result<Vec<SealedText>> {
+        let texts = decode(bytes);
         if matches!(texts, Err(Error::Storage(StorageError::Version { .. }))) {
             // A damaged header can look like another version, but then the hash of the blob is wrong.
             let verified = self.inner.blobs.store().verify(blob);
@@ -335,6 +379,19 @@ fn header() -> Vec<u8> {
 /// # Errors
 /// The blob is truncated, or has another version. In the second case it is not damaged, so an erasure must not drop it.
 fn decode(bytes: &[u8]) -> Result<Vec<SealedText>> {
+    Ok(encoded_texts(bytes)?.into_iter().filter_map(|text| SealedText::decode(text).ok()).collect())
+}
+
+/// Finds a text in a pack by binary search. If this fails, the blob may still have it, because it is unordered or damaged.
+fn search_pack(bytes: &[u8], wanted: Commitment) -> Option<SealedText> {
+    let texts = encoded_texts(bytes).ok().filter(|texts| texts.len() >= SEARCHED_TEXTS)?;
+    let place = texts
+        .partition_point(|text| SealedText::decode(text).is_ok_and(|text| text.commitment().0 < wanted.0));
+    SealedText::decode(texts.get(place)?).ok().filter(|text| text.commitment() == wanted)
+}
+
+/// Splits a blob into the bytes of its texts. Has the errors of [`decode`].
+fn encoded_texts(bytes: &[u8]) -> Result<Vec<&[u8]>> {
     let truncated = || Error::Corrupt("a blob of sealed texts is truncated".into());
     let (magic, rest) = bytes.split_first_chunk::<8>().ok_or_else(truncated)?;
     let (version, mut rest) = rest.split_first_chunk::<4>().ok_or_else(truncated)?;
@@ -347,7 +404,7 @@ fn decode(bytes: &[u8]) -> Result<Vec<SealedText>> {
     while let Some((length, behind)) = rest.split_first_chunk() {
         let length = u32::from_le_bytes(*length) as usize;
         let Some((text, behind)) = behind.split_at_checked(length) else { break };
-        texts.extend(SealedText::decode(text));
+        texts.push(text);
         rest = behind;
     }
     Ok(texts)
@@ -375,13 +432,28 @@ mod tests {
     }
 
     fn bytes() -> Vec<u8> {
+        bytes_of(&texts())
+    }
+
+    fn bytes_of(texts: &[SealedText]) -> Vec<u8> {
         let mut bytes = header();
-        for text in texts() {
+        for text in texts {
             let text = text.encode();
             bytes.extend_from_slice(&(text.len() as u32).to_le_bytes());
             bytes.extend_from_slice(&text);
         }
         bytes
+    }
+
+    #[test]
+    fn a_search_finds_each_text_of_a_pack_and_no_other() {
+        let text = |salt: u8| SealedText::new([salt; 32], "a path").expect("it is short");
+        let mut texts: Vec<SealedText> = (0..100).map(text).collect();
+        texts.sort_by_key(SealedText::commitment);
+        let pack = bytes_of(&texts);
+        for salt in 0..120 {
+            assert_eq!(search_pack(&pack, text(salt).commitment()), (salt < 100).then(|| text(salt)));
+        }
     }
 
     #[test]

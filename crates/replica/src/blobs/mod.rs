@@ -669,7 +669,7 @@ impl Blobs {
     /// Returns an error if a blob cannot be removed.
     pub(crate) async fn remove_garbage(
         &self,
-        named: impl FnOnce() -> BTreeSet<Hash> + Send + 'static,
+        named_among: impl FnOnce(&BTreeSet<Hash>) -> BTreeSet<Hash> + Send + 'static,
         last_index: impl FnOnce() -> u64 + Send + 'static,
     ) -> Result<()> {
         if !self.is_waiting() {
@@ -689,6 +689,7 @@ impl Blobs {
                 }
                 used
             };
+            let named = || named_among(&collector.being_checked());
             collector.collect_unless_used(named, used, |blob| {
                 segments.forget(blob);
                 copies.iter().for_each(|copies| copies.forget(blob));

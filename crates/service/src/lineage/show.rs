@@ -183,8 +183,14 @@ fn related(meta: &Meta, node: &graph::Node, record: Option<&Record>) -> Vec<Hash
         .len()
         .min(limits::SHOWN_RECORDS.saturating_sub(assertions.len()).max(limits::SHOWN_RECORDS / 2));
     related.splice(place..place, assertions);
-    related.extend(later(Kind::Link, Role::About));
-    related.extend(later(Kind::Erasure, Role::About));
+    for kind in [Kind::Link, Kind::Erasure] {
+        if node.kind == Some(Kind::View) {
+            let entries = ledger.graph().about_view(&node.id).filter(|entry| entry.kind == kind);
+            related.extend(entries.map(|entry| entry.record));
+        } else {
+            related.extend(later(kind, Role::About));
+        }
+    }
     let mut seen = BTreeSet::new();
     related.retain(|id| seen.insert(*id));
     related

@@ -6,7 +6,7 @@ use arrow::{array::AsArray, datatypes::TimestampMicrosecondType};
 use lineate_ledger::{Record, graph, record::Kind};
 use lineate_node::{WantedRows, api::Freshness};
 use lineate_segment::segment::TimeRange;
-use lineate_state::{LoadId, meta::LoadState};
+use lineate_state::LoadId;
 use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition, limits};
 
 use crate::{
@@ -154,8 +154,9 @@ pub fn loads(app: &App, view: &ViewDefinition, skipped: usize, most: usize) -> R
     app.check_project(&view.project)?;
     let marks = WithdrawalMarks::at(app, u64::MAX);
     let (meta, history) = (app.node().meta().read(), view.recorded_history());
-    let all: Vec<(LoadId, &LoadState)> = meta.loads().filter(|(_, load)| load.history == history).collect();
-    let load = |(_, load): &(LoadId, &LoadState)| {
+    let all = meta.load_ids_of(history);
+    let load = |id: &LoadId| {
+        let load = meta.load(*id)?;
         let withdrawal = marks.of(&load.record);
         Some(Load { node: meta.ledger().graph().node(load.record)?, files: load.files.len(), withdrawal })
     };

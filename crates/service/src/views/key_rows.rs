@@ -119,7 +119,7 @@ pub async fn read(
         rows.extend(visible.clone());
         let loads: BTreeMap<i64, _> = {
             let meta = app.node().meta().read();
-            let loads = meta.loads().filter(|(_, load)| load.history == history);
+            let loads = meta.loads_of(history);
             loads
                 .map(|(_, load)| (meta.clock_corrections().time_of(load.commit_time).0, load.record))
                 .collect()

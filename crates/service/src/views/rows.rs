@@ -136,7 +136,7 @@ fn rows_up_to(app: &App, history: HistoryId, up_to: TimestampUs) -> Option<i64> 
 /// The loads of a history by the commit time of their rows.
 fn loads(app: &App, history: HistoryId) -> BTreeMap<TimestampUs, LoadId> {
     let meta = app.node().meta().read();
-    let loads = meta.loads().filter(|(_, load)| load.history == history);
+    let loads = meta.loads_of(history);
     loads.map(|(id, load)| (load.commit_time, id)).collect()
 }
 

@@ -29,8 +29,8 @@ pub(super) fn check_unchanged(
 /// Refuses to withdraw only the tombstones of a release. Its rows would be released a second time.
 pub(super) fn check_withdrawal(meta: &Meta, rows: &WithdrawnRows) -> Result<()> {
     let WithdrawnRows::Load(id) = rows else { return Ok(()) };
-    let load = meta.loads().find(|(other, _)| other == id).filter(|_| meta.level() >= Level::REVISIONS);
-    let has_tombstones = load.is_some_and(|(_, load)| {
+    let load = meta.load(*id).filter(|_| meta.level() >= Level::REVISIONS);
+    let has_tombstones = load.is_some_and(|load| {
         load.files.is_empty() && load.filled_from.is_some_and(|from| from.view == load.view)
     });
     if !has_tombstones {

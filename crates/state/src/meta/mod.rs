@@ -8,6 +8,7 @@ pub(crate) mod layout;
 mod ledger;
 mod level;
 mod lineage;
+mod load_index;
 mod objects;
 mod refreshes;
 mod removal;
@@ -46,6 +47,8 @@ pub use lineage::imports::import_tag;
 pub use lineage::load::LoadState;
 pub use lineage::runs::RunFacts;
 pub use lineage::trained::{COMPUTED_CONTRACT_VERSION, CONTRACT_VERSION, DatasetState, ModelState};
+#[doc(hidden)]
+pub use load_index::FileTotals;
 pub use objects::{Objects, StoredObject};
 pub use refreshes::Refreshes;
 pub use removal::erase::Text;
@@ -64,8 +67,10 @@ pub struct Meta {
     /// The records of view versions.
     view_records: BTreeMap<ViewId, Hash>,
     loads: BTreeMap<LoadId, LoadState>,
-    /// The first load of each file, by history and the hash of the file. Derived from `loads`.
-    loaded_files: BTreeMap<(HistoryId, Hash), LoadId>,
+    /// Derived from `loads`.
+    history_loads: BTreeMap<HistoryId, load_index::HistoryLoads>,
+    /// The loads by the hashes of their names, and by the identities and contents of their files. Derived from `loads`.
+    loaded_files: BTreeSet<(Hash, HistoryId, LoadId)>,
     /// The loads that copied rows of an earlier version, by their history. Derived from `loads`.
     fills: BTreeSet<(HistoryId, LoadId)>,
     /// See [`Self::repairing_loads`].
@@ -199,13 +204,13 @@ impl Meta {
         }
         searched.insert(history, until);
         let is_early = |load: &LoadState| load.commit_time <= until && self.withdrawn_at(load).is_none();
-        if let Some(first) = self.loaded_files.get(&(history, *file)) {
-            // Usually the first one is it. If that was withdrawn, the file may have been loaded again.
-            let mut loads =
-                self.loads.range(first..).filter(|(_, load)| load.history == history && !load.fills_values());
-            if let Some((id, _)) = loads.find(|(_, load)| is_early(load) && load.is_known_by(*file)) {
-                return Some(*id);
-            }
+        // Usually the first one is it. If that was withdrawn, the file may have been loaded again.
+        let keys = self.loaded_files.range((*file, history, LoadId(0))..=(*file, history, LoadId(u64::MAX)));
+        let mut loads = keys.filter_map(|(.., id)| self.load_with_id(*id));
+        if let Some((id, _)) =
+            loads.find(|(_, load)| !load.fills_values() && is_early(load) && load.is_known_by(*file))
+        {
+            return Some(id);
         }
         let mut fills = self.fills_of(history).filter(|(load, _)| is_early(load));
         fills.find_map(|(_, FilledFrom { view, up_to })| {

@@ -56,6 +56,17 @@ pub struct StoredSource {
 pub(super) struct Sources {
     stored: BTreeMap<Key, StoredSource>,
     files: BTreeMap<Key, BTreeMap<Hash, KnownFile>>,
+    /// How many of `files` were loaded.
+    loaded_counts: BTreeMap<Key, usize>,
+}
+
+impl Sources {
+    fn insert_file(&mut self, key: Key, path: Hash, file: KnownFile) {
+        let before = self.files.entry(key.clone()).or_default().insert(path, file);
+        let count = self.loaded_counts.entry(key).or_default();
+        *count += usize::from(file.loaded.is_some());
+        *count -= usize::from(before.is_some_and(|before| before.loaded.is_some()));
+    }
 }
 
 impl Meta {
@@ -67,6 +78,12 @@ impl Meta {
     /// The files that the source of a view has read, by the tags of their paths. `None` if there are none.
     pub fn files_of_source(&self, project: &Name, view: &Name) -> Option<&BTreeMap<Hash, KnownFile>> {
         self.sources.files.get(&(project.clone(), view.clone()))
+    }
+
+    /// How many of [`Self::files_of_source`] were loaded. Internal.
+    #[doc(hidden)]
+    pub fn count_loaded_files(&self, project: &Name, view: &Name) -> usize {
+        self.sources.loaded_counts.get(&(project.clone(), view.clone())).copied().unwrap_or(0)
     }
 
     /// Checks that a step is the next one of the source of a view.
@@ -125,7 +142,7 @@ impl Meta {
     pub(crate) fn store_source_step(&mut self, key: &Key, step: &SourceStep, batch: &mut KvBatch) {
         for (path, file) in &step.files {
             batch.put(layout::source_file(key, path), codec::encode(&(&key.0, &key.1, path, file)));
-            self.sources.files.entry(key.clone()).or_default().insert(*path, *file);
+            self.sources.insert_file(key.clone(), *path, *file);
         }
         self.change_source(key, batch, |stored| {
             stored.complete_until = step.complete_until.or(stored.complete_until);
@@ -193,6 +210,7 @@ impl Meta {
     }
 
     fn forget_files_of_source(&mut self, key: &Key, batch: &mut KvBatch) {
+        self.sources.loaded_counts.remove(key);
         for path in self.sources.files.remove(key).unwrap_or_default().into_keys() {
             batch.delete(layout::source_file(key, &path));
         }
@@ -214,7 +232,7 @@ impl Meta {
         })?;
         scan_kind(kv, tree, layout::SOURCE_FILE, |_, value| {
             let (project, view, path, file) = codec::decode("file of a source", value)?;
-            self.sources.files.entry((project, view)).or_default().insert(path, file);
+            self.sources.insert_file((project, view), path, file);
             Ok(())
         })
     }

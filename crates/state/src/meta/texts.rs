@@ -85,6 +85,18 @@ impl Texts {
         self.blobs.iter().map(|(name, blob)| (name, blob.referenced))
     }
 
+    /// The number of blobs. Internal.
+    #[doc(hidden)]
+    pub fn blob_count(&self) -> usize {
+        self.blobs.len()
+    }
+
+    /// Whether a blob is in the index. Internal.
+    #[doc(hidden)]
+    pub fn has_blob(&self, blob: &Hash) -> bool {
+        self.blobs.contains_key(blob)
+    }
+
     /// Returns the commitments to the referenced texts of a blob, ascending. `None` if it is not in the index. Can read a file.
     ///
     /// # Errors
@@ -123,13 +135,19 @@ impl Texts {
         gone: &BTreeSet<Hash>,
         batch: &mut KvBatch,
     ) -> Result<()> {
-        for RewrittenBlob { blob, replacement, .. } in rewritten {
-            let Some(contents) = self.take(blob)? else { continue };
-            batch.delete(layout::texts(blob));
-            self.forget(blob, &contents.referenced, &[]);
-            if let Some(replacement) = replacement {
-                let left = contents.referenced.into_iter().filter(|text| !gone.contains(text));
-                self.reference(*replacement, left, batch)?;
+        // The inputs of a pack share their replacement, whose pair is stored once.
+        for inputs in rewritten.chunk_by(|one, next| one.replacement == next.replacement) {
+            let mut target = None;
+            let mut left = Vec::new();
+            for RewrittenBlob { blob, replacement, .. } in inputs {
+                let Some(contents) = self.take(blob)? else { continue };
+                batch.delete(layout::texts(blob));
+                self.forget(blob, &contents.referenced, &[]);
+                left.extend(contents.referenced.into_iter().filter(|text| !gone.contains(text)));
+                target = *replacement;
+            }
+            if let Some(target) = target {
+                self.reference(target, left, batch)?;
             }
         }
         Ok(())

@@ -35,6 +35,32 @@ fn one_command_commits_and_records_a_load() {
     assert_eq!((record.rows, record.sources.len()), (2, 2));
 }
 
+proptest! {
+    #[test]
+    fn indexes_of_loads_agree_with_a_scan(steps in proptest::collection::vec((1..3_u32, 0..4_u8, any::<bool>()), 0..12)) {
+        let mut host = Host::new();
+        for (view, file, restarts) in steps {
+            loaded(host.load(view, &[file], true));
+            if restarts {
+                host.restart();
+            }
+        }
+        let meta = &host.store.meta;
+        for (id, load) in meta.loads() {
+            let of_history: Vec<_> = meta.loads().filter(|(_, other)| other.history == load.history).collect();
+            prop_assert!(meta.loads_of(load.history).eq(of_history.iter().copied()));
+            let later = of_history.iter().copied().filter(|(other, _)| *other > id);
+            prop_assert!(meta.loads_after(load.history, load.commit_time).eq(later));
+            prop_assert_eq!(meta.load_committed_at(load.history, load.commit_time), Some((id, load)));
+            prop_assert_eq!(meta.load_of_record(&load.record), Some((id, load)));
+            prop_assert_eq!(meta.file_totals(load.history).files, of_history.len());
+            let files: BTreeSet<Hash> = load.files.iter().flatten().copied().collect();
+            let same = meta.loads().map(|(_, other)| other).filter(|other| other.files == load.files);
+            prop_assert!(same.eq(meta.loads_with_hashes(&files)));
+        }
+    }
+}
+
 #[test]
 fn load_with_a_wrong_row_count_changes_nothing() {
     let mut host = Host::new();

@@ -167,6 +167,11 @@ impl CollectorState {
         is_any_found
     }
 
+    /// The candidates of the check that has begun.
+    pub(super) fn being_checked(&self) -> BTreeSet<Hash> {
+        self.stages.iter().filter(|(_, stage)| **stage == Stage::Checking).map(|(blob, _)| *blob).collect()
+    }
+
     /// Ends a check. Returns the candidates that are still referenced. The others become unreferenced.
     pub(super) fn end_check(&mut self, referenced: &BTreeSet<Hash>) -> Vec<Hash> {
         let is_referenced =

@@ -194,6 +194,12 @@ impl GarbageCollector {
         self.state().count_candidates(blobs)
     }
 
+    /// While [`Self::collect`] calls `referenced`, the only blobs whose references matter. Internal.
+    #[doc(hidden)]
+    pub fn being_checked(&self) -> BTreeSet<Hash> {
+        self.state().being_checked()
+    }
+
     /// Deletes the candidates that are unreferenced, and calls `on_deleted` for each. Pinned blobs are left for the
     /// next call.
     ///

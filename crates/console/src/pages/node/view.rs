@@ -102,12 +102,8 @@ pub(super) async fn page(visit: Visit, subject: Subject, detail: Detail) -> Resu
             subject.project, subject.name, subject.version
         );
         let page = page.query((app.has_sql() && view.events.is_empty()).then_some(table));
-        Ok(page.action("Lineage", links::lineage(&subject.title)).below(lineage::around(
-            app,
-            &subject.node,
-            1,
-            1,
-        )?))
+        let neighbours = lineage::around_view(app, &subject.node, &definition)?;
+        Ok(page.action("Lineage", links::lineage(&subject.title)).below(neighbours))
     })
     .await
 }

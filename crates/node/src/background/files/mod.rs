@@ -3,3 +3,4 @@
 pub(super) mod copies;
 pub(super) mod objects;
 pub(super) mod scrub;
+pub(super) mod text_packs;

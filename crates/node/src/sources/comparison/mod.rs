@@ -113,14 +113,12 @@ impl SourceWriter<'_> {
             return Ok(());
         }
         let meta = self.node.meta().read();
-        let has_rows = meta.loads().any(|(_, load)| load.history == view.history && load.rows > 0);
+        let has_rows = meta.loads_of(view.history).any(|(_, load)| load.rows > 0);
         let name = VersionedName { name: view.name.clone(), version: None };
         let Ok((_, earlier)) = meta.catalog().filling(&view.project, &name, None) else { return Ok(()) };
         // A fill would not copy withdrawn rows.
         let has_standing_rows = |version: &ViewDefinition| {
-            meta.loads().any(|(_, load)| {
-                load.history == version.history && load.rows > 0 && meta.withdrawn_at(load).is_none()
-            })
+            meta.loads_of(version.history).any(|(_, load)| load.rows > 0 && meta.withdrawn_at(load).is_none())
         };
         let has_past =
             earlier.into_iter().any(|version| version.created_time.is_some() && has_standing_rows(version));

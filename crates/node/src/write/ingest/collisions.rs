@@ -46,8 +46,7 @@ impl Loading<'_> {
     fn replaced_commits(&self, view: &ViewDefinition) -> BTreeSet<TimestampUs> {
         let Some(replaced) = self.replaced else { return BTreeSet::new() };
         let meta = self.replica.meta();
-        let loads =
-            meta.loads().filter(|(id, load)| load.history == view.history && replaced.takes(&meta, *id));
+        let loads = replaced.loads(&meta).into_iter().filter(|(_, load)| load.history == view.history);
         loads.map(|(_, load)| load.commit_time).collect()
     }
 }

@@ -99,8 +99,8 @@ impl Recognition {
             let counts_twice = |receiver: &Receiver| !replaces_its_rows(meta.catalog(), &receiver.view);
             self.receivers.iter().any(counts_twice) || meta.source(&view.project, &view.name).is_some()
         };
-        let hashes: BTreeSet<Hash> = files.iter().map(Source::hash).collect();
-        let loaded = self.loads_of(|hash| !meets_copies && hashes.contains(hash));
+        let unknown = files.iter().filter(|file| !meets_copies && !self.is_known(&file.identity));
+        let loaded = self.loads_of(&unknown.map(Source::hash).collect());
         let is_cancelled = || self.cancellation.check().is_err();
         for file in files.iter_mut().filter(|file| !file.is_sheet && !self.is_known(&file.identity)) {
             if (meets_copies || loaded.contains_key(&file.hash()))
@@ -121,8 +121,8 @@ impl Recognition {
         for file in files.iter_mut().filter(|file| !self.is_known(&file.identity)) {
             by_content.entry(file.hash()).or_default().push(file);
         }
-        let (mut loaded, mut notices) =
-            (self.loads_of(|content| by_content.contains_key(content)), Vec::new());
+        let mut loaded = self.loads_of(&by_content.keys().copied().collect());
+        let mut notices = Vec::new();
         for (content, mut files) in by_content {
             let Some(first) = files.first().map(|first| Source::clone(first)) else { continue };
             let loaded = loaded.remove(&content).unwrap_or_default();
@@ -172,12 +172,13 @@ impl Recognition {
 
     /// For the wanted hashes of bytes, the identities under which the view has them, and their loads. One that is being replaced does not
     /// count.
-    fn loads_of(&self, is_wanted: impl Fn(&Hash) -> bool) -> BTreeMap<Hash, BTreeMap<Hash, LoadId>> {
+    fn loads_of(&self, wanted: &BTreeSet<Hash>) -> BTreeMap<Hash, BTreeMap<Hash, LoadId>> {
         let (meta, mut found) = (self.replica.meta(), BTreeMap::<_, BTreeMap<_, _>>::new());
         let files = meta
-            .loads()
-            .flat_map(|(_, load)| load.files.iter().flatten().map(|file| (load.content_of(*file), *file)));
-        for (content, identity) in files.filter(|(content, _)| is_wanted(content)) {
+            .loads_with_hashes(wanted)
+            .into_iter()
+            .flat_map(|load| load.files.iter().flatten().map(|file| (load.content_of(*file), *file)));
+        for (content, identity) in files.filter(|(content, _)| wanted.contains(content)) {
             let stays =
                 |load: &LoadId| !self.replaced.as_ref().is_some_and(|replaced| replaced.takes(&meta, *load));
             if let Some(load) = meta.load_of_file(self.view.history, &identity).filter(stays) {

@@ -73,12 +73,7 @@ pub fn outranked_rows(
     let clock = replica.commands.clock_corrections();
     let comparison =
         LoadComparison { replica, segments, stored: &stored, replaced, event_times, order, clock };
-    let last_load = replica
-        .meta()
-        .loads()
-        .filter(|(_, load)| load.history == view.history)
-        .map(|(_, load)| load.commit_time)
-        .max();
+    let last_load = replica.meta().loads_of(view.history).next_back().map(|(_, load)| load.commit_time);
     let recent = stored.runs_after(last_load.unwrap_or(TimestampUs::MIN));
     let rows = stored.statistics(&[])?.rows + segments.iter().map(|info| info.rows).sum::<u64>();
     let width = (u64::from(limits::BUCKETS) / rows.div_ceil(STEP_ROWS).max(1)).max(1) as u16;

@@ -47,7 +47,7 @@ impl LocalReplica for ServedReplica {
         // In this order: if a command is applied in between, its blobs are named afterwards.
         let mut unused: Vec<Hash> = blobs.into_iter().filter(|blob| !self.blobs.is_in_use(blob)).collect();
         if !unused.is_empty() {
-            let named = self.state.named_blobs();
+            let named = self.state.named_among(&unused.iter().copied().collect());
             unused.retain(|blob| !named.contains(blob));
         }
         Ok(unused)
@@ -63,7 +63,7 @@ impl LocalReplica for ServedReplica {
             false => BTreeSet::new(),
         };
         // A node that is far behind answers no reads. What it still names must not keep the others from removing it.
-        let named = if keeps_up(&log) { self.state.named_blobs() } else { BTreeSet::new() };
+        let named = if keeps_up(&log) { self.state.named_among(&blobs) } else { BTreeSet::new() };
         let (mut used, unnamed): (BTreeSet<Hash>, BTreeSet<Hash>) =
             blobs.into_iter().partition(|blob| named.contains(blob));
         let copied = self.blobs.kept_among(&unnamed);

@@ -16,6 +16,33 @@ impl State {
     /// Every blob that a manifest, a training set, a model or the ledger names, and where in a cluster it belongs.
     pub(crate) fn placed_files(&self) -> PlacedFiles {
         let mut named = PlacedFiles::new();
+        self.add_data_files(&mut named);
+        let meta = self.meta.read();
+        for file in meta.objects().files() {
+            if let Some(placed) = named.get_mut(file) {
+                placed.place = Place::Object;
+            }
+        }
+        // Last, so that they stay on every node even if they are also something else.
+        named.extend(meta.texts().blobs().map(|(blob, _)| (*blob, ON_EVERY_NODE)));
+        let ledger = meta.ledger().files();
+        named.extend(ledger.map(|file| (file.blob, PlacedFile { bytes: file.bytes, ..ON_EVERY_NODE })));
+        named
+    }
+
+    /// Those of some blobs that the state names. Unlike [`Self::named_blobs`], this does not visit the blobs of texts or sort any others.
+    pub(crate) fn named_among(&self, wanted: &BTreeSet<Hash>) -> BTreeSet<Hash> {
+        let mut files: Vec<(Hash, PlacedFile)> = Vec::new();
+        self.add_data_files(&mut files);
+        let meta = self.meta.read();
+        let files =
+            files.into_iter().map(|(file, _)| file).chain(meta.ledger().files().map(|file| file.blob));
+        let texts = wanted.iter().copied().filter(|blob| meta.texts().has_blob(blob));
+        files.filter(|file| wanted.contains(file)).chain(texts).collect()
+    }
+
+    /// Adds the files of segments, training sets and models.
+    fn add_data_files(&self, named: &mut impl Extend<(Hash, PlacedFile)>) {
         {
             let rows = self.rows.read();
             let sealed = rows.histories().flat_map(|(_, history)| history.sealed.values());
@@ -27,16 +54,6 @@ impl State {
         }
         let artifacts = meta.models().filter_map(|model| model.draft.artifact.as_ref());
         named.extend(artifacts.flat_map(|artifact| large_files(&artifact.files)));
-        for file in meta.objects().files() {
-            if let Some(placed) = named.get_mut(file) {
-                placed.place = Place::Object;
-            }
-        }
-        // Last, so that they stay on every node even if they are also something else.
-        named.extend(meta.texts().blobs().map(|(blob, _)| (*blob, ON_EVERY_NODE)));
-        let ledger = meta.ledger().files();
-        named.extend(ledger.map(|file| (file.blob, PlacedFile { bytes: file.bytes, ..ON_EVERY_NODE })));
-        named
     }
 
     /// Every blob that the state names.
@@ -77,7 +94,12 @@ impl Replica {
         let reviewed = self.keeps_for_backup().await;
         let (replica, commands) = (self.clone(), self.commands.clone());
         let last_index = move || commands.status().last_index;
-        self.blobs.remove_garbage(move || replica.named_blobs(), last_index).await?;
+        let named_among = move |candidates: &BTreeSet<Hash>| {
+            let mut named = replica.state.named_among(candidates);
+            named.extend(replica.commands.status().checkpoint.map(|checkpoint| checkpoint.hash));
+            named
+        };
+        self.blobs.remove_garbage(named_among, last_index).await?;
         reviewed.map(drop)
     }
 }

@@ -4,6 +4,7 @@
 //! service that answers with the rows of a load. `fold` makes few nodes of them.
 
 mod fold;
+mod outline;
 mod walk;
 
 use std::collections::BTreeSet;
@@ -16,6 +17,8 @@ use lineate_types::{Name, TimestampUs};
 
 use super::{checked_node, note, withdrawn::WithdrawalMarks};
 use crate::{App, Result};
+#[doc(hidden)]
+pub use outline::outline;
 use walk::Walked;
 
 /// Which part of the lineage is wanted.

@@ -230,7 +230,7 @@ async fn load_named(app: &App, text: &str) -> Result<LoadId> {
         let wanted = lineage::checked_node(&app, &text)?;
         let meta = app.node().meta().read();
         let node = meta.resolve(&wanted)?;
-        let load = meta.loads().find(|(_, load)| load.record == node.id);
+        let load = meta.load_of_record(&node.id);
         load.map(|(id, _)| id).ok_or_else(|| {
             Error::Invalid(format!(
                 "{} is not a load; name one as load:l2, or pushed rows as view:NAME with the time since when",

@@ -268,13 +268,10 @@ impl Meta {
         self.inputs_at(&view.project, &inputs.map(|input| input.history).collect(), up_to).map(Some)
     }
 
-    /// Adds the state of a new or restored load. If several loads have the same file, `loaded_files` contains the first
-    /// load, in whatever order they are added.
+    /// Adds the state of a new or restored load.
     pub(in crate::meta) fn insert_load(&mut self, load: LoadId, state: LoadState) {
-        for file in state.files.iter().flatten().chain(&state.name) {
-            let first = self.loaded_files.entry((state.history, *file)).or_insert(load);
-            *first = load.min(*first);
-        }
+        self.loaded_files.extend(state.file_keys(load));
+        self.history_loads.entry(state.history).or_default().add(load, &state);
         let sources = self.ledger.inputs_of_load(&state.record);
         for (source, file) in sources.into_iter().zip(&state.files) {
             self.ledger.set_file(source, file.map(|file| state.content_of(file)));

@@ -179,29 +179,26 @@ impl Meta {
         if sources.is_empty() {
             return;
         }
-        let mut forgotten = BTreeSet::new();
-        for (id, load) in &mut self.loads {
-            let files = self.ledger.inputs_of_load(&load.record).into_iter().zip(&mut load.files);
-            let files: Vec<_> = files.filter(|(source, _)| sources.contains(source)).collect();
-            if files.is_empty() {
-                continue;
+        let is_file = |id: &Hash| self.ledger.entry(id).is_some_and(|entry| entry.kind == Kind::Source);
+        let loads: BTreeSet<_> =
+            sources.iter().copied().filter(is_file).flat_map(|source| self.loads_naming(source)).collect();
+        for id in loads {
+            let Some(load) = self.loads.get_mut(&id) else { continue };
+            for key in load.file_keys(id) {
+                self.loaded_files.remove(&key);
             }
-            forgotten.extend(files.into_iter().filter_map(|(_, file)| Some((load.history, file.take()?))));
+            for (source, file) in self.ledger.inputs_of_load(&load.record).into_iter().zip(&mut load.files) {
+                if sources.contains(&source) {
+                    *file = None;
+                }
+            }
             if let Some(contents) = &mut load.contents {
                 let left: BTreeSet<&Hash> = load.files.iter().flatten().collect();
                 contents.retain(|identity, _| left.contains(identity));
             }
             load.contents.take_if(|contents| contents.is_empty());
-            batch.put(layout::load(*id), codec::encode(&*load));
-        }
-        for (history, file) in forgotten {
-            // Another load may have the same file.
-            let mut loads = self.loads.iter();
-            let other = loads.find(|(_, load)| load.history == history && load.files.contains(&Some(file)));
-            match other.map(|(id, _)| *id) {
-                Some(other) => self.loaded_files.insert((history, file), other),
-                None => self.loaded_files.remove(&(history, file)),
-            };
+            self.loaded_files.extend(load.file_keys(id));
+            batch.put(layout::load(id), codec::encode(&*load));
         }
         for dataset in self.datasets.values_mut().flatten() {
             let labels = self.ledger.labels_of(&dataset.record);

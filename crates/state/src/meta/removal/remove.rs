@@ -251,7 +251,7 @@ impl Meta {
             }
             batch.put(layout::load(*id), codec::encode(&*load));
         }
-        self.loaded_files.retain(|(history, _), _| needed.contains(history));
+        self.loaded_files.retain(|(_, history, _)| needed.contains(history));
     }
 
     /// Checks that a project is empty.

@@ -164,14 +164,16 @@ impl Meta {
         let holds_for =
             |load: &LoadState| view_of(load).and_then(|view| Some((&view.project, holds_rows_of(view)?)));
         // Loads of format 2 into different views can have the same commit time.
-        let is_sibling = |other: &LoadState| {
-            other.commit_time == load.commit_time
-                && (name_of(other) == name_of(load) || holds_for(other) == name_of(load))
-        };
-        Ok(self
-            .loads()
-            .filter(|(other, load)| is_sibling(load) || self.completed_refresh(*other) == Some(id))
-            .collect())
+        let is_sibling =
+            |other: &LoadState| name_of(other) == name_of(load) || holds_for(other) == name_of(load);
+        let siblings = self.loads_of_commit(load.commit_time).filter(|(_, other)| is_sibling(other));
+        let mut ids: BTreeSet<LoadId> = siblings.map(|(other, _)| other).collect();
+        if load.files.is_empty() {
+            // The record of further tombstones names that of their refresh.
+            let users = self.loads_naming(load.record).into_iter();
+            ids.extend(users.filter(|other| self.completed_refresh(*other) == Some(id)));
+        }
+        Ok(ids.into_iter().filter_map(|other| self.load_with_id(other)).collect())
     }
 
     /// Returns what a withdrawal at a commit time would take. It has no spans if all these rows are withdrawn already.
@@ -235,7 +237,7 @@ impl Meta {
     /// The commit times of a history that have no pushed rows to withdraw: those that are withdrawn, and those of its loads.
     fn not_pushed(&self, history: HistoryId) -> Withdrawals {
         let loads =
-            self.loads.values().filter(|load| load.history == history && self.hidden_at(load).is_none());
+            self.loads_of(history).map(|(_, load)| load).filter(|load| self.hidden_at(load).is_none());
         let times: BTreeSet<TimestampUs> = loads.map(|load| load.commit_time).collect();
         self.withdrawn(history).with(times.into_iter().map(|at| WithdrawnSpan { first: at, last: at, at }))
     }

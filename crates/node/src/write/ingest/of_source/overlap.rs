@@ -19,7 +19,10 @@ use lineate_segment::{
     schema::{EntityKeys, ViewSchema},
     segment::TimeRange,
 };
-use lineate_state::LoadId;
+use lineate_state::{
+    LoadId,
+    meta::{LoadState, Meta},
+};
 use lineate_types::{EntityKey, EventIdentity, Hash, KeyType, Name, TimestampUs, ViewDefinition, limits};
 
 use super::{SourceFile, sources_of};
@@ -46,8 +49,7 @@ impl SourceFile {
         let replica = replica.clone();
         let view = view.clone();
         let comparing = tokio::task::spawn_blocking(move || -> Result<BTreeMap<LoadId, Vec<String>>> {
-            let mut loads = standing_loads(&replica, &view);
-            if loads.is_empty() {
+            if !has_standing_load(&replica.meta(), &view) {
                 return Ok(BTreeMap::new());
             }
             let mut events: BTreeSet<KeyAndTime> = BTreeSet::new();
@@ -62,10 +64,8 @@ impl SourceFile {
                 }
             }
             commits.extend(commit_times(&replica, &view, &events, up_to)?);
-            // A stored row belongs to the load that has its commit time.
-            let corrections = replica.commands.clock_corrections();
-            loads.retain(|(_, committed, _)| commits.contains(&corrections.time_of(*committed)));
-            loads.into_iter().map(|(load, _, record)| Ok((load, file_names(&replica, &record)?))).collect()
+            let loads = standing_loads_at(&replica.meta(), &view, &commits);
+            loads.into_iter().map(|(load, record)| Ok((load, file_names(&replica, &record)?))).collect()
         });
         comparing.await?
     }
@@ -156,15 +156,29 @@ fn hidden_by(
     Ok(hidden)
 }
 
-/// The loads of a view that have rows and are not withdrawn, with their commit times and records.
-fn standing_loads(replica: &Replica, view: &ViewDefinition) -> Vec<(LoadId, TimestampUs, Hash)> {
-    let meta = replica.meta();
-    meta.loads()
-        .filter(|(_, load)| {
-            load.history == view.history && load.rows > 0 && meta.withdrawn_at(load).is_none()
-        })
-        .map(|(id, load)| (id, load.commit_time, load.record))
-        .collect()
+fn is_standing(meta: &Meta, load: &LoadState) -> bool {
+    load.rows > 0 && meta.withdrawn_at(load).is_none()
+}
+
+fn has_standing_load(meta: &Meta, view: &ViewDefinition) -> bool {
+    meta.loads_of(view.history).any(|(_, load)| is_standing(meta, load))
+}
+
+/// The loads of a view that were committed at some times of day, have rows and are not withdrawn, with their records.
+fn standing_loads_at(
+    meta: &Meta,
+    view: &ViewDefinition,
+    times: &BTreeSet<TimestampUs>,
+) -> Vec<(LoadId, Hash)> {
+    let corrections = meta.clock_corrections();
+    let mut found = Vec::new();
+    for time in times {
+        // After a correction of the clock, several commits can have the same time of day.
+        let until = meta.loads_between(view.history, TimestampUs::MIN, corrections.commit_time_at(*time));
+        let loads = until.rev().take_while(|(_, load)| corrections.time_of(load.commit_time) == *time);
+        found.extend(loads.filter(|(_, load)| is_standing(meta, load)).map(|(id, load)| (id, load.record)));
+    }
+    found
 }
 
 /// Those of each row of a batch that begins with the keys and the event time.

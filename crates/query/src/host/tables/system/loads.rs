@@ -34,7 +34,7 @@ pub(super) const LOADS: SystemTable = SystemTable {
 /// The loads behind one.
 fn loads(session: &Session, node: &Node, last: Option<LoadId>) -> Page {
     let meta = node.meta().read();
-    let later = meta.loads().skip_while(|(id, _)| Some(*id) <= last);
+    let later = meta.loads_following(last);
     let (mut shown, mut end) = (Vec::new(), None);
     for (id, load) in later.take(PAGE_ROWS) {
         end = Some(id);
