@@ -167,6 +167,20 @@ def test_a_record_that_was_left_out_is_missed(collected):
     assert missed == {"source", "view", "service", "load", "dataset", "run", "model"}
 
 
+def test_folded_evidence_may_lack_only_members_of_collections(collected):
+    script = script_of(collected[0])
+
+    def entry(record: bytes, kind: str, fields: dict) -> tuple:
+        return {2: kind, 3: record}, b"", cbor2.dumps({2: fields})
+
+    entries = [entry(b"set", "dataset", {9: [b"all"]}), entry(b"all", "collection", {1: [b"load"]})]
+    assert script.check_complete(b"set", entries, True) == 1
+    without_file = [*entries, entry(b"load", "load", {2: [b"file"]})]
+    for given, is_folded in [(entries, False), (entries[:1], True), (without_file, True)]:
+        with pytest.raises(ValueError, match="is missing"):
+            script.check_complete(b"set", given, is_folded)
+
+
 def test_every_changed_byte_is_found(collected, tmp_path):
     directory, verifier = collected
     script = script_of(directory)

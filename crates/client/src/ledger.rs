@@ -57,12 +57,35 @@ impl Client {
         &self,
         node: &str,
         without_texts: bool,
+        on_progress: impl FnMut(Progress),
+    ) -> Result<Vec<(String, Vec<u8>)>> {
+        self.collect_with_retries(node, without_texts, false, on_progress).await
+    }
+
+    /// Like [`Self::evidence`], but a large lineage stops at collections, whose ids commit to their members. Older servers send all records.
+    ///
+    /// # Errors
+    /// Those of [`Self::evidence`].
+    pub async fn folded_evidence(
+        &self,
+        node: &str,
+        without_texts: bool,
+        on_progress: impl FnMut(Progress),
+    ) -> Result<Vec<(String, Vec<u8>)>> {
+        self.collect_with_retries(node, without_texts, true, on_progress).await
+    }
+
+    async fn collect_with_retries(
+        &self,
+        node: &str,
+        without_texts: bool,
+        fold: bool,
         mut on_progress: impl FnMut(Progress),
     ) -> Result<Vec<(String, Vec<u8>)>> {
         let retry = self.retry();
         let mut failures = retry.begin();
         loop {
-            match self.collect(node, without_texts, &mut on_progress).await {
+            match self.collect(node, without_texts, fold, &mut on_progress).await {
                 Ok(files) => return Ok(files),
                 Err(error) => retry.pause_or_fail(&mut failures, error).await?,
             }
@@ -73,9 +96,10 @@ impl Client {
         &self,
         node: &str,
         without_texts: bool,
+        fold: bool,
         on_progress: impl FnMut(Progress),
     ) -> Result<Vec<(String, Vec<u8>)>> {
-        let request = CollectRequest { node: self.node(node), without_texts, with_progress: true };
+        let request = CollectRequest { node: self.node(node), without_texts, with_progress: true, fold };
         let parts = Live::begin(service!(self, ledger_client::LedgerClient).collect(request)).await?;
         files_of(parts, on_progress).await
     }

@@ -8,6 +8,8 @@ use lineate_types::Hash;
 use minicbor::{Encoder, encode};
 
 const VERSION: u8 = 1;
+/// The version in which members of collections may be missing.
+const FOLDED_VERSION: u8 = 2;
 
 /// A record with what it commits to.
 #[derive(Debug, Clone)]
@@ -38,13 +40,23 @@ pub struct Bundle {
 impl Bundle {
     /// Encodes the bundle as canonical CBOR. Equal bundles have equal bytes.
     pub fn encode(&self) -> Vec<u8> {
+        self.encode_as(VERSION)
+    }
+
+    /// Like [`Self::encode`], for a bundle that lacks members of collections. Internal.
+    #[doc(hidden)]
+    pub fn encode_folded(&self) -> Vec<u8> {
+        self.encode_as(FOLDED_VERSION)
+    }
+
+    fn encode_as(&self, version: u8) -> Vec<u8> {
         let mut encoder = Encoder::new(Vec::new());
-        self.write(&mut encoder).expect("invariant: a `Vec<u8>` takes every write");
+        self.write(version, &mut encoder).expect("invariant: a `Vec<u8>` takes every write");
         encoder.into_writer()
     }
 
-    fn write(&self, e: &mut Encoder<Vec<u8>>) -> Result<(), encode::Error<Infallible>> {
-        e.map(5)?.u8(0)?.u8(VERSION)?.u8(1)?.bytes(self.subject.as_bytes())?.u8(2)?.str(&self.checkpoint)?;
+    fn write(&self, version: u8, e: &mut Encoder<Vec<u8>>) -> Result<(), encode::Error<Infallible>> {
+        e.map(5)?.u8(0)?.u8(version)?.u8(1)?.bytes(self.subject.as_bytes())?.u8(2)?.str(&self.checkpoint)?;
         e.u8(3)?.array(self.items.len() as u64)?;
         for Item { entry, record, texts, definition } in &self.items {
             e.array(4)?.bytes(entry)?.bytes(record)?.array(texts.len() as u64)?;
@@ -79,6 +91,7 @@ mod tests {
             proof: vec![TreeHash::from_bytes([9; 32])],
         };
         let hex = hex::encode(bundle.encode());
+        assert_eq!(hex::encode(bundle.encode_folded()), hex.replacen("a50001", "a50002", 1));
         expect!["a50001015820080808080808080808080808080808080808080808080808080808080808080802646c6f670a038284410141028182582007070707070707070707070707070707070707070707070707070707070707074361646181410384410441058080048158200909090909090909090909090909090909090909090909090909090909090909"].assert_eq(&hex);
     }
 }

@@ -14,6 +14,7 @@
 pub mod alerts;
 mod freshness;
 pub mod gate;
+mod latest_rows;
 mod log_position;
 pub mod models;
 mod monitor;

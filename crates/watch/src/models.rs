@@ -1,6 +1,9 @@
 //! What models were trained on, and which live ones depend on what a check reads.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use lineate_ledger::{Record, record::InputRole};
 use lineate_node::{
@@ -16,7 +19,7 @@ use crate::{CheckResult, State};
 const NAMED: usize = 100;
 
 /// The live models that may depend on what a check reads.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct AtRisk {
     models: Vec<String>,
     /// Why the list is not complete.
@@ -31,6 +34,35 @@ impl AtRisk {
             let parts: Vec<String> = result.summary.detail.take().into_iter().chain(self.gaps).collect();
             result.summary.detail = Some(parts.join("; "));
         }
+    }
+}
+
+/// The models at risk of views, which are kept until the ledger grows or an alias changes. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct AtRiskOfViews(Arc<Mutex<KeptRisks>>);
+
+#[derive(Default)]
+struct KeptRisks {
+    /// The size of the ledger, and the records of the live models.
+    found_for: (u64, Vec<Hash>),
+    /// By project and view.
+    of_views: BTreeMap<(Name, Name), AtRisk>,
+}
+
+impl AtRiskOfViews {
+    /// Like [`at_risk`] for one view. Blocks.
+    pub(crate) fn get(&self, node: &Node, project: &Name, view: &Name) -> AtRisk {
+        let found_for: (u64, Vec<Hash>) = {
+            let meta = node.meta().read();
+            let live = meta.models().filter(|model| !model.aliases.is_empty());
+            (meta.ledger().size(), live.map(|model| model.record).collect())
+        };
+        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if kept.found_for != found_for {
+            *kept = KeptRisks { found_for, of_views: BTreeMap::new() };
+        }
+        let find = || at_risk(node, project, &BTreeSet::from([view.clone()]), &[]);
+        kept.of_views.entry((project.clone(), view.clone())).or_insert_with(find).clone()
     }
 }
 

@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use arrow::array::Array;
 use lineate_intake::values;
 use lineate_node::{InputRows, Node, WantedRows, WantedVersions, history_schema, system};
 use lineate_segment::segment::TimeRange;
@@ -14,7 +15,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{
-    CheckResult, Finding, Present, Result, State, alerts, blocking, result::optional_time, writers::Writers,
+    CheckResult, Finding, Present, Result, State, alerts, blocking, latest_rows::HistoryStamp,
+    result::optional_time, writers::Writers,
 };
 
 const DOUBTFUL: &str =
@@ -52,6 +54,15 @@ impl Row {
         }
     }
 
+    /// The row as it is read back. It is written as JSON, which has no example, and null for a number that is not finite.
+    pub(crate) fn as_stored(&self) -> Self {
+        let mut row = self.clone();
+        row.finding.example = None;
+        row.finding.value = row.finding.value.filter(|value| value.is_finite());
+        row.finding.limit = row.finding.limit.filter(|limit| limit.is_finite());
+        row
+    }
+
     pub(crate) fn models(&self) -> Vec<String> {
         self.models.iter().flat_map(|models| models.split_whitespace()).map(str::to_owned).collect()
     }
@@ -74,8 +85,7 @@ pub(crate) async fn latest(
     let (callers, withdrawn) =
         (writers.caller_rows(node, view.history).await?, withdrawn(node, &view, present));
     let latest_without = async |hidden: Withdrawals| -> Result<BTreeMap<String, CheckResult>> {
-        let wanted = WantedRows { versions: WantedVersions::LatestAt(present.now), ..WantedRows::EVERYTHING };
-        let rows = read(node, view.clone(), present, wanted, hidden, |_| true).await?;
+        let rows = latest_rows(node, writers, &view, present, hidden).await?;
         Ok(results_of(project, rows).into_iter().map(|result| (result.check.clone(), result)).collect())
     };
     let mut own = latest_without(callers.hiding_all(withdrawn.clone())).await?;
@@ -96,6 +106,37 @@ pub(crate) async fn latest(
         }
     }
     Ok(own)
+}
+
+/// The latest row of each check and column, from memory if that is current.
+async fn latest_rows(
+    node: &Node,
+    writers: &Writers,
+    view: &ViewDefinition,
+    present: Present,
+    hidden: Withdrawals,
+) -> Result<Vec<Row>> {
+    let stamp = HistoryStamp::of(node, view).filter(|stamp| stamp.last_commit <= Some(present.up_to));
+    // A row that has reached its TTL is left to a reading.
+    let expired = view.ttl.map(|ttl| present.now.saturating_sub(ttl));
+    let kept = stamp.as_ref().and_then(|stamp| writers.latest.get(&view.project, stamp, &hidden));
+    if let Some(rows) = kept.filter(|rows| rows.iter().all(|row| row.checked_at > expired)) {
+        return Ok(rows);
+    }
+    let wanted = WantedRows { versions: WantedVersions::LatestAt(present.now), ..WantedRows::EVERYTHING };
+    let rows = read(node, view.clone(), present, wanted, hidden.clone(), "check", |_| true).await?;
+    let Some(stamp) = stamp else { return Ok(rows) };
+    // A row from the future becomes the latest one without any write.
+    let future = later_than(present.now);
+    if read(node, view.clone(), present, future, hidden.clone(), "check", |_| true).await?.is_empty() {
+        writers.latest.keep(&view.project, stamp, hidden, &rows);
+    }
+    Ok(rows)
+}
+
+fn later_than(time: TimestampUs) -> WantedRows {
+    let min = TimestampUs(time.0.saturating_add(1));
+    WantedRows { event_times: TimeRange { min, max: TimestampUs::MAX }, ..WantedRows::EVERYTHING }
 }
 
 /// Whether [`latest`] has put this in the place of a result.
@@ -127,25 +168,24 @@ pub(crate) async fn history_of(
     check: String,
     since: TimestampUs,
 ) -> Result<Vec<CheckResult>> {
-    let rows = after(node, writers, project, since, move |row| row.check == check).await?;
+    let rows = after(node, writers, project, since, "check", move |row| row.check == check).await?;
     Ok(results_of(project, rows))
 }
 
-/// The wanted rows that are later than a time, oldest first.
+/// The wanted rows that are later than a time and have a value in the column `required`, oldest first.
 pub(crate) async fn after(
     node: &Node,
     writers: &Writers,
     project: &Name,
     time: TimestampUs,
+    required: &'static str,
     is_wanted: impl Fn(&Row) -> bool + Send + 'static,
 ) -> Result<Vec<Row>> {
-    let event_times = TimeRange { min: TimestampUs(time.0.saturating_add(1)), max: TimestampUs::MAX };
-    let wanted = WantedRows { event_times, ..WantedRows::EVERYTHING };
     let is_wanted = move |row: &Row| row.checked_at > Some(time) && is_wanted(row);
     let present = Present::of(node).await?;
     let Some(view) = view(node, project) else { return Ok(Vec::new()) };
     let hidden = writers.caller_rows(node, view.history).await?.hiding_all(withdrawn(node, &view, present));
-    let mut rows = read(node, view, present, wanted, hidden, is_wanted).await?;
+    let mut rows = read(node, view, present, later_than(time), hidden, required, is_wanted).await?;
     rows.sort_by_key(|row| row.checked_at);
     Ok(rows)
 }
@@ -179,6 +219,7 @@ async fn read(
     present: Present,
     wanted: WantedRows,
     hidden: Withdrawals,
+    required: &'static str,
     is_wanted: impl Fn(&Row) -> bool + Send + 'static,
 ) -> Result<Vec<Row>> {
     let columns: Vec<usize> = (0..history_schema(&view).fields().len() - 1).collect();
@@ -186,7 +227,9 @@ async fn read(
     blocking(move || {
         let mut found = Vec::new();
         rows.without(hidden).read(0..limits::BUCKETS, &columns, None, &mut |batch| {
-            for row in 0..batch.num_rows() {
+            // Few results have an alert, and converting the others would take most of the time.
+            let nulls = batch.column_by_name(required).and_then(Array::nulls);
+            for row in (0..batch.num_rows()).filter(|row| nulls.is_none_or(|nulls| nulls.is_valid(*row))) {
                 let cells = batch.schema_ref().fields().iter().zip(batch.columns());
                 let cells =
                     cells.map(|(field, column)| (field.name().clone(), values::json(field, column, row)));
@@ -225,6 +268,10 @@ pub(crate) async fn write(node: &Node, writers: &Writers, project: &Name, rows: 
     let pusher = node.writes().pusher(&system(), &view);
     let push =
         pusher.prepare(InputRows::Ndjson(rows.iter().map(line).collect::<String>().into()), 0, None).await?;
+    let before = HistoryStamp::of(node, &view);
     pusher.write(push).await?.await?;
+    if let Some((before, after)) = before.zip(HistoryStamp::of(node, &view)) {
+        writers.latest.add(project, &before, &after, rows);
+    }
     Ok(())
 }

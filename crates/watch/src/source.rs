@@ -8,7 +8,8 @@ use lineate_state::catalog::sources::{Changes, Origin, Source};
 use lineate_types::{DurationUs, Name};
 
 use crate::{
-    CheckResult, Finding, Present, Result, State, blocking, invalid, models, results, writers::Writers,
+    CheckResult, Finding, Present, Result, State, blocking, invalid, models::AtRiskOfViews, results,
+    writers::Writers,
 };
 
 /// How long a source may retry before its check fails.
@@ -26,6 +27,7 @@ const ONLY_RETRIED: &str = "it has only retried since it was started; `lineate c
 pub(crate) async fn run(
     node: &Node,
     writers: &Writers,
+    risks: AtRiskOfViews,
     view: &Name,
     present: Present,
     result: &mut CheckResult,
@@ -41,8 +43,8 @@ pub(crate) async fn run(
         before.extend(last.into_iter().flat_map(|last| last.findings));
     }
     let unseen = node.meta().read().catalog().source(&result.project, view).and_then(unseen_changes);
-    let (node, project, views) = (node.clone(), result.project.clone(), [view.clone()].into());
-    let models = blocking(move || Ok(models::at_risk(&node, &project, &views, &[]))).await?;
+    let (node, project, name) = (node.clone(), result.project.clone(), view.clone());
+    let models = blocking(move || Ok(risks.get(&node, &project, &name))).await?;
     result.findings = findings(&status, has_worked, &before);
     result.summary = summary(&status, &result.findings);
     if result.findings.is_empty()

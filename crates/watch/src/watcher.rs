@@ -18,6 +18,7 @@ use lineate_types::{Hash, Name, TimestampUs, ViewDefinition};
 
 use crate::{
     CheckResult, Finding, LogPosition, Present, Result, State, Store, alerts, freshness,
+    models::AtRiskOfViews,
     monitor::{self, Baselines, Distributions, Redefinitions},
     query,
     results::{self, Row},
@@ -41,6 +42,7 @@ const SOURCE_START_US: i64 = 60 * SECOND_US;
 pub struct Watcher {
     baselines: Baselines,
     redefinitions: Redefinitions,
+    risks: AtRiskOfViews,
     pub(crate) writers: Writers,
     /// Held while a result is compared with the last one and written. So the times of results ascend in the order of their commits.
     recording: Arc<tokio::sync::Mutex<()>>,
@@ -91,7 +93,8 @@ impl Watcher {
                 monitor::run(store, &self.baselines, monitor, times, &mut result).await
             }
             Watch::Source(watch) => {
-                source::run(&store.node, &self.writers, &watch.view, present, &mut result).await
+                source::run(&store.node, &self.writers, self.risks.clone(), &watch.view, present, &mut result)
+                    .await
             }
         };
         if let Err(error) = outcome {

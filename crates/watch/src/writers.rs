@@ -16,7 +16,7 @@ use lineate_node::{Node, system};
 use lineate_state::{RunNumber, command::RunKey};
 use lineate_types::{Hash, HistoryId, TimestampUs, Withdrawals, WithdrawnSpan};
 
-use crate::{Result, blocking};
+use crate::{Result, blocking, latest_rows::LatestRows};
 
 /// Finds the rows of callers. Clones share what was read of the ledger.
 #[derive(Clone, Default)]
@@ -25,6 +25,8 @@ pub(crate) struct Writers {
     trusts_callers: Arc<AtomicBool>,
     /// For each history, the first run whose seal was not read yet, and what the earlier ones say.
     sealed: Arc<Mutex<BTreeMap<HistoryId, (RunNumber, CallerRows)>>>,
+    /// The latest results, without the rows of callers.
+    pub(crate) latest: LatestRows,
 }
 
 /// The commit times at which callers have written to a history.
@@ -81,7 +83,7 @@ impl Writers {
                 found.add((run.first_commit, run.last_commit), run.agents.keys().copied(), store);
         }
         let meta = node.meta().read();
-        let loads = meta.loads().filter(|(_, load)| load.history == history);
+        let loads = meta.loads_of(history);
         found.foreign.extend(loads.map(|(_, load)| (load.commit_time, load.commit_time)));
         Ok(found)
     }

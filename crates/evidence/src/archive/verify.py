@@ -70,8 +70,9 @@ def ids_in(value: object) -> set[bytes]:
     return {value} if isinstance(value, bytes) else {found for part in parts for found in ids_in(part)}
 
 
-def check_complete(subject: bytes, entries: list) -> None:
-    """Checks that no record is missing from which the subject was made."""
+def check_complete(subject: bytes, entries: list, is_folded: bool = False) -> int:
+    """Checks that no record is missing from which the subject was made. Returns how many collections lack members, as folded evidence may."""
+    closed = 0
     records = {fields[3]: (fields[2], record) for fields, _, record in entries}
     left, seen = [subject], {subject}
     while left:
@@ -80,8 +81,12 @@ def check_complete(subject: bytes, entries: list) -> None:
         kind, record = records[record_id]
         fields = cbor2.loads(record)[2]
         found = {named for key in MADE_FROM.get(kind, []) for named in ids_in(fields.get(key))} - seen
+        if is_folded and kind == "collection":
+            closed += any(member not in records for member in found)
+            found = {member for member in found if member in records}
         left += found
         seen |= found
+    return closed
 
 
 def accepted_gaps(entries: list, items: list) -> list[str]:
@@ -159,17 +164,19 @@ def signed_by(keys: list[dict], note: str, trusted: str | None) -> str:
 def check(data: bytes, trusted: str | None = None, explanation: list[bytes] | None = None) -> str:
     """`explanation` has the contents of the files `EXPLANATION`, if the archive has them."""
     evidence = cbor2.loads(data)
-    expect(evidence[0] == 1, "this script reads version 1")
+    expect(evidence[0] in (1, 2), "this script reads versions 1 and 2")
     _, size, root = evidence[2].split("\n")[:3]
     entries = [(check_entry(*parts), parts[0], parts[1]) for parts in evidence[3]]
     leaves = [(fields[1], hashlib.sha256(b"\x00" + entry).digest()) for fields, entry, _ in entries]
     expect(all(one[0] < two[0] for one, two in zip(leaves, leaves[1:])), "the entries are not in order")
     proof = list(evidence[4])[::-1]
     expect(root_of(leaves, 0, int(size), proof) == base64.b64decode(root) and not proof, "these are not the records of the checkpoint")
-    check_complete(evidence[1], entries)
+    closed = check_complete(evidence[1], entries, evidence[0] == 2)
     signer = signed_by(keys_of(entries), evidence[2], trusted)
     head = f"{size}:{base64.b64decode(root).hex()}"
     lines = [f"{len(entries)} records are unchanged, in the ledger {head}", f"signed by {signer}" if signer else "not signed"]
+    if closed:
+        lines.append(f"members of {closed} collections are left out and not checked; the ids of the collections commit to them")
     if explanation:
         lines += explained(evidence[1], entries, evidence[3], *explanation)
     else:

@@ -128,6 +128,7 @@ impl Graph {
         };
         for (later, earlier, role) in edges {
             self.learned.add(LearnedArc { later, earlier, by, role, certainty });
+            self.index_learned(later, earlier);
         }
     }
 

@@ -19,9 +19,12 @@ mod diff;
 mod entries;
 mod learned;
 mod node;
+mod outline;
 mod resolve;
+mod row_index;
 mod section;
 mod titles;
+mod twins;
 mod visited;
 mod walk;
 
@@ -31,6 +34,8 @@ pub use learned::LinkEdge;
 #[doc(hidden)]
 pub use learned::Relation;
 pub use node::{Node, counted, grouped};
+#[doc(hidden)]
+pub use twins::CountedTwins;
 #[doc(hidden)]
 pub use walk::Extent;
 pub use walk::{Cursor, Direction, WalkEdge, WalkNode, WalkOptions, WalkPage, Walker};
@@ -81,6 +86,7 @@ pub struct Graph {
     assertions: BTreeMap<Slot, Vec<Slot>>,
     /// Edges between other records, which links and events of runs contain.
     learned: learned::Learned,
+    row_index: row_index::RowIndex,
 }
 
 /// A node and the positions of its edges.
@@ -203,6 +209,7 @@ impl Graph {
             self.add_run(*run, slot);
         }
         self.note_subject(slot);
+        self.index_record(slot);
         self.learn(slot, record);
         Ok(())
     }

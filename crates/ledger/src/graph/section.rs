@@ -97,6 +97,7 @@ impl Graph {
             graph.append_section(section?.as_ref(), &mut known)?;
         }
         graph.link_users();
+        graph.index_all();
         // Building the indexes in one step is much faster than inserting one item after the other.
         let mut ids: Vec<Prefixed> = Vec::with_capacity(graph.nodes.len());
         ids.extend((0..).zip(graph.nodes.iter_from(0)).map(|(slot, node)| Prefixed::new(&node.id, slot)));

@@ -12,7 +12,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use lineate_types::{Hash, NodeRef, TimestampUs, limits};
 use minicbor::{Decode, Encode};
 
-use super::{At, EdgePosition, Graph, LinkEdge, Node, Slot, learned::Found, visited::Visited};
+use super::{
+    At, EdgePosition, Graph, LinkEdge, Node, Slot,
+    learned::Found,
+    twins::{CountedTwins, TwinCounter},
+    visited::Visited,
+};
 use crate::{
     Error, Result,
     canonical::{self, CanonicalForm, Version, words},
@@ -255,6 +260,10 @@ pub struct Walker {
     edges: Vec<WalkEdge>,
     depth_limited: bool,
     is_over: bool,
+    /// See [`Self::count_twins`].
+    twins: Option<TwinCounter>,
+    /// The members that are followed after [`Self::stop_at_collections`].
+    outline: Option<Visited>,
 }
 
 /// How much of a record a walk has reached. Internal.
@@ -342,6 +351,8 @@ impl Walker {
             edges: vec![],
             depth_limited: false,
             is_over: false,
+            twins: None,
+            outline: None,
         })
     }
 
@@ -418,6 +429,27 @@ impl Walker {
         graph.slot(id).is_some_and(|slot| self.whole.contains(slot))
     }
 
+    /// Lets a walk that has just begun list only one of the plain loads that have the same neighbours, and count the others. It lists all
+    /// `marked` records. Its cursors cannot be resumed. Internal.
+    #[doc(hidden)]
+    pub fn count_twins(&mut self, marked: BTreeSet<Hash>) {
+        self.twins = Some(TwinCounter::except(marked));
+    }
+
+    /// What a finished walk has counted, by the records that it has listed. Internal.
+    #[doc(hidden)]
+    pub fn take_twins(&mut self) -> BTreeMap<Hash, CountedTwins> {
+        self.twins.take().map(|twins| twins.counted).unwrap_or_default()
+    }
+
+    /// Lets a walk up that has just begun leave out the members of collections, and the loads and seals that no record names. It keeps a path
+    /// to each view, training set, model and withdrawn load. If it leaves out any, its last page is [limited](WalkPage::depth_limited). Its
+    /// cursors cannot be resumed. Internal.
+    #[doc(hidden)]
+    pub fn stop_at_collections(&mut self, graph: &Graph) {
+        self.outline = self.starts.front().map(|start| graph.outline(*start, self.cursor.size));
+    }
+
     /// Leaves out the rows of a view or service at which a walk up starts.
     pub(super) const fn without_rows_of_start(mut self) -> Self {
         self.start_extent = Extent::Part;
@@ -488,7 +520,9 @@ impl Walker {
         };
         let guided = self.guided.as_ref().and_then(|guided| guided.get(&edge.far)).copied();
         let reached = if recorded.is_some() { self.along(graph, extent, &edge, guided) } else { guided };
-        if let Some(reached) = reached {
+        if let Some(reached) = reached
+            && !self.passes_over(graph, slot, depth, &edge)
+        {
             let far = edge.far;
             let full = self.nodes.len() >= self.limit && !self.visited.contains(far);
             if self.is_kept() && (full || self.edges.len() >= limits::TRACE_EDGES) {
@@ -505,6 +539,31 @@ impl Walker {
             inferred.pop_front();
         }
         Step::Done
+    }
+
+    /// Whether the far end of an edge is left out, or only counted.
+    fn passes_over(&mut self, graph: &Graph, near: Slot, depth: u32, edge: &Found) -> bool {
+        let is_new = !self.visited.contains(edge.far);
+        if let Some(outline) = &self.outline {
+            let is_member = depth > 0 && graph.kind_at(near) == Some(Kind::Collection);
+            let is_inferred = self.inferred.is_some();
+            let is_left_out = is_new
+                && (is_member || is_inferred)
+                && graph.is_rows(edge.far)
+                && !outline.contains(edge.far);
+            self.depth_limited |= is_left_out;
+            return is_left_out;
+        }
+        let Some(twins) = &mut self.twins else { return false };
+        if is_new {
+            twins.meet(graph, near, edge, self.cursor.direction, self.cursor.size);
+        }
+        let is_counted = twins.unlisted.contains(edge.far);
+        if is_counted {
+            self.visited.insert(edge.far);
+            self.whole.insert(edge.far);
+        }
+        is_counted
     }
 
     fn ask(

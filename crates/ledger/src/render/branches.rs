@@ -6,7 +6,7 @@ use lineate_types::{Hash, Name, limits};
 
 use super::{Note, runs::Runs};
 use crate::{
-    graph::{Direction, Node, WalkPage, grouped},
+    graph::{CountedTwins, Direction, Node, WalkPage, grouped},
     record::{Certainty, Kind, Role},
 };
 
@@ -48,6 +48,8 @@ pub(super) struct Branches<'w> {
     members_left: usize,
     note: Note<'w>,
     is_folding: bool,
+    /// The records that are not on the page, by the one that stands for them.
+    pub(super) twins: BTreeMap<Hash, CountedTwins>,
 }
 
 impl<'w> Branches<'w> {
@@ -61,6 +63,7 @@ impl<'w> Branches<'w> {
             members_left: limits::TRACE_EDGES.max(walk.edges.len()),
             note,
             is_folding,
+            twins: BTreeMap::new(),
         };
         let mut seen = BTreeSet::new();
         for edge in &walk.edges {
@@ -124,7 +127,9 @@ impl<'w> Branches<'w> {
                 None => groups.push(vec![*child]),
             }
         }
-        groups.retain(|group| group.len() > UNFOLDED_NODES);
+        groups.retain(|group| {
+            group.len() > UNFOLDED_NODES || group.iter().any(|(id, _)| self.twins.contains_key(id))
+        });
         let folded: BTreeSet<Hash> = groups.iter().flatten().map(|(id, _)| *id).collect();
         // A fold takes the place of its first node.
         let mut folds: BTreeMap<Hash, Vec<Child>> =
@@ -140,6 +145,11 @@ impl<'w> Branches<'w> {
         children.into_iter().filter_map(branch).collect()
     }
 
+    /// The number of records that some nodes stand for.
+    pub(super) fn count(&self, ids: &[Hash]) -> u64 {
+        ids.iter().map(|id| 1 + self.twins.get(id).map_or(0, |twins| twins.count)).sum()
+    }
+
     /// Describes folded nodes: `365 loads of flights/weather@v1  8,760 rows  first l1 on 2024-01-01, last l365 on 2024-12-30`.
     pub(super) fn summary(&self, ids: &[Hash]) -> String {
         let nodes: Vec<&Node> = ids.iter().filter_map(|id| self.node(*id)).collect();
@@ -150,11 +160,16 @@ impl<'w> Branches<'w> {
             (_, Some(Kind::Run), Some(project), Some(job)) => format!(" of {project}/{job}"),
             _ => String::new(),
         };
-        let rows = nodes.iter().filter_map(|node| node.rows).reduce(u64::saturating_add);
+        let twins: Vec<&CountedTwins> = ids.iter().filter_map(|id| self.twins.get(id)).collect();
+        let first = twins.iter().map(|twins| &twins.first).chain([*first]).min_by_key(|node| node.seq);
+        let last = twins.iter().map(|twins| &twins.last).chain([*last]).max_by_key(|node| node.seq);
+        let Some((first, last)) = first.zip(last) else { return String::new() };
+        let rows_of_twins = twins.iter().filter_map(|twins| twins.rows);
+        let rows = nodes.iter().filter_map(|node| node.rows).chain(rows_of_twins).reduce(u64::saturating_add);
         let rows = rows.map_or_else(String::new, |rows| {
             format!("  {} {}", grouped(rows), if rows == 1 { "row" } else { "rows" })
         });
-        let (count, kind) = (grouped(nodes.len() as u64), first.word());
+        let (count, kind) = (grouped(self.count(ids)), first.word());
         format!("{count} {kind}s{of}{rows}  first {}, last {}", self.end(first), self.end(last))
     }
 

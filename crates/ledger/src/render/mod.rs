@@ -22,6 +22,8 @@ pub use json::json;
 pub use openlineage::{DetailsOf, RunDetails, openlineage, openlineage_name, uuid_like};
 pub use prov::prov_json;
 pub use record::{RecordContext, record, sealed_text};
+#[doc(hidden)]
+pub use tree::folded_tree_with_twins;
 pub use tree::{FoldedTree, folded_tree, tree};
 
 use std::fmt::Write;

@@ -3,6 +3,7 @@
 mod arbitrary;
 mod canonical;
 mod graph;
+mod many_loads;
 mod merkle;
 mod record;
 mod render;

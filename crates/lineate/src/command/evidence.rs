@@ -49,7 +49,10 @@ pub(crate) async fn run(
     let Arguments { node, output: path, force, without_texts } = arguments;
     let file = OutputFile::new(path.clone(), force);
     file.check_place(None)?;
-    let files = collect(client, &node, without_texts).await?;
+    let files = {
+        let mut bar = Bar::saying("collecting");
+        completed(client.folded_evidence(&node, without_texts, |progress| bar.show(&progress)).await?)
+    };
     let removed_at_us = client.show_node(&node).await?.removed_at_us;
     let bytes = file.write(|archive| archive::write(&files, archive))?;
     output.report(&Written { node, path, bytes, is_signed: is_signed(&files), removed_at_us })?;
@@ -61,11 +64,15 @@ pub(super) fn is_signed(files: &[File]) -> bool {
     files.iter().any(|file| file.name == "checkpoint.txt" && !file.content.ends_with(b"\n\n"))
 }
 
-/// Returns all files of the archive for a node. Shows a progress bar meanwhile.
+/// Returns all files of the archive for a node, with every load. Shows a progress bar meanwhile.
 pub(super) async fn collect(client: &Client, node: &str, without_texts: bool) -> Result<Vec<File>, Error> {
     let mut bar = Bar::saying("collecting");
     let collected = client.evidence(node, without_texts, |progress| bar.show(&progress)).await?;
-    Ok(archive::complete(collected.into_iter().map(|(name, content)| File { name, content }).collect()))
+    Ok(completed(collected))
+}
+
+fn completed(collected: Vec<(String, Vec<u8>)>) -> Vec<File> {
+    archive::complete(collected.into_iter().map(|(name, content)| File { name, content }).collect())
 }
 
 struct Written {

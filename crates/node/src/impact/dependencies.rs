@@ -140,6 +140,10 @@ impl Dependencies {
             _ => Vec::new(),
         };
         edges.extend(stored.into_iter().map(|far| (Dependency::Stores, far)));
+        if (kind, direction) == (Kind::View, Direction::Down) {
+            let written = self.related(meta, id, Direction::Down, Role::SpecializationOf);
+            edges.extend(written.into_iter().map(|far| (Dependency::WrittenTo, far)));
+        }
         if let Some(view) = self.view(meta, id) {
             edges.extend(self.between_views(meta, view, direction));
         }
@@ -148,12 +152,35 @@ impl Dependencies {
 
     /// Like [`Self::of`] upwards, without the edges from a view to its loads and seals, which can be many.
     pub(super) fn up_without_rows(&mut self, meta: &Meta, id: Hash, kind: Kind) -> Vec<Edge> {
-        let mut edges = self.recorded(meta, id, kind, Direction::Up);
-        edges.extend(self.inferred(meta, id, kind, Direction::Up));
+        self.without_rows(meta, id, kind, Direction::Up)
+    }
+
+    /// Like [`Self::of`], without the edges from a view to its loads and seals, or from these down to their view.
+    pub(super) fn without_rows(
+        &mut self,
+        meta: &Meta,
+        id: Hash,
+        kind: Kind,
+        direction: Direction,
+    ) -> Vec<Edge> {
+        let mut edges = self.recorded(meta, id, kind, direction);
+        edges.extend(self.inferred(meta, id, kind, direction));
         if let Some(view) = self.view(meta, id) {
-            edges.extend(self.between_views(meta, view, Direction::Up));
+            edges.extend(self.between_views(meta, view, direction));
         }
         edges
+    }
+
+    /// The edges from a view to those of its loads, seals and collections that a run or a link names.
+    pub(super) fn named_rows(&self, meta: &Meta, view: Hash) -> Vec<Edge> {
+        let named = meta.ledger().graph().named_rows_of_view(view, self.size);
+        named.into_iter().map(|rows| (Dependency::WrittenTo, rows)).collect()
+    }
+
+    /// Enough loads and seals of a history to reach every record that has one of them as an input.
+    pub(super) fn rows_leading_to_all_users(&self, meta: &Meta, history: HistoryId) -> Vec<Hash> {
+        let views = self.views_of(meta, history).into_iter();
+        views.flat_map(|view| meta.ledger().graph().rows_leading_to_all_users(view, self.size)).collect()
     }
 
     /// The edges from a load or seal to the records that name its view, and could read it.
@@ -267,6 +294,7 @@ impl Dependencies {
         relations.filter(|one| one.role == role && !one.is_learned).map(|one| one.far).collect()
     }
 
+    /// The edges that records state, except those from a view down to its loads and seals.
     fn recorded(&self, meta: &Meta, id: Hash, kind: Kind, direction: Direction) -> Vec<Edge> {
         let edge = |relation: Relation| {
             let dependency = match direction {
@@ -275,8 +303,12 @@ impl Dependencies {
             };
             Some((dependency?, relation.far))
         };
-        let mut edges: Vec<Edge> =
-            meta.ledger().graph().relations(id, direction, self.size).filter_map(edge).collect();
+        let graph = meta.ledger().graph();
+        let mut edges: Vec<Edge> = if (kind, direction) == (Kind::View, Direction::Down) {
+            graph.readers_of_view(id, self.size).into_iter().filter_map(edge).collect()
+        } else {
+            graph.relations(id, direction, self.size).filter_map(edge).collect()
+        };
         // The store repeats the inputs of a computed view as links.
         let computed = ends(&edges, Dependency::Computed);
         edges.retain(|(dependency, far)| *dependency != Dependency::Names || !computed.contains(far));
@@ -293,7 +325,7 @@ impl Dependencies {
         let versions = versions.filter(|other| other.history == view.history && other.id != view.id);
         let mut edges: Vec<_> = versions.map(|other| (Dependency::SharesRows, other.id)).collect();
         let fills = self.fills.get_or_init(|| {
-            let fills = meta.loads().filter_map(|(_, load)| Some((load.filled_from?.view, load)));
+            let fills = meta.filling_loads().filter_map(|(_, load)| Some((load.filled_from?.view, load)));
             fills
                 .filter(|(_, load)| self.has_record(meta, &load.record))
                 .map(|(from, load)| (from, load.view))

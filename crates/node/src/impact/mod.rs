@@ -31,7 +31,10 @@ use std::{
 
 use lineate_ledger::{graph::Node, record::Kind};
 use lineate_replica::Shared;
-use lineate_state::{command::WithdrawnRows, meta::Meta};
+use lineate_state::{
+    command::WithdrawnRows,
+    meta::{LoadState, Meta},
+};
 use lineate_types::{Hash, ViewId};
 
 pub use answers::upstream_of_rows;
@@ -81,6 +84,8 @@ pub struct Impact {
     readers: BTreeSet<Hash>,
     computed_loads: BTreeSet<Hash>,
     written_views: BTreeMap<ViewId, Verdict>,
+    /// Whether the walk has followed definitions, so that all loads of the reached views count as reached.
+    has_all_rows_of_views: bool,
     incomplete: Option<Doubt>,
 }
 
@@ -128,6 +133,7 @@ pub fn downstream(meta: &Shared<Meta>, origin: Origin<'_>) -> Impact {
 }
 
 /// Finds what a record depends on. A view or service depends on all its rows, and a run on all that it has reported.
+/// The result lacks the loads and seals that have only files behind them, and these files, but has their views.
 pub fn upstream(meta: &Shared<Meta>, record: Hash) -> Impact {
     let size = meta.read().ledger().size();
     Walk::up(meta, &mut Dependencies::at(size), record)
@@ -191,6 +197,13 @@ impl Impact {
     /// Whether a training set or a load has itself read a reached load or seal, and not only the result of a query or run.
     pub fn has_read_rows(&self, record: &Hash) -> bool {
         self.readers.contains(record)
+    }
+
+    /// Whether the walk has reached a load. A walk from a view does not list the loads of the views that it reaches. Internal.
+    #[doc(hidden)]
+    pub fn has_load(&self, load: &LoadState) -> bool {
+        self.reached.contains_key(&load.record)
+            || (self.has_all_rows_of_views && self.views.contains_key(&load.view))
     }
 
     /// Whether a load was computed from reached rows. Those that an erasure starts at only have the rows themselves.

@@ -123,7 +123,13 @@ impl Origin<'_> {
                 for history in histories {
                     let always = TimestampUs::MIN..TimestampUs::MAX;
                     add(
-                        dependencies.rows_of(meta, *history),
+                        dependencies.views_of(meta, *history),
+                        Part::Answers,
+                        Verdict::Possibly(Doubt::NotSearched),
+                    );
+                    // Any load may have the keys, so it does not matter through which one a record is reached.
+                    add(
+                        dependencies.rows_leading_to_all_users(meta, *history),
                         Part::OwnRows,
                         Verdict::Possibly(Doubt::NotSearched),
                     );

@@ -22,7 +22,7 @@ use super::{
     searched::has_only_entity,
 };
 
-/// The most visits of one walk, which bounds its memory. A record is visited again if more of it is reached, or more surely.
+/// The most visits of a walk, beside those of [`most_visits`]. A record is visited again if more of it is reached, or more surely.
 const VISITS: usize = 500_000;
 /// The most withdrawals that are followed through one record, for each verdict.
 pub(super) const FOLLOWED: usize = 8;
@@ -49,6 +49,8 @@ pub(super) struct Walk<'a> {
     steps: Vec<ColumnStep>,
     /// With the withdrawal that this walk starts from.
     earlier: Option<(&'a EarlierWalks, &'a Withdrawal)>,
+    /// Whether a walk up passes over the loads, seals and collections that have only files behind them.
+    skips_plain_rows: bool,
 }
 
 /// An edge that a walk is about to follow.
@@ -68,7 +70,8 @@ type Passed = Option<(Part, Verdict)>;
 impl<'a> Walk<'a> {
     pub(super) fn down(meta: &Shared<Meta>, dependencies: &mut Dependencies, origin: Origin<'_>) -> Impact {
         let Ok(starts) = origin.starts(&meta.read(), dependencies) else { return damaged() };
-        let mut walk = Self::new(starts, VISITS, None);
+        let mut walk = Self::new(starts, most_visits(meta), None);
+        walk.impact.has_all_rows_of_views = matches!(origin, Origin::View { .. });
         walk.run(meta, dependencies, Some(origin));
         walk.impact
     }
@@ -87,7 +90,7 @@ impl<'a> Walk<'a> {
             None => origin.starts(&meta.read(), dependencies),
         };
         let Ok(starts) = starts else { return damaged() };
-        let mut walk = Walk::new(starts, VISITS, Some((&*earlier, withdrawal)));
+        let mut walk = Walk::new(starts, most_visits(meta), Some((&*earlier, withdrawal)));
         walk.run(meta, dependencies, Some(origin));
         let Walk { impact, seen, .. } = walk;
         earlier.add(seen, withdrawal);
@@ -96,7 +99,8 @@ impl<'a> Walk<'a> {
 
     pub(super) fn up(meta: &Shared<Meta>, dependencies: &mut Dependencies, record: Hash) -> Impact {
         let start = meta.read().ledger().last_of_run(&record).unwrap_or(record);
-        let mut walk = Self::new(vec![(start, Part::Whole, Verdict::Affected)], VISITS, None);
+        let mut walk = Self::new(vec![(start, Part::Whole, Verdict::Affected)], most_visits(meta), None);
+        walk.skips_plain_rows = true;
         walk.run(meta, dependencies, None);
         walk.impact
     }
@@ -121,7 +125,8 @@ impl<'a> Walk<'a> {
         column: &str,
     ) -> ColumnTrace {
         let start = Part::of(Columns::from([column.to_owned()])).map(|part| (view, part, Verdict::Affected));
-        let mut walk = Self::new(start.into_iter().collect(), VISITS, None);
+        let mut walk = Self::new(start.into_iter().collect(), most_visits(meta), None);
+        walk.skips_plain_rows = true;
         walk.run(meta, dependencies, None);
         let mut known = BTreeSet::new();
         walk.steps.retain(|step| known.insert(step.clone()));
@@ -148,6 +153,7 @@ impl<'a> Walk<'a> {
             visits_left,
             steps: Vec::new(),
             earlier,
+            skips_plain_rows: false,
         };
         for start in starts {
             walk.enqueue(start, 0);
@@ -179,6 +185,17 @@ impl<'a> Walk<'a> {
                 if let Some((reached, of_edge)) = edge.passed(origin) {
                     if origin.is_none() {
                         self.steps.extend(edge.steps());
+                    }
+                    if self.skips_plain_rows
+                        && let Some(views) = meta.ledger().graph().views_of_plain_rows(far.id)
+                    {
+                        // Such rows only lead to their views, and by column to nothing.
+                        if !matches!(reached, Part::Features(_)) {
+                            for view in views {
+                                self.enqueue((view, Part::Answers, verdict.min(of_edge)), depth + 2);
+                            }
+                        }
+                        continue;
                     }
                     self.impact.readers.extend(is_new_reader.then_some(far.id));
                     self.enqueue((far.id, reached, verdict.min(of_edge)), depth + 1);
@@ -283,8 +300,17 @@ impl Dependencies {
     fn leaving(&mut self, meta: &Meta, near: &Node, part: &Part, origin: Option<Origin<'_>>) -> Vec<Edge> {
         let Some(kind) = near.kind else { return Vec::new() };
         let direction = if origin.is_some() { Direction::Down } else { Direction::Up };
-        let mut edges = self.of(meta, near.id, kind, direction);
-        let follows_loads = origin.is_some_and(|origin| !matches!(origin, Origin::View { .. }));
+        let by_definitions = matches!(origin, Some(Origin::View { .. }));
+        let mut edges = if kind == Kind::View && (by_definitions || *part == Part::Answers) {
+            self.without_rows(meta, near.id, kind, direction)
+        } else {
+            self.of(meta, near.id, kind, direction)
+        };
+        // Definitions lead to all readers of a view's rows, except to the runs and links that name some of them.
+        if kind == Kind::View && by_definitions {
+            edges.extend(self.named_rows(meta, near.id));
+        }
+        let follows_loads = origin.is_some() && !by_definitions;
         // The origin has started at the readers of its own rows, whose times it knows better.
         if follows_loads && *part != Part::OwnRows {
             edges.extend(self.possible_readers(meta, near.id, kind));
@@ -560,6 +586,11 @@ impl Crossing<'_> {
 /// Whether a part leads to the same records for all withdrawals. A seal does not, because each takes other rows of it.
 fn is_common(part: &Part, withdrawal: &Withdrawal) -> bool {
     *part != Part::OwnRows || matches!(withdrawal.rows, WithdrawnRows::Load(_))
+}
+
+/// The bound on the visits of a walk, and so on its memory. It grows with the ledger, so that age alone cuts off no walk.
+fn most_visits(meta: &Shared<Meta>) -> usize {
+    VISITS.saturating_add(2 * meta.read().ledger().size() as usize)
 }
 
 fn damaged() -> Impact {

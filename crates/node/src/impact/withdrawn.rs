@@ -57,7 +57,7 @@ impl WithdrawalImpact {
                 return Self::default();
             }
             let copied: BTreeSet<LoadId> =
-                meta.loads().filter_map(|(id, _)| meta.copied_refresh(id)).collect();
+                withdrawals.iter().filter_map(|one| replaced_by_copy(&meta, one)).collect();
             (withdrawals, withdrawn_loads(&meta), copied, size)
         };
         let (mut found, mut dependencies, mut earlier) =
@@ -87,6 +87,12 @@ impl WithdrawalImpact {
     /// Whether a record is a load that was withdrawn.
     pub fn is_withdrawn(&self, record: &Hash) -> bool {
         self.loads.contains(record)
+    }
+
+    /// The records that are withdrawn, or that withdrawn rows have reached. Internal.
+    #[doc(hidden)]
+    pub fn marked(&self) -> BTreeSet<Hash> {
+        self.loads.iter().chain(self.reached.keys()).copied().collect()
     }
 
     /// Whether a history may have a load that was computed from withdrawn rows.
@@ -149,6 +155,35 @@ pub fn computed_from_withdrawn(
     withdrawals.into_iter().map(move |one| Walk::withdrawn(meta, &mut dependencies, &one, None, &mut earlier))
 }
 
+/// The load of a withdrawal, if it is a refresh whose copy has taken its place. One command commits the copy and the withdrawal.
+fn replaced_by_copy(meta: &Meta, withdrawal: &Withdrawal) -> Option<LoadId> {
+    let WithdrawnRows::Load(id) = withdrawal.rows else { return None };
+    let (copy, _) = meta.load_committed_at(meta.load(id)?.history, withdrawal.at)?;
+    meta.copied_refresh(copy).filter(|original| *original == id)
+}
+
+/// The loads that were committed within a withdrawn or rewritten span of any version of their view.
+fn loads_in_hidden_spans(meta: &Meta) -> BTreeMap<LoadId, &LoadState> {
+    let mut of_views: BTreeMap<_, BTreeSet<HistoryId>> = BTreeMap::new();
+    for view in meta.catalog().every_view() {
+        of_views.entry((&view.project, &view.name)).or_default().insert(view.history);
+    }
+    let mut loads = BTreeMap::new();
+    for histories in of_views.values() {
+        let mut spans: BTreeSet<(TimestampUs, TimestampUs)> = BTreeSet::new();
+        for history in histories {
+            spans.extend(meta.withdrawn(*history).spans().iter().map(|span| (span.first, span.last)));
+        }
+        for (first, last) in spans {
+            for history in histories {
+                let later = meta.loads_after(*history, TimestampUs(first.0.saturating_sub(1)));
+                loads.extend(later.take_while(|(_, load)| load.commit_time <= last));
+            }
+        }
+    }
+    loads
+}
+
 /// What [`Meta::records_withdrawn_by`] returns for each withdrawn load, by the time of its withdrawal.
 fn withdrawn_loads(meta: &Meta) -> BTreeMap<TimestampUs, Vec<Hash>> {
     // A command can also have written to a version that was removed since, which has no withdrawn spans.
@@ -156,12 +191,14 @@ fn withdrawn_loads(meta: &Meta) -> BTreeMap<TimestampUs, Vec<Hash>> {
         let view = meta.catalog().view_by_id(load.view)?;
         Some((load.commit_time, &view.project, &view.name))
     };
-    let commands: BTreeMap<_, _> = meta
-        .loads()
-        .filter_map(|(_, load)| meta.withdrawn_at(load).and_then(|at| Some((command(load)?, at))))
+    let candidates = loads_in_hidden_spans(meta);
+    let commands: BTreeMap<_, _> = candidates
+        .values()
+        .copied()
+        .filter_map(|load| meta.withdrawn_at(load).and_then(|at| Some((command(load)?, at))))
         .collect();
     let mut loads: BTreeMap<TimestampUs, Vec<Hash>> = BTreeMap::new();
-    for (_, load) in meta.loads() {
+    for load in candidates.into_values() {
         if let Some(at) = meta.withdrawn_at(load).or_else(|| commands.get(&command(load)?).copied()) {
             loads.entry(at).or_default().push(load.record);
         }

@@ -26,6 +26,8 @@ use crate::{
 
 /// How many records are read between two progress reports.
 const RECORDS_PER_REPORT: usize = 256;
+/// The most records and edges of a lineage that is not folded. Each takes about a kilobyte of the archive.
+const UNFOLDED_SIZE: usize = 10_000;
 
 /// Sends progress to the caller. Fails if the caller disconnected.
 type Report<'a> = dyn FnMut(Progress) -> Result<()> + 'a;
@@ -35,12 +37,13 @@ type Report<'a> = dyn FnMut(Progress) -> Result<()> + 'a;
 /// # Errors
 /// The node does not exist or is an agent, the head of the ledger cannot be signed, or there are too many heavy requests.
 pub async fn collect(app: &App, request: CollectRequest) -> Result<Events<EvidencePart>> {
-    let CollectRequest { node, without_texts, with_progress } = request;
+    let CollectRequest { node, without_texts, with_progress, fold } = request;
     let wanted = app.own_node(&parse::node(&node)?)?;
     let permit = app.heavy_permit()?;
     // Found first, so that the checkpoint covers it.
     let subject = ledger::entry(app, &wanted)?;
-    let collection = Collection::new(app, subject, without_texts, None).await?;
+    let mut collection = Collection::new(app, subject, without_texts, None).await?;
+    collection.may_fold = fold;
     Ok(stream(app, permit, collection, with_progress, Vec::new()))
 }
 
@@ -108,6 +111,8 @@ struct Collection {
     subject: Entry,
     signed: SignedCheckpoint,
     without_texts: bool,
+    /// Whether a large lineage stops at collections. A certificate needs all loads.
+    may_fold: bool,
     /// See [`records_with_hashes`].
     with_hashes: Option<BTreeSet<Hash>>,
     /// The position of the only record of an explanation that it has. Those of other predictions say nothing about the model.
@@ -126,13 +131,22 @@ impl Nodes for Tree<'_> {
 impl Collection {
     async fn new(app: &App, subject: Entry, without_texts: bool, explanation: Option<u64>) -> Result<Self> {
         let signed = app.signed_checkpoint().await?;
-        Ok(Self { app: app.clone(), subject, signed, without_texts, with_hashes: None, explanation })
+        Ok(Self {
+            app: app.clone(),
+            subject,
+            signed,
+            without_texts,
+            may_fold: true,
+            with_hashes: None,
+            explanation,
+        })
     }
 
     fn files(&self, report: &mut Report<'_>) -> Result<Vec<File>> {
         let Self { app, subject, signed, .. } = self;
         let file = |name: &str, content: Vec<u8>| File { name: name.to_owned(), content };
-        let selected = self.select(report)?;
+        let (ancestors, is_folded) = self.ancestors(report)?;
+        let selected = self.select(ancestors)?;
         let indices: Vec<u64> = selected.iter().copied().collect();
         let bundle = Bundle {
             subject: subject.record,
@@ -145,7 +159,7 @@ impl Collection {
         let text = proof_text::inclusion(&subject.encode(), &proof, &signed.note);
         let receipt = app.signer().receipt(signed, &proof, &subject.record.to_string())?;
         let mut files = vec![
-            file(EVIDENCE, bundle.encode()),
+            file(EVIDENCE, if is_folded { bundle.encode_folded() } else { bundle.encode() }),
             file("checkpoint.txt", signed.note.clone().into()),
             file("subject.tlog-proof", text.into()),
         ];
@@ -155,8 +169,8 @@ impl Collection {
     }
 
     /// The sequence numbers of all records to include.
-    fn select(&self, report: &mut Report<'_>) -> Result<BTreeSet<u64>> {
-        let mut selected = self.ancestors(report)?;
+    fn select(&self, ancestors: BTreeSet<u64>) -> Result<BTreeSet<u64>> {
+        let mut selected = ancestors;
         let descriptions: Vec<u64> = selected.iter().flat_map(|seq| self.descriptions(*seq)).collect();
         let gaps: Vec<u64> = selected.iter().flat_map(|seq| self.later_gaps(*seq, &selected)).collect();
         selected.extend(descriptions.into_iter().chain(gaps));
@@ -192,11 +206,14 @@ impl Collection {
         Ok((entry, meta.ledger().record_of(&entry)?))
     }
 
-    /// The subject, and everything that its id commits to.
-    fn ancestors(&self, report: &mut Report<'_>) -> Result<BTreeSet<u64>> {
+    /// The subject, and everything that its id commits to. Also says whether members of collections are left out.
+    fn ancestors(&self, report: &mut Report<'_>) -> Result<(BTreeSet<u64>, bool)> {
+        let mut is_folded = false;
         let mut ancestors = BTreeSet::new();
         for page in self.walk(WalkOptions { committed: true, ..WalkOptions::default() })? {
-            let records = page?.nodes.into_iter().filter(|found| found.node.kind.is_some());
+            let page = page?;
+            is_folded |= page.depth_limited;
+            let records = page.nodes.into_iter().filter(|found| found.node.kind.is_some());
             ancestors.extend(records.map(|found| found.node.seq));
             report(step("finding records", Unit::Entries, ancestors.len(), None))?;
             if ancestors.len() > limits::EVIDENCE_RECORDS {
@@ -206,15 +223,25 @@ impl Collection {
                 )));
             }
         }
-        Ok(ancestors)
+        Ok((ancestors, is_folded))
     }
 
     /// The pages of a walk from the subject, as of the checkpoint.
     fn walk(&self, options: WalkOptions) -> Result<impl Iterator<Item = Result<WalkPage>>> {
+        let is_large =
+            |first: WalkPage| !first.is_complete() || first.nodes.len() + first.edges.len() > UNFOLDED_SIZE;
+        let folds = self.may_fold && self.pages(options, false)?.next().transpose()?.is_some_and(is_large);
+        self.pages(options, folds)
+    }
+
+    fn pages(&self, options: WalkOptions, folds: bool) -> Result<impl Iterator<Item = Result<WalkPage>>> {
         let options = WalkOptions { at: At::Size(self.signed.checkpoint.size), ..options };
         let app = &self.app;
         let mut walker =
             Walker::begin(app.node().meta().read().ledger().graph(), self.subject.record, &options)?;
+        if folds {
+            walker.stop_at_collections(app.node().meta().read().ledger().graph());
+        }
         let mut dependencies = lineate_node::impact::Dependencies::at(walker.size());
         if !options.committed {
             walker = walker.along_all_dependencies();
@@ -246,6 +273,9 @@ impl Collection {
         let graph = ledger.graph();
         let mut found = Vec::new();
         for edge in graph.edges(described.record, Direction::Down, at) {
+            if !matches!(edge.role, Role::About | Role::Used) {
+                continue;
+            }
             let Some(entry) = ledger.entry(&edge.target) else { continue };
             let is_explanation = || {
                 graph.node(entry.record).and_then(|node| node.detail).as_deref()

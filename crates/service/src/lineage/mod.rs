@@ -39,9 +39,9 @@ const GRAPH_SLICE: usize = 1_024;
 /// How many facts about the reading of a file a tree shows.
 const DRAWN_FACTS: usize = 4;
 /// The most pages of a walk that are drawn as one folded tree. They are all in memory.
-const FOLDED_PAGES: usize = 20;
+const FOLDED_PAGES: usize = 50;
 /// No further page is added to a folded tree that has this many edges.
-const FOLDED_EDGES: usize = 5 * limits::TRACE_EDGES;
+const FOLDED_EDGES: usize = 20 * limits::TRACE_EDGES;
 
 /// Why an answer lacks some of what the rows have reached.
 pub(crate) const HIDDEN: &str = "the rows may reach a project that you cannot read";
@@ -93,13 +93,22 @@ fn named(app: &App, text: &str) -> Result<NodeRef> {
 /// # Errors
 /// The node does not exist, or the caller lacks the role in its project.
 pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
-    let first_page = trace_pages(app, request, 1)?;
+    let first_page = trace_pages(app, request, 1, false)?;
+    let wants_all_folded =
+        request.fold && request.drawing() == Drawing::Tree && request.limit == 0 && request.cursor.is_empty();
+    // The first page can end among the collections of a view, before any load is folded.
+    if !first_page.complete && wants_all_folded {
+        let counted = trace_pages(app, request, FOLDED_PAGES, true)?;
+        if counted.complete && fits_one_answer(&counted.drawing) {
+            return Ok(counted);
+        }
+    }
     let has_room = first_page.folded && fits_one_answer(&first_page.drawing);
     if first_page.complete || request.limit != 0 || !has_room {
         return Ok(first_page);
     }
     // A line of a folded tree can stand for thousands of records, so many pages can fit in one answer.
-    let joined = trace_pages(app, request, FOLDED_PAGES)?;
+    let joined = trace_pages(app, request, FOLDED_PAGES, false)?;
     Ok(if fits_one_answer(&joined.drawing) { joined } else { first_page })
 }
 
@@ -108,8 +117,13 @@ fn fits_one_answer(tree: &str) -> bool {
     tree.len() <= limits::MESSAGE_BYTES / 2 && tree.lines().count() <= limits::TRACE_NODES
 }
 
-/// Answers with up to `most_pages` pages of a trace as one.
-fn trace_pages(app: &App, request: &TraceRequest, most_pages: usize) -> Result<TraceReply> {
+/// Answers with up to `most_pages` pages of a trace as one. If it counts twins instead of listing them, its cursor cannot be used.
+fn trace_pages(
+    app: &App,
+    request: &TraceRequest,
+    most_pages: usize,
+    counts_twins: bool,
+) -> Result<TraceReply> {
     let cursor = (!request.cursor.is_empty()).then(|| Cursor::decode(&request.cursor)).transpose();
     let cursor = cursor.map_err(|_| Error::Invalid("the cursor is not from an earlier trace".into()))?;
     let node = match &cursor {
@@ -146,6 +160,10 @@ fn trace_pages(app: &App, request: &TraceRequest, most_pages: usize) -> Result<T
         let walker = walker.also_from(graph, &impact::loads_beside(&meta, start))?;
         walker.starting_at(graph, |start| app.may_see(start))?
     };
+    let marks = withdrawn::WithdrawalMarks::at(app, walker.size());
+    if counts_twins {
+        walker.count_twins(marks.marked());
+    }
     let walk = match request.drawing() {
         // A cursor of level 7 has counted no inferred edges for this drawing.
         Drawing::Openlineage if !walker.has_all_dependencies() => {
@@ -166,7 +184,6 @@ fn trace_pages(app: &App, request: &TraceRequest, most_pages: usize) -> Result<T
     };
     let unsealed = unsealed_rows(app, &runs, &walker, &walk)?;
     let root = app.node().meta().read().ledger().tree().root_at(walk.size)?;
-    let marks = withdrawn::WithdrawalMarks::at(app, walk.size);
     let note = |id: Hash| marks.of(&id).or_else(|| note(app, id));
     let context = RenderContext { note: &note, unsealed: &unsealed, root: Some(root) };
     let mut folded = false;
@@ -181,7 +198,7 @@ fn trace_pages(app: &App, request: &TraceRequest, most_pages: usize) -> Result<T
             let context = RenderContext { note: &marked, unsealed: &unsealed, root: Some(root) };
             match request.fold {
                 true => {
-                    let tree = render::folded_tree(&walk, context);
+                    let tree = render::folded_tree_with_twins(&walk, context, walker.take_twins());
                     folded = tree.is_folded;
                     tree.text
                 }

@@ -1,5 +1,7 @@
 //! Marks what withdrawn rows have reached.
 
+use std::collections::BTreeSet;
+
 use lineate_node::impact::{WithdrawalImpact, WithdrawnInput};
 use lineate_state::meta::LoadState;
 use lineate_types::{Hash, TimestampUs, ViewDefinition};
@@ -22,6 +24,11 @@ impl WithdrawalMarks {
     /// Whether a record is a load that was withdrawn.
     pub(crate) fn is_withdrawn(&self, record: &Hash) -> bool {
         self.0.is_withdrawn(record)
+    }
+
+    /// The records that have a mark.
+    pub(crate) fn marked(&self) -> BTreeSet<Hash> {
+        self.0.marked()
     }
 
     /// The mark of a record, if it has one.
@@ -52,13 +59,14 @@ impl WithdrawalMarks {
         let meta = app.node().meta().read();
         let is_known = |commit_time: TimestampUs| meta.clock_corrections().time_of(commit_time) <= known;
         let counts = |load: &LoadState| {
-            load.history == view.recorded_history()
-                && is_known(load.commit_time)
+            is_known(load.commit_time)
                 && !meta.withdrawn_at(load).is_some_and(is_known)
                 && load.refreshed_for.is_none_or(|time| time <= at)
         };
-        let loads: Vec<_> =
-            meta.loads().filter(|(id, load)| counts(load) && meta.completed_refresh(*id).is_none()).collect();
+        let loads: Vec<_> = meta
+            .loads_of(view.recorded_history())
+            .filter(|(id, load)| counts(load) && meta.completed_refresh(*id).is_none())
+            .collect();
         // A refresh replaces all that are before it.
         let newest =
             loads.iter().filter_map(|(id, load)| Some((load.refreshed_for?, *id))).max().map(|(_, id)| id);

@@ -82,7 +82,7 @@ fn find(app: &App, project: Option<&Name>, wanted: &VersionedName, written: Writ
     // With one model at a time, so that commands do not wait for the lock.
     let trained: Vec<_> = live.iter().map(|model| training_sets(&shared.read(), model)).collect();
     let joined = target.joined(&shared.read(), &trained);
-    // The walk visits every load of the view, so it is only made for models that their training sets do not settle.
+    // The walk is only made for models that their training sets do not settle.
     let impact = match joined.iter().any(|(views, _)| views.is_empty()) {
         true => impact::downstream(shared, Origin::View { view: named, feature: None }),
         false => Impact::default(),
@@ -151,7 +151,7 @@ impl Target {
         let versions = catalog.view_versions(&named.project, &named.name);
         let is_whole_view = versions.iter().all(|version| histories.contains(&version.history));
         // Daily loads go to the newest version without naming it, and are only told once.
-        let mut loads = meta.loads().filter(|(_, load)| load.view == named.id);
+        let mut loads = meta.loads_of(named.history).rev().filter(|(_, load)| load.view == named.id);
         let may_be_trial = wanted.version.is_some() || loads.nth(1).is_none();
         Some(Self { named: named.clone(), histories, is_whole_view, may_be_trial })
     }

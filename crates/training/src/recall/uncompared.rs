@@ -303,9 +303,8 @@ impl Search {
         after: TimestampUs,
         seen: &mut BTreeSet<Hash>,
     ) -> Vec<RowsOfView> {
-        let reached: BTreeSet<Hash> = impact.of_kind(Kind::Load).iter().map(|one| one.node.id).collect();
         let (meta, mut found) = (self.node.meta().read(), BTreeMap::new());
-        for (id, load) in meta.loads().filter(|(_, load)| reached.contains(&load.record)) {
+        for (id, load) in meta.loads().filter(|(_, load)| impact.has_load(load)) {
             let Some(view) = meta.catalog().view_by_id(load.view) else { continue };
             let is_compared =
                 is_corrected(view, &self.corrections) && load.commit_time <= self.corrections.up_to;

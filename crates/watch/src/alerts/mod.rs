@@ -134,8 +134,10 @@ impl Sender {
     ) -> Result<Delivery> {
         let mut noted = self.position(node, project).await?;
         let sent_up_to = noted.window.unwrap_or(TimestampUs::MIN);
-        for row in results::after(node, &self.watcher.writers, project, sent_up_to, |row| row.alert.is_some())
-            .await?
+        for row in results::after(node, &self.watcher.writers, project, sent_up_to, "alert", |row| {
+            row.alert.is_some()
+        })
+        .await?
         {
             let id = row.alert.as_deref().unwrap_or_default();
             let sent = self.post(node, id, body(&row).to_string()).await;

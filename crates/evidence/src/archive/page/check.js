@@ -9,7 +9,8 @@ function check(bytes) {
   const reader = new Reader(bytes);
   reader.expect(5, 5);
   reader.expect(0, 0);
-  reader.expect(0, 1);
+  const version = reader.size(0);
+  if (version !== 1 && version !== 2) throw new Error('this page reads versions 1 and 2');
   reader.expect(0, 1);
   const subject = reader.read();
   reader.expect(0, 2);
@@ -29,6 +30,7 @@ function check(bytes) {
   evidence.checkpoint = checkpoint;
   evidence.subject = evidence.named(subject);
   if (!evidence.subject) throw new Error('the record that this is about is missing');
+  evidence.isFolded = version === 2;
   checkComplete(evidence);
   return evidence;
 }
@@ -39,18 +41,21 @@ const MADE_FROM = {
   run: [5], run_event: [1, 2, 4], model: [3], evaluation: [1, 3], promotion: [2],
 };
 
-/** Checks that no record is missing from which the subject was made. */
-function checkComplete({ bytes, count, kinds, records: { index, starts }, subject }) {
+/** Checks that no record is missing from which the subject was made. Folded evidence may lack members of collections. */
+function checkComplete({ bytes, count, kinds, records: { index, starts }, subject, isFolded }) {
+  let mayLack = false;
   const seen = new Uint8Array(count);
   const left = [subject.number];
   const find = (at) => {
     const number = index.slots[index.slot(bytes, at)];
+    if (number < 0 && mayLack) return;
     if (number < 0) throw new Error(`record b3:${hex(bytes, at, at + HASH)} is missing, from which this was made`);
     if (!seen[number]) left.push(number);
     seen[number] = 1;
   };
   while (left.length) {
     const number = left.pop();
+    mayLack = isFolded && kinds[number] === 'collection';
     const reader = new Reader(bytes, starts[number]);
     reader.expect(5, 3);
     // Version and kind with their keys, and the key of the fields.

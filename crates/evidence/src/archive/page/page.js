@@ -280,11 +280,12 @@ class Summary {
   inputs() {
     const { page, subject } = this;
     const { records, isCut } = this.ancestry;
+    const { isFolded } = this.evidence;
     const ancestors = records.slice(1);
     const ofKind = (wanted) => ancestors.filter(({ kind }) => kind === wanted);
     const amount = (kind) => {
       const { length } = ofKind(kind);
-      return length ? [`${isCut ? 'at least ' : ''}${counted(length, nounOf(kind))}`] : [];
+      return length ? [`${isCut || isFolded ? 'at least ' : ''}${counted(length, nounOf(kind))}`] : [];
     };
     const views = ofKind('view');
     const links = (some) => separated(some.map((view) => this.link(view)));
@@ -304,8 +305,9 @@ class Summary {
       direct ?? otherwise,
       facts([
         ['views', views.length > MOST_LINES ? folded(counted(views.length, 'view'), links(views)) : links(views)],
-        ['rows from', separated(['load', 'seal', 'source'].flatMap(amount))],
+        ['rows from', separated(['load', 'seal', 'source', ...(isFolded ? ['collection'] : [])].flatMap(amount))],
       ]),
+      isFolded ? element('p', ['Members of collections are left out and not checked. The ids of the collections commit to them.'], { class: 'open' }) : undefined,
       endings.length ? shortened(endings, ending) : undefined,
       gaps.length ? shortened(gaps, gap) : undefined,
     ];
