@@ -268,7 +268,8 @@ impl Sink {
                 self.alive()?;
                 beat = Instant::now();
             }
-            std::thread::sleep(WAKE_PAUSE);
+            // Many quiet sources would otherwise keep the processor busy.
+            std::thread::sleep((since.elapsed() / 20).clamp(WAKE_PAUSE, 5 * WAKE_PAUSE));
         }
         Ok(())
     }
