@@ -4,7 +4,7 @@
 //! links a query engine.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -15,7 +15,8 @@ use std::{
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use futures::{future::BoxFuture, stream::BoxStream};
 use lineate_replica::expressions::CompileExpression;
-use lineate_types::{Name, Principal, Revision, TimestampUs, ViewDefinition, ViewId};
+use lineate_segment::segment::TimeRange;
+use lineate_types::{HistoryId, Name, Principal, Revision, TimestampUs, ViewDefinition, ViewId};
 use tokio_util::sync::CancellationToken;
 
 use crate::{Node, Result, api::Progress};
@@ -84,6 +85,7 @@ pub struct Derivation {
     warnings: Mutex<BTreeSet<String>>,
     passed_keys: Mutex<Vec<Option<String>>>,
     origins: Mutex<Vec<BTreeSet<(ViewId, String)>>>,
+    scanned_times: Mutex<BTreeMap<HistoryId, TimeRange>>,
 }
 
 /// What the query engine has found out about the query of a derived view.
@@ -243,6 +245,7 @@ impl Derivation {
             warnings: Mutex::default(),
             passed_keys: Mutex::default(),
             origins: Mutex::default(),
+            scanned_times: Mutex::default(),
         })
     }
 
@@ -276,6 +279,19 @@ impl Derivation {
     #[doc(hidden)]
     pub fn origins(&self) -> MutexGuard<'_, Vec<BTreeSet<(ViewId, String)>>> {
         self.origins.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes that a scan depends only on the rows of a history with these event times. Every scan must call this. Internal.
+    #[doc(hidden)]
+    pub fn note_scan(&self, history: HistoryId, times: TimeRange) {
+        let mut scanned = self.scanned_times.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = scanned.entry(history).or_insert(times);
+        *known = TimeRange { min: known.min.min(times.min), max: known.max.max(times.max) };
+    }
+
+    /// For each history that was scanned, a range with the event times of all its scans.
+    pub(crate) fn scanned_times(&self) -> BTreeMap<HistoryId, TimeRange> {
+        self.scanned_times.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// What is known about the query so far.

@@ -1,6 +1,7 @@
 //! Applies commands. Nothing else changes the state.
 
 mod release;
+mod retained;
 pub(crate) mod source;
 
 use std::{
@@ -336,7 +337,10 @@ fn execute(
             // The record comes first. A reader in between sees that the run is recorded, and does not report its rows
             // twice.
             let run_to_seal = parts.rows().check_seal(&seal)?;
-            parts.meta().record_seal(at, run_to_seal, batch)?;
+            let mut meta = parts.meta();
+            meta.record_seal(at, run_to_seal, batch)?;
+            meta.index_new_seal(&seal, batch)?;
+            drop(meta);
             parts.rows().seal(seal, batch)?;
             Ok(Reply::Done)
         }
@@ -352,7 +356,9 @@ fn execute(
             parts.rows().check_old_rows(&old)?;
             // The record comes first, as for a seal. So a reader that misses rows finds out why.
             let reply = parts.meta().record_old_rows(at, agent, &old, batch)?;
+            let history = old.history;
             parts.rows().remove_old_rows(at, old, batch);
+            retained::note_removal(parts, at, history, batch);
             Ok(reply)
         }
         Command::CreateDataset(create) => parts.meta().create_dataset(at, agent, create, batch),
@@ -422,7 +428,7 @@ fn execute(
             parts.meta().check_level(Level::SKEW, "moving an event to another second key")?;
             parts.rows().add_tombstones(at, rows, batch).map(|()| Reply::Done)
         }
-        Command::RaiseLevel(raise) => parts.meta().raise_level(at, raise, batch),
+        Command::RaiseLevel(raise) => retained::raise_level(parts, at, raise, batch),
         Command::EraseRows(step) => erase_rows(parts, at, agent, step, batch),
         Command::ChangeObjects(change) => {
             change_objects(parts, change, batch);
@@ -516,7 +522,12 @@ fn load_all(
     batch: &mut KvBatch,
 ) -> Result<Reply> {
     let segments: Vec<_> = loads.iter().map(|load| (load.segments.clone(), load.copies.clone())).collect();
-    let loaded = parts.meta().load_files(at, agent, loads, position, batch)?;
+    let mut meta = parts.meta();
+    let loaded = meta.load_files(at, agent, loads, position, batch)?;
+    for (loaded, (segments, _)) in loaded.iter().zip(&segments) {
+        meta.index_new_load(loaded.load, segments, batch)?;
+    }
+    drop(meta);
     for (loaded, (segments, copies)) in loaded.iter().zip(segments) {
         parts.rows().load(at, loaded.history, loaded.load, segments, batch);
         for (history, copy) in loaded.copies.iter().zip(copies.into_iter().flatten()) {

@@ -5,7 +5,7 @@
 //! needs are committed before the change. Below level 7 they are in the load of the change (`foreign_tombstones`).
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
 };
 
@@ -17,7 +17,7 @@ use lineate_segment::{
     logical_hash::TableHasher,
     run::RowSource,
     schema::ViewSchema,
-    segment::{Segment, SegmentInfo},
+    segment::{Segment, SegmentInfo, TimeRange},
 };
 use lineate_state::{
     LoadId,
@@ -41,6 +41,8 @@ use crate::{
 
 /// How many keys are read at a time.
 const BATCH_KEYS: usize = 8_192;
+/// How many earlier refreshes are compared to find the closest one. Any of them gives the right keys, and a closer one reads less.
+const PREDECESSORS: usize = 256;
 
 /// A change that has begun. Its commands are refused if another change comes between. All methods but `begin` block.
 pub(super) struct HistoryChange {
@@ -61,6 +63,8 @@ pub(super) struct HistoryChange {
     withdrawal: Option<(LoadId, String)>,
     /// The rows that are withdrawn after the change.
     withdrawn: Withdrawals,
+    /// The event times of inputs that the result depends on. It is only set for the command that adds a result.
+    pub(super) scanned_times: BTreeMap<HistoryId, TimeRange>,
 }
 
 /// Rows in segments that are not committed yet.
@@ -128,6 +132,7 @@ impl HistoryChange {
             progress,
             withdrawal,
             withdrawn,
+            scanned_times: BTreeMap::new(),
         })
     }
 
@@ -137,6 +142,15 @@ impl HistoryChange {
     /// A segment cannot be read, or the work is cancelled.
     pub(super) fn timeline(&self, cancellation: &Cancellation) -> Result<Timeline> {
         Timeline::read(&self.replica, &self.snapshot, &self.view, cancellation)
+    }
+
+    /// Like [`Self::timeline`], but it can lack the refreshes for times before `at`.
+    ///
+    /// # Errors
+    /// Those of [`Self::timeline`].
+    pub(super) fn timeline_from(&self, at: TimestampUs, cancellation: &Cancellation) -> Result<Timeline> {
+        let last = self.replica.meta().refreshes(self.view.history).and_then(|all| all.times.last().copied());
+        if last < Some(at) { Ok(Timeline::default()) } else { self.timeline(cancellation) }
     }
 
     /// Writes the result that `produce` has as a refresh, with tombstones for the keys that it lacks.
@@ -175,7 +189,7 @@ impl HistoryChange {
                 }
                 Ok(())
             })?;
-            self.earlier_keys(times, &[], cancellation, &mut |keys| {
+            self.earlier_keys(times, times.at, &[], cancellation, &mut |keys| {
                 let tombstones = self.rows.except(&self.rows.tombstones(keys, columns)?, &returned)?;
                 counts.vanished += tombstones.num_rows() as u64;
                 take(&tombstones)
@@ -253,7 +267,7 @@ impl HistoryChange {
         for later in timeline.affected_by(times, withdrawn) {
             let RefreshTimes { at, known } = later.times;
             let (written, ()) = self.write(cancellation, |take| {
-                self.earlier_keys(later.times, added, cancellation, &mut |keys| {
+                self.earlier_keys(later.times, times.at, added, cancellation, &mut |keys| {
                     take(&self.rows.tombstones(keys, [Some(at), Some(known)])?)
                 })
             })?;
@@ -268,14 +282,31 @@ impl HistoryChange {
         Ok(())
     }
 
+    /// The time of a refresh before `changed` that every label sees if it sees one with the `wanted` times. It has a row or a tombstone
+    /// for each key of those before it, so their rows need not be read.
+    fn predecessor(&self, wanted: RefreshTimes, changed: TimestampUs) -> Option<TimestampUs> {
+        let corrections = self.replica.commands.clock_corrections();
+        let meta = self.replica.meta();
+        let earlier = meta.loads_of(self.view.history).rev().filter_map(|(id, load)| {
+            // A refresh from before level 7 can lack tombstones.
+            let (position, RefreshChange::Result { created }) = meta.refresh_change(id)? else { return None };
+            let known = created.unwrap_or_else(|| corrections.time_of(load.commit_time));
+            let counts = load.commit_time <= self.snapshot.at() && !self.withdrawn.has(load.commit_time);
+            (counts && position.at < changed.min(wanted.at) && known <= wanted.known).then_some(position.at)
+        });
+        earlier.take(PREDECESSORS).max()
+    }
+
     /// Reads the keys that a label could get from an earlier refresh, although it sees the one with these times. `added` are segments that
-    /// are about to be committed. Keeps the keys of one range of buckets in memory.
+    /// are about to be committed, and `changed` is the time of the refresh that is added or withdrawn.
+    /// Keeps the keys of one range of buckets in memory.
     ///
     /// # Errors
     /// A segment cannot be read, or `take` fails.
     fn earlier_keys(
         &self,
         times: RefreshTimes,
+        changed: TimestampUs,
         added: &[SegmentInfo],
         cancellation: &Cancellation,
         take: &mut Take<'_>,
@@ -285,14 +316,24 @@ impl HistoryChange {
         let key_schema: SchemaRef =
             Arc::new(schema.arrow().project(&schema.key_columns().collect::<Vec<_>>())?);
         let next_commit = TimestampUs(self.snapshot.at().0.saturating_add(1));
+        let since = self.predecessor(times, changed).unwrap_or(TimestampUs::MIN);
         for range in BucketRange::all() {
             cancellation.check()?;
-            let mut runs = self.snapshot.runs(self.view.history, range, times.at)?;
+            let mut runs: Vec<Arc<dyn RowSource>> = Vec::new();
+            let opening = self.replica.blobs.pin();
+            let segments = self.snapshot.segments(self.view.history, range, times.at)?;
+            for info in segments.iter().filter(|info| since <= info.event_times.max) {
+                let segment = self.replica.blobs.open_segment(info)?;
+                runs.push(segment);
+            }
+            drop(opening);
             for info in added.iter().filter(|info| info.bucket_range().is_none_or(|own| own == range)) {
                 let info = info.clone().committed_at(next_commit);
                 runs.push(Arc::new(Segment::open(self.replica.blobs.store().as_ref(), &info)?));
             }
-            for of_run in self.earlier_rows(times, &runs, range)?.chunk_by(|left, right| left.0 == right.0) {
+            for of_run in
+                self.earlier_rows(times, since, &runs, range)?.chunk_by(|left, right| left.0 == right.0)
+            {
                 let Some(run) = of_run.first().and_then(|(run, _)| runs.get(*run)) else { continue };
                 for rows in of_run.chunks(BATCH_KEYS) {
                     take(&run.gather(&rows.iter().map(|(_, row)| *row).collect::<Vec<_>>(), &key_schema)?)?;
@@ -302,10 +343,11 @@ impl HistoryChange {
         Ok(())
     }
 
-    /// The run and the row number of one row for each of [`Self::earlier_keys`], in order.
+    /// The run and the row number of one row for each of [`Self::earlier_keys`], in order. Rows before `since` do not count.
     fn earlier_rows(
         &self,
         wanted: RefreshTimes,
+        since: TimestampUs,
         runs: &[Arc<dyn RowSource>],
         range: BucketRange,
     ) -> Result<Vec<(usize, u32)>> {
@@ -329,7 +371,7 @@ impl HistoryChange {
                         && (!row.is_deleted || row.times.known <= wanted.known)
                         && !self.withdrawn.has(row.commit_time)
                 });
-                if let Some(last) = last {
+                if let Some(last) = last.filter(|last| since <= last.times.at) {
                     of_keys.entry(key.bytes).and_modify(|known| *known = last.max(*known)).or_insert(last);
                 }
             }
@@ -441,9 +483,13 @@ impl HistoryChange {
         }
         let command =
             command.ok_or_else(|| Error::Internal("a refresh has neither rows nor a withdrawal".into()))?;
-        let is_described = self.level >= Level::REVISIONS;
-        let next =
-            if is_described { ViewPosition::Changed(next, change) } else { ViewPosition::Refresh(next) };
+        let next = if self.level >= Level::AGEING && !self.scanned_times.is_empty() {
+            ViewPosition::Scanned(next, change, self.scanned_times.clone())
+        } else if self.level >= Level::REVISIONS {
+            ViewPosition::Changed(next, change)
+        } else {
+            ViewPosition::Refresh(next)
+        };
         let advance = Advance { view, expected: self.position.map(ViewPosition::Refresh), next, command };
         Ok(commands.propose_with_texts(texts, None, Command::Advance(advance)).await?.reply)
     }

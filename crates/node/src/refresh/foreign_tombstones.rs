@@ -44,6 +44,9 @@ pub(super) async fn remove(
     withdrawing: Option<LoadId>,
     since: TimestampUs,
 ) -> Result<()> {
+    if node.meta().read().undescribed_refreshes(view.history).next().is_none() {
+        return Ok(());
+    }
     let withdrawn = withdrawn_times(&node.meta().read(), view.history, withdrawing, since);
     if withdrawn.is_empty() {
         return Ok(());
@@ -113,9 +116,8 @@ async fn copy_chosen(
 
 /// The refreshes from before level 7 that are not withdrawn. Empty if none can be copied yet.
 fn copyable(meta: &Meta, history: HistoryId) -> BTreeSet<LoadId> {
-    meta.loads()
-        .filter(|(_, load)| load.history == history && meta.level() >= Level::REVISIONS)
-        .filter(|(id, load)| meta.refresh_change(*id).is_none() && meta.withdrawn_at(load).is_none())
+    meta.undescribed_refreshes(history)
+        .filter(|(_, load)| meta.level() >= Level::REVISIONS && meta.withdrawn_at(load).is_none())
         .map(|(id, _)| id)
         .collect()
 }
@@ -126,7 +128,7 @@ fn withdrawn_times(
     withdrawing: Option<LoadId>,
     since: TimestampUs,
 ) -> WithdrawnTimes {
-    let loads = || meta.loads().filter(move |(_, load)| load.history == history);
+    let loads = || meta.loads_of(history);
     let copied: BTreeSet<LoadId> = loads().filter_map(|(id, _)| meta.copied_refresh(id)).collect();
     loads()
         .filter(|(id, _)| !copied.contains(id) && meta.completed_refresh(*id).is_none())

@@ -70,6 +70,7 @@ struct RunningRefresh {
     result: QueryRows,
     erased: Option<ErasedKeyFilter>,
     scanned: Arc<ScannedRows>,
+    derivation: Arc<Derivation>,
     /// The period of the schedule that it completes.
     period: Option<TimestampUs>,
 }
@@ -95,11 +96,11 @@ pub(super) async fn run(context: &RefreshContext, step: Step, now: TimestampUs) 
     let period = next_period(&node.meta().read(), view.history, now).filter(|period| *period == at);
     let erased = ErasedKeyFilter::of(node, engine, view, at, change.snapshot.at()).await?;
     let inputs = inputs(&node.meta().read(), view);
-    let query =
-        Query::of_derived_view(&view.project, &derived.sql, Derivation::revised(inputs, at, view.revision));
+    let derivation = Derivation::revised(inputs, at, view.revision);
+    let query = Query::of_derived_view(&view.project, &derived.sql, derivation.clone());
     let scanned = query.scanned.clone();
     let result = engine.run(Query { up_to: Some(change.snapshot.at()), ..query }).await?;
-    let running = RunningRefresh { step, change, result, erased, scanned, period };
+    let running = RunningRefresh { step, change, result, erased, scanned, derivation, period };
     let finishing =
         |cancellation| async move { spawn_blocking(move || running.finish(&cancellation)).await? };
     node.tasks().work(finishing).await.map(Some)
@@ -108,9 +109,16 @@ pub(super) async fn run(context: &RefreshContext, step: Step, now: TimestampUs) 
 impl RunningRefresh {
     /// Blocks until the rows are committed.
     fn finish(self, cancellation: &Cancellation) -> Result<Refreshed> {
-        let Self { step: Step { view, at, known }, mut change, mut result, mut erased, scanned, period } =
-            self;
-        let timeline = change.timeline(cancellation)?;
+        let Self {
+            step: Step { view, at, known },
+            mut change,
+            mut result,
+            mut erased,
+            scanned,
+            derivation,
+            period,
+        } = self;
+        let timeline = change.timeline_from(at, cancellation)?;
         let now = change.replica.commands.clock_corrections().time_of(change.snapshot.at());
         let created = match known {
             KnownFrom::Commit => None,
@@ -144,6 +152,7 @@ impl RunningRefresh {
             })?;
         drop(result);
         change.complete_successors(&timeline, times, &written.segments, cancellation)?;
+        change.scanned_times = derivation.scanned_times();
         let next = change.next_position(at);
         let next = RefreshPosition { period: period.or(next.period), ..next };
         match change.commit(next, RefreshChange::Result { created }, Some(written))? {

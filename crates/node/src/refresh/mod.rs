@@ -10,6 +10,7 @@
 mod change;
 mod erased_keys;
 mod foreign_tombstones;
+mod late_rows;
 mod load;
 mod outdated;
 mod queries;

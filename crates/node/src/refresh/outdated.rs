@@ -4,19 +4,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lineate_replica::{Cancellation, Replica, read::Snapshot};
+use lineate_replica::{
+    Cancellation, Replica,
+    read::{Snapshot, WantedRows},
+};
 use lineate_segment::{matcher::Visibility, segment::TimeRange};
-use lineate_state::catalog::Catalog;
-use lineate_types::{HistoryId, Name, TimestampUs, ViewDefinition};
+use lineate_state::{LoadId, catalog::Catalog, level::Level};
+use lineate_types::{HistoryId, Name, ViewDefinition};
 use tokio::task::spawn_blocking;
 
 use super::{
+    late_rows::LateRowSearch,
     steps::{KnownFrom, Step},
     timeline::{StoredRefresh, Timeline, visit_ranks},
 };
 use crate::{
     Node, Result,
     api::{Notice, NoticeKind},
+    impact::{Verdict, WithdrawalImpact},
 };
 
 /// The derived views of a project, the newest version of each history, each after its inputs. With a name, only those that are this view or read
@@ -39,41 +44,39 @@ pub(super) async fn steps(node: &Node, view: ViewDefinition) -> Result<(Vec<Step
     let inputs = super::steps::inputs(&node.meta().read(), &view);
     let histories: Vec<HistoryId> = inputs.iter().chain([&view]).map(|read| read.history).collect();
     let (snapshot, replica) = (node.reads().snapshot(None, &histories).await?, node.replica().clone());
+    let own_node = node.clone();
     let find = move |cancellation: Cancellation| -> Result<_> {
         let refreshes = Timeline::read(&replica, &snapshot, &view, &cancellation)?.refreshes;
-        let mut late = BTreeMap::new();
+        let mut late = BTreeSet::new();
         for input in &inputs {
             add_late_rows(&replica, &snapshot, input, &refreshes, &cancellation, &mut late)?;
         }
-        let mut steps = outdated(&replica, &view, &inputs, &refreshes, late);
-        let notices = skip_removed(&replica, &view, &inputs, &mut steps);
+        let mut steps = outdated(&replica, &view, &inputs, &refreshes, &late);
+        let mut notices = skip_removed(&replica, &view, &inputs, &mut steps);
+        notices.extend(beyond_repair(&own_node, &view, &inputs, &refreshes, &steps));
         Ok((steps, notices))
     };
     node.tasks().work(|cancellation| async move { spawn_blocking(move || find(cancellation)).await? }).await
 }
 
-/// `late` gets, for each commit time up to which a refresh has read, the first time at which a row is visible that was committed between
-/// it and the next such time.
+/// Adds the refreshes to `late` that would read a row of an input that was committed after them.
 fn add_late_rows(
     replica: &Replica,
     snapshot: &Snapshot,
     input: &ViewDefinition,
     refreshes: &[StoredRefresh],
     cancellation: &Cancellation,
-    late: &mut BTreeMap<TimestampUs, TimestampUs>,
+    late: &mut BTreeSet<LoadId>,
 ) -> Result<()> {
-    for refresh in refreshes {
-        late.entry(refresh.up_to).or_insert(TimestampUs::MAX);
-    }
-    let Some((first_read, last)) = late.keys().next().copied().zip(refreshes.last()) else { return Ok(()) };
-    let mut add = |commit_time: TimestampUs, visible: TimestampUs| {
-        if let Some((_, first)) = late.range_mut(..commit_time).next_back() {
-            *first = visible.min(*first);
-        }
-    };
+    let first_read = refreshes.iter().map(|refresh| refresh.up_to).min();
+    let Some((first_read, last)) = first_read.zip(refreshes.last()) else { return Ok(()) };
+    let all_times = WantedRows::EVERYTHING.event_times;
+    let mut search = LateRowSearch::new(refreshes, |load| {
+        replica.meta().scanned_times(load, input.history).unwrap_or(all_times)
+    });
     if input.derived().is_some() {
         for refresh in Timeline::read(replica, snapshot, input, cancellation)?.refreshes {
-            add(refresh.commit_time, refresh.times.at);
+            search.add(refresh.commit_time, refresh.times.at, refresh.times.at, late);
         }
         return Ok(());
     }
@@ -88,7 +91,7 @@ fn add_late_rows(
     };
     let commits = TimeRange { min: first_read, max: snapshot.at() };
     visit_ranks(replica, snapshot, input, (commits, last.times.at), cancellation, |rank| {
-        add(rank.commit_time, visibility.visible_at(rank));
+        search.add(rank.commit_time, rank.event_time, visibility.visible_at(rank), late);
     })
 }
 
@@ -97,29 +100,84 @@ fn outdated(
     view: &ViewDefinition,
     inputs: &[ViewDefinition],
     refreshes: &[StoredRefresh],
-    mut late: BTreeMap<TimestampUs, TimestampUs>,
+    late: &BTreeSet<LoadId>,
 ) -> Vec<Step> {
-    // A row is also late for all refreshes that read earlier.
-    let mut first = TimestampUs::MAX;
-    for visible in late.values_mut().rev() {
-        first = first.min(*visible);
-        *visible = first;
-    }
-    let withdrawn: Vec<_> = inputs.iter().map(|input| replica.meta().withdrawn(input.history)).collect();
-    let step = |(place, refresh): (usize, &StoredRefresh)| {
-        let StoredRefresh { load, times, up_to, .. } = *refresh;
-        let mut spans = withdrawn.iter().flat_map(|rows| rows.spans());
-        let is_last = refreshes.get(place + 1).is_none_or(|next| next.times.at != times.at);
-        let known = if spans.any(|span| (span.first..span.at).contains(&up_to)) {
+    let wrong: BTreeSet<LoadId> =
+        inputs.iter().flat_map(|input| readers_of_withdrawn(replica, input.history, refreshes)).collect();
+    let step = |refresh: &StoredRefresh| {
+        let StoredRefresh { load, times, .. } = *refresh;
+        let known = if wrong.contains(&load) {
             KnownFrom::Time { known: times.known, replaces: load }
-        } else if is_last && late.get(&up_to).is_some_and(|visible| *visible <= times.at) {
+        } else if late.contains(&load) {
             KnownFrom::Now
         } else {
             return None;
         };
         Some(Step { view: view.clone(), at: times.at, known })
     };
-    refreshes.iter().enumerate().filter_map(step).collect()
+    refreshes.iter().filter_map(step).collect()
+}
+
+/// The refreshes whose lineage has rows of an input that were withdrawn since.
+fn readers_of_withdrawn(replica: &Replica, input: HistoryId, refreshes: &[StoredRefresh]) -> Vec<LoadId> {
+    let withdrawn = replica.meta().withdrawn(input);
+    let records = replica.meta().withdrawn_inputs(input);
+    let has_read = |refresh: &&StoredRefresh| {
+        if !withdrawn.spans().iter().any(|span| (span.first..span.at).contains(&refresh.up_to)) {
+            return false;
+        }
+        let Some(scanned) = replica.meta().scanned_times(refresh.load, input) else { return true };
+        records.iter().any(|(snapshots, times)| {
+            snapshots.contains(&refresh.up_to) && times.min <= scanned.max && scanned.min <= times.max
+        })
+    };
+    refreshes.iter().filter(has_read).map(|refresh| refresh.load).collect()
+}
+
+/// Whether a refresh is an input of new training sets, although it may be for a time whose rows were removed.
+fn is_retained(replica: &Replica, refresh: LoadId) -> bool {
+    let meta = replica.meta();
+    meta.level() >= Level::AGEING
+        && meta.load(refresh).is_some_and(|load| meta.expired_at(load.history, &load.record).is_none())
+}
+
+/// Names the refreshes that stay made from withdrawn rows, because the refreshes that they have read are expired and are not replaced.
+fn beyond_repair(
+    node: &Node,
+    view: &ViewDefinition,
+    inputs: &[ViewDefinition],
+    refreshes: &[StoredRefresh],
+    steps: &[Step],
+) -> Option<Notice> {
+    /// The most refreshes that the notice names.
+    const NAMED: usize = 10;
+    let replica = node.replica();
+    let has_expired_rows = |input: &&ViewDefinition| {
+        input.derived().is_some()
+            && replica.rows().history(input.history).is_some_and(|rows| rows.removal.is_some())
+    };
+    let input = inputs.iter().find(has_expired_rows)?;
+    let impact = WithdrawalImpact::at(node.meta(), u64::MAX);
+    let replaced: BTreeSet<LoadId> = steps.iter().filter_map(Step::replaces).collect();
+    let stays_wrong = |load: &LoadId| {
+        let record = replica.meta().load(*load).map(|state| state.record);
+        let behind = record.map(|record| impact.behind(&record)).unwrap_or_default();
+        behind.iter().any(|one| one.verdict == Verdict::Affected)
+            && !replaced.contains(load)
+            && is_retained(replica, *load)
+    };
+    let left: Vec<LoadId> = refreshes.iter().map(|refresh| refresh.load).filter(stays_wrong).collect();
+    if left.is_empty() {
+        return None;
+    }
+    let named: Vec<String> = left.iter().take(NAMED).map(|load| format!("load:l{}", load.0)).collect();
+    let message = format!(
+        "expired refreshes of {input} are not computed again; refreshes of {view} that were made from withdrawn rows stay until you \
+         withdraw them: {}, starting with {}",
+        left.len(),
+        named.join(", ")
+    );
+    Some(Notice { kind: NoticeKind::Removed, file: String::new(), column: String::new(), message, rows: 0 })
 }
 
 /// Leaves out the steps for times whose rows a retention has removed. They would replace results with empty ones.
@@ -131,7 +189,9 @@ fn skip_removed(
 ) -> Vec<Notice> {
     let removed_before = |view: &ViewDefinition| Some(replica.rows().history(view.history)?.removal?.before);
     let own = removed_before(view);
-    steps.retain(|step| Some(step.at) >= own);
+    steps.retain(|step| {
+        Some(step.at) >= own || step.replaces().is_some_and(|load| is_retained(replica, load))
+    });
     let removed = inputs.iter().filter_map(|input| Some((removed_before(input)?, input)));
     let Some((before, input)) = removed.max_by_key(|(before, _)| *before).filter(|_| !steps.is_empty())
     else {

@@ -61,7 +61,7 @@ impl Timeline {
         // Until when each time has had a refresh.
         let mut refreshed_until = BTreeMap::new();
         let meta = replica.meta();
-        for (load, state) in meta.loads().filter(|(_, load)| load.history == view.history) {
+        for (load, state) in meta.loads_of(view.history) {
             let until = refreshed_until.entry(state.refreshed_for).or_insert(TimestampUs::MIN);
             let is_repeated = *until > state.commit_time;
             *until = meta.withdrawn_at(state).unwrap_or(TimestampUs::MAX).max(*until);

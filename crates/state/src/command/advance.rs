@@ -1,5 +1,8 @@
 //! Commands that take effect once, because they move the stored position of a view.
 
+use std::collections::BTreeMap;
+
+use lineate_segment::segment::TimeRange;
 use lineate_types::{HistoryId, TimestampUs, ViewId};
 use minicbor::{Decode, Encode};
 
@@ -51,6 +54,11 @@ pub enum ViewPosition {
     #[doc(hidden)]
     #[n(3)]
     Source(#[n(0)] SourceStep),
+    /// Like [`Self::Changed`], with the event times of inputs that the result depends on. It depends on all rows of an input that is not
+    /// named. Only for [`Advance::next`]. Since level 16.
+    #[doc(hidden)]
+    #[n(4)]
+    Scanned(#[n(0)] RefreshPosition, #[n(1)] RefreshChange, #[n(2)] BTreeMap<HistoryId, TimeRange>),
 }
 
 /// What a command does to the refreshes of a derived view.
@@ -99,7 +107,7 @@ impl ViewPosition {
     /// The position that is stored.
     pub(crate) fn refresh(&self) -> RefreshPosition {
         match self {
-            Self::Refresh(position) | Self::Changed(position, _) => *position,
+            Self::Refresh(position) | Self::Changed(position, _) | Self::Scanned(position, ..) => *position,
             // No refresh has the number 0, so this position would be refused.
             Self::Unchanged { since, .. } => {
                 RefreshPosition { number: 0, at: *since, up_to: *since, period: None }
@@ -111,7 +119,11 @@ impl ViewPosition {
     }
 
     pub(crate) fn change(&self) -> Option<RefreshChange> {
-        if let Self::Changed(_, change) = self { Some(*change) } else { None }
+        if let Self::Changed(_, change) | Self::Scanned(_, change, _) = self { Some(*change) } else { None }
+    }
+
+    pub(crate) fn scanned(&self) -> Option<&BTreeMap<HistoryId, TimeRange>> {
+        if let Self::Scanned(_, _, scanned) = self { Some(scanned) } else { None }
     }
 }
 

@@ -56,6 +56,14 @@ pub(super) const POSITION: u8 = b'P';
 pub(super) const REFRESH: u8 = b'R';
 /// `D` load → what it has added to a derived view.
 pub(super) const REFRESH_LOAD: u8 = b'D';
+/// `Q` load → the event times that a refresh could read of its inputs.
+pub(super) const SCANNED_TIMES: u8 = b'Q';
+/// `B` record → the event times of a load or seal.
+pub(super) const EVENT_TIMES: u8 = b'B';
+/// `A` → for each history, the greatest event time of its loads and seals from before level 16.
+pub(super) const UNTIMED_ROWS: u8 = b'A';
+/// `U` history, commit time → what a retention has left.
+pub(super) const RETAINED: u8 = b'U';
 /// `w` commit time → a withdrawal.
 pub(super) const WITHDRAWAL: u8 = b'w';
 /// `W` project `/` name → a rule, check or monitor.
@@ -105,6 +113,20 @@ pub(super) fn refresh(history: HistoryId, at: TimestampUs) -> Vec<u8> {
 
 pub(super) fn refresh_load(load: LoadId) -> Vec<u8> {
     number(REFRESH_LOAD, &load.0.to_be_bytes())
+}
+
+pub(super) fn scanned_times(load: LoadId) -> Vec<u8> {
+    number(SCANNED_TIMES, &load.0.to_be_bytes())
+}
+
+pub(super) fn event_times(record: &Hash) -> Vec<u8> {
+    number(EVENT_TIMES, record.as_bytes())
+}
+
+pub(super) fn retained(history: HistoryId, at: TimestampUs) -> Vec<u8> {
+    let mut key = number(RETAINED, &history.0.to_be_bytes());
+    key.extend(at.0.to_be_bytes());
+    key
 }
 
 pub(super) fn withdrawal(at: TimestampUs) -> Vec<u8> {

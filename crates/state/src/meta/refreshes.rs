@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use lineate_storage::kv::{KvBatch, OrderedKv};
 use lineate_types::{HistoryId, TimestampUs};
 
-use super::{Meta, layout};
+use super::{LoadState, Meta, layout};
 use crate::{
     Error, LoadId, Refusal, Result, codec,
     command::{Advance, RefreshChange, RefreshPosition, ViewPosition},
@@ -56,6 +56,29 @@ impl Meta {
         self.refreshes.get(&history)
     }
 
+    /// The refreshes of a history from before level 7, which come before all others. Internal.
+    #[doc(hidden)]
+    pub fn undescribed_refreshes(&self, history: HistoryId) -> impl Iterator<Item = (LoadId, &LoadState)> {
+        self.loads_of(history).take_while(|(id, _)| self.refresh_change(*id).is_none())
+    }
+
+    /// The time of a refresh that hides all earlier ones from a reader at the event time `at`, with the snapshot `up_to`. Internal.
+    #[doc(hidden)]
+    pub fn hiding_refresh(
+        &self,
+        history: HistoryId,
+        at: TimestampUs,
+        up_to: TimestampUs,
+    ) -> Option<TimestampUs> {
+        let times = &self.refreshes(history)?.times;
+        let unseen: BTreeSet<TimestampUs> =
+            self.loads_after(history, up_to).filter_map(|(_, load)| load.refreshed_for).collect();
+        let last = times.range(..=at).copied().rfind(|time| !unseen.contains(time))?;
+        // A refresh from before level 7 can lack tombstones.
+        let mut undescribed = self.undescribed_refreshes(history);
+        undescribed.all(|(_, load)| load.refreshed_for.is_some_and(|time| time < last)).then_some(last)
+    }
+
     /// Checks that a view has the expected position. Returns its history.
     ///
     /// # Errors
@@ -63,6 +86,9 @@ impl Meta {
     pub(crate) fn check_advance(&self, step: &Advance) -> Result<HistoryId> {
         if step.next.change().is_some() {
             self.check_level(Level::REVISIONS, "changing a refresh")?;
+        }
+        if step.next.scanned().is_some() {
+            self.check_level(Level::AGEING, "recording the times that a refresh has read")?;
         }
         let view = self.catalog.views().find(|view| view.id == step.view);
         let view = view.ok_or_else(|| Error::no_view(step.view))?;
@@ -97,6 +123,9 @@ impl Meta {
         let Some(load) = load else { return };
         refreshes.times.insert(position.at);
         batch.put(layout::refresh(history, position.at), codec::encode(&(history, position.at)));
+        if let Some(scanned) = next.scanned() {
+            self.store_scanned_times(load, scanned, batch);
+        }
         if let Some(change) = next.change() {
             self.refresh_loads.insert(load, (position, change));
             batch.put(layout::refresh_load(load), codec::encode(&(load, position, change)));
@@ -110,13 +139,11 @@ impl Meta {
         at: TimestampUs,
         batch: &mut KvBatch,
     ) {
-        let mut loads = self
-            .loads
-            .values()
-            .filter(|load| load.history == history && load.refreshed_for.is_none_or(|time| time == at));
-        if loads.all(|load| self.withdrawn_at(load).is_some())
-            && let Some(refreshes) = self.refreshes.get_mut(&history)
-        {
+        let are_all_withdrawn = self
+            .loads_of(history)
+            .filter(|(_, load)| load.refreshed_for.is_none_or(|time| time == at))
+            .all(|(_, load)| self.withdrawn_at(load).is_some());
+        if are_all_withdrawn && let Some(refreshes) = self.refreshes.get_mut(&history) {
             refreshes.times.remove(&at);
             batch.delete(layout::refresh(history, at));
         }

@@ -123,6 +123,7 @@ impl Meta {
             meta.models.entry(key).or_default().push(state);
         }
         meta.check_recorded()?;
+        meta.restore_lineage_times(kv, tree)?;
         Ok(meta)
     }
 

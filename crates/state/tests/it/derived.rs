@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use expect_test::expect;
+use lineate_segment::segment::TimeRange;
 use lineate_state::{
     LoadId, Refusal,
     catalog::{
@@ -123,6 +124,39 @@ fn golden_bytes_of_changes_to_refreshes_which_need_level_7() {
         048302840214181e1482018101
     "#]]
     .assert_eq(&values.concat());
+}
+
+#[test]
+fn golden_bytes_of_scanned_times_which_need_level_16() {
+    let Command::Advance(step) = refresh(None, 1) else { unreachable!() };
+    let ViewPosition::Refresh(next) = step.next else { unreachable!() };
+    let times = TimeRange { min: TimestampUs(5), max: TimestampUs(10) };
+    let next = ViewPosition::Scanned(
+        next,
+        RefreshChange::Result { created: Some(TimestampUs(11)) },
+        [(HistoryId(1), times)].into(),
+    );
+    assert_eq!(line("scanned", &next).trim_end(), "scanned 0482048384010a181e0a8200810ba10182050a");
+    let command = Command::Advance(Advance { next, ..step });
+    let mut host = with_derived_view();
+    for level in [Level::REVISIONS, Level::AGEING] {
+        assert!(refusal(host.apply(command.clone())).to_string().contains("level"));
+        host.apply(Command::RaiseLevel(RaiseLevel {
+            level,
+            release: "test".into(),
+            nodes: [(1, level)].into(),
+        }));
+    }
+    assert!(matches!(host.apply(command), Reply::Loaded { .. }));
+    host.restart();
+    assert_eq!(host.store.meta.scanned_times(LoadId(1), HistoryId(1)), Some(times));
+    let stored = |kind: u8, id: &[u8]| {
+        let key: Vec<u8> = [kind].iter().chain(id).copied().collect();
+        hex::encode(host.kv.get(TREE, &key).expect("reads").expect("stored"))
+    };
+    let record = host.store.meta.load(LoadId(1)).expect("loaded").record;
+    assert_eq!(stored(b'Q', &1_u64.to_be_bytes()), "04a10182050a");
+    assert_eq!(stored(b'B', record.as_bytes()), "04822009");
 }
 
 #[test]

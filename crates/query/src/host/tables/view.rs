@@ -7,6 +7,7 @@ use arrow::{
     datatypes::{Schema, SchemaRef},
 };
 use lineate_node::{ViewRows, WantedRows, WantedVersions, history_schema, sql::QueryInput};
+use lineate_segment::segment::TimeRange;
 use lineate_types::{EntityKey, Revision, TimestampUs, ViewDefinition};
 
 use super::{Shows, Source, Table, TableName, Take, inputs, versioned, view_source::ViewSource};
@@ -146,6 +147,19 @@ impl ViewTable {
         self.versions == WantedVersions::All && self.events_at.is_none()
     }
 
+    /// The event times of the rows that can change what a scan for a refresh returns. `wanted` are those that its conditions allow.
+    fn deciding_times(&self, wanted: TimeRange) -> TimeRange {
+        let WantedVersions::LatestAt(at) = self.versions else {
+            // All versions of an event, and its tombstones, have one event time.
+            return TimeRange { min: wanted.min, max: wanted.max.min(self.session.present()) };
+        };
+        let unexpired = self.view.ttl.map(|ttl| at.saturating_sub(ttl));
+        let last_refresh =
+            self.session.served.node.meta().read().hiding_refresh(self.view.history, at, self.up_to);
+        // A row after the wanted times hides those within them, so the conditions give no upper bound.
+        TimeRange { min: unexpired.into_iter().chain(last_refresh).fold(wanted.min, Ord::max), max: at }
+    }
+
     /// All rows of the history, wanted or not.
     fn stored_rows(&self) -> u64 {
         let rows = self.session.served.node.rows();
@@ -182,10 +196,15 @@ impl Table for ViewTable {
             && session.derivation.is_none()
             && narrowed.is_none()
             && limit.is_none();
-        let wanted = match narrowed {
+        let mut wanted = match narrowed {
             Some(Narrowed { keys, event_times }) => WantedRows { versions: *versions, keys, event_times },
             None => WantedRows { versions: *versions, ..WantedRows::EVERYTHING },
         };
+        if let Some(derivation) = &session.derivation {
+            let deciding = self.deciding_times(wanted.event_times);
+            derivation.note_scan(view.history, deciding);
+            wanted.event_times.min = deciding.min;
+        }
         let rows = match (&wanted.keys, versions) {
             // Each key has at most one row.
             (Some(keys), WantedVersions::LatestAt(_)) => keys.len() as u64,

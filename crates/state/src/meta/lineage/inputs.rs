@@ -3,11 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lineate_ledger::{Record, record::Collection};
+use lineate_ledger::Record;
+use lineate_segment::segment::TimeRange;
 use lineate_types::{Hash, HistoryId, MatchMode, Name, TimestampUs, limits};
 
+use super::row_index::{ALL_TIMES, InputSearch, collect};
 use crate::{
     Result,
+    level::Level,
     meta::{Meta, unrecorded},
 };
 
@@ -26,6 +29,8 @@ impl Meta {
     /// size, each with inputs of one history in log order. Collections are nested if there are still too many. Full
     /// collections do not change while a history grows, so later training sets share them.
     ///
+    /// Since level 16, those are left out whose rows a retention had all removed by the snapshot.
+    ///
     /// # Errors
     /// [`crate::Error::Corrupt`]: a record is missing in the ledger.
     pub(super) fn inputs_at(
@@ -39,6 +44,51 @@ impl Meta {
 
     /// Like [`Self::inputs_at`]. Loads that were withdrawn by the snapshot are only inputs in mode `served`, where earlier labels see them.
     pub(super) fn inputs_in_mode(
+        &self,
+        project: &Name,
+        histories: &BTreeSet<HistoryId>,
+        snapshot: TimestampUs,
+        mode: Option<MatchMode>,
+    ) -> Result<Inputs> {
+        self.inputs_within(project, histories, snapshot, mode, None)
+    }
+
+    /// Like [`Self::inputs_in_mode`], for a reader that has `scanned` only some event times of some histories.
+    pub(super) fn inputs_within(
+        &self,
+        project: &Name,
+        histories: &BTreeSet<HistoryId>,
+        snapshot: TimestampUs,
+        mode: Option<MatchMode>,
+        scanned: Option<&BTreeMap<HistoryId, TimeRange>>,
+    ) -> Result<Inputs> {
+        if self.level() < Level::AGEING {
+            return self.untimed_inputs(project, histories, snapshot, mode);
+        }
+        let is_recorded = |id: &Hash| self.ledger.entry(id).is_some();
+        let mut search = InputSearch {
+            project,
+            snapshot,
+            sees_withdrawn: mode == Some(MatchMode::Served),
+            is_recorded: &is_recorded,
+            found: 0,
+            first_found: Vec::new(),
+            collections: Vec::new(),
+        };
+        let mut listed = BTreeSet::new();
+        for history in histories {
+            let Some(index) = self.lineage_times.histories.get(history) else { continue };
+            let wanted = scanned.and_then(|scanned| scanned.get(history)).copied().unwrap_or(ALL_TIMES);
+            listed.extend(index.search(&mut search, wanted));
+        }
+        if search.found <= limits::COLLECTION_MEMBERS {
+            return Ok(Inputs { collections: Vec::new(), listed: search.first_found.into_iter().collect() });
+        }
+        Ok(Inputs { collections: search.collections, listed })
+    }
+
+    /// The inputs below level 16, which every release must list alike.
+    fn untimed_inputs(
         &self,
         project: &Name,
         histories: &BTreeSet<HistoryId>,
@@ -87,15 +137,8 @@ impl Meta {
 
 /// Groups records in collections. A single remaining record is not put in a collection.
 fn group(project: &Name, records: &[Hash], collections: &mut Vec<Record>) -> Vec<Hash> {
-    let collect = |members: &[Hash]| {
-        if let [alone] = members {
-            return *alone;
-        }
-        let members = members.iter().copied().collect();
-        let collection = Record::Collection(Collection { project: project.clone(), members });
-        let id = collection.id();
-        collections.push(collection);
-        id
-    };
-    records.chunks(limits::COLLECTION_MEMBERS).map(collect).collect()
+    records
+        .chunks(limits::COLLECTION_MEMBERS)
+        .filter_map(|members| collect(project, members, collections))
+        .collect()
 }

@@ -6,5 +6,7 @@ pub(super) mod imports;
 mod inputs;
 pub(super) mod load;
 mod read_rows;
+pub(super) mod row_index;
+pub(super) mod row_times;
 pub(super) mod runs;
 pub(super) mod trained;

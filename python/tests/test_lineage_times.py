@@ -1,0 +1,60 @@
+"""A refresh depends on the loads that it could read, and `refresh --outdated` agrees."""
+
+import lineate
+import pytest
+from test_derived_views import day, derived, paid, payments, rows_at
+from test_refresh_order import last_load
+
+RECENT = "SELECT card_id, max(amount) AS top FROM {}__events WHERE paid_at > now() - INTERVAL '2 days' GROUP BY card_id"
+
+
+def daily(store: lineate.Store, name: str, sql: str, **options: str) -> list[str]:
+    """Loads a payment at noon of four days, and refreshes a view at each next midnight. Returns the loads."""
+    store.apply(payments(name, **options), derived(f"{name}_top", sql.format(name)), quiet=True)
+    loads = []
+    for number in range(1, 5):
+        store.ingest(name, [paid(1, number - 0.5, number)])
+        loads.append(last_load(store))
+        store.refresh(f"{name}_top", at=day(number))
+    return loads
+
+
+def repeated(store: lineate.Store, name: str) -> list[int]:
+    return [(one.at - day(0)).days for one in store.refresh_outdated(name)]
+
+
+def test_a_late_row_repeats_only_the_refreshes_that_read_its_time(shared):
+    daily(shared, "sliding", RECENT)
+    shared.apply(derived("sliding_twice", "SELECT card_id, 2 * top AS twice FROM sliding_top"), quiet=True)
+    for number in (2, 4):
+        shared.refresh("sliding_twice", at=day(number))
+    shared.push("sliding", [paid(2, 0.5, 7)])
+    assert repeated(shared, "sliding") == [1, 2, 2]
+    assert [rows_at(shared, "sliding_twice", day(4)), repeated(shared, "sliding")] == [[(1, 8)], []]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("name", "sql", "options", "days"),
+    [
+        ("bounded", RECENT, {}, [2, 3]),
+        ("expiring", "SELECT card_id, amount FROM {}", {"ttl": "1d"}, [2]),
+        # A later row hides the one that the condition wants.
+        ("hidden", "SELECT card_id, amount FROM {} WHERE paid_at < TIMESTAMP '2024-01-02 00:00:00'", {}, [2, 3, 4]),
+        ("rescanned", RECENT.replace("{}", "{0}") + " UNION ALL SELECT 9, count(*) FROM {0}__history", {}, [2, 3, 4]),
+    ],
+)
+def test_a_withdrawal_reaches_the_refreshes_that_are_then_replaced(shared, name, sql, options, days):
+    wrong = daily(shared, name, sql, **options)[1]
+    assert len(shared.withdraw(wrong, yes=True).computed) == len(days)
+    assert repeated(shared, name) == days
+    assert shared.withdraw(wrong, plan=True).computed == {}
+
+
+def test_a_replacement_is_an_input_wherever_it_has_taken_rows_away(shared):
+    first = daily(shared, "moved", RECENT)[0]
+    with pytest.warns(lineate.DataWarning, match="derived views keep"):
+        shared.ingest("moved", [paid(1, -100, 1)], replace=first, yes=True)
+    replacement = last_load(shared)
+    assert repeated(shared, "moved") == [1, 2]
+    assert len(shared.withdraw(replacement, plan=True).computed) == 2
