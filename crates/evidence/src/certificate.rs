@@ -1,5 +1,5 @@
 //! Finds out whether `leaks.py` can check a certificate: the evidence must have the hashes and definitions that it needs, and each view must
-//! still have the rows of all loads and seals that the training set has read, except erased ones.
+//! still have the rows of all loads and seals that the training set has read, except erased and expired ones.
 //!
 //! Deliberately absent: hashing the rows again, and comparing values. The server does that for `certify`.
 
@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use lineate_ledger::{
     Commitment, Entry, Record, SealedText,
     record::{Assertion, Dataset, View},
+    row_table::{HashOrigin, ROW_TABLE, RowTablePage},
 };
 use lineate_types::{Hash, MatchMode, TimestampUs};
 use minicbor::{Decoder, decode};
@@ -47,6 +48,10 @@ pub enum Obstacle {
     Unreadable(String),
     #[error("it is in parts, whose rows are outside the store")]
     InParts,
+    #[error("{0} has lost rows, and the others have no hash")]
+    RestUnhashed(String),
+    #[error("an erasure or a retention found that the rows of {0} did not match their hash")]
+    RestChanged(String),
 }
 
 /// The evidence of a training set.
@@ -80,6 +85,10 @@ struct Contents {
     erased_rows: BTreeMap<Hash, u64>,
     /// The last assertion about the remaining rows of each load or seal, with its commit time.
     remaining: BTreeMap<Hash, (Assertion, TimestampUs)>,
+    /// The place by which a row table knows each record.
+    places: BTreeMap<Hash, u64>,
+    /// The pages of row tables, each with the first view version of its history. `None` if the text is missing.
+    pages: Vec<(Hash, Option<RowTablePage>)>,
 }
 
 /// A load or a seal.
@@ -180,6 +189,10 @@ impl DatasetEvidence {
         let is_wanted = |view: &View| view.project == dataset.project && view.name.as_str() == name;
         let history = contents.history_since(self.view_record(name, version)?)?;
         let (mut inputs, mut newest) = (Vec::new(), version);
+        let is_first =
+            |id: &Hash| contents.view(id).is_ok_and(|view| is_wanted(view) && view.version == history);
+        let pages = contents.pages.iter().filter(|(about, _)| is_first(about));
+        let pages: Vec<Option<&RowTablePage>> = pages.map(|(_, page)| page.as_ref()).collect();
         for (id, record) in self.inputs()? {
             let (view, hashes, rows, origin, what) = match record {
                 Record::Load(load) => {
@@ -201,10 +214,20 @@ impl DatasetEvidence {
             };
             let written_to = contents.view(&view)?;
             if is_wanted(written_to) && contents.history_since(&view)? == history {
-                let rows = rows.saturating_sub(contents.erased_rows.get(id).copied().unwrap_or_default());
-                if rows > 0 {
-                    contents.check_hash_of_rows(id, hashes, &what)?;
-                }
+                let rows = match contents.rows_in_table(&pages, id, &what)? {
+                    Some(rows) => rows,
+                    None => {
+                        let rows =
+                            rows.saturating_sub(contents.erased_rows.get(id).copied().unwrap_or_default());
+                        let checked =
+                            if rows > 0 { contents.check_hash_of_rows(id, hashes, &what) } else { Ok(()) };
+                        match checked {
+                            Err(_) if pages.contains(&None) => return Err(Obstacle::RestUnhashed(what)),
+                            checked => checked?,
+                        }
+                        rows
+                    }
+                };
                 newest = newest.max(written_to.version);
                 inputs.push(Input { title: what, rows, origin });
             }
@@ -303,11 +326,24 @@ impl Contents {
         let subject = Hash::from_bytes(d.bytes()?.try_into().map_err(decode::Error::message)?);
         // The checkpoint with its key, and the key of the items.
         (0..3).try_for_each(|_| d.skip())?;
+        let mut first_records = 0;
+        let mut table_times = BTreeMap::new();
         for _ in 0..d.array()?.unwrap_or_default() {
             d.array()?;
             let entry = Entry::decode(d.bytes()?).map_err(decode::Error::message)?;
             let record = Record::decode(d.bytes()?).map_err(decode::Error::message)?;
+            let mut page_commitment = None;
+            contents.places.insert(entry.record, entry.seq.saturating_sub(first_records));
             match &record {
+                Record::Genesis(_) if entry.seq == first_records => first_records += 1,
+                Record::Assertion(said) if said.predicate.as_str() == ROW_TABLE => {
+                    page_commitment = said.value;
+                    if table_times.insert(said.about, entry.commit_time) != Some(entry.commit_time) {
+                        // Those of an earlier table.
+                        contents.pages.retain(|(about, _)| *about != said.about);
+                    }
+                    contents.pages.push((said.about, None));
+                }
                 Record::Erasure(erasure) => {
                     *contents.erased_rows.entry(erasure.about).or_default() +=
                         erasure.rows.unwrap_or_default();
@@ -325,6 +361,11 @@ impl Contents {
                 let salt: [u8; 32] = d.bytes()?.try_into().map_err(decode::Error::message)?;
                 let text = SealedText::new(salt, d.bytes()?).map_err(decode::Error::message)?;
                 contents.texts.insert(text.commitment());
+                if page_commitment == Some(text.commitment())
+                    && let Some((_, page)) = contents.pages.last_mut()
+                {
+                    *page = RowTablePage::read(text.text());
+                }
             }
             for _ in 0..d.array()?.unwrap_or_default() {
                 contents.definitions.insert(entry.record, d.bytes()?.to_vec());
@@ -364,6 +405,24 @@ impl Contents {
         d.array().map_err(unreadable)?;
         (0..position).try_for_each(|_| d.skip()).map_err(unreadable)?;
         Ok(d)
+    }
+
+    /// The number of rows that are left of a load or seal, if the row table of its history lists it.
+    fn rows_in_table(
+        &self,
+        pages: &[Option<&RowTablePage>],
+        id: &Hash,
+        what: &str,
+    ) -> Result<Option<u64>, Obstacle> {
+        let Some(&place) = self.places.get(id) else { return Ok(None) };
+        if pages.iter().flatten().any(|page| page.emptied.contains(place)) {
+            return Ok(Some(0));
+        }
+        match pages.iter().flatten().find_map(|page| page.entry(place)) {
+            Some(entry) if entry.origin == HashOrigin::Changed => Err(Obstacle::RestChanged(what.to_owned())),
+            Some(entry) if entry.hash.is_none() => Err(Obstacle::RestUnhashed(what.to_owned())),
+            entry => Ok(entry.map(|entry| entry.rows)),
+        }
     }
 
     /// Checks that the rows which a load or seal has now have a hash. `recorded` is that of its record.

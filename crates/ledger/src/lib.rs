@@ -28,6 +28,8 @@ pub mod index;
 pub mod merkle;
 pub mod record;
 pub mod render;
+#[doc(hidden)]
+pub mod row_table;
 pub mod sealed;
 
 pub use entry::Entry;

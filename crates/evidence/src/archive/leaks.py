@@ -4,7 +4,7 @@ if features are computed on demand, or aggregates have expressions.
 usage: python leaks.py [VKEY]
 
 `lineate dataset certify` wrote everything that it needs beside it. First it checks that the rows in views/ are those whose hashes the ledger
-got when they arrived. If an erasure has removed some of them, it checks the hash of the others, and says since when they are unchanged.
+got when they arrived. If some of them were erased or have expired, it checks the hash of the others, and says since when they are unchanged.
 Then it finds for each label what was known at its time: the newest row of the entity among those known by then. Any
 other value in the training set is named. Rows without a created time are assumed to be known at their event time. Aggregates of the events that
 were known are computed again, and so is what is computed on demand. The query of a derived view is not run again, and the output says so.
@@ -16,6 +16,7 @@ It does not pass: if nothing else is wrong, the exit code is 2.
 VKEY is the public key that you trust, as for verify.py.
 """
 
+import bisect
 import calendar
 import contextlib
 import copy
@@ -59,6 +60,9 @@ ARROW_TYPES = {"bytes": pa.binary(), "timestamp": pa.timestamp("us", "UTC"), "da
 ARROW_TYPES["duration(us)"] = pa.duration("us")
 # What a list of keys returns, and how many fields a feature of a service has, and an on-demand one.
 POOLED_LIST, POOLED_AVG, FEATURE_FIELDS, ON_DEMAND_FIELDS = 0, 1, 7, 5
+# What the hash in a row table proves about the time before it, by its origin.
+COMPARED = "the store says that until then they matched the hash from their arrival"
+ORIGINS = {0: COMPARED, 1: "the store once hashed them without comparing them with the hash from their arrival"}
 # The input of an expression with the time of the label. The pattern finds its calls, and the texts and comments in which they are none.
 AS_OF = "as_of()"
 CALLS = re.compile(r"""('[^']*'|"[^"]*"|--[^\n]*|/\*.*?\*/)|\bas_of\s*\(\s*\)""", re.IGNORECASE | re.DOTALL)
@@ -76,6 +80,8 @@ class Evidence:
         self.records, self.forms, self.texts = {}, {}, {}
         # The position and the commit time of each record, the number of its erased rows, and the last assertion about the others.
         self.entries, self.erased, self.remaining = {}, {}, {}
+        # The records with pages of row tables, and the number of genesis records at the start of the ledger.
+        self.pages, self.first_records = [], 0
         for entry, record, texts, forms in evidence[3]:
             _, position, kind, record_id, committed = list(cbor2.loads(entry).values())[:5]
             fields = cbor2.loads(record)[2]
@@ -84,6 +90,10 @@ class Evidence:
                 self.erased[fields[1]] = self.erased.get(fields[1], 0) + fields.get(5, 0)
             elif kind == "assertion" and fields[2] in ("remaining_rows", "unverified_rows", "changed_rows"):
                 self.remaining[fields[1]] = record_id
+            elif kind == "assertion" and fields[2] == "row_table":
+                self.pages.append(record_id)
+            elif kind == "genesis" and position == self.first_records:
+                self.first_records += 1
             for salt, text in texts:
                 self.texts[blake3.blake3(salt + text, derive_key_context=verify.SEALED).digest()] = text
             for form in forms:
@@ -105,14 +115,30 @@ class Evidence:
             predicates.append(self.records[earlier][1][2])
             earlier = self.records[earlier][1].get(4)
         expect("changed_rows" not in predicates, f"an erasure found that the rows of {name} were changed")
-        position, committed = self.entries[last]
-        time = datetime.datetime(1970, 1, 1) + datetime.timedelta(microseconds=committed)
-        order = "before" if position < self.created else "after"
         if "unverified_rows" in predicates:
             before = "an operator recorded a hash without comparing them with the one from their arrival"
         else:
-            before = "the store says that until then they matched the hash from their arrival"
-        return self.records[last][1][3], f"unchanged since {time:%Y-%m-%dT%H:%M:%S.%fZ}, {order} the training set was made; {before}"
+            before = COMPARED
+        return self.records[last][1][3], f"{self.unchanged_since(last)}; {before}"
+
+    def unchanged_since(self, record: bytes) -> str:
+        position, committed = self.entries[record]
+        time = datetime.datetime(1970, 1, 1) + datetime.timedelta(microseconds=committed)
+        order = "before" if position < self.created else "after"
+        return f"unchanged since {time:%Y-%m-%dT%H:%M:%S.%fZ}, {order} the training set was made"
+
+    def row_table(self, view: list) -> tuple[dict[int, list], list[list[int]], str]:
+        """The entries of the row table of a view by their places, the spans of places without rows, and since when the table holds."""
+        entries, emptied, since = {}, [], ""
+        for page in sorted(self.pages, key=self.entries.get):
+            fields = self.records[page][1]
+            _, first = self.records[fields[1]]
+            if (first[0], first[1], first[2]) == history(view) and fields[3] in self.texts:
+                listed, spans = cbor2.loads(self.texts[fields[3]])
+                entries |= {entry[0]: entry for entry in listed}
+                emptied += spans
+                since = self.unchanged_since(page)
+        return entries, sorted(emptied), since
 
     def inputs(self, view: list) -> list[tuple[bytes, str, dict]]:
         """The loads and seals that the training set has read from the history of a view. Those behind a derived view are not among them."""
@@ -183,13 +209,30 @@ def visible(rows: pa.Table, dataset: dict) -> int:
 def check_rows(evidence: Evidence, view: list, rows: pa.Table) -> list[str]:
     """Checks that the rows are those of the recorded loads and streams. Says how many the training set could see, and what was erased."""
     seen, erasures = 0, []
+    table, emptied, since = evidence.row_table(view)
+    # The numbers of lost and remaining rows of the loads and streams in the row table, by what is proven about the remaining ones.
+    thinned: dict[str, list[tuple[int, int]]] = {}
     for record, kind, fields in evidence.inputs(view):
         is_load, names = kind == "load", columns(evidence.form(fields[1]))
         name = f"load {fields[3]}" if is_load else "a stream"
         part = arrived(rows, kind, fields)
         count, commitment = (fields[4], fields[6]) if is_load else (fields[5], fields[7])
-        erased = evidence.erased.get(record, 0)
-        count -= erased
+        place = evidence.entries[record][0] - evidence.first_records
+        span = bisect.bisect(emptied, [place, NEVER])
+        if span and place <= emptied[span - 1][1]:
+            expect(len(part) == 0, f"{view[1]} has rows of {name}, which has lost all its rows")
+            thinned.setdefault("", []).append((count, 0))
+            continue
+        erased, entry = 0, table.get(place)
+        if entry:
+            expect(entry[2] in ORIGINS, f"the store found that the rows of {name} in {view[1]} were changed")
+            expect(optional(entry, 3) is not None, f"the remaining rows of {name} in {view[1]} have no hash")
+            expect(entry[1] <= count, f"{name} in {view[1]} has more rows than it brought")
+            thinned.setdefault(f"{since}; {ORIGINS[entry[2]]}", []).append((count - entry[1], entry[1]))
+            count = entry[1]
+        else:
+            erased = evidence.erased.get(record, 0)
+            count -= erased
         expect(len(part) == count, f"{len(part)} of the {count} rows of {name} are in {view[1]}; were old rows removed?")
         if erased and not count:
             erasures.append(f"all {erased} rows of {name} were erased")
@@ -203,9 +246,13 @@ def check_rows(evidence: Evidence, view: list, rows: pa.Table) -> list[str]:
         else:
             names += [("__commit_time", "timestamp"), ("__ordinal", "int64")]
         found = table_hash([(column, type_name, part[column]) for column, type_name in names])
-        expect([found] == evidence.hashes(commitment), f"the rows of {name} in {view[1]} were changed")
+        expect([found] == ([entry[3]] if entry else evidence.hashes(commitment)), f"the rows of {name} in {view[1]} were changed")
         seen += visible(part, evidence.dataset)
     expect(seen == visible(rows, evidence.dataset), f"{view[1]} has rows that the ledger does not know")
+    for proven, counts in thinned.items():
+        lost, left = map(sum, zip(*counts))
+        said = f"{lost} rows of {len(counts)} of its loads and streams were erased or have expired"
+        erasures.append(f"{said}, and the other {left} are {proven}" if proven else f"all {said}")
     return [f"{seen} rows are those that the ledger recorded", *erasures]
 
 

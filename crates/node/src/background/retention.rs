@@ -15,7 +15,7 @@
 
 use std::time::Duration;
 
-use lineate_replica::{Replica, system};
+use lineate_replica::{Cancellation, Replica, system};
 use lineate_segment::{
     Rank,
     merge::merge_runs,
@@ -29,11 +29,11 @@ use lineate_state::{
     rows::{History, OldRowsRemoval},
 };
 use lineate_storage::blob::Lease;
-use lineate_types::{DurationUs, HistoryId, TimestampUs};
+use lineate_types::{DurationUs, Hash, HistoryId, TimestampUs};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::{Compactor, Sealer, event_copies::is_incomplete};
+use super::{Compactor, RowHashes, Sealer, event_copies::is_incomplete};
 use crate::{Error, Result, api::Freshness, work::low_priority::spawn_low_priority};
 
 /// How often to look for old rows.
@@ -244,16 +244,17 @@ impl OldRowRemover {
 
         commands.copy_replacements(&lease, &outputs).await?;
         let text = format!("{removed} rows with an event time before {before} were removed");
-        let texts = commands.store_texts(&system(), &[text.as_bytes()]).await?.with(&lease);
-        let [note] = *texts.commitments() else {
-            return Err(Error::Internal("a text has no commitment".into()));
+        // The note gets its commitment when it is stored.
+        let note = Hash::from_bytes([0; 32]);
+        let removal = RemoveOldRows { history, before, inputs: old.numbers, outputs, note, table: None };
+        let hashes = RowHashes::new(self.replica.clone(), self.compactor.clone());
+        let answer = if hashes.may_have_table(history) {
+            hashes
+                .commit_retention(&lease, removal, &old.infos, text, &Cancellation::from(stop.clone()))
+                .await
+        } else {
+            self.commit_without_table(&lease, removal, &old.infos, &text).await
         };
-        let replaced: Vec<_> = old.infos.iter().flat_map(|info| [info.segment, info.key_index]).collect();
-        let retired = blobs.retire(replaced).await?;
-        let command =
-            Command::RemoveOldRows(RemoveOldRows { history, before, inputs: old.numbers, outputs, note });
-        let answer = commands.propose_with_texts(texts, None, command).await;
-        retired.release(&answer);
         if let Err(Error::Refused(Refusal::SegmentsReplaced { .. })) = &answer {
             // Another leader has changed the segments.
             return Ok(0);
@@ -262,6 +263,27 @@ impl OldRowRemover {
         tracing::info!(rows = removed.cast_signed(), "old rows removed");
         self.replica.remove_garbage().await?;
         Ok(removed)
+    }
+
+    /// Commits a removal with the commitment to `text` as its note. `inputs` are the segments that it replaces.
+    async fn commit_without_table(
+        &self,
+        lease: &Lease,
+        removal: RemoveOldRows,
+        inputs: &[SegmentInfo],
+        text: &str,
+    ) -> Result<()> {
+        let Replica { blobs, commands, .. } = &self.replica;
+        let texts = commands.store_texts(&system(), &[text.as_bytes()]).await?.with(lease);
+        let [note] = *texts.commitments() else {
+            return Err(Error::Internal("a text has no commitment".into()));
+        };
+        let replaced: Vec<_> = inputs.iter().flat_map(|info| [info.segment, info.key_index]).collect();
+        let retired = blobs.retire(replaced).await?;
+        let command = Command::RemoveOldRows(RemoveOldRows { note, ..removal });
+        let answer = commands.propose_with_texts(texts, None, command).await;
+        retired.release(&answer);
+        answer.map(drop)
     }
 
     /// Writes the newer rows of each segment as a new segment. Segments without newer rows are not read.
@@ -349,6 +371,14 @@ mod tests {
         remover.remove_old(history, &CancellationToken::new()).await.expect("removes");
         let status = node.health().status();
         assert_eq!((status.open_rows, status.sealed_rows), (0, 0));
+        {
+            let meta = remover.replica.meta();
+            let seals = meta.row_arrivals(history);
+            let table = meta.row_table(history).expect("a table");
+            assert_eq!(seals.iter().filter(|seal| table.emptied.contains(seal.place)).count(), 2);
+            assert_eq!(meta.ledger().replaced_pages().len(), 1);
+        }
+        assert_eq!(remover.replica.erasure_count(), 0, "backups must not take a retention for an erasure");
         node.shutdown().await.expect("stops");
     }
 }

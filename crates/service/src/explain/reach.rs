@@ -90,7 +90,7 @@ impl Reach {
         };
         for (_, load) in meta.loads() {
             if verdict_of(&load.record, load.commit_time) != Verdict::NotAffected {
-                reach.rows(load.history, load.commit_time).has_erased |= meta.erased_rows(&load.record) > 0;
+                reach.rows(load.history, load.commit_time).has_erased |= meta.has_erased_rows(&load.record);
             }
         }
         for (_, load) in meta.loads() {
@@ -146,7 +146,7 @@ impl Reach {
             let id = reached.node.id;
             let Some(Record::Seal(seal)) = app.records().record(&id)? else { continue };
             let Some(history) = histories.get(&seal.view).copied() else { continue };
-            let has_erased = app.node().meta().read().erased_rows(&id) > 0;
+            let has_erased = app.node().meta().read().has_erased_rows(&id);
             // A seal that the walk starts at can have other rows, too.
             if start.records.contains(&id) && start.pushed_to.contains(&history) {
                 self.rows(history, *start.commits.start()).has_erased |= has_erased;

@@ -44,6 +44,7 @@ fn remove_old(before: i64, inputs: &[u64], outputs: &[SegmentInfo]) -> Command {
         inputs: inputs.to_vec(),
         outputs: outputs.to_vec(),
         note: hash(70),
+        table: None,
     })
 }
 

@@ -226,6 +226,7 @@ fn remove_old(host: &mut Host) {
         inputs,
         outputs,
         note: hash(63),
+        table: None,
     }));
     assert!(matches!(reply, Reply::Recorded { .. }), "{reply:?}");
 }

@@ -58,7 +58,8 @@ struct QuerySearch<'a> {
     found: FoundQueries,
 }
 
-/// Searches all records. `losing` are training sets that count as having lost rows. Reads from disk.
+/// Searches the new records, and those in which an earlier search saw a query.
+/// `losing` are training sets that count as having lost rows. Reads from disk.
 ///
 /// # Errors
 /// The caller disconnected, or a text is on nodes that cannot be reached.
@@ -72,30 +73,35 @@ pub(crate) fn find_queries(
     let entities = entities(node, wanted);
     let mut search =
         QuerySearch { node, entities, losing, labels: BTreeSet::new(), found: FoundQueries::default() };
+    let (searched, known) = node.erasures().row_eraser().query_index();
     let size = node.meta().read().ledger().size();
+    let total = size.saturating_sub(searched) + known.len() as u64;
+    let mut with_queries = Vec::new();
     // Newest first, so that a training set comes before the source of its labels.
-    for (done, seq) in (1..).zip((0..size).rev()) {
+    for (done, seq) in (1..).zip((searched..size).rev().chain(known)) {
         cancellation.check()?;
         if done % RECORDS_PER_REPORT == 0 {
             progress(Progress {
                 phase: "searching queries",
                 done,
-                total: Some(size),
+                total: Some(total),
                 unit: "records",
                 rows: 0,
             });
         }
         let entry = node.meta().read().ledger().entry_at(seq);
-        let has_no_query = |kind| matches!(kind, Kind::Load | Kind::Seal | Kind::Collection | Kind::Erasure);
+        let has_no_query = |kind| !matches!(kind, Kind::Dataset | Kind::Source | Kind::Run | Kind::RunEvent);
         let Some(entry) = entry.filter(|entry| !has_no_query(entry.kind)) else { continue };
         match search.search_record(entry.record) {
             Err(error) if error.kind() == ErrorKind::Corrupt => {
                 tracing::warn!(record = %entry.record, %error, "a record cannot be searched for erased keys");
                 search.found.damaged.insert(entry.record);
+                with_queries.push(seq);
             }
-            searched => searched?,
+            may_have_query => with_queries.extend(may_have_query?.then_some(seq)),
         }
     }
+    node.erasures().row_eraser().set_query_index(size, with_queries);
     Ok(search.found)
 }
 
@@ -145,16 +151,19 @@ fn entities(node: &Node, wanted: &WantedKeys) -> Vec<Entity> {
 }
 
 impl QuerySearch<'_> {
-    fn search_record(&mut self, id: Hash) -> Result<()> {
-        let Some(record) = self.record(&id)?.filter(|_| !self.labels.contains(&id)) else { return Ok(()) };
-        let Some(project) = record.project() else { return Ok(()) };
+    /// Returns whether a search for other keys may find something in the record.
+    fn search_record(&mut self, id: Hash) -> Result<bool> {
+        let Some(record) = self.record(&id)?.filter(|_| !self.labels.contains(&id)) else { return Ok(true) };
+        let Some(project) = record.project() else { return Ok(false) };
+        let mut may_have_query = false;
         let mut texts: Vec<Commitment> = Vec::new();
         match &record {
             Record::Dataset(dataset) => {
                 return dataset
                     .spine
                     .sources()
-                    .try_for_each(|source| self.search_labels(id, source, project));
+                    .try_for_each(|source| self.search_labels(id, source, project))
+                    .map(|()| true);
             }
             _ if record.foreign().is_some_and(|foreign| foreign.event.is_some()) => {}
             Record::Source(source) => texts.push(source.path),
@@ -171,14 +180,14 @@ impl QuerySearch<'_> {
                 })
             };
             let is_path = matches!(record, Record::Source(_));
-            let is_found = |text: String| {
-                queries_in(&text).iter().any(has_key) || is_path && self.has_key_in_path(&text, project)
-            };
-            if self.text(text)?.is_some_and(is_found) {
+            let Some(words) = self.text(text)? else { continue };
+            let queries = queries_in(&words);
+            may_have_query |= !queries.is_empty() || (is_path && words.contains(['=', '%']));
+            if queries.iter().any(has_key) || is_path && self.has_key_in_path(&words, project) {
                 self.found.texts.entry(id).or_default().insert(text.0);
             }
         }
-        Ok(())
+        Ok(may_have_query)
     }
 
     fn search_labels(&mut self, dataset: Hash, source: Hash, project: &Name) -> Result<()> {

@@ -72,6 +72,8 @@ pub struct RowEraser {
     turn: Arc<Mutex<()>>,
     /// The erasures that only wait for lost segments, as far as this process knows.
     waiting: Arc<parking_lot::Mutex<BTreeMap<u64, Vec<LostSegment>>>>,
+    /// See [`Self::query_index`].
+    query_index: Arc<parking_lot::Mutex<(u64, Vec<u64>)>>,
 }
 
 /// A lost segment that may have rows to erase.
@@ -112,7 +114,14 @@ struct Searched {
 
 impl RowEraser {
     pub(in crate::background) fn new(replica: Replica, sealer: Sealer, compactor: Compactor) -> Self {
-        Self { replica, sealer, compactor, turn: Arc::default(), waiting: Arc::default() }
+        Self {
+            replica,
+            sealer,
+            compactor,
+            turn: Arc::default(),
+            waiting: Arc::default(),
+            query_index: Arc::default(),
+        }
     }
 
     /// Waits until no other task erases rows. Hold the guard from [`Self::begin`] to [`Self::finish`].
@@ -124,6 +133,18 @@ impl RowEraser {
     #[doc(hidden)]
     pub fn row_hashes(&self) -> RowHashes {
         RowHashes::new(self.replica.clone(), self.compactor.clone())
+    }
+
+    /// How many records this process has searched for queries, and the positions of those that may have one, newest first. Internal.
+    #[doc(hidden)]
+    pub fn query_index(&self) -> (u64, Vec<u64>) {
+        self.query_index.lock().clone()
+    }
+
+    /// Replaces [`Self::query_index`] after a search. Internal.
+    #[doc(hidden)]
+    pub fn set_query_index(&self, searched: u64, with_queries: Vec<u64>) {
+        *self.query_index.lock() = (searched, with_queries);
     }
 
     /// The erasures that had one of some keys. Blocks. Internal.
@@ -347,6 +368,8 @@ impl RowEraser {
             self.sealer.seal(&[history], TimestampUs::MAX).await?;
             let Searched { affected, lost } = self.find(history, wanted, progress, cancellation).await?;
             if affected.is_empty() {
+                // An interrupted attempt may have left some.
+                self.row_hashes().erase_old_hashes(erasure, history).await?;
                 return Ok(lost);
             }
             match self.replace(erasure, history, affected, progress, cancellation).await {
@@ -412,37 +435,40 @@ impl RowEraser {
         let mut found = RowsOfKeys::default();
         affected.iter().for_each(|segment| found.add(&segment.found));
         let rows = found.rows().cast_signed();
-        let (records, texts) = {
-            let meta = self.replica.meta();
-            let records = meta.records_of_rows(history, &found.commits);
-            let mut texts = BTreeSet::new();
-            for record in records.keys() {
-                texts.extend(meta.hashes_of_rows(record)?);
-            }
-            (records, texts)
-        };
-        let hashes = self.row_hashes();
-        let remaining = hashes.of_remaining(history, &records, found, progress, cancellation).await?;
-        let (remaining, new_texts) = hashes.sealed(&lease, remaining).await?.unzip();
-        let files = |info: &SegmentInfo| [info.segment, info.key_index];
-        let others = OtherBlobs {
-            named: outputs.iter().flat_map(files).chain(new_texts.map(|texts| texts.blob)).collect(),
-            dropped: affected.iter().flat_map(|segment| files(&segment.info)).collect(),
-            texts: new_texts,
-        };
+        let records = self.replica.meta().records_of_rows(history, &found.commits);
         let inputs = affected.iter().map(|Affected { number, info, .. }| ErasedSegment {
             number: *number,
             segment: info.segment,
             key_index: info.key_index,
         });
-        let step = HistoryErasure {
+        let mut step = HistoryErasure {
             erasure,
             history,
             inputs: inputs.collect(),
             outputs,
             records,
             rewritten: Vec::new(),
-            remaining,
+            remaining: None,
+            table: None,
+        };
+        let hashes = self.row_hashes();
+        if hashes.needs_table(history, &step.records) {
+            hashes.commit_erasure(&lease, step, found, progress, cancellation).await?;
+            tracing::info!(%history, rows, "rows erased");
+            return hashes.erase_old_hashes(erasure, history).await;
+        }
+        let mut texts = BTreeSet::new();
+        for record in step.records.keys() {
+            texts.extend(self.replica.meta().hashes_of_rows(record)?);
+        }
+        let remaining = hashes.of_remaining(history, &step.records, found, progress, cancellation).await?;
+        let (remaining, new_texts) = hashes.sealed(&lease, remaining).await?.unzip();
+        step.remaining = remaining;
+        let files = |info: &SegmentInfo| [info.segment, info.key_index];
+        let others = OtherBlobs {
+            named: step.outputs.iter().flat_map(files).chain(new_texts.map(|texts| texts.blob)).collect(),
+            dropped: affected.iter().flat_map(|segment| files(&segment.info)).collect(),
+            texts: new_texts,
         };
         let command = |rewritten, _| {
             Command::EraseRows(RowErasureStep::History(HistoryErasure { rewritten, ..step.clone() }))

@@ -1,6 +1,9 @@
 //! Compares the rows of loads and seals with their hashes, and hashes what erasures leave of them
 //! (`docs/design/erasure-and-backup.md#hashes-of-the-remaining-rows`).
 
+mod next_table;
+mod stored_table;
+
 use std::{
     cell::Cell,
     collections::{BTreeMap, BTreeSet},
@@ -11,9 +14,10 @@ use std::{
 
 use arrow::datatypes::SchemaRef;
 use lineate_ledger::{
-    Record,
+    Commitment, Record,
     document::ContentHashes,
-    record::{Erasure, Kind},
+    record::Erasure,
+    row_table::{HashOrigin, RowTableEntry},
 };
 use lineate_replica::{Cancellation, Replica};
 use lineate_segment::{Rank, Segment, run::RowSource, schema::ViewSchema};
@@ -25,6 +29,7 @@ use lineate_state::{
 use lineate_storage::blob::Lease;
 use lineate_types::{ErrorKind, HasKind, Hash, HistoryId, Name, Principal, TimestampUs, limits};
 
+use self::{next_table::LeavingRows, stored_table::OpenedRowTable};
 use super::{
     row_hasher::{Digest, Digests, RowHasher},
     rows_of_keys::RowsOfKeys,
@@ -87,9 +92,14 @@ struct Recorded {
     id: Hash,
     title: String,
     commits: RangeInclusive<TimestampUs>,
-    /// The rows that no erasure has taken.
+    /// The rows that are known to be left.
     rows: u64,
     hash: Option<Hash>,
+    origin: HashOrigin,
+    /// By which a row table knows it.
+    place: u64,
+    /// Whether records of erased rows are about it.
+    has_erasures: bool,
 }
 
 /// Why the rows of a load or seal are not those that were recorded.
@@ -107,7 +117,7 @@ type Outcome = (Recorded, Verified);
 type OrDamage<T> = std::result::Result<T, String>;
 
 impl RowHashes {
-    pub(super) fn new(replica: Replica, compactor: Compactor) -> Self {
+    pub(in crate::background) fn new(replica: Replica, compactor: Compactor) -> Self {
         Self { replica, compactor }
     }
 
@@ -139,7 +149,7 @@ impl RowHashes {
         Ok(report)
     }
 
-    /// Records the hashes of the rows that erasures have left of a history without one. Nothing shows that these rows are unchanged, and
+    /// Records the hashes of the rows that erasures or retentions have left of a history without one. Nothing shows that these rows are unchanged, and
     /// the records say so.
     ///
     /// # Errors
@@ -154,6 +164,9 @@ impl RowHashes {
         self.replica.require_level(Level::REMAINING_ROWS).await?;
         let agent = self.replica.commands.agent(principal).await?;
         let _alone = self.compactor.lock().await;
+        if self.needs_table(history, &BTreeMap::new()) {
+            return self.complete_table(agent, history, progress, stop).await;
+        }
         let mut records = {
             let meta = self.replica.meta();
             meta.records_by_history(|of, record| of == history && meta.erased_rows(record) > 0)
@@ -189,49 +202,48 @@ impl RowHashes {
     /// # Errors
     /// A record is lost or damaged.
     pub fn left_without_hash(&self, erasure: u64) -> Result<Vec<(Option<Name>, String)>> {
-        let (known, thinned) = {
+        let order = self.replica.rows().erasures().get(erasure).map(|known| known.order);
+        let Some(order) = order else { return Ok(Vec::new()) };
+        let thinned: BTreeSet<HistoryId> = {
             let rows = self.replica.rows();
-            let thinned = rows.histories().filter(|(_, history)| history.removal.is_some());
-            let thinned: BTreeSet<HistoryId> = thinned.map(|(id, _)| id).collect();
-            (rows.erasures().get(erasure).map(|known| (known.began, known.order)), thinned)
+            rows.histories().filter(|(_, history)| history.removal.is_some()).map(|(id, _)| id).collect()
         };
+        let mut unhashed = self.unhashed_in_tables(&order)?;
         let meta = self.replica.meta();
-        let Some((began, order)) = known.filter(|_| meta.level() >= Level::REMAINING_ROWS) else {
+        if meta.level() < Level::REMAINING_ROWS {
             return Ok(Vec::new());
-        };
-        let thinned: BTreeSet<Hash> = meta
-            .records_by_history(|history, _| thinned.contains(&history))
-            .into_values()
-            .flatten()
-            .collect();
-        let mut messages = Vec::new();
-        for entry in meta.ledger().entries_of(Kind::Erasure).filter(|entry| entry.commit_time > began) {
-            let Record::Erasure(Erasure { project, about, texts, order: Some(found), rows: Some(_), .. }) =
+        }
+        for entry in meta.ledger().erasures_around(Commitment(order)) {
+            let Record::Erasure(Erasure { about, texts, order: Some(found), rows: Some(_), .. }) =
                 meta.ledger().record_of(&entry)?
             else {
                 continue;
             };
-            let node = meta.ledger().graph().node(about);
-            let Some(node) = node.filter(|node| matches!(node.kind, Some(Kind::Load | Kind::Seal))) else {
-                continue;
-            };
-            if found.0 != order || texts.is_empty() {
+            let history = meta.view_written_by(&about).and_then(|view| meta.history_of_view_record(&view));
+            let Some(history) = history else { continue };
+            if found.0 != order || texts.is_empty() || meta.row_table_listing(&about).is_some() {
                 continue;
             }
-            let problem = match meta.hash_of_rows(&about)? {
-                RowsHash::Changed => {
-                    "did not match their hash, so they were changed after they arrived; they get no new hash, and no training set \
-                     that reads them can be certified"
+            match meta.hash_of_rows(&about)? {
+                RowsHash::Changed => unhashed.push((about, true)),
+                RowsHash::Erased if meta.remaining_rows(&about) > 0 && !thinned.contains(&history) => {
+                    unhashed.push((about, false));
                 }
-                RowsHash::Erased if meta.remaining_rows(&about) > 0 && !thinned.contains(&about) => {
-                    "could not be compared with their hash, so they have none now; run `lineate verify`, and then `lineate rehash` \
-                     for their view"
-                }
-                _ => continue,
-            };
-            messages.push((Some(project), format!("the rows of {} {problem}", node.title())));
+                _ => {}
+            }
         }
-        Ok(messages)
+        let message = |(record, is_changed): (Hash, bool)| {
+            let node = meta.ledger().graph().node(record)?;
+            let problem = if is_changed {
+                "did not match their hash, so they were changed after they arrived; they get no new hash, and no training set \
+                 that reads them can be certified"
+            } else {
+                "could not be compared with their hash, so they have none now; run `lineate verify`, and then `lineate rehash` \
+                 for their view"
+            };
+            Some((node.project.clone(), format!("the rows of {} {problem}", node.title())))
+        };
+        Ok(unhashed.into_iter().filter_map(message).collect())
     }
 
     /// Hashes the rows that some loads and seals keep, if all their rows match their hash. Those that were changed have no digest. `losing`
@@ -253,6 +265,7 @@ impl RowHashes {
             left.filter(|(_, rows)| *rows > 0 && meta.level() >= Level::REMAINING_ROWS).collect()
         };
         let opened = self.open(history, left.keys().copied().collect(), |recorded| recorded.hash.is_some());
+        let erased = Arc::new(LeavingRows::Erased { rows: erased, losing: losing.clone() });
         let mut remaining = Vec::new();
         for (Recorded { id, title, .. }, outcome) in opened.await?.hash(Some(erased), progress, stop).await? {
             let expected = left.get(&id).copied().unwrap_or_default();
@@ -319,7 +332,7 @@ impl Opened {
         let groups = groups(replica, history, records, is_wanted)?;
         let (loads, upgraded_until) = {
             let meta = replica.meta();
-            let loads = meta.loads().filter(|(_, load)| load.history == history);
+            let loads = meta.loads_of(history);
             (loads.map(|(_, load)| load.commit_time).collect(), meta.ledger().upgraded_until())
         };
         let _opening = replica.blobs.pin();
@@ -342,7 +355,7 @@ impl Opened {
     /// Hashes all its loads and seals. Without `erased`, no row counts as staying.
     async fn hash(
         mut self,
-        erased: Option<RowsOfKeys>,
+        erased: Option<Arc<LeavingRows>>,
         progress: &OnProgress,
         stop: &Cancellation,
     ) -> Result<Vec<Outcome>> {
@@ -357,7 +370,7 @@ impl Opened {
             };
             let mut outcomes = Vec::new();
             for group in groups {
-                outcomes.extend(self.hash_group(group, erased.as_ref(), &proceed)?);
+                outcomes.extend(self.hash_group(group, erased.as_deref(), &proceed)?);
             }
             Ok(outcomes)
         });
@@ -367,7 +380,7 @@ impl Opened {
     fn hash_group(
         &self,
         group: Group,
-        erased: Option<&RowsOfKeys>,
+        erased: Option<&LeavingRows>,
         proceed: &dyn Fn(usize) -> Result<()>,
     ) -> Result<Vec<Outcome>> {
         let Group { is_loaded, schema, records } = group;
@@ -464,22 +477,31 @@ fn groups(
         views.filter_map(|view| Some((meta.view_record(view.id)?, ViewSchema::of(view)))).collect()
     };
     let mut alike: BTreeMap<(Hash, bool), Vec<Recorded>> = BTreeMap::new();
+    let table = OpenedRowTable::read(replica, history)?;
     for id in records {
-        let (record, rows, hash) = {
-            let meta = replica.meta();
-            (meta.ledger().record(id)?, meta.remaining_rows(id), meta.hash_of_rows(id)?)
-        };
+        let record = replica.meta().ledger().record(id)?;
         let (view, is_loaded, commits) = match record {
             Some(Record::Load(load)) => (load.view, true, load.commit_time..=load.commit_time),
             Some(Record::Seal(seal)) => (seal.view, false, seal.first_commit..=seal.last_commit),
             _ => continue,
         };
-        let hashes = match hash {
-            RowsHash::Sealed(sealed) => unless_damaged(replica.open_hashes(sealed))?.ok().flatten(),
-            RowsHash::Erased | RowsHash::Changed => None,
+        let Some(place) = replica.meta().place_in_row_table(id) else { continue };
+        let RowTableEntry { rows, origin, hash, .. } =
+            match table.entry(place, || replica.meta().remaining_rows(id)) {
+                Some(entry) => entry,
+                None => entry_from_records(replica, id, place)?,
+            };
+        let has_erasures = replica.meta().erased_rows(id) > 0;
+        let recorded = Recorded {
+            id: *id,
+            title: title(replica, *id),
+            commits,
+            rows,
+            hash,
+            origin,
+            place,
+            has_erasures,
         };
-        let hash = hashes.and_then(|hashes| hashes.first().copied());
-        let recorded = Recorded { id: *id, title: title(replica, *id), commits, rows, hash };
         alike.entry((view, is_loaded)).or_default().extend(Some(recorded).filter(is_wanted));
     }
     let mut groups = Vec::new();
@@ -494,6 +516,23 @@ fn groups(
         }
     }
     Ok(groups)
+}
+
+/// What the ledger says about the rows of a load or seal that no row table lists.
+fn entry_from_records(replica: &Replica, id: &Hash, place: u64) -> Result<RowTableEntry> {
+    let hash = replica.meta().hash_of_rows(id)?;
+    let hashes = match hash {
+        RowsHash::Sealed(sealed) => unless_damaged(replica.open_hashes(sealed))?.ok().flatten(),
+        RowsHash::Erased | RowsHash::Changed => None,
+    };
+    let meta = replica.meta();
+    let origin = match hash {
+        RowsHash::Changed => HashOrigin::Changed,
+        _ if meta.was_rehashed(id) => HashOrigin::Unverified,
+        _ => HashOrigin::Compared,
+    };
+    let hash = hashes.and_then(|hashes| hashes.first().copied());
+    Ok(RowTableEntry { place, rows: meta.remaining_rows(id), origin, hash })
 }
 
 /// Whether a segment with some commit times may have rows of these records, which are ascending.

@@ -31,7 +31,10 @@ impl Replica {
 
     /// Counts erased texts and erasures of rows. Unlike the index of the last erasure, this does not change with a removal.
     pub fn erasure_count(&self) -> u64 {
-        let texts = self.meta().ledger().erased().len() as u64;
+        let texts = {
+            let meta = self.meta();
+            (meta.ledger().erased().len() - meta.ledger().replaced_pages().len()) as u64
+        };
         texts + self.rows().erasures().begun()
     }
 

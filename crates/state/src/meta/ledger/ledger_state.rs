@@ -33,6 +33,12 @@ pub struct LedgerState {
     erased: BTreeSet<Commitment>,
     /// How many rows were erased from each record.
     erased_rows: BTreeMap<Hash, u64>,
+    /// Those among `erased` that are pages of row tables which the next table has replaced.
+    replaced_pages: BTreeSet<Commitment>,
+    /// The positions of the first and the last record of erased rows with each order.
+    erasure_positions: BTreeMap<Commitment, (u64, u64)>,
+    /// The records of erased rows about each view version, oldest first, with the number of rows.
+    view_erasures: BTreeMap<Hash, Vec<(Hash, u64)>>,
     /// The commit time of the last record that has a former id.
     upgraded_until: Option<TimestampUs>,
 }
@@ -92,6 +98,12 @@ impl LedgerState {
                 self.erased.extend(&erasure.texts);
                 if let Some(rows) = erasure.rows {
                     *self.erased_rows.entry(erasure.about).or_default() += rows;
+                    if let Some((order, entry)) = erasure.order.zip(self.entry(&id)) {
+                        self.erasure_positions.entry(order).or_insert((entry.seq, entry.seq)).1 = entry.seq;
+                    }
+                    if self.entry(&erasure.about).is_some_and(|about| about.kind == Kind::View) {
+                        self.view_erasures.entry(erasure.about).or_default().push((id, rows));
+                    }
                 }
             }
             _ => {}
@@ -265,6 +277,33 @@ impl LedgerState {
     /// The commitments to erased texts.
     pub fn erased(&self) -> &BTreeSet<Commitment> {
         &self.erased
+    }
+
+    /// Notes that the page of a row table is gone. It reads as erased, but no record says so.
+    pub(in crate::meta) fn note_replaced_page(&mut self, page: Commitment) {
+        if self.erased.insert(page) {
+            self.replaced_pages.insert(page);
+        }
+    }
+
+    /// Those of [`Self::erased`] that were only replaced. A restored store must keep them, since it has the rows that they cover. Internal.
+    #[doc(hidden)]
+    pub fn replaced_pages(&self) -> &BTreeSet<Commitment> {
+        &self.replaced_pages
+    }
+
+    /// The entries of erasures among which are all that took rows on an order. Internal.
+    #[doc(hidden)]
+    pub fn erasures_around(&self, order: Commitment) -> impl Iterator<Item = Entry> {
+        let positions =
+            self.erasure_positions.get(&order).into_iter().flat_map(|(first, last)| *first..=*last);
+        positions.filter_map(move |seq| self.entry_at(seq)).filter(|entry| entry.kind == Kind::Erasure)
+    }
+
+    /// The records of erased rows about a view version, oldest first, with the number of rows. Internal.
+    #[doc(hidden)]
+    pub fn erasures_of_view(&self, view: &Hash) -> &[(Hash, u64)] {
+        self.view_erasures.get(view).map(Vec::as_slice).unwrap_or_default()
     }
 
     /// Returns how many rows of a load, a sealed run or a training set were erased because of their keys.

@@ -2,10 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lineate_ledger::{
-    Record,
-    record::{Erasure, Kind},
-};
+use lineate_ledger::{Record, record::Erasure};
 use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, HistoryId, TimestampUs};
 
@@ -37,19 +34,20 @@ impl Meta {
         Ok(left)
     }
 
-    /// Returns how many rows of a load, a sealed run or a training set were erased because of their keys.
+    /// Returns how many rows of a load, a sealed run or a training set were erased because of their keys. Erasures that wrote a
+    /// row table count for the view version instead.
     pub fn erased_rows(&self, about: &Hash) -> u64 {
         self.ledger.erased_rows(about)
     }
 
     /// Returns the loads, sealed runs and training sets that lost rows in an erasure: their ids, their records, and the number of rows. Each
-    /// erasure has an order of its own.
+    /// erasure has an order of its own. If it wrote a row table, view versions stand for their loads and runs.
     ///
     /// # Errors
     /// A record is lost or damaged.
     pub fn erased_by(&self, order: &Hash) -> Result<Vec<(Hash, Record, u64)>> {
         let mut erased = Vec::new();
-        for entry in self.ledger.entries_of(Kind::Erasure) {
+        for entry in self.ledger.erasures_around(erasable(*order)) {
             let Record::Erasure(Erasure { about, order: Some(found), rows: Some(rows), .. }) =
                 self.ledger.record_of(&entry)?
             else {
@@ -73,7 +71,7 @@ impl Meta {
         history: HistoryId,
         rows: &BTreeMap<TimestampUs, u64>,
     ) -> BTreeMap<Hash, u64> {
-        let loads = self.loads.values().filter(|load| load.history == history);
+        let loads = self.loads_of(history).map(|(_, load)| load);
         let loads: BTreeMap<TimestampUs, Hash> = loads.map(|load| (load.commit_time, load.record)).collect();
         let runs = self.seals.iter().filter(|(run, _)| run.history == history);
         let runs: BTreeMap<TimestampUs, Hash> = runs.map(|(_, (record, first))| (*first, *record)).collect();

@@ -1,6 +1,6 @@
 //! Records the hashes of the rows that erasures leave of loads and sealed runs (`docs/design/erasure-and-backup.md#hashes-of-the-remaining-rows`).
 //!
-//! Invariant: a load or sealed run has at most one hash that is not erased, and it covers no erased row.
+//! Invariant: unless a row table lists it, a load or sealed run has at most one hash that is not erased, and it covers no erased row.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,6 +54,14 @@ impl Meta {
         recorded.unwrap_or_default().saturating_sub(self.erased_rows(id))
     }
 
+    /// Whether an operator has recorded a hash of a load or sealed run without comparing its rows. Internal.
+    #[doc(hidden)]
+    pub fn was_rehashed(&self, id: &Hash) -> bool {
+        let graph = self.ledger.graph();
+        let mut nodes = graph.assertions_about(id).filter_map(|entry| graph.node(entry.record));
+        nodes.any(|node| node.detail.as_deref() == Some(Assertion::UNVERIFIED_ROWS))
+    }
+
     /// Returns the records of the wanted loads and sealed runs, by history. Internal.
     #[doc(hidden)]
     pub fn records_by_history(
@@ -105,6 +113,7 @@ impl Meta {
                 rows => (rows == left).then_some(Assertion::REMAINING_ROWS),
             }
         })?;
+        self.replace_row_table(at, erasure.agent, step.history, step.table.as_ref(), batch)?;
         self.record_erased_rows(at, erasure, &step.records, &step.rewritten, batch)?;
         assertions.iter().try_for_each(|record| self.ledger.append(record, at.commit_time, batch).map(drop))
     }

@@ -50,6 +50,7 @@ impl Meta {
             foreign: None,
             review: None,
         });
+        self.replace_row_table(at, agent, *history, old.table.as_ref(), batch)?;
         Ok(Reply::Recorded { record: self.ledger.append(&record, at.commit_time, batch)? })
     }
 }
