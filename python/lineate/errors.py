@@ -233,6 +233,7 @@ _IN_PYTHON = [
     (re.compile(r"`--complete-until`"), "`complete_until`"),
     (re.compile(r"`--service`"), "`service`"),
     (re.compile(r"`--cascade`"), "`cascade=True`"),
+    (re.compile(r"`--rows-only`"), "`rows_only=True`"),
     (re.compile(r"`--again`"), "`again=True`"),
     (re.compile(r"`lineate dataset create`"), "`store.training_set`"),
     (re.compile(r"`lineate model register`"), "`store.register_model`"),

@@ -19,7 +19,7 @@ class Finding:
 
 @dataclass(frozen=True, repr=False)
 class VerifyReport:
-    """What was checked and found. It is true if everything was checked and is right."""
+    """What was checked and found. It is true if no problem was found; `checks` also counts what was skipped."""
 
     verified: bool
     checks: dict[str, int]
@@ -40,13 +40,18 @@ class VerifyReport:
     def __bool__(self) -> bool:
         return self.verified
 
+    def _verdict(self) -> str:
+        if not self:
+            return "NOT verified"
+        return "partly verified" if any("not compared" in name for name in self.checks) else "verified"
+
     def __repr__(self) -> str:
         lines = [f"{count:,} {name}" for name, count in self.checks.items()]
         lines += [f"{finding.subject}: {finding.problem}" for finding in self.findings]
-        return "\n".join(["verified" if self else "NOT verified", *(f"  {line}" for line in lines)])
+        return "\n".join([self._verdict(), *(f"  {line}" for line in lines)])
 
     def _repr_html_(self) -> str:
         checks = _html.table(["Check", "Items"], list(self.checks.items()))
         rows = [[finding.subject, finding.problem] for finding in self.findings]
         findings = _html.table(["What", "Problem"], rows) if rows else ""
-        return _html.section("Verified" if self else "Not verified", [("ledger", self.head)], checks, findings)
+        return _html.section(self._verdict().capitalize(), [("ledger", self.head)], checks, findings)

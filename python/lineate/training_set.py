@@ -127,6 +127,11 @@ class TrainingSetFacts:
         return str(self._message.parts.location) or None
 
     @property
+    def rows_removed(self) -> bool:
+        """Whether its rows were removed. Its length is then the number of rows that it had."""
+        return bool(self._message.HasField("rows_removed_us"))
+
+    @property
     def _is_in_parts(self) -> bool:
         return bool(self._message.HasField("parts"))
 
@@ -156,7 +161,7 @@ class TrainingSetFacts:
     def __repr__(self) -> str:
         lacking = {alias: len(self) - match.filled for alias, match in self.matches.items()}
         gaps = "".join(f"; {rows:,} rows lack those of {alias}" for alias, rows in lacking.items() if rows)
-        rows = f"{len(self):,} rows" + f" as {self._place()}" * self._is_in_parts
+        rows = f"{len(self):,} rows" + f" as {self._place()}" * self._is_in_parts + " (removed)" * self.rows_removed
         return f"<TrainingSet {self.name}: {rows}, {len(self.features)} features of {self.service}{gaps}>"
 
     def _gaps(self) -> Iterator[str]:
@@ -172,6 +177,7 @@ class TrainingSetFacts:
         facts = [("rows", f"{len(self):,}"), ("service", self.service), ("snapshot", self.snapshot.isoformat())]
         facts += [("split", self.split_rule)] if self.split_rule else []
         facts += [("files", self._place())] if self._is_in_parts else []
+        facts += [("files", "removed")] if self.rows_removed else []
         matches = [[alias, match.filled, match.null, match.expired] for alias, match in self.matches.items()]
         joined = _html.table(["View", "Rows with features", "Nothing known", "Expired"], matches)
         columns = [

@@ -93,7 +93,7 @@ def test_rows_of_fills_and_releases_are_certified(store):
     assert_certified(store, "filled")
 
 
-def test_an_erasure_only_stops_a_set_that_has_lost_rows(store):
+def test_sets_are_certified_after_an_erasure(store):
     for view, command in (("loaded", "ingest"), ("pushed", "push")):
         define(store, view)
         load(store, view, [1000, 1001], command=command)
@@ -101,13 +101,11 @@ def test_an_erasure_only_stops_a_set_that_has_lost_rows(store):
     create(store, "before", "loaded.amount", keys=[1000])
     store.json("erase", "--entity", "card=1001", "--order", "request", "--yes")
     create(store, "after", "pushed.amount", keys=[1000])
-    why = refusal(store, "with_person")
-    assert "removed rows or values from the training set" in why and "; create it again" in why
+    assert_certified(store, "with_person")
     assert_certified(store, "before")
     assert_certified(store, "after")
-    assert "1 rows of dataset shop/with_person@v1 were erased" in store.refused(
-        "dataset", "verify", "with_person", kind="not_found"
-    )
+    checks = store.json("dataset", "verify", "with_person")["checks"]
+    assert checks[-1] == {"name": "rows unchanged since the last erasure", "count": 1, "bytes": 0}
 
 
 def test_verify_names_an_erasure_that_only_took_values(store):
@@ -118,8 +116,8 @@ def test_verify_names_an_erasure_that_only_took_values(store):
     store.json("ingest", "shops", store.write("shops.csv", "m,at,size\n7,2024-01-01T00:00:00Z,3\n"))
     create(store, "joined", "visits.m, {view: shops, features: [size], keys: {m: visits.m}}", keys=[2000])
     store.json("erase", "--entity", "shop=7", "--order", "request", "--yes")
-    assert "an erasure removed values" in store.refused("dataset", "verify", "joined", kind="not_found")
-    assert "removed rows or values from the training set" in refusal(store, "joined")
+    assert "not compared: an erasure removed values" in store.json("dataset", "verify", "joined")["checks"][-1]["name"]
+    assert "an erasure removed values of visits__m; create it again" in refusal(store, "joined")
 
 
 def test_a_load_that_has_lost_all_its_rows_needs_no_hash(store):

@@ -8,6 +8,7 @@ from program import Lineate, environment, serving
 
 LOADED = {"view", "load_id", "already_loaded", "rows", "tombstones", "commit_time", "segments", "segment_bytes"}
 SET = {"project", "name", "version", "record", "service", "mode", "rows", "snapshot", "commit_time", "parts"}
+SET |= {"rows_removed"}
 WHOLE_SET = SET | {"views", "contract_version", "time_column", "spine_hash", "columns", "files", "inputs", "matches", "warnings"}
 WHOLE_SET |= {"split", "targets", "download_hash"}
 MODEL = {"project", "name", "version", "datasets", "run", "record", "files", "code", "parameters", "metrics"}

@@ -135,7 +135,12 @@ fn erase(state: &State) -> Option<Work> {
 fn remove(state: &State, number: u64) -> Result<Option<Work>> {
     let Some(dataset) = state.store.meta.datasets().next() else { return Ok(None) };
     let records = [dataset.record].into();
-    let remove =
-        Remove { project: project()?, records, note: commitment(number, 0), histories: Default::default() };
+    let remove = Remove {
+        project: project()?,
+        records,
+        note: commitment(number, 0),
+        histories: Default::default(),
+        rows_only: None,
+    };
     Ok(Some(Command::Remove(remove).into()))
 }

@@ -37,6 +37,8 @@ pub use reply::Reply;
 pub use reports::{Import, LinkDraft, RecordSource, RunEventDraft, StartRun};
 pub use row_erasure::{DatasetErasure, ErasedSegment, HistoryErasure, RemainingRows, RowErasureStep};
 #[doc(hidden)]
+pub use row_erasure::{RemainingDataset, RowsOfOtherKeys};
+#[doc(hidden)]
 pub use seen_fields::{FieldPresence, SeenFields};
 pub use source::SourceDraft;
 pub use source_step::{KnownFile, Offsets, SourceMode, SourcePosition, SourceStep, StreamedFrom};
@@ -593,6 +595,9 @@ pub struct Remove {
     /// meanwhile, the sender does not know that its files become garbage.
     #[n(3)]
     pub histories: BTreeMap<HistoryId, u64>,
+    /// If true, the records are those of training sets, which only lose their rows. Since level 16.
+    #[n(4)]
+    pub rows_only: Option<bool>,
 }
 
 /// An entity is removed.

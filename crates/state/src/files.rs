@@ -61,7 +61,9 @@ fn add_files_of_kind(kind: u8, key: &[u8], value: &[u8], files: &mut Files) -> R
         }
         meta_keys::DATASET => {
             let dataset: DatasetState = codec::decode("training set", value)?;
-            add_dataset(&dataset.draft.spine, &dataset.draft.files, files);
+            if dataset.rows_removed.is_none() {
+                add_dataset(&dataset.draft.spine, &dataset.draft.files, files);
+            }
         }
         meta_keys::MODEL => {
             let model: ModelState = codec::decode("model", value)?;

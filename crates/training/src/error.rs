@@ -74,6 +74,11 @@ pub enum Error {
          and check them with `lineate dataset verify {0}`"
     )]
     InParts(String),
+    /// The rows of the training set were removed.
+    #[error(
+        "the rows of dataset {0} were removed, and only its record is left; create it again from its labels"
+    )]
+    WithoutRows(String),
     /// A part of a training set has too many labels.
     #[error("{0}; send fewer labels at a time")]
     PartTooLarge(String),
@@ -93,6 +98,7 @@ impl HasKind for Error {
             }
             Self::HashesErased(_)
             | Self::ValuesErased(_)
+            | Self::WithoutRows(_)
             | Self::RowsErased { .. }
             | Self::EventsErased { .. }
             | Self::RowsRemoved { .. } => ErrorKind::NotFound,

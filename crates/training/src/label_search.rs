@@ -120,6 +120,9 @@ impl LabelSearch {
     /// # Errors
     /// The training set or a segment is damaged.
     pub(crate) async fn losses(&mut self, dataset: &DatasetState) -> Result<Option<Losses>> {
+        if dataset.rows_removed.is_some() {
+            return Ok(None);
+        }
         let plan = self.plan_of(&dataset.draft)?;
         let targets = TargetPlan::of_spine(&self.node, &dataset.draft.spine)?;
         let mut joined = self.joined_views(&plan, dataset, dataset.draft.mode, DurationUs(0)).await?;
@@ -159,6 +162,21 @@ impl LabelSearch {
         };
         let (node, draft) = (self.node.clone(), dataset.draft.clone());
         spawn_low_priority(move || criteria.losses(&node, &draft)).await?
+    }
+
+    /// Whether the definitions allow that a training set had something of the wanted entities. Reads no rows.
+    ///
+    /// # Errors
+    /// Its service does not exist.
+    pub(crate) fn may_have_had_keys(&self, dataset: &DatasetState) -> Result<bool> {
+        let plan = self.plan_of(&dataset.draft)?;
+        let targets = TargetPlan::of_spine(&self.node, &dataset.draft.spine)?;
+        let has_keys = |read: &ViewPlan| {
+            self.wanted.of_entity(&read.view.project, &read.view.entity).is_some()
+                || !self.foreign_keys(&read.view).is_empty()
+        };
+        Ok(with_targets(&plan, &targets).views.iter().any(has_keys)
+            || !self.copies_in_labels(&dataset.draft).is_empty())
     }
 
     /// Opens the rows that a training set was joined with.

@@ -33,7 +33,7 @@ use crate::{
     located_rows::LocatedInDataset,
     lost_keys,
     queries::{FoundQueries, find_queries, titles},
-    returning_rows,
+    remaining_hashes, removed_rows, returning_rows,
     spine::{CopiedTable, StoredSpine, copy_marked},
     stored_file::download_hash,
     unsearched_places,
@@ -363,6 +363,7 @@ async fn complete(
         progress(Progress { phase: "erasing queries", done, total, unit: "records", rows: 0 });
         eraser.erase_texts(erasure, record, &texts).await?;
     }
+    removed_rows::erase_hashes(node, erasure, &search).await?;
     eraser.finish(segments).await?;
     Ok(damaged)
 }
@@ -379,6 +380,8 @@ async fn erase_from_dataset(
     search: &mut LabelSearch,
 ) -> Result<()> {
     let Some(losses) = search.losses(&dataset).await? else { return Ok(()) };
+    let cleared = losses.cleared.iter().filter(|(_, rows)| rows.has_true());
+    let cleared: BTreeSet<String> = cleared.map(|(column, _)| column.clone()).collect();
     let (worker, lease) = (node.clone(), node.files().lease_blobs());
     let blobs = node.files().new_blobs(&lease);
     let rewriting = spawn_low_priority(move || {
@@ -386,10 +389,16 @@ async fn erase_from_dataset(
         Ok::<_, Error>((dataset, copied))
     });
     let (dataset, (spine, files)) = rewriting.await??;
-    let (reader, new) = (node.clone(), files.clone());
-    let download = tokio::task::spawn_blocking(move || download_hash(&reader, &new)).await?;
+    let reader = node.clone();
+    let hashing = tokio::task::spawn_blocking(move || {
+        let mut step = dataset.erasure_step(erasure, spine, files);
+        step.download = download_hash(&reader, &step.files);
+        let hashes = remaining_hashes::of(&reader, &dataset, &step);
+        (step, hashes)
+    });
+    let (step, hashes) = hashing.await?;
     let eraser = node.erasures().row_eraser();
-    Ok(eraser.replace_files_and_download(erasure, &dataset, &lease, spine, files, download).await?)
+    Ok(eraser.replace_files_and_hashes(step, &lease, hashes, cleared).await?)
 }
 
 /// Finds the queries to erase. `losing` are the training sets that would lose rows.
@@ -521,20 +530,22 @@ fn with_impact(
             with_lost_keys.insert(set.record);
         }
     }
-    // Parts cannot be searched. Their labels can have the keys even if no view has a row of them.
+    // Parts and removed rows cannot be searched. Their labels can have the keys even if no view has a row of them.
     let may_have_keys = |set: &&DatasetState| {
         let is_referring = |view: &ViewDefinition| {
             let foreign = node.erasures().row_eraser().foreign_keys(view);
             foreign.iter().any(|key| is_erased(&key.project, &key.entity))
         };
-        set.draft.parts.is_some()
+        !set.has_stored_rows()
             && (titles.contains(&title(set))
                 || views_of(&catalog, set).any(&could_have_keys)
                 || catalog.views().any(|view| may_be_source_of_labels(view, set) && is_referring(view)))
     };
-    let in_parts: BTreeSet<Hash> = stored.iter().filter(may_have_keys).map(|set| set.record).collect();
+    let unsearched: BTreeSet<Hash> = stored.iter().filter(may_have_keys).map(|set| set.record).collect();
     let losing = stored.iter().filter(|set| {
-        titles.contains(&title(set)) || with_lost_keys.contains(&set.record) || in_parts.contains(&set.record)
+        titles.contains(&title(set))
+            || with_lost_keys.contains(&set.record)
+            || unsearched.contains(&set.record)
     });
     let losing: Vec<Hash> = losing.map(|set| set.record).collect();
     let impact = impact::downstream(
@@ -593,12 +604,16 @@ fn with_impact(
             || with_lost_keys.contains(&set.record)
             || !(titles.contains(&title(set)) || was_searched(set))
     };
+    report
+        .copies
+        .extend(removed_rows::warnings(stored.iter().filter(|set| unsearched.contains(&set.record))));
     let mut has_parts = false;
-    for set in stored.iter().filter(|set| impact.may_affect(&set.record) || in_parts.contains(&set.record)) {
+    for set in stored.iter().filter(|set| impact.may_affect(&set.record) || unsearched.contains(&set.record))
+    {
         if let Some(parts) = &set.draft.parts {
             has_parts = true;
             report.copies.push((Some(set.draft.project.clone()), warning_of_parts(node, set, parts)));
-        } else if keeps_values(set) {
+        } else if set.has_stored_rows() && keeps_values(set) {
             keeping.entry(&set.draft.project).or_default().push(title(set));
         }
     }
@@ -719,6 +734,7 @@ fn with_erased_queries(node: &Node, erasure: u64) -> Result<Vec<Hash>> {
         let Record::Erasure(erased) = record else { return None };
         let is_part = erased.rows.is_none()
             && erased.principal.0 == agent
+            && !removed_rows::is_erasure_of_hashes(node, &erased)
             && erased.order.and_then(|order| node.texts().text(order)) == order;
         is_part.then_some(erased.about)
     });

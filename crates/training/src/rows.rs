@@ -38,6 +38,7 @@ impl DatasetRows {
     /// Like [`Self::new`], but opens the sample of a training set in parts. Internal.
     #[doc(hidden)]
     pub fn all_or_sample(node: &Node, dataset: &DatasetState) -> Result<Self> {
+        crate::removed_rows::refuse(dataset)?;
         let first = dataset
             .draft
             .files

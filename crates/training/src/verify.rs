@@ -11,7 +11,7 @@ use lineate_ledger::{
 use lineate_node::{Cancellation, Node, ViewPlan, api::OnProgress};
 use lineate_state::{
     command::CreateDataset,
-    meta::{COMPUTED_CONTRACT_VERSION, CONTRACT_VERSION, DatasetState},
+    meta::{COMPUTED_CONTRACT_VERSION, CONTRACT_VERSION, DatasetState, RowsHash},
 };
 use lineate_types::{Hash, HistoryId, Name, SPLIT_COLUMN, TimestampUs, VersionedName, ViewDefinition};
 
@@ -40,7 +40,9 @@ pub struct VerifyReport {
     pub ledger_size: u64,
     /// The RFC 9162 root over them.
     pub ledger_root: TreeHash,
-    /// Whether everything matches the record.
+    /// Why some columns are not in `columns`: an erasure keeps the join from reproducing them. The hashes of the files still cover them.
+    pub skipped: Option<String>,
+    /// Whether everything that was compared matches the record.
     pub verified: bool,
 }
 
@@ -156,6 +158,17 @@ impl Repetition {
         join: &Join<'_>,
         recorded: Vec<Hash>,
     ) -> Result<Vec<ColumnCheck>> {
+        let checks = self.join_again(dataset, join, recorded)?;
+        check_rows_are_kept(&self.worker, &self.targets, dataset, &checks)?;
+        Ok(checks)
+    }
+
+    fn join_again(
+        &self,
+        dataset: &DatasetState,
+        join: &Join<'_>,
+        recorded: Vec<Hash>,
+    ) -> Result<Vec<ColumnCheck>> {
         let spine = &dataset.draft.spine;
         let joined = join.run("repeating the join", Hashed::All, None, None)?;
         let names = join.schema().fields().iter().map(|field| field.name().clone());
@@ -173,9 +186,31 @@ impl Repetition {
             recorded,
             recomputed: columns.get(&column.name).copied(),
         });
-        let checks: Vec<ColumnCheck> = checks.collect();
-        check_rows_are_kept(&self.worker, &self.targets, dataset, &checks)?;
-        Ok(checks)
+        Ok(checks.collect())
+    }
+
+    /// Takes out the columns that differ because of an erasure, and returns the reason for one of them.
+    ///
+    /// # Errors
+    /// All others that differ do so because of a retention.
+    fn skip_erased(&self, dataset: &DatasetState, columns: &mut Vec<ColumnCheck>) -> Result<Option<String>> {
+        let mut reason = None;
+        columns.retain(|column| {
+            if column.is_equal() {
+                return true;
+            }
+            if dataset.cleared_columns.as_ref().is_some_and(|cleared| cleared.contains(&column.name)) {
+                reason = Some(format!("an erasure removed values of {}", column.name));
+                return false;
+            }
+            let kept =
+                check_rows_are_kept(&self.worker, &self.targets, dataset, std::slice::from_ref(column));
+            let Err(Error::EventsErased { view, .. }) = kept else { return true };
+            reason = Some(format!("an erasure removed events that view {view} reads"));
+            false
+        });
+        check_rows_are_kept(&self.worker, &self.targets, dataset, columns)?;
+        Ok(reason)
     }
 
     pub(crate) fn report(
@@ -187,7 +222,16 @@ impl Repetition {
         let verified =
             columns.iter().all(ColumnCheck::is_equal) && files.iter().all(|file| file.fault.is_none());
         let ((ledger_size, ledger_root), corrected_since) = (self.ledger, self.corrected_since);
-        VerifyReport { dataset, columns, files, corrected_since, ledger_size, ledger_root, verified }
+        VerifyReport {
+            dataset,
+            columns,
+            files,
+            corrected_since,
+            ledger_size,
+            ledger_root,
+            skipped: None,
+            verified,
+        }
     }
 }
 
@@ -205,7 +249,8 @@ async fn check(
         worker.node.files().prefer_intact(&spine.physical);
         let intact = worker.node.files().blobs().verify(&spine.physical);
         intact.map_err(|error| Error::Spine(format!("{}: {error}", blob_name(&spine.physical))))?;
-        let columns = repetition.compare(&dataset, &Join::open(worker, spine)?, recorded)?;
+        let mut columns = repetition.join_again(&dataset, &Join::open(worker, spine)?, recorded)?;
+        let skipped = repetition.skip_erased(&dataset, &mut columns)?;
         let files: Vec<FileCheck> = dataset
             .draft
             .files
@@ -226,13 +271,16 @@ async fn check(
                 Ok(FileCheck { physical: file.physical, fault })
             })
             .collect::<Result<_>>()?;
-        Ok(repetition.report(dataset, columns, files))
+        Ok(VerifyReport { skipped, ..repetition.report(dataset, columns, files) })
     };
     tokio::task::spawn_blocking(move || {
         let outcome = compare();
         if !outcome.as_ref().is_ok_and(|report| report.verified) {
             // An erasure may have replaced its files meanwhile.
             recorded_hashes(&node, &made)?;
+            // Or a removal has taken them.
+            let meta = node.meta().read();
+            meta.datasets().filter(|set| set.record == made.record).try_for_each(refuse_parts)?;
         }
         outcome
     })
@@ -326,6 +374,16 @@ pub(crate) fn recorded_hashes(node: &Node, dataset: &DatasetState) -> Result<(Ve
         Some(Record::Dataset(record)) => record.hashes,
         _ => return Err(corrupt("its record is missing")),
     };
+    // An erasure replaces them by those of the remaining rows.
+    let newest = node.meta().read().hash_of_rows(record)?;
+    let hashes = match newest {
+        RowsHash::Sealed(newest) if newest.0 == draft.hashes => newest,
+        // It has done so since the caller read the state. The client then sends its request again.
+        RowsHash::Sealed(newest) if newest != hashes => {
+            return Err(lineate_node::Error::Refused(lineate_state::Refusal::RowsErased).into());
+        }
+        _ => hashes,
+    };
     let Some(mut columns) = node.texts().open_hashes(hashes)? else {
         let meta = node.meta().read();
         let later = meta.ledger().graph().edges(*record, Direction::Down, At::Newest);
@@ -387,8 +445,15 @@ mod tests {
             download: None,
         };
         let (version, created, record) = (3, TimestampUs(0), Hash::of(b"record"));
-        let mut dataset =
-            DatasetState { version, record, created, contract_version: CONTRACT_VERSION, draft };
+        let mut dataset = DatasetState {
+            version,
+            record,
+            created,
+            contract_version: CONTRACT_VERSION,
+            draft,
+            rows_removed: None,
+            cleared_columns: None,
+        };
         assert!(check_contract(&dataset).is_ok());
         dataset.contract_version = 3;
         let refused = check_contract(&dataset).expect_err("unknown").to_string();

@@ -64,8 +64,9 @@ pub(crate) async fn verify(visit: Visit) -> Result<Reply> {
         ("Not verified", Notice::bad(format!("The checks found {problems}.")))
     } else if skipped > 0 {
         let sets = words::counted(skipped, "training set");
-        let text =
-            format!("{sets} could not be compared; the table says why. The other checks found no problem.");
+        let text = format!(
+            "{sets} could not be compared in full; the table says why. The other checks found no problem."
+        );
         ("Partly verified", Notice::warning(text))
     } else {
         ("Verified", Notice::good("The checks below found no problem."))

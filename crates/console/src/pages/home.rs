@@ -211,6 +211,7 @@ fn change(app: &App, node: &graph::Node) -> Option<(String, Cell)> {
         (Kind::Assertion, Some(Assertion::APPROVAL)) => ("Approved".to_owned(), target(Role::About)?),
         (Kind::Assertion, Some(Assertion::RETIREMENT)) => ("Retired".to_owned(), target(Role::About)?),
         (Kind::Assertion, Some(Assertion::REMOVAL)) => ("Removed".to_owned(), target(Role::About)?),
+        (Kind::Assertion, Some(Assertion::ROW_REMOVAL)) => ("Rows removed".to_owned(), target(Role::About)?),
         (Kind::Assertion, Some("withdrawal")) => ("Withdrawn".to_owned(), target(Role::About)?),
         _ => return None,
     })

@@ -81,7 +81,7 @@ async fn of_feature(app: &App, subject: &Subject, feature: &Name) -> Result<Vec<
 /// The newest training set with a feature whose rows are in the store, and its column there.
 fn training_column(app: &App, view: &ViewDefinition, feature: &Name) -> Result<Option<(String, String)>> {
     let mut sets = datasets::states(app, view.project.as_str(), true);
-    sets.retain(|set| set.draft.parts.is_none());
+    sets.retain(|set| set.has_stored_rows());
     sets.sort_by_key(|set| std::cmp::Reverse(set.created));
     let (project, catalog) = catalog::snapshot(app, Some(view.project.clone()))?;
     Ok(sets.iter().find_map(|set| {
@@ -97,6 +97,9 @@ fn training_column(app: &App, view: &ViewDefinition, feature: &Name) -> Result<O
 
 async fn of_dataset(visit: &Visit, subject: &Subject) -> Result<Vec<Block>> {
     let (page, dataset) = (visit.page_number()?, datasets::show(&visit.app, &subject.reference())?);
+    if dataset.rows_removed_us.is_some() {
+        return Ok(vec![Block::quiet("The rows of this training set were removed. So it has no profiles.")]);
+    }
     if dataset.parts.is_some() {
         return Ok(vec![Block::quiet(
             "This training set is in parts, whose rows are outside the store. So it has no profiles.",

@@ -19,6 +19,7 @@ use crate::{
 const EXAMPLES: &str = "\
 Examples:
   lineate remove dataset:delays@v1         one version
+  lineate remove dataset:d@v1 --rows-only  its rows; its record and its models stay
   lineate remove model:delay               all versions
   lineate remove model:delay@production    only the alias, like `lineate model remove-alias`
   lineate remove service:delay_model@v1    if it has no training set; else see `lineate retire`
@@ -45,6 +46,9 @@ pub(crate) struct Arguments {
     /// Also remove everything in the project that uses it
     #[arg(long)]
     cascade: bool,
+    /// Remove only the rows of a training set, and keep its record and its models
+    #[arg(long, conflicts_with = "cascade")]
+    rows_only: bool,
     /// Only show what would be removed
     #[arg(long, conflicts_with = "yes")]
     plan: bool,
@@ -58,7 +62,8 @@ pub(crate) async fn run(
     client: &Client,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    let Arguments { node, reason, cascade, plan, yes } = arguments;
+    let Arguments { node, reason, cascade, rows_only, plan, yes } = arguments;
+    let node = if rows_only { format!("rows:{node}") } else { node };
     let mut request = RemoveRequest { node, plan: true, reason, cascade, ..RemoveRequest::default() };
     if !yes {
         let planned = progress::patiently(PLANNING, client.remove(request.clone())).await?;

@@ -82,10 +82,21 @@ impl Verdict {
     }
 }
 
+/// The name of a check that counts training sets which were skipped, wholly or in part.
+pub(crate) fn skipped_check(report: &VerifyReport) -> Option<&str> {
+    report.checks.iter().map(|check| check.name.as_str()).find(|name| name.contains("not compared"))
+}
+
 impl Report for Verdict {
     fn text(&self, page: &mut Page) {
         let report = &self.report;
-        let verdict = if report.verified { "is verified" } else { "is not verified" };
+        let verdict = if !report.verified {
+            "is not verified"
+        } else if skipped_check(report).is_some() {
+            "is partly verified"
+        } else {
+            "is verified"
+        };
         let title = format!("{} {verdict}", self.subject);
         page.verdict(report.verified, &title, &number::elapsed(self.elapsed));
         let mut table = Table::new([("CHECKED", Side::Left), ("COUNT", Side::Right), ("READ", Side::Right)]);

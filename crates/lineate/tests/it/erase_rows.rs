@@ -89,12 +89,9 @@ fn an_erased_person_is_in_no_file_and_every_proof_holds() {
     let erasures = report["erasures"].as_array().expect("a load, a sealed run and a training set");
     let told = erasures.iter().map(|erasure| (&erasure["rows"], &erasure["order"]));
     assert_eq!(told.collect::<Vec<_>>(), [(&json!(1), &json!("request-4711")); 3]);
-    let (kind, message) = place.embedded(&["dataset", "verify", "d", "--format", "json"]).error();
-    assert!(kind == "not_found" && message.contains("erased"), "{kind}: {message}");
+    assert_eq!(place.json("dataset verify d")["verified"], true);
     let checked = place.json("verify model:m");
-    assert!(
-        checked["verified"] == true && checked["checks"].to_string().contains("rows in them were erased")
-    );
+    assert!(checked["verified"] == true && checked["checks"].to_string().contains("since the last erasure"));
     let pulled = place.embedded(&["dataset", "pull", "d"]).text();
     assert!(pulled.lines().count() == 1 && pulled.contains("fine"), "{pulled}");
     assert!(exported(&place, "store").contains("fine"), "other rows stay");

@@ -15,6 +15,7 @@ use lineate_replica::Replica;
 use lineate_state::{
     Error as StateError, Refusal,
     command::{Command, Remove, RemoveEntity, Reply},
+    level::Level,
     meta::{DatasetState, Meta, ModelState},
     rows::History,
 };
@@ -45,6 +46,8 @@ pub enum Removable {
     },
     /// An empty project.
     Project(Name),
+    /// Only the rows of a training set. Without a version, those of all versions that have rows in the store.
+    RowsOf(NodeRef),
 }
 
 /// The versions, the alias, the entity or the project that were removed, or would be.
@@ -79,6 +82,8 @@ struct Plan {
     blobs: Vec<Hash>,
     /// The title of the entity or project that a second command removes, once this one has emptied it.
     emptied: Option<String>,
+    /// Whether the records are training sets that only lose their rows.
+    rows_only: bool,
 }
 
 /// Returns what [`remove`] would remove.
@@ -122,6 +127,12 @@ fn with_advice(replica: &Replica, wanted: &Removable, scope: Scope<'_>, error: E
     {
         advice +=
             &format!("; `lineate retire {node}` stops the service, and keeps its training sets and models");
+    }
+    if let Removable::Node(node) = wanted
+        && Plan::of(replica, &Removable::RowsOf(node.clone()), Scope::Named)
+            .is_ok_and(|plan| plan.check(replica).is_ok())
+    {
+        advice += "; `--rows-only` removes its rows, and keeps its record and its models";
     }
     if advice.is_empty() { error } else { Error::State(StateError::Conflict(format!("{error}{advice}"))) }
 }
@@ -182,7 +193,10 @@ async fn propose(
         if let Scope::WithUsers { confirmed } = scope {
             check_confirmed(&plan.all_titles(), confirmed, "removed")?;
         }
-        let Plan { project, entity, records, titles, histories, blobs, emptied } = plan;
+        let Plan { project, entity, records, titles, histories, blobs, emptied, rows_only } = plan;
+        if rows_only {
+            replica.require_level(Level::AGEING).await?;
+        }
         // The position is that of the last command. A retry before it finds nothing more to empty.
         let position = requester.position.filter(|_| emptied.is_none());
         let reason = match entity {
@@ -203,7 +217,13 @@ async fn propose(
         progress(Progress { phase: "recording", ..Progress::default() });
         let command = match entity {
             Some(entity) => Command::RemoveEntity(RemoveEntity { project, entity, note }),
-            None => Command::Remove(Remove { project, records, note, histories }),
+            None => Command::Remove(Remove {
+                project,
+                records,
+                note,
+                histories,
+                rows_only: rows_only.then_some(true),
+            }),
         };
         let removed = replica.commands.propose_with_texts(texts, position, command).await;
         retiring.release(&removed);
@@ -244,7 +264,8 @@ fn file_progress(phase: &'static str, done: usize, total: usize) -> Progress {
 impl Plan {
     fn of(replica: &Replica, wanted: &Removable, scope: Scope<'_>) -> Result<Self> {
         let meta = replica.meta();
-        let with_users = matches!(scope, Scope::WithUsers { .. });
+        let rows_only = matches!(wanted, Removable::RowsOf(_));
+        let with_users = !rows_only && matches!(scope, Scope::WithUsers { .. });
         let contents = |project: &Name, entity: Option<&Name>| match with_users {
             true => meta.contents(project, entity),
             false => Ok(BTreeSet::new()),
@@ -256,6 +277,14 @@ impl Plan {
             Removable::Entity { project, name } => {
                 let title = title_of_entity(project, name);
                 (project.clone(), Some(name.clone()), contents(project, Some(name))?, Some(title))
+            }
+            Removable::RowsOf(node) => {
+                let (project, named) = named_records(&meta, node)?;
+                let stored =
+                    meta.datasets().filter(|set| set.has_stored_rows() && named.contains(&set.record));
+                let stored: BTreeSet<Hash> = stored.map(|set| set.record).collect();
+                // If no version has rows, the check says why.
+                (project, None, if stored.is_empty() { named } else { stored }, None)
             }
             Removable::Node(node) => {
                 let (project, records) = named_records(&meta, node)?;
@@ -272,6 +301,7 @@ impl Plan {
                 histories,
                 blobs: Vec::new(),
                 emptied: None,
+                rows_only,
             });
         }
         if with_users {
@@ -290,13 +320,14 @@ impl Plan {
             let segments = history.into_iter().flat_map(|history| history.sealed.values());
             blobs.extend(segments.flat_map(|sealed| [sealed.segment.segment, sealed.segment.key_index]));
         }
-        Ok(Self { project, entity: None, records, titles, histories, blobs, emptied })
+        Ok(Self { project, entity: None, records, titles, histories, blobs, emptied, rows_only })
     }
 
     /// Checks that nothing else uses what is removed.
     fn check(&self, replica: &Replica) -> Result<()> {
         Ok(match &self.entity {
             Some(entity) => replica.meta().check_entity_removable(&self.project, entity),
+            None if self.rows_only => replica.meta().check_rows_removable(&self.records),
             None => replica.meta().check_removable(&self.project, &self.records),
         }?)
     }

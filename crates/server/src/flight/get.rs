@@ -49,12 +49,12 @@ impl Endpoints {
     }
 }
 
-/// Lists the newest version of every training set, unless it is in parts. Their files are opened one by one, as the caller reads the list.
+/// Lists the newest version of every training set, if the store has its rows. Their files are opened one by one, as the caller reads the list.
 pub(super) async fn list(app: &App) -> Result<Events<FlightInfo>> {
     let reader = app.clone();
     let newest = blocking(move || Ok(datasets::states(&reader, "", false))).await?;
     let app = app.clone();
-    let infos = stream::iter(newest.into_iter().filter(|state| state.draft.parts.is_none())).then(move |state| {
+    let infos = stream::iter(newest.into_iter().filter(DatasetState::has_stored_rows)).then(move |state| {
         let app = app.clone();
         async move { blocking(move || describe(&app, &state, Endpoints::Several)).await.map_err(Status::from) }
     });

@@ -322,7 +322,8 @@ fn summary(app: &App, state: &DatasetState) -> Dataset {
         snapshot_us: app.time_us(draft.snapshot),
         contract_version: state.contract_version,
         rows: draft.all_rows(),
-        spine_hash: if draft.parts.is_some() { String::new() } else { draft.spine.physical.to_string() },
+        spine_hash: if state.has_stored_rows() { draft.spine.physical.to_string() } else { String::new() },
+        rows_removed_us: state.rows_removed.map(|at| app.time_us(at)),
         parts: draft.parts.as_ref().map(|parts| DatasetParts {
             location: String::new(),
             files: parts.files.len() as u64,
@@ -409,7 +410,8 @@ fn message(app: &App, state: &DatasetState) -> Dataset {
     let service = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
     // The hashes are omitted if they were erased or are damaged; `verify` reports damage.
     let hashes = app.node().texts().open_hashes(Commitment(draft.hashes)).ok().flatten().unwrap_or_default();
-    let (matches, warnings) = match app.node().definitions().service_plan(Some(&draft.project), &service) {
+    let (matches, mut warnings) = match app.node().definitions().service_plan(Some(&draft.project), &service)
+    {
         Ok(plan) => {
             let mut warnings = warnings(&plan, draft.mode);
             warnings.extend(copied_labels(&plan, draft, &hashes));
@@ -417,6 +419,10 @@ fn message(app: &App, state: &DatasetState) -> Dataset {
         }
         Err(_) => Default::default(),
     };
+    if let Some(at) = state.rows_removed {
+        let at = lineate_types::TimestampUs(app.time_us(at));
+        warnings.push(format!("its rows were removed at {at}, so it can be neither read nor verified"));
+    }
     // Those of a sample are not the training set's.
     let (hashes, files) =
         if draft.parts.is_some() { (Vec::new(), &[][..]) } else { (hashes, &draft.files[..]) };
@@ -467,6 +473,9 @@ fn message(app: &App, state: &DatasetState) -> Dataset {
     }
 }
 
+/// Part of the name of each check that counts skipped training sets.
+pub(crate) const NOT_COMPARED: &str = "not compared";
+
 /// Converts the result of verifying a training set to a message.
 pub(crate) fn report(found: lineate_training::VerifyReport) -> VerifyReport {
     let mut findings = Vec::new();
@@ -501,6 +510,18 @@ pub(crate) fn report(found: lineate_training::VerifyReport) -> VerifyReport {
         count: corrected,
         bytes: 0,
     });
+    let is_rehashed = found.dataset.cleared_columns.is_some();
+    let since = if is_rehashed { "the last erasure" } else { "they were stored" };
+    let unchanged = (found.verified && (is_rehashed || found.skipped.is_some())).then(|| Check {
+        name: format!("rows unchanged since {since}"),
+        count: found.dataset.draft.rows,
+        bytes: 0,
+    });
+    let skipped = found.skipped.as_ref().map(|reason| Check {
+        name: format!("training sets with columns {NOT_COMPARED}: {reason}"),
+        count: 1,
+        bytes: 0,
+    });
     VerifyReport {
         verified: found.verified,
         checkpoint: Some(messages::checkpoint(found.ledger_size, found.ledger_root)),
@@ -511,6 +532,8 @@ pub(crate) fn report(found: lineate_training::VerifyReport) -> VerifyReport {
         ]
         .into_iter()
         .chain(corrected)
+        .chain(unchanged)
+        .chain(skipped)
         .collect(),
         findings,
         ..VerifyReport::default()

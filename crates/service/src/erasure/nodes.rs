@@ -71,6 +71,12 @@ async fn run(app: &App, request: RemoveRequest, progress: OnProgress) -> Result<
             app.check_project(&name)?;
             Removable::Project(name)
         }
+        Some(("rows", _)) if cascade => {
+            return Err(Error::Invalid(
+                "`--rows-only` keeps the models, so it cannot be combined with `--cascade`".into(),
+            ));
+        }
+        Some(("rows", dataset)) => Removable::RowsOf(app.own_node(&parse::node(dataset)?)?),
         Some(("entity", name)) => {
             let reference = parse::reference("entity", name)?;
             if reference.name.version.is_some() {
@@ -83,6 +89,7 @@ async fn run(app: &App, request: RemoveRequest, progress: OnProgress) -> Result<
         }
         _ => Removable::Node(app.own_node(&parse::node(&node)?)?),
     };
+    let prefix = if matches!(wanted, Removable::RowsOf(_)) { "the rows of " } else { "" };
     let RemovedNodes { titles, record } = match plan {
         true => {
             let app = app.clone();
@@ -105,5 +112,6 @@ async fn run(app: &App, request: RemoveRequest, progress: OnProgress) -> Result<
     };
     let record = record.map(|record| record.to_string()).unwrap_or_default();
     let checkpoint = Some(messages::newest_checkpoint(app.node().meta().read().ledger()));
-    Ok(Removal { removed: titles, record, checkpoint })
+    let removed = titles.iter().map(|title| format!("{prefix}{title}")).collect();
+    Ok(Removal { removed, record, checkpoint })
 }

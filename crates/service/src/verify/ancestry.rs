@@ -87,8 +87,8 @@ pub(super) async fn node(app: &App, wanted: &NodeRef, progress: OnProgress) -> R
                 let name = format!("training sets {NOT_COMPARED}, rows in them were erased");
                 add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);
             }
-            Err(lineate_training::Error::EventsErased { .. }) => {
-                let name = format!("training sets {NOT_COMPARED}, events of their aggregates were erased");
+            Err(lineate_training::Error::WithoutRows(_)) => {
+                let name = format!("training sets {NOT_COMPARED}, their rows were removed");
                 add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);
             }
             Err(lineate_training::Error::RowsRemoved { .. }) => {

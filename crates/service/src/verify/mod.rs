@@ -20,7 +20,7 @@ use head::Head;
 
 /// Part of the name of each check that counts skipped training sets. Internal.
 #[doc(hidden)]
-pub const NOT_COMPARED: &str = "not compared";
+pub const NOT_COMPARED: &str = crate::datasets::NOT_COMPARED;
 
 /// Verifies a node or the whole store. Streams progress, then the report.
 pub fn run(app: &App, request: VerifyRequest) -> Result<Events<VerifyEvent>> {

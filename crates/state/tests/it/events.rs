@@ -422,6 +422,7 @@ fn events_stay_while_they_are_aggregated_and_the_copy_goes_with_its_last_reader(
         records: [stats].into(),
         note: hash(1),
         histories,
+        rows_only: None,
     }));
     host.restart();
     assert_eq!(host.store.meta.catalog().histories(), BTreeSet::from([HistoryId(1)]));

@@ -209,6 +209,7 @@ fn commands() -> Vec<Command> {
             records: [hash(17), hash(18)].into(),
             note: hash(28),
             histories: [(HistoryId(2), 5)].into(),
+            rows_only: None,
         }),
         Command::WriteAll(vec![
             Write { view: ViewId(3), rows: vec![0xff, 0].into() },
@@ -300,6 +301,7 @@ fn row_erasures() -> [RowErasureStep; 5] {
             erasure: 1,
             history: HistoryId(2),
             inputs: vec![ErasedSegment { number: 6, segment: hash(46), key_index: hash(47) }],
+            of_other_keys: None,
             outputs: vec![segment(2, 1, 5)],
             records: [(hash(17), 2)].into(),
             rewritten: rewritten.clone(),
@@ -314,6 +316,7 @@ fn row_erasures() -> [RowErasureStep; 5] {
             files: vec![file],
             rewritten,
             download: None,
+            remaining: None, // As before level 16.
         }),
         RowErasureStep::Finish { erasure: 1 },
     ]
@@ -382,6 +385,7 @@ fn golden_bytes_of_hashes_of_remaining_rows() {
         records: [(hash(17), 2)].into(),
         rewritten: Vec::new(),
         remaining: Some(vec![hashed, RemainingRows { rows: None, ..hashed }]),
+        of_other_keys: None,
     };
     let steps = [RowErasureStep::History(erasure), RowErasureStep::Rehash(vec![hashed])];
     let text = steps.map(|step| line("command", &Command::EraseRows(step))).concat();

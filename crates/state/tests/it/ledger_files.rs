@@ -53,7 +53,7 @@ fn host() -> Host {
     host.apply(Command::Promote(promote));
     let alias = host.store.meta.last_promotion(&name("p"), &name("m"), &name("best")).expect("is there");
     let (records, note) = ([alias].into(), hash(8));
-    let remove = Remove { project: name("p"), records, note, histories: Default::default() };
+    let remove = Remove { project: name("p"), records, note, histories: Default::default(), rows_only: None };
     host.apply(Command::Remove(remove));
     host
 }

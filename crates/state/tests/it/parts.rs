@@ -56,6 +56,7 @@ fn erasure_of(host: &mut Host, set: &DatasetState, download: Option<Hash>) -> Da
         files: [54, 55].map(|byte| FileDraft { physical: hash(byte), bytes: 4, rows: 1 }).into(),
         rewritten: host.rewritten(&hashes),
         download,
+        remaining: None,
     }
 }
 

@@ -26,7 +26,7 @@ fn removal(host: &Host, records: impl IntoIterator<Item = Hash>) -> Remove {
     let records = records.into_iter().collect();
     let next = |id| host.store.rows.history(id).map_or(0, |history| history.next_sealed());
     let histories = host.store.meta.unread_without(&records).into_iter().map(|id| (id, next(id)));
-    Remove { project: name("p"), histories: histories.collect(), records, note: hash(70) }
+    Remove { project: name("p"), histories: histories.collect(), records, note: hash(70), rows_only: None }
 }
 
 fn remove(host: &mut Host, records: impl IntoIterator<Item = Hash>) {

@@ -60,6 +60,7 @@ impl Host {
             inputs: vec![ErasedSegment { number: *number, segment, key_index }],
             outputs: outputs.to_vec(),
             records: [(load.record, rows - left)].into(),
+            of_other_keys: None,
             rewritten: self.rewritten(&hashes),
             remaining: None,
         }
@@ -229,6 +230,7 @@ fn a_training_set_gets_files_without_the_erased_rows() {
         files: vec![FileDraft { physical: hash(54), bytes: 4, rows: 1 }],
         rewritten: host.rewritten(&hashes.into_iter().collect::<Vec<_>>()),
         download: None,
+        remaining: None,
     };
     let outdated = DatasetErasure { replaced: [hash(1)].into(), ..step.clone() };
     assert_eq!(refusal(host.erase(RowErasureStep::Dataset(outdated))), Refusal::RowsErased);

@@ -47,11 +47,12 @@ impl Part {
     }
 }
 
-/// Refuses a training set in parts, for a caller that needs all its rows. Internal.
+/// Refuses a training set in parts or without rows, for a caller that needs all its rows. Internal.
 ///
 /// # Errors
-/// It is in parts.
+/// It is in parts, or its rows were removed.
 pub fn refuse_parts(dataset: &DatasetState) -> Result<()> {
+    crate::removed_rows::refuse(dataset)?;
     dataset.draft.parts.as_ref().map_or(Ok(()), |_| Err(Error::InParts(title(dataset))))
 }
 
@@ -60,6 +61,7 @@ pub fn refuse_parts(dataset: &DatasetState) -> Result<()> {
 /// # Errors
 /// It is not in parts, or their hashes were erased or are damaged.
 pub fn list_parts(node: &Node, dataset: &DatasetState) -> Result<Vec<Part>> {
+    crate::removed_rows::refuse(dataset)?;
     let Some(parts) = &dataset.draft.parts else {
         return Err(Error::Invalid(format!(
             "dataset {} is not in parts: the store has its rows",

@@ -215,8 +215,8 @@ async fn pin(
     cancellation: &Cancellation,
 ) -> Result<Option<Pinned>> {
     let draft = &dataset.draft;
-    // Of parts, only a sample could be compared. `uncompared` names them.
-    if draft.snapshot >= corrections.up_to || draft.parts.is_some() {
+    // Of parts, only a sample could be compared. `uncompared` names them, and the sets whose rows were removed.
+    if draft.snapshot >= corrections.up_to || !dataset.has_stored_rows() {
         return Ok(None);
     }
     let service = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };

@@ -27,7 +27,7 @@ impl LookupInput {
     }
 
     /// Where its window ends for a lookup at a time.
-    fn end(&self, at: TimestampUs) -> TimestampUs {
+    pub(super) fn end(&self, at: TimestampUs) -> TimestampUs {
         Aggregate::window_end(at, self.offset, self.step)
     }
 

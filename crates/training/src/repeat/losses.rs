@@ -1,9 +1,12 @@
 //! Rows that a lookup could see, and that the store no longer has. Withdrawn rows are not among them, because they stay.
 
-use std::sync::Arc;
+use std::{ops::RangeInclusive, sync::Arc};
 
 use lineate_node::{ErasedEntities, Node};
-use lineate_state::rows::{OldRowsRemoval, RowErasures};
+use lineate_state::{
+    command::RowsOfOtherKeys,
+    rows::{ErasedPeriod, History, OldRowsRemoval, RowErasures, Rows},
+};
 use lineate_types::{TimestampUs, ViewDefinition};
 
 use crate::Result;
@@ -11,7 +14,7 @@ use crate::Result;
 /// Why a lookup may have used rows that are gone. Later variants are more certain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RowLoss {
-    /// Rows of the view were erased by another of their keys. The store does not know whether this key had any.
+    /// Rows of a time that could count were erased by another of their keys. The store does not know whether this key had any.
     OtherErasure,
     /// Its retention has removed rows that could count.
     Retention,
@@ -27,8 +30,8 @@ pub(super) struct Losses {
     removals: Vec<OldRowsRemoval>,
     /// The commit time at which rows were last erased.
     erased_at: Option<TimestampUs>,
-    /// Whether its rows have keys of other entities, by which they can be erased.
-    has_other_keys: bool,
+    /// The erasures that may have taken rows by the keys of other entities.
+    by_other_keys: Vec<ErasedPeriod>,
     /// `None` if no rows were erased.
     keys: Option<(ErasedEntities, Arc<RowErasures>)>,
 }
@@ -69,7 +72,12 @@ impl Losses {
         };
         let has_other_keys = view.read_history() != view.recorded_history()
             || !node.erasures().row_eraser().foreign_keys(&with_rows).is_empty();
-        Ok(Self { is_removed, removals, erased_at, has_other_keys, keys })
+        let mut by_other_keys = erased_periods(&node.rows().read(), view, &with_rows);
+        by_other_keys.retain(|erased| erased.rows.period.is_some());
+        if !has_other_keys {
+            by_other_keys.retain(|erased| erased.rows != RowsOfOtherKeys::UNKNOWN);
+        }
+        Ok(Self { is_removed, removals, erased_at, by_other_keys, keys })
     }
 
     pub(super) fn of_key(&self, key: &[u8]) -> KeyLosses<'_> {
@@ -82,10 +90,27 @@ impl Losses {
     }
 }
 
+/// What erasures have taken from the keys of a view that they did not name. `with_rows` is the view itself, or that of its events.
+fn erased_periods(rows: &Rows, view: &ViewDefinition, with_rows: &ViewDefinition) -> Vec<ErasedPeriod> {
+    let periods_of = |history| rows.history(history).map(History::erased_periods).unwrap_or_default();
+    let mut of_original = periods_of(view.recorded_history());
+    let is_copy = view.read_history() != view.recorded_history();
+    if !is_copy && view.entity == with_rows.entity {
+        return of_original;
+    }
+    // The periods of the original are about another key. If the copy has none for an erasure, it may have been made without the rows.
+    let of_copy = if is_copy { periods_of(view.read_history()) } else { Vec::new() };
+    of_original
+        .retain(|erased| erased.erasure.is_none() || of_copy.iter().all(|own| own.erasure != erased.erasure));
+    let unknown = of_original.last().map(|erased| ErasedPeriod { rows: RowsOfOtherKeys::UNKNOWN, ..*erased });
+    of_copy.into_iter().chain(unknown).collect()
+}
+
 impl KeyLosses<'_> {
-    /// The loss since a commit time, for a lookup that no row before the event time `oldest` could answer.
-    pub(super) fn at(&self, looked_up: TimestampUs, oldest: TimestampUs) -> Option<RowLoss> {
-        let Losses { is_removed, removals, erased_at, has_other_keys, .. } = self.view;
+    /// The loss since a commit time, for a lookup that only rows with these event times could answer.
+    pub(super) fn at(&self, looked_up: TimestampUs, times: RangeInclusive<TimestampUs>) -> Option<RowLoss> {
+        let (oldest, newest) = times.into_inner();
+        let Losses { is_removed, removals, erased_at, by_other_keys, .. } = self.view;
         let has_erased = *erased_at > Some(looked_up);
         if *is_removed {
             Some(RowLoss::Removal)
@@ -94,7 +119,8 @@ impl KeyLosses<'_> {
         } else if removals.iter().any(|removal| looked_up < removal.at && oldest < removal.before) {
             Some(RowLoss::Retention)
         } else {
-            (has_erased && *has_other_keys).then_some(RowLoss::OtherErasure)
+            let mut later = by_other_keys.iter().filter(|erased| erased.at > looked_up);
+            later.any(|erased| erased.rows.may_be_between(oldest, newest)).then_some(RowLoss::OtherErasure)
         }
     }
 }

@@ -442,7 +442,7 @@ impl RepeatedLookups {
                 for (position, input) in &inputs {
                     // Rows that are older than the winner have lost to it.
                     let oldest = input.oldest(at).max(winner.map_or(TimestampUs::MIN, |row| row.event_time));
-                    let loss = of_key.at(visibility.corrections.commit_time_at(at), oldest);
+                    let loss = of_key.at(visibility.corrections.commit_time_at(at), oldest..=input.end(at));
                     findings.losses.extend(loss.map(|loss| (*position, probe, loss)));
                 }
                 probe += 1;

@@ -2,7 +2,7 @@
 
 use arrow::util::display::array_value_to_string;
 use lineate_node::{Node, api::Freshness};
-use lineate_training::{Corrections, DatasetRows, Error, erase_rows, recall, verify};
+use lineate_training::{Corrections, DatasetRows, erase_rows, recall, verify};
 use lineate_types::{EntityKey, KeyValue, TimestampUs, VersionedName};
 use serde_json::json;
 
@@ -132,7 +132,8 @@ async fn an_erasure_finds_keys_from_features_and_is_named_by_verification() {
     let later = "later@v1".parse().expect("a name");
     assert!(verify(&node, None, &later, quiet()).await.expect("repeats the join").verified);
     erase(&node, "card", KeyValue::String("c")).await;
-    let refused = verify(&node, None, &later, quiet()).await.expect_err("its merchant has lost an event");
-    assert!(matches!(&refused, Error::EventsErased { view, .. } if view == "by_merchant@v1"), "{refused}");
+    let report = verify(&node, None, &later, quiet()).await.expect("hashes its files");
+    assert!(report.verified && report.files.len() == 1, "{report:?}");
+    assert_eq!(report.skipped.as_deref(), Some("an erasure removed events that view by_merchant@v1 reads"));
     node.shutdown().await.expect("stops");
 }

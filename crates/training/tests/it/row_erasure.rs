@@ -60,6 +60,30 @@ fn rows(node: &Node, name: &VersionedName) -> Vec<(i64, Option<f64>)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_set_without_rows_has_no_files_and_loses_its_hashes_to_the_next_erasure() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = open(directory.path()).await;
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
+    ingest(&node, "weather", WEATHER).await.expect("loads");
+    create(&node, SPINE, None, None).await.expect("joins");
+    let before = node.meta().read().datasets().next().cloned().expect("exists");
+    let wanted = lineate_node::Removable::RowsOf("dataset:delays".parse().expect("a node"));
+    node.definitions().remove(&tester(), &wanted, "old", quiet()).await.expect("removes");
+    assert!(before.files().all(|file| node.files().blobs().open(&file).is_err()));
+    node.shutdown().await.expect("stops");
+    drop(node);
+
+    let node = open(directory.path()).await;
+    let after = node.meta().read().datasets().next().cloned().expect("stays");
+    assert!(matches!(DatasetRows::all_or_sample(&node, &after), Err(Error::WithoutRows(_))));
+    erase_rows(&node, &tester(), lga(), "order".into(), quiet()).await.expect("erases");
+    assert!(node.meta().read().hashes_of_rows(&after.record).expect("are read").is_empty());
+    let check = node.maintenance().verify_store(quiet()).await.expect("checks");
+    assert!(check.faults.is_empty(), "{check:?}");
+    node.shutdown().await.expect("stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_erasure_counts_segments_and_labels() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;
@@ -101,10 +125,9 @@ async fn an_interrupted_erasure_is_no_damage_and_leaves_a_hash_of_the_other_rows
         drop(node);
 
         let node = open(directory.path()).await;
-        match verify(&node, None, &"delays".parse().expect("a name"), quiet()).await {
-            Ok(report) => assert!(report.verified && !are_rows_gone, "{phase}: {report:?}"),
-            Err(error) => assert!(matches!(error, Error::EventsErased { .. }) && are_rows_gone, "{error}"),
-        }
+        let report =
+            verify(&node, None, &"delays".parse().expect("a name"), quiet()).await.expect("verifies");
+        assert!(report.verified && report.skipped.is_some() == are_rows_gone, "{phase}: {report:?}");
         finish_row_erasures(&node).await.expect("completes without the key");
         let hashes = node.erasures().row_eraser().row_hashes();
         let checking = |stop| async move { hashes.check(dataset, &quiet(), &stop).await };
@@ -148,8 +171,10 @@ async fn training_sets_lose_the_rows_of_an_erased_entity_and_say_so() {
         }
         assert_eq!(count_rows(&node, lga(), quiet()).await.expect("counts"), RowsOfKeys::default());
         assert_eq!((rows(&node, &first), rows(&node, &other)), (left.to_vec(), vec![]));
-        let refused = verify(&node, None, &first, quiet()).await.expect_err("its hashes are gone");
-        assert!(matches!(refused, Error::RowsErased { rows: 3, .. }), "{refused}");
+        for name in [&first, &other] {
+            let report = verify(&node, None, name, quiet()).await.expect("has new hashes");
+            assert!(report.verified && report.skipped.is_none(), "{report:?}");
+        }
         let check = node.maintenance().verify_store(quiet()).await.expect("checks");
         assert!(check.faults.is_empty(), "{check:?}");
 

@@ -378,6 +378,8 @@ impl<'a> Converter<'a> {
             created,
             contract_version,
             draft,
+            rows_removed: None,
+            cleared_columns: None,
         })?;
         Ok(record)
     }

@@ -362,7 +362,9 @@ fn newest_outputs<'e>(
                 .map_err(lineate_node::Error::from)?,
             None => true,
         };
-        if let Some(outputs) = models::dataset(&meta, &one.draft.outputs).filter(|_| counts) {
+        if let Some(outputs) = models::dataset(&meta, &one.draft.outputs)
+            .filter(|outputs| counts && outputs.rows_removed.is_none())
+        {
             return Ok(Some((one.draft.test, outputs.clone())));
         }
     }

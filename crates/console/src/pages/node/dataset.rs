@@ -31,8 +31,16 @@ pub(super) fn page(app: &App, subject: &Subject, detail: &Detail) -> Result<Page
         "SELECT * FROM \"{}\".\"{}@v{}__dataset\" LIMIT 100",
         subject.project, subject.name, subject.version
     );
-    let is_stored = dataset.parts.is_none();
+    let is_stored = dataset.parts.is_none() && dataset.rows_removed_us.is_none();
     let (commands, bytes, proofs) = match &dataset.parts {
+        None if !is_stored => (
+            Section::commands(
+                &format!("lineate dataset show {reference}"),
+                &format!("store.dataset(\"{reference}\")"),
+            ),
+            0,
+            "Checks its record and what it was made from, but not its rows, which were removed.",
+        ),
         None => (
             Section::commands(
                 &format!(

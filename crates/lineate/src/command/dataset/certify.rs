@@ -83,10 +83,14 @@ pub(crate) async fn run(
         files,
         targets,
         parts,
+        rows_removed_us,
         ..
     } = client.show_dataset(&name).await?;
     let dataset = format!("{project}/{name}@v{version}");
     let refusal = |why: String| Error::Uncertifiable { dataset: dataset.clone(), why };
+    if rows_removed_us.is_some() {
+        return Err(refusal("its rows were removed; create it again".to_owned()));
+    }
     if parts.is_some() {
         let remedy = format!("`lineate dataset verify {dataset}` repeats its join");
         return Err(refusal(format!("{}; {remedy}", Obstacle::InParts)));
@@ -214,6 +218,10 @@ async fn rehearse(
     }
     match client.verify_dataset_with(dataset, without_corrections, |progress| bar.show(&progress)).await {
         Ok(report) if report.verified => {
+            if let Some(skipped) = crate::command::verify::skipped_check(&report) {
+                let reason = skipped.split_once(": ").map_or(skipped, |(_, reason)| reason);
+                return Ok(Err(format!("{reason}; create it again")));
+            }
             Ok(Ok(Rehearsal { were_rows_hashed, equal: report.equal_without_corrections }))
         }
         Ok(_) => Ok(Err(format!(

@@ -54,7 +54,11 @@ impl Report for DatasetListing {
         for dataset in &self.datasets {
             let cells = [
                 format!("{}/{}@v{}", dataset.project, dataset.name, dataset.version),
-                number::count(dataset.rows),
+                if dataset.rows_removed_us.is_some() {
+                    "removed".to_owned()
+                } else {
+                    number::count(dataset.rows)
+                },
                 dataset.service.clone(),
                 if dataset.mode.is_empty() { "default".to_owned() } else { dataset.mode.clone() },
                 number::time(dataset.commit_time_us),
@@ -85,6 +89,7 @@ fn summary(dataset: &Dataset) -> Value {
         "service": dataset.service,
         "mode": number::text_or_null(&dataset.mode),
         "rows": dataset.rows,
+        "rows_removed": dataset.rows_removed_us.map(number::time),
         "parts": dataset.parts.as_ref().map(|parts| json!({"files": parts.files, "bytes": parts.bytes})),
         "snapshot": number::time(dataset.snapshot_us),
         "commit_time": number::time_or_null(dataset.commit_time_us),

@@ -202,6 +202,7 @@ pub(crate) fn document(dataset: &Dataset) -> Value {
         "snapshot": number::time(dataset.snapshot_us),
         "contract_version": dataset.contract_version,
         "rows": dataset.rows,
+        "rows_removed": dataset.rows_removed_us.map(number::time),
         "time_column": dataset.time_column,
         "split": split,
         "targets": targets,

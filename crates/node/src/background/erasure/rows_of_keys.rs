@@ -83,6 +83,11 @@ impl RowsOfKeys {
         }
     }
 
+    /// The event times of those that were not found by the key of their view.
+    pub(super) fn times_of_other_keys(&self) -> impl Iterator<Item = TimestampUs> {
+        self.referring.values().flatten().map(|rank| rank.event_time)
+    }
+
     /// Whether a row is one of them.
     pub(super) fn contains(&self, key: &[u8], rank: &Rank) -> bool {
         self.keys.get(key).is_some_and(|erased| erased.covers(rank.event_time, rank.commit_time))

@@ -27,10 +27,10 @@ pub(super) fn names(session: &Session, project: &Name) -> Vec<Name> {
     let meta = session.served.node.meta();
     let meta = meta.read();
     let drafts = meta.datasets().map(|dataset| &dataset.draft);
-    let stored = drafts.filter(|draft| draft.project == *project && !draft.files.is_empty());
-    // A name stands for its newest version, which cannot be read if it is in parts.
+    let stored = drafts.filter(|draft| draft.project == *project);
+    // A name stands for its newest version, which cannot be read if it is in parts or has no files.
     let newest: std::collections::BTreeMap<&Name, bool> =
-        stored.map(|draft| (&draft.name, draft.parts.is_none())).collect();
+        stored.map(|draft| (&draft.name, draft.parts.is_none() && !draft.files.is_empty())).collect();
     newest.into_iter().filter(|(_, has_rows)| *has_rows).map(|(name, _)| name.clone()).collect()
 }
 

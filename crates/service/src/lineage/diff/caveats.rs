@@ -140,9 +140,12 @@ impl<'a> Caveats<'a> {
             let meta = node.meta().read();
             (meta.ledger().record(&set.id), meta.ledger().removed_at(&set.id).is_some())
         };
+        let lacks_rows =
+            node.meta().read().datasets().any(|one| one.record == set.id && one.rows_removed.is_some());
         let why = match record {
             _ if !may_read(self.app, set) => HIDDEN,
             _ if is_removed => "it was removed, so its values were not compared",
+            _ if lacks_rows => "its rows were removed, so its values were not compared",
             Ok(Some(Record::Dataset(record))) if record.parts.is_some() => {
                 "its rows are in parts outside the store, so its values were not compared"
             }

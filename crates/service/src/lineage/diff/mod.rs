@@ -310,12 +310,14 @@ fn run_facts(app: &App, at: Hash) -> Facts {
 /// A training set whose rows and labels are in the store, unlike those of a set in parts.
 fn stored_set(app: &App, id: Hash) -> Option<DatasetState> {
     let meta = app.node().meta().read();
-    meta.datasets().find(|state| state.record == id && state.draft.parts.is_none()).cloned()
+    meta.datasets().find(|state| state.record == id && state.has_stored_rows()).cloned()
 }
 
 /// The hash of the values of each column of a stored training set.
 fn column_hashes(app: &App, id: Hash) -> Option<Vec<Hash>> {
-    app.node().texts().open_hashes(Commitment(stored_set(app, id)?.draft.hashes)).ok().flatten()
+    // The hashes that an erasure has recorded do not say what a model was trained on.
+    let set = stored_set(app, id).filter(|set| set.cleared_columns.is_none())?;
+    app.node().texts().open_hashes(Commitment(set.draft.hashes)).ok().flatten()
 }
 
 /// The labels that only one of two versions of a training set has. Says nothing if their columns differ. `most` is the number of labels
@@ -388,6 +390,7 @@ fn dataset_facts(
     path.extend(spine.further_sources.iter().map(|further| format!(" and {} more", further.len())));
     let labels = match &draft.parts {
         Some(parts) => format!("in parts {}", app.node().texts().text(parts.location).unwrap_or_default()),
+        None if state.rows_removed.is_some() => format!("{path} (removed)"),
         None => format!("{path} {}", short(&draft.spine.physical)),
     };
     let mut facts = Facts::from([

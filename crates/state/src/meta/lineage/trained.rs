@@ -41,6 +41,12 @@ pub struct DatasetState {
     /// Its recorded content.
     #[n(4)]
     pub draft: CreateDataset,
+    /// The commit time at which its rows were removed. It then has neither files nor a stored spine. Since level 16.
+    #[n(5)]
+    pub rows_removed: Option<lineate_types::TimestampUs>,
+    /// Present if an erasure has replaced its hashes: the columns in which erasures have made values null. Since level 16.
+    #[n(6)]
+    pub cleared_columns: Option<BTreeSet<String>>,
 }
 
 /// One version of a model.
@@ -66,7 +72,13 @@ pub struct ModelState {
 impl DatasetState {
     /// The hashes of its files and of its spine.
     pub fn files(&self) -> impl Iterator<Item = Hash> {
-        self.draft.files.iter().map(|file| file.physical).chain([self.draft.spine.physical])
+        let spine = self.rows_removed.is_none().then_some(self.draft.spine.physical);
+        self.draft.files.iter().map(|file| file.physical).chain(spine)
+    }
+
+    /// Whether the store has its rows: they are neither removed nor in parts.
+    pub fn has_stored_rows(&self) -> bool {
+        self.rows_removed.is_none() && self.draft.parts.is_none()
     }
 }
 
@@ -130,6 +142,8 @@ impl Meta {
             created: at.commit_time,
             contract_version: self.contract_version(&service, &draft),
             draft,
+            rows_removed: None,
+            cleared_columns: None,
         };
         batch.put(layout::dataset(&id), codec::encode(&state));
         self.index_label_file(&state);

@@ -1,5 +1,6 @@
 //! Records what is taken out of a store: erased texts and rows, removed and retired versions, and rows past their retention.
 
+mod dataset_rows;
 pub(super) mod erase;
 mod erased_rows;
 pub(super) mod remaining_rows;
