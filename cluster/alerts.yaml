@@ -149,6 +149,13 @@ groups:
         annotations:
           summary: "The source of {{ $labels.project }}/{{ $labels.view }} is {{ $value | humanizeDuration }} behind"
           runbook_url: docs/runbook.md#lineatesourcelags
+      - alert: LineateErasureOverdue
+        expr: max by (job) (lineate_erasures_overdue) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} requests to erase rows have missed their deadlines"
+          runbook_url: docs/runbook.md#lineateerasureoverdue
       - alert: LineateChecksFailing
         expr: max by (job) (lineate_checks_failing) > 0
         for: 10m

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import datetime
 import functools
 import itertools
 import logging
@@ -16,6 +17,7 @@ from typing import Any, Protocol
 import pyarrow as pa
 
 from . import (
+    _erasures,
     _large_lookup,
     _queries,
     _wire,
@@ -978,6 +980,20 @@ class Store:
                 raise ConflictError("removing cannot be undone, and was not confirmed; `yes=True` confirms it")
         request = _wire.RemoveRequest(node=named, reason=reason, cascade=bool(cascade), confirmed=planned)
         return list(self._client.change("Lineage.Remove", request).removed)
+
+    def request_erasure(
+        self, entity: str, keys: Iterable[object], *, order: str, within: Duration, yes: bool = False
+    ) -> datetime.datetime:
+        """Has all rows of some keys erased within a time, such as `"28d"`, and returns the deadline.
+
+        The rows are still served until one sweep erases all waiting keys. `within="0s"` sweeps now, and waits for it.
+        `keys` is a list, with tuples if the entity has several key columns. `order` says who asked for it; use a
+        ticket number. A `DataWarning` names each place that is not searched. This asks as `remove` does.
+
+        Raises:
+            ConflictError: It was not confirmed.
+        """
+        return _erasures.request_erasure(self._client, entity, keys, order=order, within=within, yes=yes)
 
     def retire(self, node: Thing, *, reason: str = "", plan: bool = False, yes: bool = False) -> list[str]:
         """Stops old services, so that loads need not feed them, and returns their names. They answer no more, but their

@@ -274,15 +274,35 @@ TOTALS = "{name: totals, entity: shop, sql: 'SELECT m, sum(amount) AS took FROM 
 COMPUTED = TOTALS.replace("SELECT m,", "SELECT abs(m) AS m,")
 
 
-@pytest.mark.parametrize(("views", "returns"), [([COMPUTED], True), ([TOTALS], False), ([COMPUTED, BY_SHOP], False)])
-def test_an_erasure_says_if_a_refresh_brings_the_key_back(place, views, returns):
+@pytest.mark.parametrize(("views", "warns"), [([COMPUTED], True), ([TOTALS], False), ([COMPUTED, BY_SHOP], False)])
+def test_no_refresh_brings_an_erased_key_back(place, views, warns):
     payments(place, "row", views)
     place.json("refresh", "totals")
-    said = warnings_about_shop(place, "bring the erased keys back")
-    assert ["bank/totals@v1" in one and "pay@v1.m," in one for one in said] == [True] * returns
+    said = warnings_about_shop(place, "until a view of their entity has a new row")
+    assert ["bank/totals@v1" in one and "pay@v1.m," in one for one in said] == [True] * warns
     assert shops_in(place, "totals") == {7}
     place.json("refresh", "totals")
-    assert (8 in shops_in(place, "totals")) == returns
+    assert shops_in(place, "totals") == {7}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("card", "shows_return"), [("id", "pay"), ("abs(id)", "pay"), ("abs(id)", "pairs")])
+def test_an_erased_key_of_two_columns_stays_out_until_one_row_has_both(place, card, shows_return):
+    payments(place, "row", [])
+    definitions = f"""
+project: bank
+entities: [{{name: pair, keys: [{{name: id, type: int64}}, {{name: m, type: int64}}]}}]
+views:
+- {{name: pairs, entity: pair, event_time: at, features: [{{name: amount, type: int64}}]}}
+- {{name: totals, entity: pair, sql: 'SELECT {card} AS id, m, sum(amount) AS took FROM pay__history GROUP BY 1, 2'}}
+"""
+    place.json("apply", "-", stdin=definitions)
+    place.json("erase", "--entity", "pair=1:8", "--order", "case 7", "--yes")
+    now = datetime.datetime.now(datetime.UTC).isoformat()
+    for view, rows, expected in [("pay", f"2,{now},8,5\n1,{now},7,8", {7}), (shows_return, f"1,{now},8,5", {7, 8})]:
+        place.json("push", view, place.write("pay.csv", f"id,at,m,amount\n{rows}\n"))
+        place.json("refresh", "totals")
+        assert shops_in(place, "totals__history WHERE id = 1") == expected
 
 
 LATEST = "{name: latest, entity: card, sql: 'SELECT id, m AS shop, amount FROM pay'}"

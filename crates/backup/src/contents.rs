@@ -136,6 +136,7 @@ impl Contents {
         let replaced = request.replaced_files().map(|file| (file, commit_time));
         match request.command {
             Command::PruneTexts(_) => self.pruned.extend(replaced),
+            Command::EraseRows(lineate_state::command::RowErasureStep::Request { .. }) => {}
             Command::Erase(_) | Command::EraseRows(_) => {
                 self.replaced.append(&mut self.pruned);
                 self.replaced.extend(replaced);

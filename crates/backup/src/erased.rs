@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_node::SecondKey;
+use lineate_state::rows::WaitingKey;
 use lineate_types::{Hash, TimestampUs};
 
 /// What was ever erased from a store.
@@ -14,12 +15,16 @@ pub struct Erased {
     pub keys: BTreeMap<Hash, TimestampUs>,
     /// The second keys by which events were found, if any rows were erased.
     pub second_keys: Vec<SecondKey>,
+    /// The keys that waited for a sweep. Internal.
+    #[doc(hidden)]
+    pub waiting_keys: BTreeSet<WaitingKey>,
 }
 
 impl Erased {
     /// Merges in another list.
     pub fn extend(&mut self, other: &Self) {
         self.texts.extend(&other.texts);
+        self.waiting_keys.extend(other.waiting_keys.iter().cloned());
         for (tag, time) in &other.keys {
             let known = self.keys.entry(*tag).or_insert(*time);
             *known = (*time).max(*known);

@@ -16,7 +16,7 @@ use crate::{Erased, Error, Result, Signature};
 
 const MAGIC: &str = "lineate backup";
 /// The latest supported version. A manifest is written in the earliest one that has all its lines, which earlier releases may read, too.
-const VERSION: u32 = 5;
+const VERSION: u32 = 6;
 
 /// What a backup consists of.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,7 +86,8 @@ impl Manifest {
 
     pub(crate) fn encode(&self) -> String {
         let version = match &self.signature {
-            _ if !self.erased.second_keys.is_empty() => VERSION,
+            _ if !self.erased.waiting_keys.is_empty() => VERSION,
+            _ if !self.erased.second_keys.is_empty() => 5,
             _ if self.previous.is_some() => 4,
             Some(_) => 3,
             None if self.missing.is_empty() => 1,
@@ -123,6 +124,7 @@ impl Manifest {
         self.erased.texts.iter().for_each(|text| line("erased", text));
         self.erased.keys.iter().for_each(|(tag, time)| line("erased_key", &format!("{tag} {}", time.0)));
         self.erased.second_keys.iter().for_each(|key| line("second_key", key));
+        self.erased.waiting_keys.iter().for_each(|key| line("waiting_key", key));
         text
     }
 
@@ -192,6 +194,9 @@ impl Manifest {
                     manifest.erased.keys.insert(tag.parse().ok()?, TimestampUs(time.parse().ok()?));
                 }
                 "second_key" => manifest.erased.second_keys.push(value.parse().ok()?),
+                "waiting_key" => {
+                    manifest.erased.waiting_keys.insert(value.parse().ok()?);
+                }
                 "signature" => {
                     let (verifier, bytes) = value.split_once(' ')?;
                     manifest.signature =
@@ -251,6 +256,7 @@ pub(crate) mod tests {
                 texts: [hash(4)].into(),
                 keys: [(hash(5), TimestampUs(6))].into(),
                 second_keys: Vec::new(),
+                waiting_keys: BTreeSet::new(),
             },
             signature: None,
         }
@@ -328,6 +334,17 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn waiting_keys_need_a_release_that_knows_them() {
+        let mut listing = manifest();
+        let key = format!("10 50 shop customer {}", Hash::of(b"tag"));
+        listing.erased.waiting_keys.insert(key.parse().expect("is a waiting key"));
+        let text = listing.encode();
+        assert!(text.starts_with("lineate backup\nformat 6\n"), "{text}");
+        assert!(text.contains(&format!("\nwaiting_key {key}\nhash ")), "{text}");
+        assert_eq!(Manifest::decode("it", &text).expect("is read").erased, listing.erased);
+    }
+
+    #[test]
     fn second_keys_are_listed_in_the_lines_that_are_signed() {
         let (mut listing, key) =
             (manifest(), "3 shop/payments shop/merchant merchant_id:int64,country:string");
@@ -350,7 +367,7 @@ pub(crate) mod tests {
             assert!(Manifest::decode("it", &good[..at]).is_err(), "cut to {at} bytes");
         }
         assert!(Manifest::decode("it", &format!("{good}file")).is_err());
-        let later = Manifest::decode("it", &good.replace("format 1", "format 6")).expect_err("is unknown");
-        assert!(later.to_string().contains("version 6"), "{later}");
+        let later = Manifest::decode("it", &good.replace("format 1", "format 7")).expect_err("is unknown");
+        assert!(later.to_string().contains("version 7"), "{later}");
     }
 }

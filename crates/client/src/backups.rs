@@ -63,12 +63,23 @@ impl Client {
     /// # Errors
     /// Those of [`Client::erased`].
     pub async fn erased_with_second_keys(&self) -> Result<(Erased, Vec<String>)> {
+        let (erased, second_keys, _) = self.erased_and_waiting().await?;
+        Ok((erased, second_keys))
+    }
+
+    /// Like [`Client::erased_with_second_keys`], followed by the keys that wait for a sweep. Internal.
+    #[doc(hidden)]
+    pub async fn erased_and_waiting(&self) -> Result<(Erased, Vec<String>, Vec<String>)> {
         let list = || async {
             service!(self, backups_client::BackupsClient).list_erased(ListErasedRequest {}).await
         };
         let mut parts = self.retry().stream(list).await?;
         let (mut erased, mut all_second_keys) = (Erased::default(), Vec::new());
-        while let Some(ErasedParts { texts, keys, erased_at_us, second_keys }) = parts.next().await? {
+        let mut all_waiting_keys = Vec::new();
+        while let Some(ErasedParts { texts, keys, erased_at_us, second_keys, waiting_keys }) =
+            parts.next().await?
+        {
+            all_waiting_keys.extend(waiting_keys);
             all_second_keys.extend(second_keys);
             erased.texts.extend(hashes(&texts)?);
             let keys = hashes(&keys)?;
@@ -77,7 +88,7 @@ impl Client {
             }
             erased.keys.extend(keys.into_iter().zip(erased_at_us.into_iter().map(TimestampUs)));
         }
-        Ok((erased, all_second_keys))
+        Ok((erased, all_second_keys, all_waiting_keys))
     }
 }
 

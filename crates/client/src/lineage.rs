@@ -4,7 +4,8 @@ use lineate_proto::v1::{
     Approval, ApproveForRequest, ApproveRequest, CheckRowHashesRequest, Checkpoint, DiffReply, DiffRequest,
     EraseRequest, EraseRowsRequest, Erasure, HashedRows, Link, LinkRequest, NodeDetail, Progress,
     RecallReply, RecallRequest, RecordRowHashesRequest, Removal, RemoveRequest, RetireRequest, Retirement,
-    RowErasure, ShowNodeRequest, TraceReply, TraceRequest, VerifyReport, VerifyRequest,
+    RowErasure, ScheduleErasureRequest, ScheduledErasure, ShowNodeRequest, SweepRequest, TraceReply,
+    TraceRequest, VerifyReport, VerifyRequest,
 };
 
 use crate::{
@@ -103,6 +104,39 @@ impl Client {
                 Err(error) => change.again(error, &mut []).await?,
             }
         }
+    }
+
+    /// Records that the rows of some entities must be erased before a deadline. They are served until then. If the reply has
+    /// `needs_sweep`, this call has also waited for the sweep.
+    ///
+    /// # Errors
+    /// An entity is unknown, not all nodes are upgraded, or the server is unavailable.
+    pub async fn schedule_erasure(
+        &self,
+        mut request: ScheduleErasureRequest,
+        on_progress: impl FnMut(Progress),
+    ) -> Result<ScheduledErasure> {
+        for entity in &mut request.entities {
+            entity.entity = self.reference(&entity.entity);
+        }
+        let mut scheduled: ScheduledErasure = Change::new(self, "schedule an erasure", &request)?
+            .idempotent()
+            .send(|attempt, position| {
+                let mut erasures = service!(attempt, erasures_client::ErasuresClient);
+                let request = ScheduleErasureRequest { position, ..request.clone() };
+                async move { erasures.schedule(request).await }
+            })
+            .await?;
+        if scheduled.needs_sweep {
+            let sweep = || {
+                let mut erasures = service!(self, erasures_client::ErasuresClient);
+                async move { erasures.sweep(SweepRequest {}).await }
+            };
+            let swept: RowErasure = follow_again(&self.retry(), sweep, on_progress).await?;
+            scheduled.left.extend(swept.left);
+            scheduled.checkpoint = swept.checkpoint;
+        }
+        Ok(scheduled)
     }
 
     /// Compares the rows that a training set has read with their hashes, as far as they have one. `None` if the server is too old for it.

@@ -9,12 +9,15 @@ use lineate_node::Error as NodeError;
 use lineate_signin::Providers;
 use lineate_sources::Sources;
 use lineate_tls::Acceptor;
-use lineate_training::{Error as TrainingError, finish_row_erasures};
+use lineate_training::Error as TrainingError;
 use lineate_watch::alerts::{Sender, Webhook};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::{App, WeakApp, admin::comparison, checks, writes::refreshes::refresh_due_views};
+use crate::{
+    App, WeakApp, admin::comparison, checks, erasure::sweeps::sweep_and_finish,
+    writes::refreshes::refresh_due_views,
+};
 
 /// How often to note how far the log is committed.
 const COMMIT_TIMES_PAUSE: Duration = Duration::from_secs(1);
@@ -135,18 +138,21 @@ async fn check_on_schedules(app: WeakApp, stop: CancellationToken) {
     }
 }
 
-/// Completes erasures of rows that another process or leader began.
+/// Completes erasures of rows that another process or leader began, and runs the sweeps that are due.
 async fn finish_erasures(app: WeakApp, stop: CancellationToken) {
     let mut pause = ERASURES_PAUSE;
     while stop.run_until_cancelled(sleep(pause)).await.is_some() {
         pause = ERASURES_PAUSE;
         let Some(app) = app.upgrade() else { return };
         let node = app.node();
-        if !node.health().log().leads || node.erasures().row_eraser().unfinished().is_empty() {
+        // An embedded store would be closed in the middle of the sweep.
+        let is_sweep_due = !app.is_embedded() && node.erasures().is_sweep_due();
+        let has_work = is_sweep_due || !node.erasures().row_eraser().unfinished().is_empty();
+        if !node.health().log().leads || !has_work {
             continue;
         }
         // If a request is doing it, this waits for the request.
-        match stop.run_until_cancelled(finish_row_erasures(node)).await {
+        match stop.run_until_cancelled(sweep_and_finish(node)).await {
             None | Some(Ok(())) | Some(Err(TrainingError::Node(NodeError::Cancelled))) => {
                 // What is left waits for lost segments.
                 if !node.erasures().row_eraser().unfinished().is_empty() {

@@ -6,7 +6,8 @@ use lineate_types::Hash;
 use crate::{
     Parts, Position, Result,
     command::{Reply, RowErasureStep},
-    rows::{RowErasure, no_erasure},
+    level::Level,
+    rows::{ErasureRequest, RowErasure, check_key_count, no_erasure},
 };
 
 pub(crate) fn erase_rows(
@@ -19,10 +20,45 @@ pub(crate) fn erase_rows(
     match step {
         RowErasureStep::Begin { keys, order } => {
             let now = parts.meta().clock_corrections().time_of(at.commit_time);
-            let keys = keys.into_iter().map(|(tag, until)| (tag, until.unwrap_or(now))).collect();
+            let times = keys.iter().map(|(tag, until)| (*tag, until.unwrap_or(now))).collect();
             let began = at.commit_time;
-            let erasure = RowErasure { keys, began, agent, order, rows_gone: None, is_done: false };
+            let erasure = RowErasure { keys: times, began, agent, order, rows_gone: None, is_done: false };
             let erasure = parts.rows().begin_erasure(erasure, batch)?;
+            parts.rows().serve_requests(erasure, &keys, batch);
+            return Ok(Reply::RowErasureBegun { erasure });
+        }
+        RowErasureStep::Request { keys, order, within, requested } => {
+            parts.meta().check_level(Level::AGEING, "an erasure with a deadline")?;
+            check_key_count(keys.values().map(|tags| tags.len()).sum())?;
+            keys.values().try_for_each(|tags| check_key_count(tags.len()))?;
+            let now = parts.meta().clock_corrections().time_of(at.commit_time);
+            let requested = requested.unwrap_or(now);
+            let mut reply = Reply::Done;
+            for ((project, entity), waiting) in keys {
+                let record = parts.meta().record_erasure_request(at, agent, &project, order, batch)?;
+                let request = ErasureRequest {
+                    project,
+                    entity,
+                    keys: waiting.len() as u64,
+                    waiting,
+                    requested,
+                    deadline: requested.saturating_add(within),
+                    agent,
+                    order,
+                    record,
+                    is_swept: false,
+                    erasure: None,
+                    done: None,
+                };
+                parts.rows().add_request(request, batch);
+                reply = Reply::Recorded { record };
+            }
+            return Ok(reply);
+        }
+        RowErasureStep::Sweep { order } => {
+            parts.meta().check_level(Level::AGEING, "an erasure with a deadline")?;
+            let now = parts.meta().clock_corrections().time_of(at.commit_time);
+            let erasure = parts.rows().begin_sweep(at, now, agent, order, batch)?;
             return Ok(Reply::RowErasureBegun { erasure });
         }
         RowErasureStep::History(step) => {
@@ -47,6 +83,8 @@ pub(crate) fn erase_rows(
             if known.is_some_and(|erasure| !erasure.is_done) {
                 parts.rows().change_erasure(erasure, |erasure| erasure.is_done = true, batch);
                 parts.meta().end_row_erasure(at, batch);
+                let now = parts.meta().clock_corrections().time_of(at.commit_time);
+                parts.rows().finish_requests(erasure, now, batch);
             }
         }
     }

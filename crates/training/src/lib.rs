@@ -78,4 +78,6 @@ pub use stored_file::DatasetFile;
 pub use targets::{Target, Targets};
 #[doc(hidden)]
 pub use uncorrected::equal_without_corrections;
+#[doc(hidden)]
+pub use unsearched_places::places_that_sweeps_miss;
 pub use verify::{ColumnCheck, FileCheck, VerifyReport, verify};

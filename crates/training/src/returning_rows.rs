@@ -8,9 +8,10 @@ use std::{
 };
 
 use lineate_node::{Node, api::EntityKeys, refresh::views_leaving_out_erased_keys, sql::SqlEngine};
+use lineate_state::level::Level;
 use lineate_types::{DerivedInput, EventIdentity, HistoryId, Name, ViewDefinition, ViewId};
 
-/// The derived views whose refreshes leave out the erased keys. Without a query engine, none is known to.
+/// The derived views whose refreshes can tell from their inputs when an erased key is back. Without a query engine, none is known to.
 pub(crate) async fn filtered_views(
     node: &Node,
     engine: Option<&Arc<dyn SqlEngine>>,
@@ -34,6 +35,7 @@ pub(crate) fn warnings(
     let catalog = node.catalog();
     let views = catalog.views().filter(|view| losing.contains(&view.history));
     let newest: BTreeMap<HistoryId, &ViewDefinition> = views.map(|view| (view.history, view)).collect();
+    let filters_computed_keys = node.meta().read().level() >= Level::AGEING;
     let mut found = Vec::new();
     for view in newest.into_values() {
         let project = &view.project;
@@ -47,6 +49,8 @@ pub(crate) fn warnings(
         if !columns.is_empty() {
             let effect = if filtered.contains(&view.id) {
                 "leaves the erased keys out, but"
+            } else if filters_computed_keys {
+                "leaves the erased keys out until a view of their entity has a new row of them, but"
             } else {
                 "can bring the erased keys back, because"
             };

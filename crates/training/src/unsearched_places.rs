@@ -8,6 +8,22 @@ use lineate_node::{Node, api::EntityKeys};
 use lineate_state::catalog::{Catalog, sources::Origin};
 use lineate_types::{EntityDefinition, Name, ViewDefinition};
 
+/// Returns the warnings for a request to erase some keys in a sweep, each with its project. Internal.
+pub fn places_that_sweeps_miss(node: &Node, keys: &EntityKeys) -> BTreeSet<(Option<Name>, String)> {
+    let catalog = node.catalog();
+    let mut found = warnings(node, &catalog, keys);
+    for (project, name) in keys.keys() {
+        if catalog.entity(project, name).is_ok_and(|entity| entity.keys.len() > 1) {
+            let message = format!(
+                "in a long recorded query, a sweep only finds a key of {project}/{name} whose values are near each other; \
+                 after the sweep, `lineate erase --plan` names the queries that are left"
+            );
+            found.insert((Some(project.clone()), message));
+        }
+    }
+    found
+}
+
 /// Returns the warnings for an erasure of some keys, each with its project.
 pub(crate) fn warnings(
     node: &Node,

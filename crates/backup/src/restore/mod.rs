@@ -307,7 +307,8 @@ async fn erase_again(node: &Node, erased: Erased, restored: &mut Restored) -> Re
     node.erasures().row_eraser().inherit_second_keys(erased.second_keys);
     restored.erased_keys = erase_rows_again(node, erased.keys).await?;
     restored.erased_texts = node.erasures().erase_again(erased.texts).await?;
-    if restored.erased_keys > 0 {
+    let waiting_keys = node.erasures().request_again(erased.waiting_keys).await?;
+    if restored.erased_keys > 0 || waiting_keys > 0 {
         restored.undefined_keys = undefined;
     }
     Ok(())

@@ -58,6 +58,9 @@ impl Assertion {
     pub const REMOVAL: &str = "removal";
     /// The predicate of an assertion that an entity of the project was removed. The value names it.
     pub const ENTITY_REMOVAL: &str = "entity_removal";
+    /// The predicate of a request to erase rows of the project before a deadline. The value is the order. Internal.
+    #[doc(hidden)]
+    pub const ERASURE_REQUEST: &str = "erasure_request";
     /// The predicate of an assertion that a service version was retired.
     pub const RETIREMENT: &str = "retirement";
     /// The predicate of an assertion that rules, a check or a monitor of the project changed. The value describes them.

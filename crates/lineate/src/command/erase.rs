@@ -5,6 +5,7 @@ use lineate_client::{
     Client,
     v1::{EraseRequest, Erasure, erase_rows_request::EntityKey, erasure::ErasedText},
 };
+use lineate_types::DurationUs;
 use serde_json::{Value, json};
 
 use super::{
@@ -27,6 +28,8 @@ Examples:
   lineate erase agent:local:ada --what principal a person's name in all records
   lineate erase --entity customer=17 --order 'request 4711'
                                                  a customer's rows, predictions and labels
+  lineate erase --entity customer=17 --order 'request 4711' --within 28d
+                                                 the same, in one sweep with other requests
 
 A training set without its hashes can no longer be verified, and a file without them cannot be found with \
 `trace --file`. Erasing the file_list of a model keeps its files.
@@ -54,6 +57,9 @@ pub(crate) struct Arguments {
     /// Who ordered it, or why; stored with the record of the erasure
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     order: String,
+    /// Only record the request; one sweep erases all waiting entities within this time, such as 28d
+    #[arg(long, value_name = "DURATION", conflicts_with_all = ["node", "what"])]
+    within: Option<DurationUs>,
     /// Only show what would be erased
     #[arg(long, conflicts_with = "yes")]
     plan: bool,
@@ -67,9 +73,9 @@ pub(crate) async fn run(
     client: &Client,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    let Arguments { node, entity: entities, what, order, plan, yes } = arguments;
+    let Arguments { node, entity: entities, what, order, within, plan, yes } = arguments;
     let Some(node) = node else {
-        return erase_rows::run(Wanted { entities, order, plan, yes }, client, output).await;
+        return erase_rows::run(Wanted { entities, order, within, plan, yes }, client, output).await;
     };
     let request = EraseRequest { node, what, plan: true, position: None, order };
     if !yes {

@@ -4,9 +4,12 @@ use std::time::{Duration, Instant};
 
 use lineate_client::{
     Client,
-    v1::{EraseRowsRequest, RowErasure, erase_rows_request::EntityKey, row_erasure::Count},
+    v1::{
+        EraseRowsRequest, RowErasure, ScheduleErasureRequest, ScheduledErasure,
+        erase_rows_request::EntityKey, row_erasure::Count,
+    },
 };
-use lineate_types::percent_decode;
+use lineate_types::{DurationUs, TimestampUs, percent_decode};
 use serde_json::{Value, json};
 
 use super::{Outcome, confirm};
@@ -31,6 +34,8 @@ pub(super) fn entity(text: &str) -> Result<EntityKey, String> {
 pub(super) struct Wanted {
     pub(super) entities: Vec<EntityKey>,
     pub(super) order: String,
+    /// How long they may wait for a sweep.
+    pub(super) within: Option<DurationUs>,
     /// Whether to only count them.
     pub(super) plan: bool,
     /// Whether to erase them without asking.
@@ -39,11 +44,23 @@ pub(super) struct Wanted {
 
 /// Shows how many rows there are, asks for confirmation, and erases them.
 pub(super) async fn run(wanted: Wanted, client: &Client, output: &mut Output) -> Result<Outcome, Error> {
-    let Wanted { entities, order, plan, yes } = wanted;
+    let Wanted { entities, order, within, plan, yes } = wanted;
     if order.is_empty() && !plan {
         return Err(Error::Usage(
             "say who ordered it, or why, with --order; it is recorded with the erasure".to_owned(),
         ));
+    }
+    if let Some(within) = within
+        && !plan
+    {
+        // The rows are not counted first, because that reads all training sets.
+        let keys = number::counted(entities.len() as u64, "key");
+        if !yes && !ask(format!("Erase all rows of {keys} permanently within {within}?")).await? {
+            return Err(Error::Usage("nothing was erased".to_owned()));
+        }
+        let request = ScheduleErasureRequest { entities, order, within_us: within.0, position: None };
+        output.report(&schedule(client, request).await?)?;
+        return Ok(Outcome::Done);
     }
     let request = EraseRowsRequest { entities, plan: true, position: None, order };
     if !yes {
@@ -66,19 +83,58 @@ async fn erase(client: &Client, request: EraseRowsRequest) -> Result<Rows, Error
     Ok(Rows { found, is_planned, elapsed: started.elapsed() })
 }
 
+async fn schedule(client: &Client, request: ScheduleErasureRequest) -> Result<ScheduledErasure, Error> {
+    let mut bar = Bar::new();
+    Ok(client.schedule_erasure(request, |progress| bar.show(&progress)).await?)
+}
+
 /// Asks for confirmation on the terminal.
 ///
 /// # Errors
 /// There is no terminal.
 async fn confirmed(planned: &Rows) -> Result<bool, Error> {
+    let mut page = Page::default();
+    planned.text(&mut page);
+    ask(format!("{}Erase them permanently?", page.as_str())).await
+}
+
+async fn ask(question: String) -> Result<bool, Error> {
     if !confirm::can_ask() {
         return Err(Error::Usage(
             "erasing cannot be undone, and there is no terminal to confirm it; use --yes".to_owned(),
         ));
     }
-    let mut page = Page::default();
-    planned.text(&mut page);
-    confirm::confirmed(format!("{}Erase them permanently?", page.as_str())).await
+    confirm::confirmed(question).await
+}
+
+impl Report for ScheduledErasure {
+    fn text(&self, page: &mut Page) {
+        let keys = number::counted(self.keys, "key");
+        if self.needs_sweep {
+            page.verdict(true, &format!("{keys} erased in a sweep of the waiting requests"), "");
+        } else {
+            page.verdict(true, &format!("{keys} will be erased by {}", TimestampUs(self.deadline_us)), "");
+            page.note(
+                "the rows are still served until the sweep; the table system.erasures shows the request",
+            );
+        }
+        page.note("--plan names the models and copies that were made from the rows");
+        for problem in &self.left {
+            page.verdict(false, problem, "");
+        }
+    }
+
+    fn json(&self) -> Value {
+        let mut document = json!({
+            "erased": self.needs_sweep,
+            "keys": self.keys,
+            "deadline": TimestampUs(self.deadline_us).to_string(),
+            "record": self.record,
+            "left": self.left,
+        });
+        checkpoint::put(&mut document, self.checkpoint.as_ref());
+        document
+    }
 }
 
 /// The rows that were or would be erased, and how long the caller waited for it.

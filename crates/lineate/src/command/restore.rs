@@ -101,7 +101,7 @@ pub(crate) async fn run(
     for key in &restored.undefined_keys {
         let text = format!(
             "rows were also erased by the key of {key}, which the restored store does not define; apply its aggregates again \
-             before you load earlier files, or they bring these rows back"
+             before you load earlier files, or they bring these rows back; a waiting erasure needs them before its sweep, too"
         );
         failure::warn(&text, output.format());
     }

@@ -1,7 +1,8 @@
 //! Keeps a refresh from restoring an erased key (`docs/reference/erasure.md#derived-views`).
 //!
 //! An input can have the key in a column that no erasure searches, and a refresh gives its rows a new event time. So an erased key is left
-//! out until an input has it in a row from after the erasure. That can only be told if the query copies the key from columns of views.
+//! out until an input has it in a row from after the erasure. If the query does not copy the whole key from one view, no column is
+//! known to have it. Then a new row counts in any view of the entity, and in an input with columns that are named like the key's.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -28,17 +29,20 @@ use crate::{
     sql::{Derivation, Query, SqlEngine},
 };
 
-/// A column of a view that is not derived, with keys of a derived one.
+/// The most combinations of columns that are searched for a key of several columns.
+const MOST_COMBINATIONS: usize = 16;
+
+/// Columns of a view that is not derived, with keys of a derived one.
 struct KeyOrigin {
     view: Arc<ViewDefinition>,
-    /// Its position among the canonical columns.
-    position: usize,
+    /// The position of each key column among the canonical columns.
+    positions: Vec<usize>,
 }
 
 /// Takes the erased keys out of the result of one refresh.
 pub(super) struct ErasedKeyFilter {
     replica: Replica,
-    key: KeyColumn,
+    keys: Vec<KeyColumn>,
     erased: ErasedEntities,
     origins: Vec<KeyOrigin>,
     /// From the first erasure of the store to the time of the refresh.
@@ -50,7 +54,7 @@ pub(super) struct ErasedKeyFilter {
 }
 
 impl ErasedKeyFilter {
-    /// Returns `None` if the refresh needs no filter, or if its keys are computed.
+    /// Returns `None` if the refresh needs no filter.
     ///
     /// # Errors
     /// This node does not lead, or a query cannot be planned.
@@ -61,18 +65,36 @@ impl ErasedKeyFilter {
         at: TimestampUs,
         up_to: TimestampUs,
     ) -> Result<Option<Self>> {
-        let [key] = view.keys.as_slice() else { return Ok(None) };
+        if view.keys.is_empty() {
+            return Ok(None);
+        }
         let erased = node.replica().erased_keys().await?;
         let first_erasure = erased.erasures().keys().map(|(_, key)| key.until).min();
         let Some(first_erasure) = first_erasure.filter(|time| *time < at) else { return Ok(None) };
-        let Some(mut origins) = key_origins(node, engine, view).await? else { return Ok(None) };
+        let copied = key_origins(node, engine, view).await?;
+        let is_copied = copied.is_some();
+        if !is_copied && node.meta().read().level() < Level::AGEING {
+            return Ok(None);
+        }
+        let mut origins = copied.unwrap_or_default();
+        let own_key: Vec<usize> = (0..view.keys.len()).collect();
         let has_entity = |input: &ViewDefinition| input.entity == view.entity && input.keys == view.keys;
-        // An erasure leaves no old rows under the entity's own key.
-        if origins.iter().all(|origin| origin.position == 0 && has_entity(&origin.view)) {
+        // An erasure leaves no old rows under the entity's own key. A join can still combine a key of several columns from other rows.
+        if is_copied
+            && own_key.len() == 1
+            && origins.iter().all(|origin| origin.positions == own_key && has_entity(&origin.view))
+        {
             return Ok(None);
         }
         // A new row under that key shows that the person is back, whichever side of a join the query takes the key from.
         let mut waiting = inputs(&node.meta().read(), view);
+        if !is_copied {
+            let catalog = node.catalog();
+            let stored =
+                catalog.views().filter(|other| other.derived().is_none() && other.aggregates().is_none());
+            waiting
+                .extend(stored.filter(|other| other.project == view.project && has_entity(other)).cloned());
+        }
         let mut seen = BTreeSet::new();
         while let Some(input) = waiting.pop() {
             if !seen.insert(input.id) {
@@ -81,12 +103,16 @@ impl ErasedKeyFilter {
             if input.derived().is_some() {
                 waiting.extend(inputs(&node.meta().read(), &input));
             } else if has_entity(&input) {
-                origins.push(KeyOrigin { view: Arc::new(input), position: 0 });
+                origins.push(KeyOrigin { view: Arc::new(input), positions: own_key.clone() });
+            } else if !is_copied {
+                let by_name: Option<Vec<usize>> =
+                    view.keys.iter().map(|key| position_of_keys(&input, key.name.as_str(), key)).collect();
+                origins.extend(by_name.map(|positions| KeyOrigin { view: Arc::new(input), positions }));
             }
         }
         Ok(Some(Self {
             replica: node.replica().clone(),
-            key: key.clone(),
+            keys: view.keys.clone(),
             erased: erased.of_entity(&view.project, &view.entity),
             origins,
             event_times: TimeRange { min: first_erasure, max: at },
@@ -100,7 +126,10 @@ impl ErasedKeyFilter {
     /// # Errors
     /// A key does not fit its type, a segment cannot be read, or the work is cancelled.
     pub(super) fn apply(&mut self, result: &RecordBatch, cancellation: &Cancellation) -> Result<RecordBatch> {
-        let keys = column(result, self.key.name.as_str(), &self.key.key_type.data_type())?;
+        let mut keys = Vec::new();
+        for key in &self.keys {
+            keys.push(column(result, key.name.as_str(), &key.key_type.data_type())?);
+        }
         let mut found: Vec<(usize, Vec<u8>)> = Vec::new();
         self.visit_erased(&keys, |row, key, _| found.push((row, key.to_vec())))?;
         if found.is_empty() {
@@ -118,24 +147,29 @@ impl ErasedKeyFilter {
 
     /// Finds the erased keys with a row that has happened, and was written, after their erasure.
     fn read_returned(&self, cancellation: &Cancellation) -> Result<BTreeSet<Vec<u8>>> {
-        let key_type = arrow_type(&self.key.key_type.data_type());
         let mut returned = BTreeSet::new();
-        for KeyOrigin { view, position } in &self.origins {
+        for KeyOrigin { view, positions } in &self.origins {
             let wanted = WantedRows { event_times: self.event_times, ..WantedRows::EVERYTHING };
             let rows = ViewRows::open(&self.replica, view.clone(), self.up_to, wanted, &Arc::default())?;
             let schema = ViewSchema::of(view);
             // The commit time follows the canonical columns.
-            let columns = [*position, schema.event_time(), schema.deleted(), schema.arrow().fields().len()];
+            let mut columns = vec![schema.event_time(), schema.deleted(), schema.arrow().fields().len()];
+            let first_key = columns.len();
+            columns.extend_from_slice(positions);
             rows.for_refresh(self.event_times.max).read(
                 0..limits::BUCKETS,
                 &columns,
                 None,
                 &mut |batch| {
                     cancellation.check()?;
-                    let happened = batch.column(1).as_primitive::<TimestampMicrosecondType>();
-                    let deleted = batch.column(2).as_boolean();
-                    let written = batch.column(3).as_primitive::<TimestampMicrosecondType>();
-                    self.visit_erased(&cast(batch.column(0), &key_type)?, |row, key, erased_at| {
+                    let happened = batch.column(0).as_primitive::<TimestampMicrosecondType>();
+                    let deleted = batch.column(1).as_boolean();
+                    let written = batch.column(2).as_primitive::<TimestampMicrosecondType>();
+                    let mut keys = Vec::new();
+                    for (values, key) in batch.columns().iter().skip(first_key).zip(&self.keys) {
+                        keys.push(cast(values, &arrow_type(&key.key_type.data_type()))?);
+                    }
+                    self.visit_erased(&keys, |row, key, erased_at| {
                         if !deleted.value(row) && happened.value(row).min(written.value(row)) > erased_at.0 {
                             returned.insert(key.to_vec());
                         }
@@ -146,11 +180,17 @@ impl ErasedKeyFilter {
         Ok(returned)
     }
 
-    /// Calls `visit` with the row, the encoding and the time of erasure of each erased key in a column.
-    fn visit_erased(&self, keys: &ArrayRef, mut visit: impl FnMut(usize, &[u8], TimestampUs)) -> Result<()> {
-        let encoder = KeyEncoder::of_rows(&[(keys, self.key.key_type)], keys.len())?;
+    /// Calls `visit` with the row, the encoding and the time of erasure of each erased key in some key columns.
+    fn visit_erased(
+        &self,
+        keys: &[ArrayRef],
+        mut visit: impl FnMut(usize, &[u8], TimestampUs),
+    ) -> Result<()> {
+        let rows = keys.first().map_or(0, |values| values.len());
+        let typed: Vec<_> = keys.iter().zip(self.keys.iter().map(|key| key.key_type)).collect();
+        let encoder = KeyEncoder::of_rows(&typed, rows)?;
         let mut key = Vec::new();
-        for row in 0..keys.len() {
+        for row in 0..rows {
             key.clear();
             // A value that is too long for a key was never erased.
             if matches!(encoder.encode_into(row, &mut key), Ok(true))
@@ -163,7 +203,7 @@ impl ErasedKeyFilter {
     }
 }
 
-/// The derived views of some keys' entities to which no refresh brings an erased key back. Internal.
+/// The derived views of some keys' entities that copy their keys, so that a refresh can tell when an erased one is back. Internal.
 #[doc(hidden)]
 pub async fn views_leaving_out_erased_keys(
     node: &Node,
@@ -182,17 +222,49 @@ pub async fn views_leaving_out_erased_keys(
     found
 }
 
-/// The columns that the key of a derived view is copied from. `None` if it is computed or has several columns, or if the next leader may
-/// run a release that restores erased keys.
+/// The columns that the key of a derived view is copied from. `None` if it is computed or combined from several views, or if the next
+/// leader may run a release that restores erased keys.
 async fn key_origins(
     node: &Node,
     engine: &Arc<dyn SqlEngine>,
     view: &ViewDefinition,
 ) -> Result<Option<Vec<KeyOrigin>>> {
-    let [key] = view.keys.as_slice() else { return Ok(None) };
-    if node.meta().read().level() < Level::SKEW {
+    let Some((first, others)) = view.keys.split_first() else { return Ok(None) };
+    let needed = if others.is_empty() { Level::SKEW } else { Level::AGEING };
+    if node.meta().read().level() < needed {
         return Ok(None);
     }
+    let Some(mut origins) = column_origins(node, engine, view, first).await? else { return Ok(None) };
+    for key in others {
+        let Some(next) = column_origins(node, engine, view, key).await? else { return Ok(None) };
+        // Only columns of one view make up a key that a row has.
+        let mut longer: Vec<KeyOrigin> = Vec::new();
+        for origin in &origins {
+            for other in &next {
+                if other.view.id == origin.view.id
+                    && !other.positions.iter().any(|at| origin.positions.contains(at))
+                {
+                    let positions = [origin.positions.as_slice(), other.positions.as_slice()].concat();
+                    longer.push(KeyOrigin { view: origin.view.clone(), positions });
+                }
+            }
+        }
+        let is_used = |origin: &KeyOrigin| longer.iter().any(|used| used.view.id == origin.view.id);
+        if longer.len() > MOST_COMBINATIONS || !origins.iter().chain(&next).all(is_used) {
+            return Ok(None);
+        }
+        origins = longer;
+    }
+    Ok(Some(origins))
+}
+
+/// The columns that one key column of a derived view is copied from. `None` if it is computed.
+async fn column_origins(
+    node: &Node,
+    engine: &Arc<dyn SqlEngine>,
+    view: &ViewDefinition,
+    key: &KeyColumn,
+) -> Result<Option<Vec<KeyOrigin>>> {
     let mut origins = Vec::new();
     let mut seen: BTreeSet<(ViewId, String)> = BTreeSet::new();
     let mut waiting = vec![(view.id, key.name.to_string())];
@@ -201,7 +273,7 @@ async fn key_origins(
         let Some(holder) = holder else { return Ok(None) };
         let Some(derived) = holder.derived() else {
             let Some(position) = position_of_keys(&holder, &name, key) else { return Ok(None) };
-            origins.push(KeyOrigin { view: Arc::new(holder), position });
+            origins.push(KeyOrigin { view: Arc::new(holder), positions: vec![position] });
             continue;
         };
         // All rows of a derived view look new, so follow the column to its inputs.

@@ -23,6 +23,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 const ERASED_AT_ONCE: usize = 32 * 1024;
 /// The number of second keys in one message.
 const SECOND_KEYS_AT_ONCE: usize = 256;
+/// The number of waiting keys in one message.
+const WAITING_KEYS_AT_ONCE: usize = 4_096;
 
 /// Sends the parts of a consistent copy that the client asks for.
 ///
@@ -154,10 +156,13 @@ pub fn erased(app: &App) -> Vec<ErasedParts> {
     let bytes = |hashes: &mut dyn Iterator<Item = Hash>| -> Bytes {
         hashes.flat_map(|hash| *hash.as_bytes()).collect::<Vec<u8>>().into()
     };
-    let keys: Vec<(Hash, TimestampUs)> = {
-        let rows = app.node().rows().read();
-        rows.erasures().keys().map(|(tag, key)| (*tag, key.until)).collect()
-    };
+    // Both lists are of one moment, so a key whose sweep begins now is in one of them.
+    let erasures = app.node().rows().read().erasures().clone();
+    let keys: Vec<(Hash, TimestampUs)> = erasures.keys().map(|(tag, key)| (*tag, key.until)).collect();
+    let waiting: Vec<String> = erasures.requests().waiting_keys().iter().map(ToString::to_string).collect();
+    let of_waiting = waiting
+        .chunks(WAITING_KEYS_AT_ONCE)
+        .map(|keys| ErasedParts { waiting_keys: keys.to_vec(), ..ErasedParts::default() });
     let texts: Vec<Hash> = app.node().meta().read().ledger().erased().iter().map(|text| text.0).collect();
     let of_texts = texts
         .chunks(ERASED_AT_ONCE)
@@ -168,7 +173,7 @@ pub fn erased(app: &App) -> Vec<ErasedParts> {
         ..ErasedParts::default()
     });
     // After the keys, so that it has every definition by which they were erased.
-    let second_keys = match keys.is_empty() {
+    let second_keys = match keys.is_empty() && waiting.is_empty() {
         true => Vec::new(),
         false => SecondKey::all_in(app.node().meta().read().catalog()),
     };
@@ -176,5 +181,5 @@ pub fn erased(app: &App) -> Vec<ErasedParts> {
         second_keys: keys.iter().map(SecondKey::to_string).collect(),
         ..ErasedParts::default()
     });
-    of_texts.chain(of_keys).chain(of_second_keys).collect()
+    of_texts.chain(of_keys).chain(of_second_keys).chain(of_waiting).collect()
 }

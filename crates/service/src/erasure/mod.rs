@@ -3,4 +3,6 @@
 pub mod nodes;
 pub mod row_hashes;
 pub mod rows;
+#[doc(hidden)]
+pub mod sweeps;
 pub mod texts;

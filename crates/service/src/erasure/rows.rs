@@ -134,7 +134,7 @@ fn entity_key(app: &App, project: &Name, name: &Name, sent: &Sent) -> Result<Ent
 }
 
 /// Waits until no node that can be reached has anything left of the last erasure. Returns where something may be left.
-async fn wait_until_forgotten(app: &App, progress: &OnProgress) -> Result<Vec<String>> {
+pub(super) async fn wait_until_forgotten(app: &App, progress: &OnProgress) -> Result<Vec<String>> {
     let erased_at = app.node().meta().read().erased_at();
     progress(Progress { phase: "removing old files", done: 0, total: None, unit: "", rows: 0 });
     let since = Instant::now();

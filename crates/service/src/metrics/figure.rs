@@ -66,6 +66,7 @@ pub(super) const FIGURES: &[Figure] = figures![
     Number "object_store_fault" "Whether files cannot be moved to the object store or deleted there" |reading| reading.objects.problem.is_some().into();
     Number "differing_nodes" "Nodes whose state differed when this one compared them" |reading| reading.differing_nodes;
     Number "checks_failing" "Checks and monitors whose last result is failed or unknown, on the leader" |reading| reading.failing_checks;
+    Number "erasures_overdue" "Requests to erase rows that have missed their deadlines" |reading| reading.overdue_erasures;
     Number "clock_fault" "Whether writes are rejected because the system clock may be wrong" |reading| reading.status.clock.fault.is_some().into();
     Bytes "disk_available" "Free space on the disk of the store" |reading| disk(reading).available_bytes;
     Bytes "disk_log" "Size of the Raft log" |reading| disk(reading).log_bytes;

@@ -37,6 +37,8 @@ pub(crate) struct MetricsSnapshot {
     pub(super) differing_nodes: u64,
     /// Checks whose last result is failed or unknown; none if this node does not lead.
     pub(super) failing_checks: u64,
+    /// Requests to erase rows that have missed their deadlines.
+    pub(super) overdue_erasures: u64,
     /// What the port for other nodes refused before it reached the log.
     pub(super) refused_by_network: u64,
     /// The other nodes; none if this one does not lead.
@@ -71,6 +73,8 @@ impl MetricsSnapshot {
         failing_checks: u64,
         tls: Option<&Acceptor>,
     ) -> Self {
+        let now = node.time().now();
+        let overdue_erasures = node.rows().read().erasures().requests().overdue(now).count() as u64;
         Self {
             status: node.health().status(),
             cache: node.lookups().cache_stats(),
@@ -84,6 +88,7 @@ impl MetricsSnapshot {
             kept_outputs: node.cluster().kept_outputs().map(KeptOutputs::counts).unwrap_or_default(),
             differing_nodes,
             failing_checks,
+            overdue_erasures,
             refused_by_network,
             followers: followers(node, commit_times),
             ages: ages(node),

@@ -67,6 +67,8 @@ pub static METHODS: &[Route] = &[
     route("/lineate.v1.Datasets/Show", READ, LeaderUnlessStale),
     route("/lineate.v1.Datasets/Verify", READ, UpToDate),
     route("/lineate.v1.DerivedViews/RefreshOutdated", WRITE, Leader),
+    route("/lineate.v1.Erasures/Schedule", OPERATE, Leader),
+    route("/lineate.v1.Erasures/Sweep", OPERATE, Leader),
     route("/lineate.v1.Explanations/Archive", AUDIT, Leader).reads(Download),
     route("/lineate.v1.Explanations/Explain", READ, Leader).reads(Lookup),
     route("/lineate.v1.Explanations/RecallPredictions", READ, Leader).reads(Query),

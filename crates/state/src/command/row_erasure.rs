@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_segment::segment::SegmentInfo;
-use lineate_types::{Hash, HistoryId, TimestampUs};
+use lineate_types::{DurationUs, Hash, HistoryId, Name, TimestampUs};
 use minicbor::{Decode, Encode};
 
 use super::{FileDraft, RewrittenBlob, SpineDraft};
@@ -47,6 +47,29 @@ pub enum RowErasureStep {
     /// Records hashes of the rows that earlier erasures have left without one. It belongs to no erasure. Since level 8.
     #[n(5)]
     Rehash(#[n(0)] Vec<RemainingRows>),
+    /// Records keys for a later sweep, and changes no rows. Since level 16.
+    #[n(10)]
+    Request {
+        /// The tags of the keys, by the project and the name of their entity.
+        #[n(0)]
+        keys: BTreeMap<(Name, Name), BTreeSet<Hash>>,
+        /// The commitment to the order or the reason.
+        #[n(1)]
+        order: Hash,
+        /// The time from the request to its deadline.
+        #[n(2)]
+        within: DurationUs,
+        /// The time of the request, if a restore repeats it. `None` is the time of this command.
+        #[n(3)]
+        requested: Option<TimestampUs>,
+    },
+    /// Begins one erasure of the keys that wait. Since level 16.
+    #[n(11)]
+    Sweep {
+        /// The commitment to the reason.
+        #[n(0)]
+        order: Hash,
+    },
 }
 
 /// The segments of a history without the erased rows.
@@ -133,7 +156,7 @@ impl RowErasureStep {
     /// The commitments to its texts.
     pub(crate) fn commitments(&self) -> Vec<Hash> {
         match self {
-            Self::Begin { order, .. } => vec![*order],
+            Self::Begin { order, .. } | Self::Request { order, .. } | Self::Sweep { order } => vec![*order],
             Self::History(step) => step.remaining.iter().flatten().map(|rows| rows.text).collect(),
             Self::Rehash(remaining) => remaining.iter().map(|rows| rows.text).collect(),
             Self::Dataset(_) | Self::HistoriesDone { .. } | Self::Finish { .. } => Vec::new(),
@@ -145,6 +168,7 @@ impl RowErasureStep {
         match self {
             Self::History(step) => &step.rewritten,
             Self::Dataset(step) => &step.rewritten,
+            Self::Request { .. } | Self::Sweep { .. } => &[],
             Self::Begin { .. } | Self::HistoriesDone { .. } | Self::Finish { .. } | Self::Rehash(_) => &[],
         }
     }
@@ -155,6 +179,7 @@ impl RowErasureStep {
             Self::History(step) => {
                 step.inputs.iter().flat_map(|input| [input.segment, input.key_index]).collect()
             }
+            Self::Request { .. } | Self::Sweep { .. } => Vec::new(),
             Self::Dataset(step) => {
                 // Files without such rows stay, although the step names them.
                 let left = step.files.iter().map(|file| file.physical).chain([step.spine.physical]);

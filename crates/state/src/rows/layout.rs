@@ -19,6 +19,8 @@ pub(super) const REMOVAL: u8 = b'b';
 pub(super) const ERASED: u8 = b'y';
 /// `z` number → an erasure of rows.
 pub(super) const ROW_ERASURE: u8 = b'z';
+/// `Z` number → a request to erase rows before a deadline.
+pub(super) const ERASURE_REQUEST: u8 = b'Z';
 /// `j` number → the project of a log of reads, and how long it keeps them.
 pub(super) const READ_LOG: u8 = b'j';
 
@@ -48,6 +50,10 @@ pub(super) fn erased(history: HistoryId) -> Vec<u8> {
 
 pub(super) fn row_erasure(number: u64) -> Vec<u8> {
     key(ROW_ERASURE, &[&number.to_be_bytes()])
+}
+
+pub(super) fn erasure_request(number: u64) -> Vec<u8> {
+    key(ERASURE_REQUEST, &[&number.to_be_bytes()])
 }
 
 pub(super) fn read_log(number: u32) -> Vec<u8> {

@@ -5,6 +5,7 @@
 //! of its rows are added.
 
 mod copies;
+mod erasure_requests;
 mod history;
 pub(crate) mod layout;
 mod read_logs;
@@ -24,11 +25,13 @@ use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewDefinition, ViewId};
 
 pub(crate) use copies::copy_part;
 pub use copies::copy_rows;
+#[doc(hidden)]
+pub use erasure_requests::{ErasureRequest, ErasureRequests, WaitingKey};
 pub use history::{History, OldRowsRemoval, RunSummary, SealedRun, StreamRun};
 #[doc(hidden)]
 pub use read_logs::ReadLog;
-pub(crate) use row_erasures::no_erasure;
 pub use row_erasures::{ErasedKey, ErasedRows, KeyTags, RowErasure, RowErasures};
+pub(crate) use row_erasures::{check_key_count, no_erasure};
 pub(crate) use run_hash::{RunHasher, run_of_part};
 use stored::StoredRuns;
 pub use stored::UnstoredRows;

@@ -13,7 +13,7 @@ use lineate_storage::kv::{KvBatch, OrderedKv};
 use lineate_types::{Hash, Hasher, HistoryId, Name, TimestampUs, limits};
 use minicbor::{Decode, Encode};
 
-use super::{ReadLog, Rows, SealedRun, layout, layout::Numbers};
+use super::{ReadLog, Rows, SealedRun, erasure_requests::ErasureRequests, layout, layout::Numbers};
 use crate::{
     Error, Position, PreparedWrite, Refusal, Result, codec,
     command::{ErasedSegment, HistoryErasure},
@@ -105,6 +105,8 @@ pub struct RowErasures {
     keys: BTreeMap<Hash, ErasedKey>,
     /// See [`Self::last_placeholder`]. Derived, too.
     last_placeholder: u64,
+    /// Shared, so that a step of an erasure does not copy them.
+    pub(super) requests: Arc<ErasureRequests>,
 }
 
 impl RowErasures {
@@ -123,6 +125,12 @@ impl RowErasures {
     #[doc(hidden)]
     pub fn last_placeholder(&self) -> u64 {
         self.last_placeholder
+    }
+
+    /// The requests to erase rows before a deadline. Internal.
+    #[doc(hidden)]
+    pub fn requests(&self) -> &ErasureRequests {
+        &self.requests
     }
 
     /// Returns an erasure.
@@ -204,13 +212,7 @@ impl Rows {
 
     /// Begins an erasure. Returns its number.
     pub(crate) fn begin_erasure(&mut self, erasure: RowErasure, batch: &mut KvBatch) -> Result<u64> {
-        let keys = erasure.keys.len();
-        if keys == 0 || keys > limits::ERASED_KEYS {
-            return Err(Error::Invalid(format!(
-                "an erasure has 1 to {} entity keys, not {keys}; use several commands",
-                limits::ERASED_KEYS
-            )));
-        }
+        check_key_count(erasure.keys.len())?;
         let number = self.erasures.begun() + 1;
         self.put_erasure(number, erasure, batch);
         Ok(number)
@@ -285,6 +287,11 @@ impl Rows {
             erasures.insert(Numbers(key).u64()?, codec::decode("erasure of rows", value)?);
             Ok(())
         })?;
+        let requests = Arc::make_mut(&mut erasures.requests);
+        scan_kind(kv, tree, layout::ERASURE_REQUEST, |key, value| {
+            requests.insert(Numbers(key).u64()?, codec::decode("request to erase rows", value)?);
+            Ok(())
+        })?;
         scan_kind(kv, tree, layout::ERASED, |key, value| {
             let history = Numbers(key).history()?;
             let erased = codec::decode("erasure in a history", value)?;
@@ -299,6 +306,17 @@ impl Rows {
             batch.delete(layout::erased(id));
         }
     }
+}
+
+/// Checks that one erasure can have so many keys.
+pub(crate) fn check_key_count(keys: usize) -> Result<()> {
+    if keys == 0 || keys > limits::ERASED_KEYS {
+        return Err(Error::Invalid(format!(
+            "an erasure has 1 to {} entity keys, not {keys}; use several commands",
+            limits::ERASED_KEYS
+        )));
+    }
+    Ok(())
 }
 
 /// The error for an erasure that never began.

@@ -4,6 +4,7 @@ mod access;
 mod approvals;
 mod contracts;
 mod derived;
+mod erasure_requests;
 mod events;
 mod file_reading;
 mod files;

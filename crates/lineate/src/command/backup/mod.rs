@@ -255,9 +255,16 @@ async fn copy(
 
 /// What was ever erased from a store.
 pub(super) async fn erased(client: &Client) -> Result<Erased, Error> {
-    let (lineate_client::Erased { texts, keys }, second_keys) = client.erased_with_second_keys().await?;
+    let (lineate_client::Erased { texts, keys }, second_keys, waiting_keys) =
+        client.erased_and_waiting().await?;
+    let waiting_keys = waiting_keys.iter().map(|key| key.parse().map_err(lineate_client::Error::Answer));
     let second_keys = second_keys.iter().map(|key| key.parse().map_err(lineate_client::Error::Answer));
-    Ok(Erased { texts, keys, second_keys: second_keys.collect::<Result<_, _>>()? })
+    Ok(Erased {
+        texts,
+        keys,
+        second_keys: second_keys.collect::<Result<_, _>>()?,
+        waiting_keys: waiting_keys.collect::<Result<_, _>>()?,
+    })
 }
 
 fn start(start: &CopyStart) -> Result<Start, Error> {

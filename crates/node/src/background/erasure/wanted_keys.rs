@@ -55,6 +55,9 @@ impl WantedKeys {
         let rows = match &self.0 {
             Source::Listed(listed) => listed.get(&(project.clone(), entity.clone()))?.clone(),
             Source::Tagged(erased, erasure) => {
+                if !erased.erasures().requests().may_erase(*erasure, project, entity) {
+                    return None;
+                }
                 RowsToErase::Tagged(erased.of_entity(project, entity), *erasure)
             }
         };

@@ -1,5 +1,6 @@
 //! The handles for rows and files.
 
+mod erasure_requests;
 mod erasures;
 mod exports;
 mod files;

@@ -72,6 +72,7 @@ const ABOUT_SHOP: &[(&str, &[&str], Option<u8>)] = &[
     ("Datasets/Show", &["shop/of_shelf"], None),
     ("Datasets/Verify", &["shop/none"], None),
     ("DerivedViews/RefreshOutdated", &["", "shop/none"], None),
+    ("Erasures/Schedule", &["\x0a\x09shop/none"], None),
     ("Explanations/Archive", &["none", "shop"], None),
     ("Explanations/Explain", &["none", "shop"], None),
     ("Explanations/RecallPredictions", &["load:shop/l999"], None),

@@ -4,6 +4,7 @@
 //! They show the newest state, and only the projects that the caller may read. `grants` and `reads` show those that it audits.
 
 mod datasets;
+mod erasures;
 mod features;
 mod grants;
 mod lineage_edges;
@@ -37,8 +38,9 @@ use crate::{
     protocol::{Part, ScanRequest, ScanSize},
 };
 
-const TABLES: [&SystemTable; 15] = [
+const TABLES: [&SystemTable; 16] = [
     &datasets::DATASETS,
+    &erasures::ERASURES,
     &features::FEATURES,
     &grants::GRANTS,
     &lineage_edges::LINEAGE_EDGES,

@@ -1,0 +1,96 @@
+//! Erasures with a deadline, and the sweeps that serve them. Internal.
+
+use lineate_node::{Node, api::Progress};
+use lineate_proto::v1::{
+    EraseRowsEvent, RowErasure, ScheduleErasureRequest, ScheduledErasure, erase_rows_event::Event,
+};
+use lineate_training::{ErasureReport, Error as TrainingError, finish_row_erasures, places_that_sweeps_miss};
+use lineate_types::DurationUs;
+
+use super::rows::{keys_of, message, wait_until_forgotten};
+use crate::{
+    App, Error, Result,
+    messages::parse,
+    streams::{Events, work},
+};
+
+/// The latest deadline, so that a wrong unit does not put off an erasure for ever.
+const LONGEST_WAIT: DurationUs = DurationUs(366 * 24 * 3_600 * 1_000_000);
+
+/// Records that rows must be erased before a deadline. It reads no rows, and waits for no running erasure.
+///
+/// # Errors
+/// An entity does not exist, a value is not a key of it, or the caller may not erase in its project.
+pub async fn schedule(app: &App, request: ScheduleErasureRequest) -> Result<ScheduledErasure> {
+    let ScheduleErasureRequest { entities, order, within_us, position } = request;
+    let keys = keys_of(app, &entities, |project| app.check_project(project))?;
+    if order.is_empty() {
+        return Err(Error::Invalid("the order or the reason for the erasure is missing".into()));
+    }
+    if !(0..=LONGEST_WAIT.0).contains(&within_us) {
+        return Err(Error::Invalid(format!(
+            "the deadline of an erasure must be within 0s to {LONGEST_WAIT}"
+        )));
+    }
+    let requester = parse::requester(app.principal(), position)?;
+    let erasures = app.node().erasures();
+    let (record, deadline) = erasures.request(&requester, &keys, &order, DurationUs(within_us)).await?;
+
+    let needs_sweep = within_us == 0 || (app.is_embedded() && erasures.is_sweep_due());
+    let mut report = ErasureReport::default();
+    report.copies.extend(places_that_sweeps_miss(app.node(), &keys));
+    let RowErasure { mut left, checkpoint, .. } = message(app, report, Vec::new());
+    if app.is_embedded() && !needs_sweep {
+        left.push(
+            "no server runs that could start the sweep; before the deadline, run `lineate serve`, or repeat this request with \
+             `--within 0s`"
+                .to_owned(),
+        );
+    }
+    Ok(ScheduledErasure {
+        record: record.to_string(),
+        keys: keys.values().map(|keys| keys.len() as u64).sum(),
+        deadline_us: deadline.0,
+        left,
+        needs_sweep,
+        checkpoint,
+    })
+}
+
+/// Runs the sweep that is due, and waits until the old files are gone. A server does this by itself, so any operator may ask for it.
+///
+/// # Errors
+/// There are too many heavy requests. Other errors end the stream.
+pub fn sweep(app: &App) -> Result<Events<EraseRowsEvent>> {
+    let sweeper = app.clone();
+    work::run(
+        app,
+        |progress| async move {
+            progress(Progress { phase: "erasing rows", done: 0, total: None, unit: "", rows: 0 });
+            sweep_and_finish(sweeper.node()).await?;
+            let mut left = wait_until_forgotten(&sweeper, &progress).await?;
+            let erasures = sweeper.node().erasures();
+            // On a server, other callers may have made new requests since.
+            let has_left_some = sweeper.is_embedded()
+                && sweeper.node().rows().read().erasures().requests().next_sweep().is_some();
+            if has_left_some || erasures.is_sweep_due() || !erasures.row_eraser().unfinished().is_empty() {
+                left.push(
+                    "some erasures are not done; look at `system.erasures` and `lineate status`".to_owned(),
+                );
+            }
+            Ok(message(&sweeper, ErasureReport::default(), left))
+        },
+        |progress| EraseRowsEvent { event: Some(Event::Progress(progress)) },
+        |report| EraseRowsEvent { event: Some(Event::Report(report)) },
+    )
+}
+
+/// Begins a sweep if one is due, and completes all erasures.
+pub(crate) async fn sweep_and_finish(node: &Node) -> std::result::Result<(), TrainingError> {
+    let turn = node.erasures().row_eraser().turn().await;
+    let begun = node.erasures().begin_due_sweep().await;
+    drop(turn);
+    // A sweep that cannot begin must not hold up the erasures that have.
+    finish_row_erasures(node).await?;
+    Ok(begun?)
+}
