@@ -14,6 +14,7 @@ mod buffer;
 mod recorded;
 mod recorder;
 mod rows;
+mod uncertain;
 mod writer;
 
 use lineate_types::{EntityKey, Hash, KeyValue, Name, Principal};

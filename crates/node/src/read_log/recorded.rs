@@ -22,6 +22,7 @@ use lineate_types::{EntityKey, Hash, Name, TimestampUs, ViewDefinition, limits};
 use super::{
     key_of_tag,
     rows::{BUFFER_FULL, ReadId},
+    uncertain::UncertainReads,
 };
 use crate::{Error, Result, api::EntityKeys};
 
@@ -63,10 +64,11 @@ impl RecordedReads {
         ))
     }
 
-    /// Those of [`Self::schema`], and `certain`.
+    /// Those of [`Self::schema`], `certain` and `last_time`.
     pub fn schema_with_certain() -> SchemaRef {
         let mut fields = Self::schema().fields().to_vec();
         fields.push(Arc::new(Field::new("certain", DataType::Boolean, true)));
+        fields.push(Arc::new(Field::new("last_time", timestamp_type(), true)));
         Arc::new(Schema::new(fields))
     }
 
@@ -83,7 +85,8 @@ impl RecordedReads {
     }
 
     /// Reads those that have, or may have, returned something about some entities, with the columns of [`Self::schema_with_certain`]. For
-    /// a certain one, `requests` counts only those with such a key. Batches can be empty.
+    /// a certain one, `requests` counts only those with such a key. The others are summed by caller, action and object.
+    /// Batches can be empty.
     ///
     /// # Errors
     /// A segment is damaged, the secret of the store cannot be read, or `take` fails.
@@ -97,6 +100,7 @@ impl RecordedReads {
     /// As [`Self::about`].
     pub fn about_in(&self, projects: &BTreeSet<Name>, keys: &EntityKeys, take: &mut Take<'_>) -> Result<()> {
         let (schema, mut names) = (Self::schema_with_certain(), HashMap::new());
+        let mut uncertain = UncertainReads::default();
         for project in projects {
             let Some(log) = log_of(&self.replica, project) else { continue };
             let certain = self.reads_of_keys(&log, project, keys)?;
@@ -108,20 +112,26 @@ impl RecordedReads {
                 let (outcomes, by_key) = (stored.column(5).as_string::<i32>(), stored.column(7).as_boolean());
                 let may_include =
                     |row: usize| outcomes.value(row) == "allowed" && !(is_complete && by_key.value(row));
-                let wanted = of_keys.iter().enumerate().map(|(row, own)| own.is_some() || may_include(row));
-                let wanted = BooleanArray::from(wanted.collect::<Vec<bool>>());
+                let is_certain =
+                    BooleanArray::from(of_keys.iter().map(Option::is_some).collect::<Vec<bool>>());
                 let all = stored.column(6).as_primitive::<Int64Type>().values().iter();
                 let requests = of_keys.iter().zip(all).map(|(own, all)| own.unwrap_or(*all));
                 let mut columns = self.shown(project, &stored, &mut names)?;
                 columns.pop();
                 columns.push(Arc::new(Int64Array::from_iter_values(requests)));
-                columns.push(Arc::new(BooleanArray::from(
-                    of_keys.iter().map(Option::is_some).collect::<Vec<bool>>(),
-                )));
-                take(filter_record_batch(&RecordBatch::try_new(schema.clone(), columns)?, &wanted)?)
+                columns.push(Arc::new(is_certain.clone()));
+                columns.push(stored.column(1).clone());
+                let reads = RecordBatch::try_new(schema.clone(), columns)?;
+                for row in (0..reads.num_rows()).filter(|row| !is_certain.value(*row) && may_include(*row)) {
+                    uncertain.add(&reads, row);
+                }
+                if uncertain.is_full() {
+                    take(uncertain.take(schema.clone())?)?;
+                }
+                take(filter_record_batch(&reads, &is_certain)?)
             })?;
         }
-        Ok(())
+        take(uncertain.take(schema)?)
     }
 
     /// The reads that had one of some keys, each with the number of these requests.

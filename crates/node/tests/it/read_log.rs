@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::Path};
 
 use arrow::{
     array::{AsArray, RecordBatch},
-    datatypes::Int64Type,
+    datatypes::{Int64Type, TimestampMicrosecondType},
 };
 use lineate_node::{
     Error, Node,
@@ -136,6 +136,32 @@ async fn reads_outlast_a_restart_lose_what_is_erased_and_expire() {
     assert!(reads(&node, None).await.is_empty());
     let node = reopen(node, directory.path()).await;
     eventually("the removal of old reads", || stored_rows(&node) == 0).await;
+    node.shutdown().await.expect("stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn uncertain_reads_are_one_row_for_each_caller_and_object() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = open(directory.path(), 0).await;
+    govern(&node, Some(DAY_US)).await.expect("governs");
+    for caller in ["ann", "bob", "ann", "ann"] {
+        scan(&node, caller).await;
+    }
+    let recorded = node.read_recorder().recorded().await.expect("has a leader");
+    let reading = tokio::task::spawn_blocking(move || {
+        let mut rows = Vec::new();
+        let mut take = |batch: RecordBatch| -> Result<(), Error> {
+            for row in 0..batch.num_rows() {
+                let [first, last] =
+                    [0, 8].map(|at| batch.column(at).as_primitive::<TimestampMicrosecondType>().value(row));
+                rows.push((batch.column(6).as_primitive::<Int64Type>().value(row), first < last));
+            }
+            Ok(())
+        };
+        recorded.about(&keys("a"), &mut take).expect("reads");
+        rows
+    });
+    assert_eq!(reading.await.expect("ends"), [(3, true), (1, false)]);
     node.shutdown().await.expect("stops");
 }
 
