@@ -12,7 +12,7 @@
 use std::{
     io,
     ops::Range,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -26,11 +26,10 @@ use lineate_segment::{
     segment::SegmentInfo,
 };
 use lineate_state::rows::Rows;
-use lineate_storage::disk::{Disk, DiskFile, OsDisk};
 use lineate_types::{Bucket, BucketRange, HistoryId, TimestampUs, Withdrawals, WithdrawnSpan};
 use minicbor::{Decode, Encode};
 
-use super::{Basis, FileId, FileRun, run::Draft};
+use super::{Basis, FileId, FileRun, descriptors::PooledFile, run::Draft};
 use crate::table::TableId;
 
 /// The bytes after the tail.
@@ -38,14 +37,13 @@ const END_BYTES: u64 = 12;
 /// The approximate number of bytes that count as a row when a file is read in steps.
 const ROW_BYTES: u64 = 256;
 
-/// An open file. Only the first key of each block is in memory.
+/// A file that can be read. Only the first key of each block is in memory.
 pub(crate) struct RowFile {
     pub(crate) contents: Contents,
     pub(crate) basis: Basis,
     pub(crate) counts: Counts,
     pub(super) packer: Arc<RowPacker>,
-    path: PathBuf,
-    file: Arc<dyn DiskFile>,
+    pooled: PooledFile,
     first_keys: KeyTable,
     /// The start of each block, and the end of the last.
     offsets: Vec<u64>,
@@ -109,8 +107,11 @@ impl RowFile {
     ///
     /// # Errors
     /// It cannot be read, is damaged or unfinished, or does not serve its table.
-    pub(crate) fn open(path: PathBuf, basis_of: impl FnOnce(TableId) -> Option<Basis>) -> io::Result<Self> {
-        let file = OsDisk.open_to_read(&path)?;
+    pub(crate) fn open(
+        pooled: PooledFile,
+        basis_of: impl FnOnce(TableId) -> Option<Basis>,
+    ) -> io::Result<Self> {
+        let file = pooled.open()?;
         let end = file.length()?.checked_sub(END_BYTES).ok_or_else(damaged)?;
         let mut bytes = vec![0; END_BYTES as usize];
         file.read_at(end, &mut bytes)?;
@@ -138,7 +139,7 @@ impl RowFile {
             return Err(damaged());
         }
         let (packer, is_discarded) = (basis.packer()?, AtomicBool::new(false));
-        Ok(Self { contents, basis, counts, packer, path, file, first_keys, offsets, checksums, is_discarded })
+        Ok(Self { contents, basis, counts, packer, pooled, first_keys, offsets, checksums, is_discarded })
     }
 
     pub(crate) fn id(&self) -> FileId {
@@ -146,7 +147,7 @@ impl RowFile {
     }
 
     pub(super) fn path(&self) -> &Path {
-        &self.path
+        self.pooled.path()
     }
 
     /// Whether it can be used: all its segments are among `rows`, and nothing was wrong with it.
@@ -160,8 +161,10 @@ impl RowFile {
     }
 
     pub(crate) fn discard_because(&self, error: &dyn std::fmt::Display) {
-        tracing::warn!(path = %self.path.display(), %error, "a row file cannot be read, and is written again");
-        self.discard();
+        // A lookup can still have a file that was deleted on purpose.
+        if !self.is_discarded.swap(true, Ordering::SeqCst) {
+            tracing::warn!(path = %self.path().display(), %error, "a row file cannot be read, and is written again");
+        }
     }
 
     /// Its rows, or more if they are wide.
@@ -206,7 +209,7 @@ impl RowFile {
         let offsets = self.offsets.get(blocks.start..=blocks.end).unwrap_or_default();
         let Some((start, end)) = offsets.first().zip(offsets.last()) else { return Ok(&[]) };
         buffer.resize((end - start) as usize, 0);
-        self.file.read_at(*start, buffer)?;
+        self.pooled.open()?.read_at(*start, buffer)?;
         let checksums = self.checksums.get(blocks).unwrap_or_default();
         let is_intact = offsets.array_windows().zip(checksums).all(|([from, to], checksum)| {
             let block = buffer.get((from - start) as usize..(to - start) as usize);

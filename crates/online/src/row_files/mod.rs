@@ -5,6 +5,7 @@
 //! manifest, and it follows no change. It is only a cache: whatever is wrong with one, it is deleted, and the segments are read.
 
 mod basis;
+mod descriptors;
 mod file;
 mod run;
 mod writer;
@@ -24,6 +25,7 @@ use lineate_state::rows::Rows;
 use lineate_types::{BucketRange, TimestampUs, limits};
 use parking_lot::{Mutex, RwLock};
 
+use self::descriptors::{DescriptorPool, PooledFile};
 pub(crate) use self::{
     basis::Basis,
     file::{Contents, RowFile, Sources},
@@ -41,6 +43,7 @@ pub(crate) type FileId = (TableId, BucketRange);
 /// The row files of a node. Only one task adds and deletes them.
 pub(crate) struct RowFiles {
     directory: PathBuf,
+    descriptors: Arc<DescriptorPool>,
     files: RwLock<BTreeMap<FileId, Arc<RowFile>>>,
     /// The sources of the file that is being written.
     writing: Mutex<Option<Sources>>,
@@ -65,17 +68,20 @@ pub(crate) struct RowsOfKeys<'k> {
 
 impl RowFiles {
     /// No file is used until [`Self::adopt`] has looked at the directory.
-    pub(crate) fn new(directory: PathBuf) -> Self {
+    pub(crate) fn new(directory: PathBuf, most_open: usize) -> Self {
         let has_strays = AtomicBool::new(directory.exists());
-        Self { directory, files: RwLock::default(), writing: Mutex::default(), has_strays, next: 0.into() }
+        Self {
+            directory,
+            descriptors: DescriptorPool::new(most_open),
+            files: RwLock::default(),
+            writing: Mutex::default(),
+            has_strays,
+            next: 0.into(),
+        }
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<RowFile>> {
         self.files.read().values().cloned().collect()
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.files.read().len()
     }
 
     pub(crate) fn get(&self, id: FileId) -> Option<Arc<RowFile>> {
@@ -109,7 +115,7 @@ impl RowFiles {
     /// Returns an error if the directory cannot be listed, or if a file cannot be deleted.
     pub(crate) fn adopt(
         &self,
-        open: impl Fn(PathBuf) -> Option<RowFile>,
+        open: impl Fn(PooledFile) -> Option<RowFile>,
         may_accept_later: bool,
     ) -> io::Result<()> {
         // Only a panic leaves them.
@@ -129,7 +135,7 @@ impl RowFiles {
             if known.iter().any(|file| file.path() == path) {
                 continue;
             }
-            match open(path.clone()).filter(|file| self.get(file.id()).is_none()) {
+            match open(self.descriptors.file(path.clone())).filter(|file| self.get(file.id()).is_none()) {
                 Some(file) => drop(self.files.write().insert(file.id(), Arc::new(file))),
                 None if may_accept_later => has_strays = true,
                 None if path.is_dir() => fs::remove_dir_all(&path)?,
@@ -165,15 +171,17 @@ impl RowFiles {
         *self.writing.lock() = Some(contents.sources.clone());
         let add = || {
             fs::create_dir_all(&self.directory)?;
-            let mut writer = FileWriter::create(path.clone(), contents, basis)?;
+            let mut writer = FileWriter::create(self.descriptors.file(path.clone()), contents, basis)?;
             write(&mut writer)?;
             let file = Arc::new(writer.finish()?);
-            // Lookups that have the old one read on, because it stays open.
+            // Lookups that have the old one read on if it is open, and read segments otherwise.
             if let Some(old) = self.get(file.id()) {
                 unless_missing(fs::remove_file(old.path()))?;
             }
             let old = self.files.write().insert(file.id(), file);
-            drop(old);
+            if let Some(old) = old {
+                old.discard();
+            }
             Ok(())
         };
         let added = add();

@@ -3,7 +3,6 @@
 use std::{
     fs::File,
     io::{self, BufWriter, Write},
-    path::PathBuf,
     sync::Arc,
 };
 
@@ -12,6 +11,7 @@ use lineate_segment::{Rank, packed::RowPacker, run::KeyRef};
 
 use super::{
     Basis, Contents, RowFile,
+    descriptors::PooledFile,
     file::{Counts, Tail},
     run::{HAS_CREATED_TIME, IS_DELETED},
 };
@@ -24,7 +24,7 @@ const WRITEBACK_BYTES: u64 = 2 * 1024 * 1024;
 
 /// Takes keys in ascending order.
 pub(crate) struct FileWriter {
-    path: PathBuf,
+    pooled: PooledFile,
     file: BufWriter<File>,
     written: u64,
     /// The end of the last part that the disk was given.
@@ -45,12 +45,12 @@ pub(crate) struct FileRow<'v> {
 }
 
 impl FileWriter {
-    pub(super) fn create(path: PathBuf, contents: Contents, basis: Basis) -> io::Result<Self> {
+    pub(super) fn create(pooled: PooledFile, contents: Contents, basis: Basis) -> io::Result<Self> {
         let tail = Tail { basis: basis.describe(), contents, counts: Counts::default(), blocks: Vec::new() };
         let (packer, file) =
-            (basis.packer()?, BufWriter::with_capacity(BUFFER_BYTES, File::create_new(&path)?));
+            (basis.packer()?, BufWriter::with_capacity(BUFFER_BYTES, File::create_new(pooled.path())?));
         Ok(Self {
-            path,
+            pooled,
             file,
             written: 0,
             on_disk: 0,
@@ -109,7 +109,7 @@ impl FileWriter {
         tail.put_u32_le(checksum);
         self.file.write_all(&tail)?;
         self.file.flush()?;
-        RowFile::open(self.path, |_| Some(self.basis))
+        RowFile::open(self.pooled, |_| Some(self.basis))
     }
 
     fn end_block(&mut self) -> io::Result<()> {

@@ -106,7 +106,8 @@ impl Online {
     #[doc(hidden)]
     #[must_use]
     pub fn with_row_files(self, directory: PathBuf) -> Self {
-        Self { row_files: Some(Arc::new(RowFiles::new(directory))), ..self }
+        let files = RowFiles::new(directory, self.most_open_files());
+        Self { row_files: Some(Arc::new(files)), ..self }
     }
 
     /// Deletes and writes files until the node stops. `ranges` are those of this node, and are sent again whenever tables had work.
@@ -156,9 +157,9 @@ impl Online {
     /// Takes up the files of an earlier process.
     pub(super) fn adopt_files(&self) {
         let Some(files) = &self.row_files else { return };
-        let open = |path| {
-            let file = RowFile::open(path, |table| self.basis_of(table)).ok()?;
-            (files.len() < self.most_files() && file.is_current(&self.replica.rows())).then_some(file)
+        let open = |pooled| {
+            let file = RowFile::open(pooled, |table| self.basis_of(table)).ok()?;
+            file.is_current(&self.replica.rows()).then_some(file)
         };
         // Their segments may come with commands that are not applied yet.
         if let Err(error) = files.adopt(open, self.is_catching_up()) {
@@ -203,7 +204,7 @@ impl Online {
         if self.hot().capacity_bytes() == 0 || !pace.may_write(start) {
             return false;
         }
-        let (now, has_room) = (self.present(), files.len() < self.most_files());
+        let now = self.present();
         let mut tables = self.hot().tables();
         // Most tables are ruled out here, at once for all ranges.
         tables.retain(|table| table.coverage(|coverage| !coverage.needs_work(ranges)));
@@ -218,19 +219,9 @@ impl Online {
         let ids = tables.iter().flat_map(|table| {
             BucketRange::all().filter(|range| ranges.contains(*range)).map(move |range| (table, range))
         });
-        let mut is_refused = false;
-        let wanted = ids.filter(|(table, range)| !pace.failed.contains_key(&(table.id(), *range))).find_map(
-            |(table, range)| {
-                let file = files.get((table.id(), range));
-                let fits = has_room || file.is_some();
-                let wanted = self.wanted_file(table, range, file, &now)?;
-                is_refused |= !fits && table.lacks_keys();
-                fits.then_some(wanted)
-            },
-        );
-        if is_refused {
-            pace.warn(&format!("a node keeps at most {} of them, 16 for each view", self.most_files()));
-        }
+        let wanted = ids
+            .filter(|(table, range)| !pace.failed.contains_key(&(table.id(), *range)))
+            .find_map(|(table, range)| self.wanted_file(table, range, files.get((table.id(), range)), &now));
         let Some(wanted) = wanted else { return false };
         let id = (wanted.table.id(), wanted.contents.range);
         if let Err(error) = self.write_file(files, &wanted, &now, stop) {
@@ -250,8 +241,8 @@ impl Online {
         true
     }
 
-    /// Each has a file descriptor.
-    fn most_files(&self) -> usize {
+    /// The most row files that are open, and the most segments from which one is written.
+    fn most_open_files(&self) -> usize {
         4 * self.replica.blobs.segments_at_once()
     }
 
@@ -307,7 +298,7 @@ impl Online {
             let is_large = size(&sealed.segment) * SMALL_AT_A_START >= largest;
             lacks_keys || (is_large && (sealed.load.is_some() || !gets_pushes(history)))
         });
-        if !is_worth_it || new.len() > self.most_files() {
+        if !is_worth_it || new.len() > self.most_open_files() {
             return None;
         }
         sources.segments.extend(new.into_iter().map(|(number, sealed)| (*number, sealed.segment.clone())));
