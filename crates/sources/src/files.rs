@@ -99,8 +99,8 @@ pub(crate) async fn follow(
     // Release 0.10 stored no position.
     let has_earlier_files = writer.stored().position.is_none()
         && task.node.meta().read().files_of_source(&task.project, &task.view).is_some();
-    let (source, pattern) =
-        (writer.stored().source.clone(), FilePattern::new(pattern).map_err(Failure::Outage)?);
+    let source = writer.stored().source.clone();
+    let pattern = FilePattern::new(pattern).map_err(Failure::Outage)?.since(source.since);
     let place = Place::of(task.connection(&source)?).await?;
     // When the previous listing began, and the versions of the files that it left unread.
     let (mut listed_at, mut unread) = (None, BTreeMap::<Hash, Hash>::new());
@@ -121,12 +121,12 @@ pub(crate) async fn follow(
         if listed_at.is_none() {
             note_gone(task, writer, files).await?;
         }
-        let listed: BTreeSet<String> = files.iter().map(|file| file.path.clone()).collect();
         let mut changed = tagged(task, files.clone()).await?;
         let lost = count_lost_files(task, &changed);
+        let remaining: Option<BTreeSet<String>> =
+            (lost > 0).then(|| files.iter().map(|file| file.path.clone()).collect());
         watch.note_listing(task, writer, listing, &changed, lost).await?;
         changed.retain(TaggedFile::is_changed);
-        let remaining = (lost > 0).then_some(listed);
         // A local file can be seen while it is written.
         let is_settled =
             |one: &Changed| matches!(place, Place::Bucket(..)) || unread.get(&one.path) == Some(&one.version);
@@ -230,6 +230,19 @@ async fn note_gone(task: &Task, writer: &mut SourceWriter<'_>, listed: &[ListedF
 }
 
 pub(crate) async fn tagged(task: &Task, files: Vec<ListedFile>) -> Result<Vec<TaggedFile>, Failure> {
+    let mut all = Vec::with_capacity(files.len());
+    let mut files = VecDeque::from(files);
+    // In steps, so that a long list takes little further memory, and delays no other task.
+    while !files.is_empty() {
+        let count = files.len().min(LOAD_FILES);
+        let next: Vec<ListedFile> = files.drain(..count).collect();
+        all.extend(tagged_at_once(task, next).await?);
+        tokio::task::yield_now().await;
+    }
+    Ok(all)
+}
+
+async fn tagged_at_once(task: &Task, files: Vec<ListedFile>) -> Result<Vec<TaggedFile>, Failure> {
     let texts = files.iter().flat_map(|file| [path_text(&file.path), format!("version {}", file.version())]);
     let tags = task.node.sources().tags(&texts.collect::<Vec<_>>()).await?;
     let with_tags = |(file, [path, version]): (ListedFile, &[Hash; 2])| {

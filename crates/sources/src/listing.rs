@@ -9,7 +9,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use futures::{StreamExt, TryStreamExt};
+use futures::StreamExt;
 use glob::{MatchOptions, Pattern};
 use lineate_node::UploadSink;
 use lineate_types::{Hash, TimestampUs};
@@ -18,8 +18,8 @@ use tokio::{io::AsyncReadExt, time::timeout};
 
 use crate::{Connection, bucket, reader::Failure};
 
-/// The most files below the part of a pattern that has no wildcard.
-const MOST_FILES: usize = 200_000;
+/// The most files that a listing keeps, which bounds its memory. A file each minute takes 19 years to reach it.
+const MOST_FILES: usize = 10_000_000;
 /// How many files are looked at to tell whether a directory is the log of a table.
 const LOG_FILES: usize = 1_000;
 /// The directories in which tables have their logs.
@@ -32,10 +32,21 @@ const LEVEL_TIMEOUT: Duration = Duration::from_secs(60);
 const ARCHIVED_CODES: [&str; 2] = ["<Code>InvalidObjectState</Code>", "<Code>BlobArchived</Code>"];
 
 /// A pattern of files. As in `lineate ingest`, a directory stands for the files below it.
+#[derive(Clone)]
 pub(crate) struct FilePattern {
     /// The parts before the first wildcard, without the last one.
     directory: String,
     pattern: Pattern,
+    since: Option<TimestampUs>,
+}
+
+/// Drops the files that a listing does not need while they are listed, so that there can be any number of them.
+#[derive(Clone)]
+struct ListingFilter {
+    pattern: FilePattern,
+    has_old_match: bool,
+    has_staging: bool,
+    has_success_marker: bool,
 }
 
 /// Where the files of a connection are.
@@ -84,7 +95,13 @@ impl FilePattern {
         Ok(Self {
             directory: literal.rsplit_once('/').map_or("", |(directory, _)| directory).to_owned(),
             pattern,
+            since: None,
         })
+    }
+
+    /// Lets listings leave out files that were modified before a time. Some stay, to show that the pattern has matched.
+    pub(crate) fn since(self, since: Option<TimestampUs>) -> Self {
+        Self { since, ..self }
     }
 
     /// False if no file below a directory can match.
@@ -118,6 +135,33 @@ impl FilePattern {
     }
 }
 
+impl ListingFilter {
+    fn new(pattern: &FilePattern) -> Self {
+        Self { pattern: pattern.clone(), has_old_match: false, has_staging: false, has_success_marker: false }
+    }
+
+    fn keeps(&mut self, file: &ListedFile) -> bool {
+        let pattern = &self.pattern;
+        let is_match = pattern.matches(file);
+        if (is_match && pattern.since.is_none_or(|since| file.modified >= since))
+            || table_of(&file.path).is_some()
+        {
+            return true;
+        }
+        // Of these kinds, it only matters whether there is one.
+        let has_one = if is_match {
+            &mut self.has_old_match
+        } else if pattern.marker_in(&file.path, is_staging).is_some() {
+            &mut self.has_staging
+        } else if pattern.marker_in(&file.path, |name| name == "_SUCCESS").is_some() {
+            &mut self.has_success_marker
+        } else {
+            return false;
+        };
+        !std::mem::replace(has_one, true)
+    }
+}
+
 impl Place {
     pub(crate) async fn of(connection: &Connection) -> Result<Self, Failure> {
         if let Some(directory) = connection.directory() {
@@ -135,17 +179,18 @@ impl Place {
 
     /// Like [`Self::list`], with what jobs have left beside the files.
     pub(crate) async fn list_folder(&self, pattern: &FilePattern) -> Result<Listing, Failure> {
-        let mut files = self.files_below(&pattern.directory, pattern, MOST_FILES + 1).await?;
+        let filter = Some(ListingFilter::new(pattern));
+        let mut files = self.files_below(&pattern.directory, pattern, MOST_FILES + 1, filter).await?;
         if files.len() > MOST_FILES {
             return Err(Failure::Stop(format!(
-                "there are more than {MOST_FILES} files below the first wildcard of its pattern; move loaded ones away or narrow the \
+                "more than {MOST_FILES} files match its pattern and its `since`; move loaded ones away or narrow the \
                  pattern, and run `lineate source resume`"
             )));
         }
         let mut logs = Vec::new();
         for above in directories_of(&pattern.directory).filter(|_| !pattern.directory.is_empty()) {
             for log in LOGS {
-                match self.files_below(&joined(above, log), pattern, LOG_FILES).await {
+                match self.files_below(&joined(above, log), pattern, LOG_FILES, None).await {
                     // The right to list can be limited to the watched prefix.
                     Err(Failure::Outage(why)) if bucket::is_denied(&why) => {}
                     found => logs.extend(found?),
@@ -231,40 +276,41 @@ impl Place {
         }
     }
 
-    /// At most so many files below a directory, also hidden ones.
+    /// At most so many files below a directory, also hidden ones. Only those that pass the filter count.
     async fn files_below(
         &self,
         directory: &str,
         pattern: &FilePattern,
         most: usize,
+        filter: Option<ListingFilter>,
     ) -> Result<Vec<ListedFile>, Failure> {
         let failed = |cause: &dyn std::fmt::Display| format!("its files cannot be listed: {cause}");
         match self {
             Self::Directory(root) => {
                 let (root, directory) = (root.clone(), directory.to_owned());
-                blocking(move || walk(&root, directory, most).map_err(|cause| failed(&cause))).await
+                blocking(move || walk(&root, directory, most, filter).map_err(|cause| failed(&cause))).await
             }
             Self::Bucket(store, root) => {
                 let start = location(root, directory)?;
-                let listed = objects_below(store.as_ref(), root, start, pattern, most).await;
-                let objects = listed.map_err(|cause| Failure::Outage(failed(&cause)))?;
-                let file = |ObjectMeta { location, last_modified, size, e_tag, .. }: ObjectMeta| {
-                    let path =
-                        location.as_ref().strip_prefix(root.as_ref())?.trim_start_matches('/').to_owned();
-                    Some(ListedFile {
-                        path,
-                        bytes: size,
-                        modified: TimestampUs(last_modified.timestamp_micros()),
-                        e_tag,
-                    })
-                };
-                Ok(objects.into_iter().filter_map(file).collect())
+                let listed = objects_below(store.as_ref(), root, start, pattern, most, filter).await;
+                listed.map_err(|cause| Failure::Outage(failed(&cause)))
             }
         }
     }
 }
 
 impl ListedFile {
+    /// `None` if the object is not below `root`.
+    fn in_bucket(root: &ObjectPath, object: ObjectMeta) -> Option<Self> {
+        let path = object.location.as_ref().strip_prefix(root.as_ref())?.trim_start_matches('/').to_owned();
+        let modified = TimestampUs(object.last_modified.timestamp_micros());
+        Some(Self { path, bytes: object.size, modified, e_tag: object.e_tag })
+    }
+
+    fn passes(&self, filter: &mut Option<ListingFilter>) -> bool {
+        filter.as_mut().is_none_or(|filter| filter.keeps(self))
+    }
+
     fn local(path: String, metadata: &Metadata) -> Self {
         let age = metadata
             .modified()
@@ -294,16 +340,16 @@ async fn objects_below(
     start: ObjectPath,
     pattern: &FilePattern,
     most: usize,
-) -> Result<Vec<ObjectMeta>, String> {
-    let mut objects: Vec<ObjectMeta> = Vec::new();
+    mut filter: Option<ListingFilter>,
+) -> Result<Vec<ListedFile>, String> {
+    let mut objects: Vec<ListedFile> = Vec::new();
     let mut pending = vec![start];
     let mut directories = 0;
     while objects.len() < most
         && let Some(prefix) = pending.pop()
     {
-        // Usually the first listing is the only one.
-        let listing = store.list(Some(&prefix)).take(most - objects.len());
-        let listed: object_store::Result<Vec<ObjectMeta>> = listing.try_collect().await;
+        // Usually the first listing is the only one. It gets a copy of the filter, which must not remember the files of one that fails.
+        let listed = list_prefix(store, root, &prefix, most - objects.len(), filter.clone()).await;
         if !matches!(listed, Err(object_store::Error::InvalidPath { .. })) {
             objects.extend(listed.map_err(|cause| cause.to_string())?);
             continue;
@@ -325,12 +371,32 @@ async fn objects_below(
         if directories > MOST_FILES {
             return Err(format!("there are more than {MOST_FILES} directories; narrow the pattern"));
         }
-        objects.extend(level.objects);
+        for object in level.objects {
+            objects.extend(ListedFile::in_bucket(root, object).filter(|file| file.passes(&mut filter)));
+        }
         // The client reads the prefix `/` as the top of the bucket.
         pending.extend(level.common_prefixes.into_iter().filter(|below| *below != prefix));
     }
     objects.truncate(most);
     Ok(objects)
+}
+
+/// At most so many objects below a prefix that pass a filter. The client fetches them a page at a time.
+async fn list_prefix(
+    store: &dyn ObjectStore,
+    root: &ObjectPath,
+    prefix: &ObjectPath,
+    most: usize,
+    mut filter: Option<ListingFilter>,
+) -> object_store::Result<Vec<ListedFile>> {
+    let mut objects = store.list(Some(prefix));
+    let mut files: Vec<ListedFile> = Vec::new();
+    while files.len() < most
+        && let Some(object) = objects.next().await
+    {
+        files.extend(ListedFile::in_bucket(root, object?).filter(|file| file.passes(&mut filter)));
+    }
+    Ok(files)
 }
 
 /// A hash of the paths and versions of files, in their order.
@@ -351,7 +417,12 @@ fn is_hidden_directory(name: &str) -> bool {
 }
 
 /// Like [`Place::files_below`], without following symbolic links. Blocks.
-fn walk(root: &Path, directory: String, most: usize) -> io::Result<Vec<ListedFile>> {
+fn walk(
+    root: &Path,
+    directory: String,
+    most: usize,
+    mut filter: Option<ListingFilter>,
+) -> io::Result<Vec<ListedFile>> {
     let naming = |path: &str, cause: io::Error| io::Error::new(cause.kind(), format!("`{path}`: {cause}"));
     fs::read_dir(root)
         .map_err(|cause| io::Error::new(cause.kind(), format!("the directory of its connection: {cause}")))?;
@@ -381,7 +452,12 @@ fn walk(root: &Path, directory: String, most: usize) -> io::Result<Vec<ListedFil
                 .map_err(|_| naming(&directory, io::Error::other("a name in it is not UTF-8; rename it")))?;
             let path = joined(&directory, &name);
             match entry.metadata() {
-                Ok(metadata) if metadata.is_file() => files.push(ListedFile::local(path, &metadata)),
+                Ok(metadata) if metadata.is_file() => {
+                    let file = ListedFile::local(path, &metadata);
+                    if file.passes(&mut filter) {
+                        files.push(file);
+                    }
+                }
                 Ok(metadata) if metadata.is_dir() => {
                     // It is empty while its job computes, so it is listed like a hidden file.
                     if is_staging(&name) {
@@ -461,6 +537,27 @@ mod tests {
             let found = FilePattern::new(pattern).expect("a pattern").may_match_below(directory);
             assert_eq!(found, expected, "{pattern} in {directory}");
         }
+    }
+
+    #[tokio::test]
+    async fn old_files_and_other_files_do_not_count() {
+        let root = tempfile::tempdir().expect("a directory");
+        for day in 0..20 {
+            let directory = root.path().join(format!("t/{day}"));
+            fs::create_dir_all(&directory).expect("creates");
+            for name in ["old.csv", "other.txt", "_SUCCESS"] {
+                let file = fs::File::create(directory.join(name)).expect("creates");
+                file.set_modified(UNIX_EPOCH).expect("sets");
+            }
+        }
+        fs::write(root.path().join("t/7/new.csv"), "x").expect("writes");
+        let pattern = FilePattern::new("t/**/*.csv").expect("a pattern").since(Some(TimestampUs(1)));
+        let place = Place::Directory(root.path().to_owned());
+        let filter = Some(ListingFilter::new(&pattern));
+        assert_eq!(place.files_below("t", &pattern, 10, filter).await.expect("lists").len(), 3);
+        let listing = place.list_folder(&pattern).await.expect("lists");
+        assert!(listing.has_success_marker);
+        assert_eq!(listing.files.last().expect("a file").path, "t/7/new.csv");
     }
 
     #[tokio::test]

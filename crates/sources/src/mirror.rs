@@ -81,7 +81,7 @@ pub(crate) async fn follow(
     pattern: &str,
 ) -> Result<Infallible, Failure> {
     let source = writer.stored().source.clone();
-    let pattern = FilePattern::new(pattern).map_err(Failure::Outage)?;
+    let pattern = FilePattern::new(pattern).map_err(Failure::Outage)?.since(source.since);
     let every = Duration::from_micros(source.every.0.unsigned_abs());
     let position: MirrorPosition = files::stored_position(writer);
     let place = Place::of(task.connection(&source)?).await?;

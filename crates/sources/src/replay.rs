@@ -173,7 +173,7 @@ async fn read_files(
     progress: &OnProgress,
 ) -> Result<()> {
     let failed = |failure: Failure| unreadable(task, failure);
-    let pattern = FilePattern::new(pattern).map_err(Error::Invalid)?;
+    let pattern = FilePattern::new(pattern).map_err(Error::Invalid)?.since(source.since);
     let place = Place::of(task.connection(source).map_err(failed)?).await.map_err(failed)?;
     let rejected = writer.rejected_files().await?;
     let mut files = place.list(&pattern).await.map_err(failed)?;
