@@ -196,7 +196,7 @@ impl<'a> Lookup<'a> {
         latest.search(self.root);
         if let Some(fold) = self.fold {
             latest.search(&fold.waiting);
-            latest.search_leaf(&fold.listed);
+            latest.search_leaf(&fold.totals.listed);
         }
         let rows = latest.rows();
         if rows.len() == 0 {

@@ -25,6 +25,7 @@ mod lookup;
 mod memory;
 mod multiset;
 mod node;
+mod parts;
 mod root;
 mod row;
 mod shape;
@@ -40,6 +41,7 @@ use self::{
     fold::Fold,
     leaf::Version,
     lookup::Lookup,
+    parts::FoldParts,
     root::Root,
     row::{FOREVER, Row, Span},
 };
@@ -48,6 +50,8 @@ use crate::event_rank;
 
 pub use batch::EventBatch;
 pub use lookup::Value;
+#[doc(hidden)]
+pub use parts::OutdatedPart;
 pub use shape::Shape;
 
 /// The events of one key. An empty tree allocates nothing.
@@ -82,11 +86,17 @@ impl EventTree {
     /// Adds a row. Rows can come in any order, and more than once.
     ///
     /// Returns false if nothing changed: the row is known, has expired, is behind the fold, cannot affect any lookup, or is not in the
-    /// batch.
+    /// batch. A row behind a fold that has parts outdates its part.
     pub fn offer(&mut self, shape: &Shape, batch: &EventBatch, event: EventRow) -> bool {
         let (rank, deleted) = (event_rank(event.rank), event.deleted);
         let Some(row) = batch.row(event.row) else { return false };
         let from = event.visible_at.0.max(rank.event_time.0.saturating_add(1));
+        if rank.event_time < self.oldest
+            && let Some(fold) = &mut self.fold
+            && let Some(parts) = &mut fold.parts
+        {
+            parts.miss(rank.event_time.0, from);
+        }
         let has_values = || !deleted && shape.inputs.iter().any(|input| row.has(input.position));
         if rank.event_time < self.oldest
             || from == FOREVER
@@ -149,10 +159,50 @@ impl EventTree {
         }
     }
 
-    /// Whether a row with an event time may be a version of an event that was folded. The tree cannot take it, and must be built anew.
+    /// Whether a row with an event time may be a version of an event that was folded. The tree cannot take it, and must be built anew
+    /// unless it [has parts](Self::has_parts).
     #[doc(hidden)]
     pub fn is_behind_fold(&self, event_time: TimestampUs) -> bool {
         self.fold.is_some() && event_time < self.oldest
+    }
+
+    /// Whether the fold is large enough to have parts. Internal.
+    #[doc(hidden)]
+    pub fn has_parts(&self) -> bool {
+        self.parts().is_some()
+    }
+
+    /// Whether a part lacks a row that a lookup at a time sees. Internal.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_outdated(&self, at: TimestampUs) -> bool {
+        self.parts().is_some_and(|parts| parts.outdated_from <= at.0)
+    }
+
+    /// The parts that must be replaced before a lookup at a time. Internal.
+    #[doc(hidden)]
+    pub fn outdated_parts(&self, at: TimestampUs) -> Vec<OutdatedPart> {
+        self.parts().map(|parts| parts.outdated(at.0, self.oldest.0)).unwrap_or_default()
+    }
+
+    /// Whether a part is still as [`Self::outdated_parts`] returned it. Internal.
+    #[doc(hidden)]
+    pub fn awaits(&self, part: &OutdatedPart) -> bool {
+        self.parts().is_some_and(|parts| parts.is_unchanged(part, self.oldest.0))
+    }
+
+    /// Replaces a part that the tree [awaits](Self::awaits). `folded` must have folded exactly the rows with its times. Internal.
+    #[doc(hidden)]
+    pub fn replace_part(&mut self, shape: &Shape, part: &OutdatedPart, folded: Self) {
+        if !self.awaits(part) {
+            return;
+        }
+        let Some(fold) = &mut self.fold else { return };
+        fold.replace_part(shape, &part.times, folded.fold.map_or_else(|| Fold::new(shape), |new| *new));
+        // Folding takes whole leaves, so it can have left some rows of its last event time. The new part has them.
+        while self.root.get(&shape.layout, 0).is_some_and(|row| row.time() < part.times.end) {
+            self.root.shorten(shape, 0, None);
+        }
     }
 
     /// The earliest time of a lookup for which the fold is right.
@@ -170,6 +220,11 @@ impl EventTree {
     /// Whether there are no rows, and none were folded.
     pub fn is_empty(&self) -> bool {
         self.fold.is_none() && matches!(&self.root, Root::Small(leaf) if leaf.is_empty())
+    }
+
+    #[inline]
+    fn parts(&self) -> Option<&FoldParts> {
+        self.fold.as_ref()?.parts.as_deref()
     }
 
     /// Fits a version between the other versions of its event, and returns its index. `None` if it is known, or would never count.

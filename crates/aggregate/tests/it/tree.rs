@@ -150,6 +150,62 @@ fn a_tree_that_folds_stays_exact_and_small() {
 }
 
 #[test]
+fn late_rows_have_only_their_parts_of_a_fold_replaced() {
+    const DURATION: i64 = 4_000;
+    const ON_TIME: usize = 30_000;
+    let mut events = history(&mut Random(7), ON_TIME, DURATION, false);
+    events.sort_by_key(|event| event.rank.event_time);
+    // A deletion, a correction, a deletion in the last part, and then so many new events that a part is split.
+    for (row, deleted) in [(5, true), (15_000, false), (ON_TIME - 400, true)] {
+        let old = events[row].clone();
+        let rank = Rank { created_time: Some(TimestampUs(3 * DURATION)), ..old.rank };
+        events.push(Event { rank, deleted, amount: Some(-1e9), visible_at: DURATION, ..old });
+    }
+    events.extend((0..12_000).map(|id: i64| {
+        let event = plain_event(id % 500);
+        Event { id: Some(1_000 + id), rank: Rank { ordinal: 100_000 + id, ..event.rank }, ..event }
+    }));
+    let functions = [Count, Sum, Min, Max, LastK { k: 200 }];
+    let mut aggregates = functions.map(|function| lifetime(function, "amount")).to_vec();
+    aggregates.push(lifetime(LastUnique { k: 9 }, "items"));
+    let case = Case::new(aggregates, Identity::Integer, events);
+    let now = TimestampUs(DURATION);
+    let mut tree = EventTree::default();
+    for row in 0..ON_TIME {
+        case.offer(&mut tree, row);
+    }
+    tree.fold(&case.shape, TimestampUs(DURATION - 10), now);
+
+    let mut offered = ON_TIME;
+    for late_rows in [1, 1, 1, 11_999, 1] {
+        for row in offered..offered + late_rows {
+            case.offer(&mut tree, row);
+        }
+        offered += late_rows;
+        // A write that overtakes the reader makes it read again.
+        let overtaken = tree.outdated_parts(now).remove(0);
+        case.offer(&mut tree, offered - 1);
+        tree.replace_part(&case.shape, &overtaken, EventTree::default());
+        assert!(tree.is_outdated(now));
+
+        let part = tree.outdated_parts(now).remove(0);
+        let rows: Vec<usize> =
+            (0..offered).filter(|row| part.times.contains(&case.events[*row].rank.event_time.0)).collect();
+        assert!(rows.len() < 12_000 + late_rows, "{} rows", rows.len());
+        let mut folded = EventTree::default();
+        for row in rows {
+            case.offer(&mut folded, row);
+        }
+        folded.fold(&case.shape, TimestampUs::MAX, now);
+        tree.replace_part(&case.shape, &part, folded);
+        assert!(!tree.is_outdated(now));
+        case.check(&tree, offered, DURATION, 0);
+    }
+    tree.fold(&case.shape, TimestampUs::MAX, TimestampUs(3 * DURATION));
+    case.check(&tree, offered, 3 * DURATION, 0);
+}
+
+#[test]
 fn values_are_counted_exactly_if_nodes_have_too_many() {
     const ROWS: i64 = 3000;
     let event = |row: i64| Event { shop: Some(format!("{:0200}", row * row % 2999)), ..plain_event(row) };

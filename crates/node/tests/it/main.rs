@@ -15,6 +15,7 @@ mod divided_lookups;
 mod erasable_texts;
 mod fair_queue;
 mod hot_table;
+mod late_events;
 mod ledger_files;
 mod lost_files;
 mod lost_segments;

@@ -55,7 +55,7 @@ async fn load_all(node: &Node, ids: &[String], value: i64) -> TimestampUs {
 }
 
 /// Damages segments, also if they are open, so that only row files can answer.
-fn overwrite(segments: &[Hash], data_dir: &Path) {
+pub(crate) fn overwrite(segments: &[Hash], data_dir: &Path) {
     for path in segments.iter().map(|segment| blob_path(data_dir, segment)) {
         let length = fs::metadata(&path).expect("exists").len();
         fs::write(&path, vec![0; length as usize]).expect("writes");

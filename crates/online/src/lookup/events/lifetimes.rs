@@ -20,6 +20,8 @@ use crate::{
 
 /// A load adds at most so many old rows of a key to its tree, where they wait to be folded. With more, the key is read anew.
 const FEW_OLD_ROWS: usize = 64;
+/// The same for a key whose fold has parts. Rows behind that fold outdate their parts.
+const FEW_OLD_ROWS_OF_LARGE_KEY: usize = 8_192;
 /// Rows that are not folded yet take about this fraction of the memory, at most.
 const UNFOLDED_SHARE: usize = 32;
 /// The fewest rows that are read from a run at a time.
@@ -60,10 +62,13 @@ impl Online {
             let Some(key) = keys.keys().get(position) else { continue };
             let (trees, rows) = (table.read(), keys.rows_of(position));
             let old = rows_from(keys, position, trees.oldest_single()).start - rows.start;
-            let can_extend =
-                || trees.can_extend(key.bytes, self.hot().hash(key.bytes), keys.event_time(rows.start));
+            let can_extend = || {
+                let hash = self.hot().hash(key.bytes);
+                (old <= FEW_OLD_ROWS && trees.can_extend(key.bytes, hash, keys.event_time(rows.start)))
+                    || (old <= FEW_OLD_ROWS_OF_LARGE_KEY && trees.has_parts(key.bytes, hash))
+            };
             // The first fill goes from new segments to old ones, so its rows would get behind the fold.
-            match old == 0 || (old <= FEW_OLD_ROWS && !trees.coverage().is_new() && can_extend()) {
+            match old == 0 || (!trees.coverage().is_new() && can_extend()) {
                 true => offered.push(position),
                 false => read.push(key),
             }

@@ -1,11 +1,12 @@
 //! Moves events from runs and segments into the tables of aggregates, and computes the aggregates that the tables do not know.
 
+mod late;
 mod lifetimes;
 mod stored;
 
 use std::{ops::Range, time::Duration};
 
-use lineate_aggregate::tree::EventRow;
+use lineate_aggregate::tree::{EventBatch, EventRow};
 use lineate_replica::Result;
 use lineate_segment::{
     Rank,
@@ -89,13 +90,19 @@ impl Online {
         if rows.is_empty() {
             return Ok(());
         }
-        let values = match table.columns.fields().is_empty() {
-            true => without_columns(rows.len())?,
-            false => source.gather(rows, &table.columns)?,
-        };
-        self.hot().add_events(table, &table.batch(&values)?, events, origin, self.present().at);
+        self.hot().add_events(table, &stored_batch(table, source, rows)?, events, origin, self.present().at);
         Ok(())
     }
+}
+
+/// Reads the values and ids of some rows of a source.
+fn stored_batch(table: &EventTable, source: &dyn RowSource, rows: &[u32]) -> Result<EventBatch> {
+    let values = if table.columns.fields().is_empty() {
+        without_columns(rows.len())?
+    } else {
+        source.gather(rows, &table.columns)?
+    };
+    table.batch(&values)
 }
 
 /// Describes the stored row at a position in a batch.

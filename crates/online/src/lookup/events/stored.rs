@@ -87,6 +87,9 @@ impl Online {
         found: &mut [Option<PackedRow>],
         moment: &Moment,
     ) -> Result<()> {
+        if table.folds() {
+            keys.iter().try_for_each(|key| self.renew_parts(table, *key, moment.at))?;
+        }
         let entry_bytes: usize = keys.iter().map(|key| bytes_of_empty_entry(key.bytes)).sum();
         self.hot().make_room_for_entries(entry_bytes, moment.at);
         let reserve = |key: &KeyRef<'_>| table.write().reserve(key.bytes, self.hot().hash(key.bytes));

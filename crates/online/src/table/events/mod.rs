@@ -48,7 +48,7 @@ pub(crate) struct EventTable {
     pub(crate) layout: Arc<RowLayout>,
     /// The stored columns that events are made from.
     pub(crate) columns: SchemaRef,
-    shape: Arc<Shape>,
+    pub(crate) shape: Arc<Shape>,
     trees: TableLock<EventTrees>,
 }
 

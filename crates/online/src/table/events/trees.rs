@@ -3,7 +3,8 @@
 //! Invariant: a loaded entry that is covered has all events from [`EventTrees::oldest_needed`] on.
 //!
 //! If a window has no start, trees fold their old events instead of dropping them. A row behind the fold may repeat or correct one of
-//! these, so it makes its entry stale. Therefore folding is right at any moment, even if rows are still to come.
+//! these, so it makes its entry stale, or outdates one part of a large fold.
+//! Therefore folding is right at any moment, even if rows are still to come.
 
 use std::sync::{
     Arc,
@@ -13,7 +14,7 @@ use std::sync::{
 use hashbrown::HashTable;
 use lineate_aggregate::{
     Windows,
-    tree::{EventBatch, EventTree, Shape},
+    tree::{EventBatch, EventTree, OutdatedPart, Shape},
 };
 use lineate_state::rows::History;
 use lineate_types::{BucketRanges, DurationUs, TimestampUs};
@@ -64,6 +65,13 @@ enum State {
     Loaded,
     /// The tree is empty, and the next lookup reads the key. Without the entry, a table that has all keys would say that it has no events.
     Stale,
+}
+
+/// Tells whether a key still has the same entry, and nothing but writes has changed the history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct EntryStamp {
+    since: u64,
+    changes: u64,
 }
 
 /// Where offered events come from.
@@ -151,8 +159,52 @@ impl EventTrees {
         if !entry.is_used.load(Ordering::Relaxed) {
             entry.is_used.store(true, Ordering::Relaxed);
         }
-        let can_answer = entry.state == State::Loaded && at >= entry.tree.answers_from();
+        let can_answer =
+            entry.state == State::Loaded && at >= entry.tree.answers_from() && !entry.tree.is_outdated(at);
         (can_answer && self.coverage.is_covered(entry.since, at, untouched, || key)).then_some(&entry.tree)
+    }
+
+    /// Whether a key has a tree that only loses a part by a row behind its fold.
+    pub(crate) fn has_parts(&self, key: &[u8], hash: u64) -> bool {
+        self.entry(key, hash).is_some_and(|entry| entry.state == State::Loaded && entry.tree.has_parts())
+    }
+
+    /// Returns the tree of a key if it has outdated parts at a time, and has followed all changes.
+    pub(crate) fn outdated(
+        &self,
+        key: &[u8],
+        hash: u64,
+        at: TimestampUs,
+    ) -> Option<(EntryStamp, &EventTree)> {
+        let entry = self.entry(key, hash)?;
+        let is_wanted = entry.state == State::Loaded
+            && entry.tree.is_outdated(at)
+            && self.coverage.is_covered(entry.since, at, None, || key);
+        let stamp = EntryStamp { since: entry.since, changes: self.coverage.changes() };
+        is_wanted.then_some((stamp, &entry.tree))
+    }
+
+    /// Replaces a part by its rows, which were read after the stamp was taken. Without them, the entry becomes stale.
+    pub(crate) fn replace_part(
+        &mut self,
+        key: &[u8],
+        hash: u64,
+        stamp: EntryStamp,
+        part: &OutdatedPart,
+        folded: Option<EventTree>,
+    ) {
+        let changes = self.coverage.changes();
+        let found = shard_of(&mut self.shards, hash).find_mut(hash, |entry| entry.is_of(key, hash));
+        let Some(entry) = found.filter(|entry| entry.since == stamp.since && changes == stamp.changes) else {
+            return;
+        };
+        let before = entry.bytes();
+        if let Some(folded) = folded {
+            entry.tree.replace_part(&self.shape, part, folded);
+            self.budget.resize(before, entry.bytes());
+        } else {
+            entry.make_stale(&mut self.budget);
+        }
     }
 
     /// Whether events of a key are kept.
@@ -373,11 +425,9 @@ impl EventTrees {
         let Ok(mut occupied) = found else { return false };
         let entry = occupied.get_mut();
         let before = entry.bytes();
-        if entry.state == State::Stale || entry.tree.is_behind_fold(row.rank.event_time) {
-            entry.state = State::Stale;
-            let tree = std::mem::take(&mut entry.tree);
-            self.budget.resize(before, entry.bytes());
-            self.budget.free(tree, before);
+        let loses_fold = entry.tree.is_behind_fold(row.rank.event_time) && !entry.tree.has_parts();
+        if entry.state == State::Stale || loses_fold {
+            entry.make_stale(&mut self.budget);
             return false;
         }
         entry.tree.offer(&self.shape, batch, row);
@@ -403,6 +453,14 @@ impl Entry {
     fn new(key: &[u8], hash: u64, state: State, since: u64) -> Self {
         let is_used = AtomicBool::new(state == State::Reading);
         Self { key: key.into(), hash, is_used, spared: 0, state, since, tree: EventTree::default() }
+    }
+
+    fn make_stale(&mut self, budget: &mut Share) {
+        let before = self.bytes();
+        self.state = State::Stale;
+        let tree = std::mem::take(&mut self.tree);
+        budget.resize(before, self.bytes());
+        budget.free(tree, before);
     }
 
     /// Whether it waits for the events that were read after a reservation.

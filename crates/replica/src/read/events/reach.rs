@@ -17,6 +17,20 @@ const PRECISION_ROWS: usize = limits::SEGMENT_PAGE_ROWS;
 const SEARCHED_ROWS: usize = 8 * PRECISION_ROWS;
 
 impl EventPlan {
+    /// Those of the rows of a key in a run that have some event times, and a few pages of others. Internal.
+    ///
+    /// # Errors
+    /// Returns an error if the run cannot be read.
+    #[doc(hidden)]
+    pub fn rows_around(
+        run: &dyn RowSource,
+        rows: Range<u32>,
+        times: &Range<i64>,
+        visibility: &Visibility,
+    ) -> Result<Range<u32>> {
+        narrow(run, rows, times, visibility)
+    }
+
     /// How many of the rows of a key in a run have at least an event time. Up to a page of them is left out.
     ///
     /// # Errors
