@@ -14,6 +14,7 @@ import logging
 import operator
 import random
 import threading
+import time
 import uuid
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -155,7 +156,7 @@ class PredictionLog:
         values = _values(outputs, self._writer.table.output)
         if len(values) != len(chosen) or (ids is not None and len(ids) != len(values)):
             raise InvalidError(f"there are {len(values)} predictions for {len(chosen)} entities; each needs one")
-        found = [str(uuid.uuid4()) for _ in range(len(values))] if ids is None else list(ids)
+        found = [_new_id() for _ in range(len(values))] if ids is None else list(ids)
         kept = [(row, at) for at, row in enumerate(chosen) if self._sample == 1 or random.random() < self._sample]
         logged = _Logged(features, values, found, request_id, sorted(kept))
         if isinstance(features, FeatureBatch):
@@ -342,6 +343,13 @@ class _Writer:
         if not self.left_out:
             _log.warning("predictions of %s are not logged: %s", self.table.model, why)
         self.left_out += rows
+
+
+def _new_id() -> str:
+    """A UUID of version 7. It begins with the time, so a governed log need not search old segments for it."""
+    milliseconds = time.time_ns() // 1_000_000
+    variant_and_random = uuid.uuid4().int % (1 << 76)
+    return str(uuid.UUID(int=milliseconds << 80 | 7 << 76 | variant_and_random))
 
 
 def _positions(rows: Iterable[int], entities: int) -> Sequence[int]:

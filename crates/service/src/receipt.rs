@@ -48,6 +48,9 @@ pub(crate) struct Receipt {
     /// The alias by which the lookup named the model, or nothing.
     #[prost(string, tag = "8")]
     pub(crate) alias: String,
+    /// Whether new ids begin with the time of the lookup. The receipt decides, so that a retry after an upgrade gets the same ids.
+    #[prost(bool, tag = "9")]
+    pub(crate) has_ordered_ids: bool,
 }
 
 impl Receipt {

@@ -5,6 +5,7 @@
 //! lookup reads little. All bytes are checked against checksums before they are used, so damage causes an error and
 //! never a wrong answer.
 
+mod filter;
 mod format;
 mod reader;
 mod writer;

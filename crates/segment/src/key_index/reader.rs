@@ -1,11 +1,19 @@
 //! Reads a key index: the whole directory on opening, and single blocks on demand.
 
-use std::{ops::Range, sync::Arc};
+use std::{
+    ops::Range,
+    slice,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
 
 use bytes::{Buf, Bytes};
 use lineate_storage::blob::{BlobFile, BlobStore};
 use lineate_types::Hash;
 
+use super::filter::KeyFilter;
 use super::format::{
     BlockEntry, CHECKSUM_BLOCK_BYTES, FOOTER_BYTES, Footer, HEADER_BYTES, MAGIC, VERSION, take_entry,
 };
@@ -16,6 +24,10 @@ use crate::{
 
 /// Blocks that are read together have at most this many bytes.
 const READ_BYTES: u64 = 256 * 1024;
+/// An index gets its filter when it was asked for so many keys. Fewer are not worth reading it.
+const KEYS_BEFORE_FILTER: usize = 256;
+/// An index with more keys gets no Bloom filter. Compaction bounds the number of smaller ones, and so their memory.
+const BLOOM_KEYS: u64 = 2 * 1024 * 1024;
 
 /// An open key index. Cheap to share; a lookup reads one block.
 pub struct KeyIndex {
@@ -24,6 +36,9 @@ pub struct KeyIndex {
     footer: Footer,
     directory: Vec<BlockEntry>,
     checksums: Arc<[u32]>,
+    filter: OnceLock<KeyFilter>,
+    /// How many keys were to be ruled out while there was no filter.
+    unfiltered_keys: AtomicUsize,
 }
 
 /// The position of a key's rows in a segment.
@@ -68,7 +83,15 @@ impl KeyIndex {
         let checksums = tail.split_to((footer.directory_offset - footer.checksums_offset) as usize);
         let directory = read_directory(tail, &footer).map_err(corrupt)?;
         let checksums = read_checksums(checksums, &footer).map_err(corrupt)?;
-        Ok(Self { file, hash: *hash, footer, directory, checksums })
+        Ok(Self {
+            file,
+            hash: *hash,
+            footer,
+            directory,
+            checksums,
+            filter: OnceLock::new(),
+            unfiltered_keys: AtomicUsize::new(0),
+        })
     }
 
     /// Returns the number of keys.
@@ -126,6 +149,43 @@ impl KeyIndex {
             last = Some((position, block));
         }
         Ok(found)
+    }
+
+    /// See [`RowSource::possible_keys`](crate::run::RowSource::possible_keys).
+    pub(crate) fn possible_keys<'k>(&self, keys: &[KeyRef<'k>]) -> Vec<KeyRef<'k>> {
+        if self.filter.get().is_none() {
+            // Only the caller that reaches the number builds the filter. The others go on without it.
+            let before = self.unfiltered_keys.fetch_add(keys.len(), Ordering::Relaxed);
+            if (before..before + keys.len()).contains(&KEYS_BEFORE_FILTER) {
+                match self.build_filter(self.keys() <= BLOOM_KEYS) {
+                    Ok(filter) => drop(self.filter.set(filter)),
+                    // A caller that needs the unreadable block reports it.
+                    Err(_) => self.unfiltered_keys.store(0, Ordering::Relaxed),
+                }
+            }
+        }
+        let filter = self.filter.get();
+        keys.iter().copied().filter(|key| filter.is_none_or(|filter| filter.may_have(key.bytes))).collect()
+    }
+
+    fn build_filter(&self, has_all_keys: bool) -> Result<KeyFilter> {
+        let mut filter = KeyFilter::new(if has_all_keys { self.keys() as usize } else { 0 });
+        let mut add_block = |entry: &BlockEntry, mut block: &[u8]| -> Result<()> {
+            for _ in 0..entry.keys {
+                filter.add(self.take_entry(&mut block)?.0);
+            }
+            Ok(())
+        };
+        if has_all_keys {
+            self.visit_blocks(&self.directory, &mut add_block)?;
+        } else {
+            // The greatest key is the last one of its bucket.
+            let buckets = self.directory.chunk_by(|one, next| one.bucket == next.bucket);
+            for last in buckets.filter_map(<[BlockEntry]>::last) {
+                self.visit_blocks(slice::from_ref(last), &mut add_block)?;
+            }
+        }
+        Ok(filter)
     }
 
     fn find_in_block(
@@ -272,4 +332,36 @@ fn read_checksums(mut bytes: Bytes, footer: &Footer) -> Result<Arc<[u32]>, Strin
         return Err(format!("it holds {} bytes of checksums; expected {expected} of 4 bytes", bytes.len()));
     }
     Ok(std::iter::from_fn(|| bytes.try_get_u32_le().ok()).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use lineate_storage::blob::MemBlobs;
+    use lineate_types::Bucket;
+
+    use super::*;
+    use crate::key_index::{KeyIndexWriter, SegmentChecksums};
+
+    #[test]
+    fn a_filter_passes_all_stored_keys_and_few_others() {
+        let texts: Vec<String> = (0..4_000).map(|number| format!("{number:036}")).collect();
+        let key =
+            |number: usize| KeyRef { bucket: Bucket((number % 3) as u16), bytes: texts[number].as_bytes() };
+        let mut stored: Vec<KeyRef<'_>> = (0..4_000).step_by(2).map(key).collect();
+        stored.sort_unstable();
+        let absent: Vec<KeyRef<'_>> = (1..4_000).step_by(2).map(key).collect();
+        let blobs = MemBlobs::new();
+        let mut writer = KeyIndexWriter::new(&blobs).unwrap();
+        stored.iter().for_each(|key| writer.push(*key, 1).unwrap());
+        let mut checksums = SegmentChecksums::default();
+        checksums.update(b"a segment");
+        let index = KeyIndex::open(&blobs, &writer.finish(checksums).unwrap().hash).unwrap();
+
+        assert_eq!(index.possible_keys(&absent[..10]).len(), 10);
+        assert!(index.possible_keys(&absent).len() < 100);
+        assert_eq!(index.possible_keys(&stored), stored);
+        let of_large_index = index.build_filter(false).unwrap();
+        assert!(stored.iter().all(|key| of_large_index.may_have(key.bytes)));
+        assert!(!of_large_index.may_have(key(3_999).bytes));
+    }
 }

@@ -67,6 +67,12 @@ pub trait RowSource: Send + Sync {
         self.keys()
     }
 
+    /// Leaves out some of the ascending keys that the run lacks. This is for callers that ask often, and mostly for new keys. Internal.
+    #[doc(hidden)]
+    fn possible_keys<'k>(&self, keys: &[KeyRef<'k>]) -> Vec<KeyRef<'k>> {
+        keys.to_vec()
+    }
+
     /// Returns the rows of each of some keys, which must be distinct and in ascending order. The range of a missing key is empty.
     ///
     /// # Errors

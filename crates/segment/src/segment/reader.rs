@@ -444,6 +444,10 @@ impl RowSource for Segment {
         }
     }
 
+    fn possible_keys<'k>(&self, keys: &[KeyRef<'k>]) -> Vec<KeyRef<'k>> {
+        self.index.possible_keys(keys)
+    }
+
     fn key_rows(&self, keys: &[KeyRef<'_>]) -> Result<Vec<Range<u32>>> {
         match self.held_keys.get() {
             Some(held) => Ok(held.key_rows(keys)),

@@ -123,7 +123,7 @@ fn unpack(app: &App, request: LogPredictionsRequest) -> Result<Unpacked> {
     let output = parse_type(&output_type)?.unwrap_or_else(|| usual_type(&outputs));
     let outputs = batch(vec![plain(LogLayout::OUTPUT, outputs)], count)?;
     let ids = match prediction_ids.len() {
-        0 => (0..count).map(|row| new_id(&secret, row)).collect(),
+        0 => (0..count).map(|row| new_id(&receipt, &secret, row)).collect(),
         given if given == count => prediction_ids,
         given => return Err(one_for_each("ids", given, count)),
     };
@@ -228,9 +228,15 @@ fn chosen_values(receipt: &Receipt, rows: Vec<u32>) -> Result<RecordBatch> {
     batch(columns, count)
 }
 
-/// A random UUID, which is the same for each attempt of a request.
-fn new_id(secret: &Hash, row: usize) -> String {
+/// A UUID, which is the same for each attempt of a request. If it begins with the time, a governed log need not search old segments for it.
+fn new_id(receipt: &Receipt, secret: &Hash, row: usize) -> String {
     let Fingerprint(random) = Fingerprint::of(secret.as_bytes(), &(row as u64).to_le_bytes());
+    if receipt.has_ordered_ids
+        && let Some(random) = random.first_chunk::<10>()
+    {
+        let milliseconds = receipt.as_of_us.unsigned_abs() / 1_000;
+        return uuid::Builder::from_unix_timestamp_millis(milliseconds, random).into_uuid().to_string();
+    }
     uuid::Builder::from_random_bytes(random).into_uuid().to_string()
 }
 

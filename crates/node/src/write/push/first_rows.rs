@@ -8,25 +8,24 @@
 //! - the lookup waits for earlier commands, so it also sees one whose answer was a timeout;
 //! - the command is only proposed in the term of the lookup, so no other leader has written in between.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, iter::repeat_n, ops::Range, sync::Arc};
 
-use arrow::{
-    array::{AsArray, RecordBatch},
-    buffer::BooleanBuffer,
-    compute::concat_batches,
-};
+use arrow::{array::RecordBatch, buffer::BooleanBuffer, compute::concat_batches};
 use lineate_intake::{Notice, NoticeKind};
 use lineate_replica::{
     Replica,
     read::{ViewRows, WantedRows},
     rules,
 };
-use lineate_segment::schema::{EntityKeys, ViewSchema};
+use lineate_segment::{
+    run::{KeyRef, WantedTimes},
+    schema::{EntityKeys, ViewSchema},
+};
 use lineate_state::{
     PreparedPart, PreparedWrite, codec,
     command::{Command, Request, Write},
 };
-use lineate_types::{EntityKey, HistoryId, Requester, TimestampUs, ViewDefinition, Withdrawals, limits};
+use lineate_types::{EntityKey, HistoryId, Requester, TimestampUs, ViewDefinition, limits};
 use parking_lot::Mutex;
 use tokio::{sync::Notify, task::spawn_blocking};
 
@@ -174,15 +173,29 @@ fn written_keys(
     if keys.is_empty() {
         return Ok(written);
     }
-    let (schema, view) = (ViewSchema::of(&view), Arc::new(view));
-    let columns: Vec<usize> = schema.key_columns().chain([schema.deleted()]).collect();
-    let wanted = WantedRows { keys: Some(keys.into_iter().collect()), ..WantedRows::EVERYTHING };
-    let rows = ViewRows::open(replica, view.clone(), up_to, wanted, &Arc::default())?;
-    rows.without(Withdrawals::default()).read(0..limits::BUCKETS, &columns, None, &mut |batch| {
-        let deleted = batch.column(view.keys.len()).as_boolean().values();
-        written.extend(keys_of(&view, &rules::without(&batch, deleted)?)?);
-        Ok(())
-    })?;
+    let mut sorted: Vec<KeyRef<'_>> = keys.iter().map(KeyRef::of).collect();
+    sorted.sort_unstable();
+    let wanted = WantedRows { keys: Some(keys.iter().cloned().collect()), ..WantedRows::EVERYTHING };
+    let opened = ViewRows::open(replica, Arc::new(view), up_to, wanted, &Arc::default())?;
+    for run in opened.runs() {
+        // Almost all keys are new, which a filter in memory or the key index tells.
+        let possible = run.possible_keys(&sorted);
+        let found = run.key_rows(&possible)?.into_iter().zip(possible);
+        let (ranges, found): (Vec<Range<u32>>, Vec<KeyRef<'_>>) =
+            found.filter(|(rows, _)| !rows.is_empty()).unzip();
+        if ranges.is_empty() {
+            continue;
+        }
+        // The times of the others tell rows from tombstones.
+        let times = run.row_times(&ranges, WantedTimes::All)?;
+        let key_of_each_row =
+            found.iter().zip(&ranges).flat_map(|(key, rows)| repeat_n(key.bytes, rows.len()));
+        for (entry, key) in key_of_each_row.enumerate() {
+            if !times.is_deleted(entry) && times.rank(entry).commit_time <= up_to {
+                written.insert(EntityKey::from_bytes(key.to_vec()).map_err(lineate_segment::Error::from)?);
+            }
+        }
+    }
     Ok(written)
 }
 
