@@ -81,6 +81,7 @@ def test_conditions_skip_messages_and_cancel_events(topic):
     topic.follow("where: {type: [paid, cancelled]}, deleted: {type: cancelled}", EVENTS)
     topic.send({"kind": "click"}, 0)
     assert "`type`" in topic.wait().doubt
+    assert not topic.store.resume_source("v", accept_gap=True)
     topic.send(row(1, 5, type="paid"), 1)
     topic.send(row(1, 7, number=2, type="paid"), 2)
     topic.send(row(1, None, second=3, type="cancelled"), 3)
@@ -236,8 +237,56 @@ def test_only_an_insertion_brings_an_erased_person_back(topic):
     assert topic.rows("SELECT amount FROM v__history") == []
     topic.change("c", later + 1, after=person | {"amount": 6})
     topic.change("u", later + 1, after=person | {"amount": 7})
-    topic.wait()
+    assert "an erased key" in topic.wait().doubt
     assert topic.rows("SELECT amount FROM v__history") == [(6,), (7,)]
+
+
+def test_an_erased_event_with_a_later_time_is_left_out_or_doubted_once(topic: Topic) -> None:
+    topic.follow("format: json", EVENTS)
+    topic.send(row(1, 5), 1)
+    topic.wait()
+    words = ["erase", "--entity", "customer=1", "--order", "case 7", "--yes"]
+    subprocess.run([binary(), "--addr", topic.store.address, *words], check=True, timeout=DEADLINE_S)
+    later = int(datetime.datetime.now().timestamp()) - START_MS // 1000 + 1
+    topic.send(row(1, 5, made=time(later).isoformat()), later)
+    assert not topic.wait().doubt
+    assert topic.rows("SELECT amount FROM v__history") == []
+    # The doubt outlasts the next batch.
+    for key in (1, 2):
+        topic.send(row(key, 5, later), later)
+        assert "an erased key" in topic.wait().doubt
+    topic.store.resume_source("v", accept_gap=True)
+    topic.send(row(1, 6, later, number=2), later)
+    assert not topic.wait().doubt
+
+
+@pytest.mark.parametrize("view", ["", EVENTS], ids=["states", "events"])
+def test_a_plain_change_with_the_old_created_time_spares_earlier_labels(topic: Topic, view: str) -> None:
+    topic.follow("format: json", view)
+    amounts = {10: 5, 20: 6, 30: 5, 40: 7}
+    for second, amount in amounts.items():
+        topic.send(row(1, amount), second)
+    for second, amount in amounts.items():
+        topic.send(row(2, amount), second)
+        topic.wait()
+    for _ in range(2):
+        for second, amount in amounts.items():
+            assert topic.served(1, 2, at=time(second + 1)) == [amount, amount]
+        topic.store.replay_source("v", yes=True)
+
+
+@pytest.mark.parametrize("op", ["c", "r"])
+def test_a_second_row_under_the_key_of_its_entity_is_a_doubt(topic: Topic, op: str) -> None:
+    topic.follow("changes: debezium")
+    key = {"id": 1}
+    # Neither a replacement nor a repeated delivery is one.
+    for _ in range(2):
+        topic.change(op, 1, after=row(1, 5), key=key)
+        topic.change("d", 2, before=row(1, 5), key=key)
+        topic.change("c", 2, after=row(1, 6), key=key)
+        assert not topic.wait().doubt
+    topic.change(op, 3, after=row(1, 7), key=key)
+    assert "got a second row" in (topic.wait().doubt or "")
 
 
 @pytest.mark.parametrize("changes", ["debezium", "upsert"])

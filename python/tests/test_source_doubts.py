@@ -266,6 +266,15 @@ def test_held_rows_that_can_hide_deletions_are_a_doubt(database):  # noqa: F811
         assert "rows are held" in (view.wait().doubt or "")
 
 
+def test_an_erased_event_that_moves_to_a_new_file_is_a_doubt(lake):  # noqa: F811
+    pq.write_table(rows({-72: 10}), lake.directory / "resent-1.parquet")
+    with Followed(lake.store, "resent", {"connection": "lake", "files": "resent-*"}, N, identity=["n"]) as view:
+        view.wait()
+        view.erase(-72)
+        pq.write_table(rows({-72: 10}, at=[dt.datetime.now(dt.timezone.utc)]), lake.directory / "resent-2.parquet")
+        assert "an erased key" in (view.wait().doubt or "")
+
+
 def test_an_erased_event_that_moves_in_its_file_is_a_doubt(lake):  # noqa: F811
     path = lake.directory / "shifted.parquet"
     pq.write_table(rows({-71: 10}), path)

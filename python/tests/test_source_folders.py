@@ -152,6 +152,10 @@ def test_the_lineage_has_mirrored_files(folders: Folders) -> None:
             view.wait()
             assert f"traced/{name}.csv" in folders.run("trace", "--file", str(file))
         assert "traced/a.csv" in folders.run("trace", "--file", str(first))
+        before = view.history("n")
+        compacted = folders.put("traced/all.csv", {1: 7001, 2: 7003})
+        assert view.history("n") == before
+        assert "traced/all.csv" in folders.run("trace", "--file", str(compacted))
 
 
 @pytest.mark.parametrize("way_out", ["ids", "withdrawals"])

@@ -208,7 +208,7 @@ impl Error {
     /// The hint for a file that is not found by its content.
     pub const UNKNOWN_FILE: &str = "; no file with this content was loaded, or its hash was erased, or its view or training set was \
                                     removed; after that, ask for `load:lN` or `dataset:NAME`. `push` records no files, and a mirror \
-                                    does not record all, so for their rows, trace `view:NAME --down`";
+                                    did not record all before release 0.16, so for their rows, trace `view:NAME --down`";
 }
 
 impl HasKind for Error {

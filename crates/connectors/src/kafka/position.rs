@@ -33,6 +33,9 @@ pub(super) struct TopicPosition {
     /// These fail the check of the source. The store removes them once they are accepted. Since level 15.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) doubts: Vec<String>,
+    /// Release 0.15 stored this after a truncation. It has no effect.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) removed_at: Option<i64>,
 }
 
 /// Enough about a message to notice that another one has its offset.
@@ -114,6 +117,7 @@ mod tests {
             assert_eq!(position.name("payments"), name);
             assert_eq!(TopicPosition::parse(state), Ok(position));
         }
+        assert!(TopicPosition::parse(r#"{"next":[0],"removed_at":1}"#).is_ok());
         assert!(matches!(TopicPosition::parse(r#"{"next":[0],"epochs":[1]}"#), Err(Failure::Outage(_))));
     }
 }

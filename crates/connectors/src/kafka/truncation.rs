@@ -97,7 +97,9 @@ pub(super) fn check(source: &Source, position: &TopicPosition) -> Result<(), Fai
 pub(super) fn skip(source: &Source, position: &TopicPosition) -> Option<Gap> {
     let (partition, offset) = position.truncation?;
     let deleted = if position.truncated_at_ms.is_some() { "all" } else { "no" };
-    let doubts = Vec::from_iter(position.truncated_at_ms.is_none().then(|| "truncation".to_owned()));
+    let mut doubts = position.doubts.clone();
+    doubts.retain(|doubt| doubt != "truncation");
+    doubts.extend(position.truncated_at_ms.is_none().then(|| "truncation".to_owned()));
     Some(Gap {
         description: format!(
             "{source} goes on after the truncation at offset {offset} of partition {partition}, which deletes {deleted} rows"

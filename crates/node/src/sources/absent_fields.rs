@@ -90,6 +90,8 @@ impl SourceWriter<'_> {
         let gap = if stored.trusts_unkeyed_deletions == Some(false) {
             stored.trusts_unkeyed_deletions = Some(true);
             "a deletion removes its entity, although its message has another key".to_owned()
+        } else if filters::shows_absent_field(&seen, &stored, &self.stored.source) {
+            return Ok(None);
         } else if let Some(gap) = filters::accept_unmet(&seen, &mut stored, &self.stored.source) {
             gap
         } else {

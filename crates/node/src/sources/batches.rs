@@ -1,12 +1,12 @@
 //! Converts and commits the batches of a topic. These are two steps, so that one batch is converted while the one before is committed.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use lineate_segment::run::batch_bytes;
-use lineate_state::command::SourceStep;
+use lineate_state::{command::SourceStep, level::Level};
 use tokio::time::{Instant, sleep};
 
-use super::SourceWriter;
+use super::{SourceWriter, findings::LastingDoubt};
 use crate::{Result, api::Messages, write::Converted};
 
 /// A backlog costs nothing while it is in its topic. So batches of at least this size wait for sealing long before pushes do.
@@ -40,7 +40,8 @@ impl SourceWriter<'_> {
     /// The step is outdated, the disk is full, or this node does not lead.
     pub async fn write(&mut self, batch: ConvertedBatch, step: SourceStep) -> Result<bool> {
         let ConvertedBatch { mut converted, topic } = batch;
-        self.reconcile(&mut converted, false).await?;
+        let doubts = self.complete_batch(&mut converted, false).await?;
+        let step = self.with_topic_doubts(step, doubts);
         let Converted { rows, mut rejected, filtered, has_unkeyed_deletions, erased_deletions, .. } =
             converted;
         let (bytes, since) = (rows.iter().map(batch_bytes).sum::<usize>(), Instant::now());
@@ -59,6 +60,25 @@ impl SourceWriter<'_> {
         self.count_filtered(&filtered);
         let fields = self.fields_after_deletions(has_unkeyed_deletions, erased_deletions);
         self.write_rows(rows, &additions, SourceStep { fields, ..step }).await
+    }
+
+    /// Does all to a batch that depends on the stored rows. Returns the doubts that must be committed with it.
+    pub(super) async fn complete_batch(
+        &mut self,
+        batch: &mut Converted,
+        is_retry: bool,
+    ) -> Result<BTreeSet<LastingDoubt>> {
+        let stores_doubts = self.level() >= Level::AGEING;
+        let mut doubts = BTreeSet::new();
+        if stores_doubts && !is_retry && self.has_second_row(batch).await? {
+            doubts.insert(LastingDoubt::SecondRow);
+        }
+        self.date_repeated_times(batch).await?;
+        self.reconcile(batch, is_retry).await?;
+        if stores_doubts && self.screen_returning_keys(batch).await? {
+            doubts.insert(LastingDoubt::ErasedEvent);
+        }
+        Ok(doubts)
     }
 
     fn is_sealing_behind(&self) -> bool {

@@ -94,6 +94,12 @@ pub(super) fn doubt(
     ))
 }
 
+/// Whether [`doubt`] is about a field that has never come. That cannot be accepted, and hides the doubts that can.
+pub(super) fn shows_absent_field(seen: &SeenFields, stored: &SeenFields, source: &Source) -> bool {
+    !is_missed(seen, Some(stored), fingerprint(KEPT_NULL))
+        && absent_fields(Some(seen), source).iter().any(|(_, is_optional)| !is_optional)
+}
+
 /// Ends the doubt about nulls, or else about the first condition that no message has met, and returns what was accepted.
 pub(super) fn accept_unmet(seen: &SeenFields, stored: &mut SeenFields, source: &Source) -> Option<String> {
     if is_missed(seen, Some(&*stored), fingerprint(KEPT_NULL)) {

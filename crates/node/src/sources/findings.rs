@@ -24,6 +24,8 @@ pub(super) enum LastingDoubt {
     BackdatedRow,
     /// The reader of a topic sets this one.
     Truncation,
+    /// Since level 16.
+    SecondRow,
 }
 
 /// The fields of a position that hold them.
@@ -43,7 +45,7 @@ impl LastingDoubt {
     fn finding(self) -> &'static str {
         match self {
             Self::ErasedEvent => {
-                "an erased key has an event after its erasure, which may be an old one whose time was changed"
+                "an erased key has a row after its erasure, which may be an old one whose time was changed"
             }
             Self::BackdatedRow => {
                 "a file changed a row and repeated its created time, so earlier labels see the change"
@@ -52,6 +54,9 @@ impl LastingDoubt {
                 "rows were appended before the time of a deleted row, which keeps their key absent"
             }
             Self::Truncation => "the view has kept its rows from before a truncation",
+            Self::SecondRow => {
+                "an entity got a second row, so deleting either deletes the entity, or else a deletion or truncation was missed"
+            }
         }
     }
 
@@ -64,6 +69,9 @@ impl LastingDoubt {
                 "unless that was meant, withdraw its load, and add `changes: mirror` to the source; then"
             }
             Self::HiddenRow => "add `changes: mirror` to the source to serve them; to leave the key absent,",
+            Self::SecondRow => {
+                "follow the table itself with `changes: mirror`; or leave one row for each entity, take a new snapshot, and"
+            }
             Self::Truncation => {
                 "once the source has caught up, push the deletions of the rows that the table lacks; then"
             }
@@ -100,6 +108,32 @@ impl SourceWriter<'_> {
     /// Those at the committed position.
     pub(super) fn findings(&self) -> PositionFindings {
         self.stored_position().and_then(|state| serde_json::from_str(&state).ok()).unwrap_or_default()
+    }
+
+    /// Adds new doubts to the step of a topic, and the stored ones, which its reader only learns when it starts.
+    pub(super) fn with_topic_doubts(
+        &self,
+        mut step: SourceStep,
+        mut doubts: BTreeSet<LastingDoubt>,
+    ) -> SourceStep {
+        if !matches!(self.stored.source.origin, Origin::Topic { .. }) {
+            return step;
+        }
+        if step.position.is_none() && !doubts.is_empty() {
+            let meta = self.node.meta().read();
+            step.position = meta
+                .source(&self.stored.project, &self.stored.source.view)
+                .and_then(|stored| stored.position.clone());
+        }
+        doubts.extend(self.findings().doubts);
+        if let Some(position) = &mut step.position
+            && !doubts.is_empty()
+        {
+            let mut findings = PositionFindings::at(Some(&*position));
+            findings.doubts.extend(doubts);
+            findings.store_in(position);
+        }
+        step
     }
 
     /// Whether a comparison at this time would delete a row that has taken the place of a later one, because its own `ttl` has ended.
@@ -160,7 +194,7 @@ mod tests {
 
     #[test]
     fn findings_keep_their_format_and_the_rest_of_the_position() {
-        let golden = r#"{"pass":0,"doubts":["erased_event","hidden_row","truncation"],"restored_until":7}"#;
+        let golden = r#"{"pass":0,"doubts":["erased_event","hidden_row","truncation","second_row"],"restored_until":7}"#;
         let mut position = SourcePosition { state: golden.into(), shown: String::new() };
         let findings = PositionFindings::at(Some(&position));
         PositionFindings::default().store_in(&mut position);

@@ -17,10 +17,13 @@ mod leader;
 mod lingering_keys;
 mod reconcile;
 mod rejected;
+mod repeated_times;
 mod replay;
 mod retry;
 mod row_versions;
+mod second_rows;
 mod spool;
+mod stored_values;
 mod writer;
 
 use std::{collections::BTreeMap, sync::atomic::Ordering};

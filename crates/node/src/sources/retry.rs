@@ -222,7 +222,7 @@ impl SourceWriter<'_> {
             messages.push(selected.unwrap_or_else(|| unreadable(one, String::new())));
         }
         let mut converted = self.convert(messages).await?;
-        self.reconcile(&mut converted, true).await?;
+        let doubts = self.complete_batch(&mut converted, true).await?;
         self.count_filtered(&converted.filtered);
         let Converted { rows, rejected, positions, has_unkeyed_deletions, erased_deletions, .. } = converted;
         let mut errors: BTreeMap<usize, String> =
@@ -274,10 +274,8 @@ impl SourceWriter<'_> {
         let streamed =
             Some(StreamedFrom { origin: format!("retried messages of {}", self.stored.source), offsets });
         let fields = self.fields_after_deletions(has_unkeyed_deletions, erased_deletions);
-        match self
-            .write_rows(rows, &changes, SourceStep { streamed, fields, ..SourceStep::default() })
-            .await?
-        {
+        let step = self.with_topic_doubts(SourceStep { streamed, fields, ..SourceStep::default() }, doubts);
+        match self.write_rows(rows, &changes, step).await? {
             true => Ok(repaired as u64),
             false => Err(Error::ResourceExhausted(
                 "the rows of some rejected messages are too large for one command".into(),

@@ -258,7 +258,9 @@ impl<'a> SourceWriter<'a> {
             self.compare(table, origin, how).await?;
         if how.deletes {
             findings.doubts.remove(&LastingDoubt::HiddenRow);
-            if vanished > 0 && !matches!(self.stored.source.origin, Origin::Table { .. }) {
+            if vanished > 0
+                && matches!(self.stored.source.origin, Origin::Delta { .. } | Origin::Files { .. })
+            {
                 findings.removed_at = Some(how.at.0);
             }
         }
@@ -422,6 +424,12 @@ impl<'a> Spool<'a> {
         sink.write(std::mem::take(self.encoder.get_mut()).into()).await?;
         self.sink = Some(sink);
         Ok(())
+    }
+
+    /// Returns a file with the columns, for a spool without rows.
+    pub(super) async fn finish_empty(mut self, name: String) -> Result<Option<SourceFile>> {
+        self.sink = Some(self.node.writes().upload().await?);
+        self.finish(name).await
     }
 
     /// Returns the file, unless it has no rows.

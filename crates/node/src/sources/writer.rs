@@ -11,7 +11,7 @@ use lineate_intake::Notice;
 use lineate_replica::{Cancellation, ERASED_MESSAGE, ErasedEntities, system};
 use lineate_segment::{row_bytes::least_row_bytes, run::batch_bytes, schema::ViewSchema};
 use lineate_state::{catalog::sources::Origin, command::SourceStep, level::Level, meta::StoredSource};
-use lineate_types::{ErrorKind, HasKind, Name, TimestampUs, VersionedName, ViewDefinition};
+use lineate_types::{ErrorKind, HasKind, Hash, Name, TimestampUs, VersionedName, ViewDefinition, limits};
 
 use super::{SourceFile, advice, empty_rows, rejected, spool::Spool, stored_in};
 use crate::{
@@ -43,6 +43,8 @@ pub struct SourceWriter<'a> {
     pub(super) principal: lineate_types::Principal,
     /// The files that the lineage of its next load names.
     pub(super) compared: Vec<write::ComparedFile>,
+    /// The tags and erasure times of some erased keys that have stored rows again.
+    pub(super) returned_keys: BTreeSet<(Hash, TimestampUs)>,
 }
 
 /// Where the messages go, as of a version of the catalog.
@@ -103,6 +105,7 @@ impl<'a> SourceWriter<'a> {
             principal: system(),
             stored,
             compared: Vec::new(),
+            returned_keys: BTreeSet::new(),
         })
     }
 
@@ -321,16 +324,45 @@ impl<'a> SourceWriter<'a> {
         Ok(true)
     }
 
+    /// Commits rows with a step, and records the files of a mirror from which they come.
     pub(super) async fn load(
         &mut self,
         rows: SourceRows,
         rejected: Option<SourceFile>,
         step: SourceStep,
     ) -> Result<()> {
+        let mut compared = std::mem::take(&mut self.compared);
+        let has_rows = match &rows {
+            SourceRows::Files(files) | SourceRows::Converted(files) => !files.is_empty(),
+            SourceRows::Compared(files) => files.iter().any(Option::is_some),
+        };
+        compared.retain(|file| has_rows || file.has_new_bytes);
+
+        // Loads without rows name the files that this one cannot. They come first, so that no training set has the rows without them.
+        // The rows are one file of each load, too.
+        let room = limits::LOAD_FILES - 1;
+        let further = compared.split_off(if has_rows { compared.len().min(room) } else { 0 });
+        for files in further.chunks(room) {
+            let mut empty = Vec::new();
+            for receiver in &self.targets.receivers {
+                let name = format!("{}, whose rows are in other loads", self.stored.source);
+                empty.push(Spool::new(self.node, &receiver.view)?.finish_empty(name).await?);
+            }
+            self.run_load(SourceRows::Compared(empty), files.to_vec(), None, SourceStep::default()).await?;
+        }
+        self.run_load(rows, compared, rejected, step).await
+    }
+
+    async fn run_load(
+        &mut self,
+        rows: SourceRows,
+        compared: Vec<write::ComparedFile>,
+        rejected: Option<SourceFile>,
+        step: SourceStep,
+    ) -> Result<()> {
         let Targets { receivers, newest, rejected: view, .. } = self.targets.as_ref();
         let has_files = matches!(&rows, SourceRows::Files(files) if !files.is_empty());
         let (has_rejected, rejected) = (rejected.is_some(), rejected.map(|file| (view.clone(), file)));
-        let compared = std::mem::take(&mut self.compared);
         let requester = lineate_types::Requester::from(&self.principal);
         let load = SourceLoad {
             requester,
@@ -361,6 +393,7 @@ impl<'a> SourceWriter<'a> {
     }
 
     fn next(&self, step: SourceStep) -> SourceStep {
+        let step = self.with_topic_doubts(step, BTreeSet::new());
         let fields = step.fields.or_else(|| self.fields_to_store());
         SourceStep { expected: Some(self.stored.number), fields, ..step }
     }

@@ -69,6 +69,8 @@ pub struct ComparedFile {
     pub(super) hash: Hash,
     bytes: u64,
     format: &'static str,
+    /// Whether it is recorded even if its reading changes no row.
+    pub has_new_bytes: bool,
 }
 
 impl ComparedFile {
@@ -78,7 +80,7 @@ impl ComparedFile {
         let SourceFile { name, upload, .. } = file.clone();
         let opening = tokio::task::spawn_blocking(move || -> Result<Self> {
             let format = upload.open(&name)?.format()?.family();
-            Ok(Self { name, hash: upload.info.hash, bytes: upload.info.bytes, format })
+            Ok(Self { name, hash: upload.info.hash, bytes: upload.info.bytes, format, has_new_bytes: false })
         });
         opening.await?
     }

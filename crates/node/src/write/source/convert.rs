@@ -64,6 +64,8 @@ pub(crate) struct Converted {
     pub(crate) rows: Vec<RecordBatch>,
     /// For each row, the position of its message.
     pub(crate) positions: Vec<usize>,
+    /// The time of each message. Empty unless the source is a topic without `changes`, and a version has a created time.
+    pub(crate) message_times: Vec<TimestampUs>,
     /// For each row, what it does. Like the next two fields, it is empty unless the source is a topic with conditions or changes.
     pub(crate) changes: Vec<RowChange>,
     pub(crate) sent: SentMessages,
@@ -188,6 +190,14 @@ impl Converter {
         converted
             .notices
             .retain(|notice| notice.kind != NoticeKind::Ignored || !self.conditions.reads(&notice.column));
+        if self.is_topic
+            && self.changes.is_none()
+            && self.targets.iter().any(|target| target.view.created_time.is_some())
+        {
+            let envelopes = all.iter().flat_map(|messages| &messages.envelopes);
+            converted.message_times =
+                envelopes.map(|envelope| envelope.time.unwrap_or(now).min(now)).collect();
+        }
         if self.is_topic && all.len() > 1 {
             converted.sort_by_offset(all)?;
         }
@@ -246,6 +256,7 @@ impl Converter {
             rejected,
             rejected_keys,
             positions,
+            message_times: Vec::new(),
             changes: Vec::new(),
             sent: SentMessages::default(),
             filtered: FilterCounts::default(),

@@ -1,0 +1,228 @@
+//! Gives the time of its message to a row of a topic without `changes` that changes an earlier version and repeats its created time.
+
+use std::{hash::BuildHasher, sync::Arc};
+
+use arrow::{
+    array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, TimestampMicrosecondArray},
+    compute::{filter_record_batch, min},
+    datatypes::TimestampMicrosecondType,
+};
+use foldhash::{HashMap, HashSet, fast::RandomState};
+use lineate_segment::{
+    run::{HashedKey, OpenRun},
+    schema::{EntityKeys, ViewSchema},
+    segment::TimeRange,
+};
+use lineate_types::{EventIdentity, Hash, KeyType, TimestampUs, ViewDefinition};
+
+use super::{
+    SourceWriter,
+    stored_values::{
+        ValuedVersion, VersionGroup, VersionTimes, add_version, hash_of_values, uncommitted_rank,
+        version_groups,
+    },
+};
+use crate::{
+    Result,
+    write::{ChangeKind, Converted},
+};
+
+/// The times of messages are whole milliseconds.
+const MILLISECOND: i64 = 1_000;
+/// The microseconds in which a created time ends if this module has chosen it. That tells a row which returns to its first values from
+/// an old message which is sent again after a correction with a created time of its own.
+const DATED_MARK: i64 = 7;
+
+impl SourceWriter<'_> {
+    /// Dates those rows of a batch that would otherwise alter labels from before their messages. All earlier batches must be committed.
+    pub(super) async fn date_repeated_times(&self, batch: &mut Converted) -> Result<()> {
+        let Converted { rows: of_versions, positions, changes, message_times, .. } = batch;
+        if message_times.is_empty() {
+            return Ok(());
+        }
+        // Reconciling dates the messages that meet `deleted`.
+        let time_of = |(row, position): (usize, &usize)| {
+            let is_plain = changes.get(row).is_none_or(|change| change.kind == ChangeKind::Plain);
+            if is_plain { message_times[*position] } else { TimestampUs::MIN }
+        };
+        let sent: Vec<TimestampUs> = positions.iter().enumerate().map(time_of).collect();
+        for (receiver, rows) in self.targets.receivers.iter().zip(of_versions) {
+            self.date_rows_of_version(&receiver.view, rows, &sent).await?;
+        }
+        Ok(())
+    }
+
+    /// `sent` has the time of the message of each canonical row.
+    async fn date_rows_of_version(
+        &self,
+        view: &ViewDefinition,
+        rows: &mut RecordBatch,
+        sent: &[TimestampUs],
+    ) -> Result<()> {
+        let schema = ViewSchema::of(view);
+        let Some(column) = schema.created_time() else { return Ok(()) };
+        let stated = rows.column(column).as_primitive::<TimestampMicrosecondType>();
+        let has_past = stated.iter().zip(sent).any(|(time, sent)| time.is_some_and(|time| time < sent.0));
+        // With a delay, readers keep corrections from earlier labels.
+        if !has_past || view.known_after().is_some() || view.identity == Some(EventIdentity::Row) {
+            return Ok(());
+        }
+        let RivalMarks { in_view, anywhere } = self.mark_rivals(view, rows)?;
+        if !anywhere.contains(&true) {
+            return Ok(());
+        }
+
+        // Read the stored versions of the rows that can have any.
+        let anywhere = BooleanArray::from(anywhere);
+        let groups = version_groups(&filter_record_batch(rows, &anywhere)?, view, VersionTimes::Same)?;
+        let marked: Vec<(usize, VersionGroup)> = anywhere
+            .values()
+            .set_indices()
+            .zip(groups)
+            .filter_map(|(row, group)| Some((row, group?)))
+            .collect();
+        let sought: HashSet<VersionGroup> =
+            marked.iter().filter(|(row, _)| in_view[*row]).map(|(_, group)| group.clone()).collect();
+        let mut known = self.stored_values(view, sought, VersionTimes::Same).await?;
+        let mut met: HashSet<&VersionGroup> = HashSet::default();
+        for (_, group) in &marked {
+            if !met.insert(group) {
+                known.entry(group.clone()).or_default();
+            }
+        }
+
+        // Compare each row with those, and with the rows before it.
+        let event_times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
+        let deleted = rows.column(schema.deleted()).as_boolean();
+        let mut times: Vec<Option<i64>> = stated.iter().collect();
+        for (row, group) in marked.iter().filter(|(row, _)| stated.is_valid(*row)) {
+            let Some(versions) = known.get_mut(group) else { continue };
+            let values = hash_of_values(rows, &schema, *row);
+            let created = known_at(versions, TimestampUs(stated.value(*row)), values, sent[*row]);
+            times[*row] = Some(created.0);
+            let rank = uncommitted_rank(TimestampUs(event_times.value(*row)), created);
+            add_version(versions, ValuedVersion { rank, values, is_deleted: deleted.value(*row) });
+        }
+        let mut columns = rows.columns().to_vec();
+        columns[column] = Arc::new(TimestampMicrosecondArray::from(times).with_timezone("UTC"));
+        *rows = RecordBatch::try_new(rows.schema(), columns)?;
+        Ok(())
+    }
+
+    /// Finds the rows whose key and event time another row may have. Reads no segment.
+    fn mark_rivals(&self, view: &ViewDefinition, rows: &RecordBatch) -> Result<RivalMarks> {
+        let columns: Vec<(&ArrayRef, KeyType)> =
+            rows.columns().iter().zip(view.keys.iter().map(|key| key.key_type)).collect();
+        let keys = EntityKeys::of_rows(&columns, rows.num_rows())?;
+        let times = rows.column(ViewSchema::of(view).event_time()).as_primitive::<TimestampMicrosecondType>();
+        let earliest = TimestampUs(min(times).unwrap_or(i64::MAX));
+
+        // Fresh events are later than all segments, and than the last row that their key has in memory.
+        let all_rows = self.node.rows().read();
+        let mut sealed: Vec<TimeRange> = Vec::new();
+        let mut unsealed: Vec<&OpenRun> = Vec::new();
+        if let Some(history) = all_rows.history(view.history) {
+            sealed.extend(
+                history
+                    .sealed
+                    .values()
+                    .map(|run| run.segment.event_times)
+                    .filter(|range| range.max >= earliest),
+            );
+            unsealed.extend(history.unsealed().map(|(_, run)| &run.rows));
+        }
+        let mut in_view = vec![false; rows.num_rows()];
+        let mut anywhere = in_view.clone();
+        let hasher = RandomState::default();
+        let mut last_rows: HashMap<u64, usize> =
+            HashMap::with_capacity_and_hasher(rows.num_rows(), RandomState::default());
+        let mut key: Vec<u8> = Vec::new();
+        for (row, time) in times.values().iter().copied().map(TimestampUs).enumerate() {
+            key.clear();
+            keys.encode_into(row, &mut key)?;
+            in_view[row] = sealed.iter().any(|range| range.min <= time && time <= range.max)
+                || unsealed.iter().any(|run| {
+                    run.latest_event_time() >= Some(time)
+                        && run
+                            .descending(HashedKey::of(&key))
+                            .next()
+                            .is_some_and(|last| last.rank.event_time >= time)
+                });
+            anywhere[row] = in_view[row];
+            if let Some(earlier) = last_rows.insert(hasher.hash_one((key.as_slice(), time.0)), row) {
+                anywhere[earlier] = true;
+                anywhere[row] = true;
+            }
+        }
+        Ok(RivalMarks { in_view, anywhere })
+    }
+}
+
+/// For each row of a batch, whether another one may have its key and event time.
+struct RivalMarks {
+    in_view: Vec<bool>,
+    /// In the view or in the batch.
+    anywhere: Vec<bool>,
+}
+
+/// The created time of a row, given its earlier versions in ascending order of rank.
+fn known_at(versions: &[ValuedVersion], stated: TimestampUs, values: Hash, sent: TimestampUs) -> TimestampUs {
+    let repeated = versions.iter().rfind(|version| version.rank.created_time == Some(stated));
+    let Some((repeated, latest)) = repeated.zip(versions.last()) else { return stated };
+    if sent <= stated {
+        return stated;
+    }
+    let dated =
+        TimestampUs(sent.0.div_euclid(MILLISECOND).saturating_mul(MILLISECOND) + DATED_MARK).max(stated);
+    let undoes_change = latest.values != values
+        && latest
+            .rank
+            .created_time
+            .is_some_and(|time| time <= dated && time.0.rem_euclid(MILLISECOND) == DATED_MARK);
+    if repeated.values != values || undoes_change { dated } else { stated }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn send(versions: &mut Vec<ValuedVersion>, value: u8, stated: i64, sent: i64) {
+        let values = Hash::of(&[value]);
+        let created = known_at(versions, TimestampUs(stated), values, TimestampUs(sent));
+        add_version(
+            versions,
+            ValuedVersion { rank: uncommitted_rank(TimestampUs(0), created), values, is_deleted: false },
+        );
+    }
+
+    fn seen_at(versions: &[ValuedVersion], label: i64) -> Option<Hash> {
+        versions
+            .iter()
+            .rfind(|version| version.rank.created_time <= Some(TimestampUs(label)))
+            .map(|version| version.values)
+    }
+
+    proptest! {
+        #[test]
+        fn each_label_sees_the_last_message_before_it(values in prop::collection::vec(0..3_u8, 1..30)) {
+            let mut versions = Vec::new();
+            for (step, value) in (1_i64..).zip(&values) {
+                send(&mut versions, *value, 0, step * MILLISECOND);
+            }
+            for (step, value) in (1_i64..).zip(&values) {
+                prop_assert_eq!(seen_at(&versions, (step + 1) * MILLISECOND - 1), Some(Hash::of(&[*value])));
+            }
+        }
+    }
+
+    #[test]
+    fn a_message_that_is_sent_again_loses_to_a_correction_with_its_own_time() {
+        let mut versions = Vec::new();
+        send(&mut versions, 1, 0, 1_000);
+        send(&mut versions, 2, 2_000, 3_000);
+        send(&mut versions, 1, 0, 4_000);
+        assert_eq!(seen_at(&versions, 5_000), Some(Hash::of(&[2])));
+    }
+}
