@@ -345,16 +345,19 @@ def test_only_a_correction_that_states_the_delay_gets_a_warning(store):
         store.push("warned", stated)
 
 
-def test_a_correction_that_states_the_delay_reaches_earlier_labels(store):
-    define(store, "equal", rules=[ln.Rule("small", "amount < 50", "hold")])
-    delay = PAID + pd.Timedelta(minutes=1)
-    store.push("equal", [row(user, 10) for user in (1, 2, 3)])
-    changes = [(1, 99, delay), (2, 20, None), (3, 20, delay), (4, 20, delay)]
-    store.push("equal", [row(user, amount, known_at=known_at) for user, amount, known_at in changes])
-    assert [then_and_now(store, "equal", user) for user in (1, 2, 3)] == [[10, 10], [10, 20], [20, 20]]
-    assert store.get("of_equal", {"id": 4}, at=delay, mode="known")[0]["equal__amount"] == 20
-    store.push("equal", row(3, 30))
-    assert then_and_now(store, "equal", 3) == [20, 30]
+@pytest.mark.parametrize("suffix", ["", "__events"])
+def test_a_row_that_is_read_changed_and_pushed_back_leaves_earlier_labels_alone(store, suffix):
+    name = f"edited{len(suffix)}"
+    define(store, name)
+    store.push(name, row(1, 10))
+    for amount in (20, 30):
+        edited = store.sql(f"SELECT id, ts, known_at, amount FROM {name}{suffix}").to_pandas().assign(amount=amount)
+        store.push(name, edited)
+        assert then_and_now(store, name) == [10, amount]
+
+    # The notice names a load as the way to repair the past.
+    store.ingest(name, edited)
+    assert then_and_now(store, name) == [30, 30]
 
 
 def test_a_training_set_verifies_after_its_first_version_is_withdrawn(store):

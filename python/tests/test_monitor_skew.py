@@ -29,10 +29,10 @@ def store(server):
 class ServedModel:
     """A model that has made a prediction for each user. Its view and its service have its name."""
 
-    def __init__(self, store, name, mode=None, users=200, age=None):
+    def __init__(self, store, name, mode=None, users=200, age=None, **settings):
         self.store, self.name, self.mode, self.ids = store, name, mode, list(range(users))
         self.now = datetime.datetime.now(datetime.UTC)
-        view = lineate.View(name, USER, {"x": "float64", "same": "int64"}, event_time="ts", identity=[])
+        view = lineate.View(name, USER, {"x": "float64", "same": "int64"}, event_time="ts", identity=[], **settings)
         sums = lineate.Aggregates(f"{name}_sums", USER, view, {"x": lineate.Sum("x", over="7d")})
         service = lineate.Service(name, [view, sums], on_demand={"twice": f"2 * {name}__x"})
         store.apply(view, sums, service, quiet=True)
@@ -92,6 +92,19 @@ def test_corrections_are_found_in_a_bounded_sample_of_earlier_periods(store):
         assert "of 1000 sampled" in one.detail and "corrections of `mended`" in one.detail
         assert "late rows" not in one.detail
     assert model.check(after=100 * DAY)[1] == {}
+
+
+def test_with_a_delay_a_correction_makes_no_skew_but_a_moved_event_is_reported(store):
+    model = ServedModel(store, "moved", created_time="ts + 1m")
+    changed = pd.DataFrame({"id": range(80), "ts": model.now - 72 * HOUR, "x": 5.0, "same": 1})
+    store.push("moved", changed)
+    assert shares(model.check()[1]) == model.true_shares() == {}
+
+    store.push("moved", changed.assign(__deleted=True))
+    store.push("moved", changed.assign(ts=model.now - 71 * HOUR))
+    result, found = model.check(max_skew=0.1)
+    assert shares(found) == model.true_shares() == dict.fromkeys(["moved__x", "moved_sums__x_7d", "twice"], 0.4)
+    assert result.state == "failed"
 
 
 def test_the_mode_of_the_training_set_counts(store):

@@ -73,8 +73,8 @@ pub(crate) struct Column {
 impl Intake {
     /// The notice of [`Self::noting_stated_delays`]. Internal.
     #[doc(hidden)]
-    pub const STATED_DELAY: &str = "corrections state a `known_at` that equals the delay, so they reach earlier labels, from a \
-                                    microsecond after it; leave it out to let them count from now on";
+    pub const STATED_DELAY: &str = "a `known_at` that equals the delay counts as left out, so pushed corrections count from now on; \
+                                    to repair the past, load them with `lineate ingest`";
 
     /// The notice about a feature that no row of a source's file has. Internal.
     #[doc(hidden)]

@@ -52,15 +52,6 @@ def _repeats(row, stored) -> bool:
     return all(stored.values.get(name) == value for name, value in row.values.items())
 
 
-def keep_stated_delays(view, commit: int, pushed: list, held: list) -> None:
-    """Adds a microsecond to the corrections of a push that state the time of the delay."""
-    rows = [row for row in view.history.rows if row.commit == commit and pushed[row.ordinal].created == row.delayed]
-    for row in rows:
-        corrects_held = answers.is_streamed_undated(view, row) and _corrects_held(view, row, held)
-        if row.created <= commit and (corrects_held or answers.is_late_change(view, row, Point(answers.NEWEST))):
-            row.created = row.known = row.created + 1
-
-
 def refuses_fill(view, source) -> bool:
     """Whether `view` has a streamed first version that corrects a row of `source`, and that a fill cannot date."""
     for row in answers.history(source):

@@ -837,8 +837,6 @@ def _write(session: Session, kind: str, name: str, cells: list[dict], send):
     session.changed_at(commit)
     if len(histories) > 1 and "written" in verdicts:
         yield "fed an earlier history"
-    for version in model.histories(name):
-        delays.keep_stated_delays(version, commit, rows, delays.ever_held(model, name))
     yield from corrections.follow(session, name, commit)
 
 

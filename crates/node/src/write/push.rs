@@ -39,9 +39,9 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
+use self::first_rows::Claim;
 pub(crate) use self::first_rows::KeyClaims;
 pub use self::first_rows::LATER_ROW;
-use self::{corrections::StatedDelays, first_rows::Claim};
 use super::{
     FairQueue,
     backfills::notice_of_push,
@@ -113,7 +113,6 @@ pub struct Push {
     /// The view and the step, if they are from its source.
     step: Option<(ViewId, SourceStep)>,
     notices: Vec<Notice>,
-    stated_delays: StatedDelays,
     /// Counts the command and its rows until they are queued. `None` if they are small.
     memory: Option<RequestMemory>,
     /// Its keys, if no other batch may write them before it is answered.
@@ -224,7 +223,7 @@ impl Pusher {
         let prepare = move || {
             let _memory = memory;
             let rows_of = |intake: &Intake| Ok(canonical(intake, rows.clone(), first_row)?.into_batch());
-            let (prepared, notices, stated_delays) =
+            let (prepared, notices) =
                 Batch { first_row, breaches }.prepare(targets.iter().zip(&of_views), screen, rows_of)?;
             let (mut writes, parts): (Vec<Write>, Vec<PreparedPart>) = prepared.into_iter().unzip();
             let command = match writes.pop() {
@@ -246,7 +245,6 @@ impl Pusher {
                 command: command.into(),
                 write: PreparedWrite { agent, position, erasures, parts },
                 step: None,
-                stated_delays,
                 claim: None,
                 notices,
             })
@@ -254,6 +252,7 @@ impl Pusher {
         let prepared: Result<Push> =
             if is_small { prepare() } else { spawn_computation(bytes, prepare).await? };
         let mut push = prepared?;
+        self.check_stated_delays(&mut push).await?;
         if let Some((view, rows)) = self.view().zip(push.rows()) {
             let of_backfills = notice_of_push(&self.replica, view, rows);
             push.notices.extend(of_backfills);
@@ -285,8 +284,7 @@ impl Pusher {
             let (batch, mut rows) = (Batch { first_row: 0, breaches: Arc::default() }, rows.into_iter());
             let rows_of =
                 |_: &Intake| rows.next().ok_or_else(|| Error::Internal("a version has no rows".into()));
-            let (mut prepared, notices, stated_delays) =
-                batch.prepare(targets.iter().zip(&of_views), screen, rows_of)?;
+            let (mut prepared, notices) = batch.prepare(targets.iter().zip(&of_views), screen, rows_of)?;
             let schema = ViewSchema::of(&of_rejected);
             prepared.push(part(of_rejected.id, erased_in_rejected.leave_out(rejected, &schema)?.0, &schema)?);
             prepared.retain(|(_, part)| part.rows.rows() > 0);
@@ -301,7 +299,6 @@ impl Pusher {
                 command: command.into(),
                 write: PreparedWrite { agent, position: None, erasures, parts },
                 step: Some((view, step)),
-                stated_delays,
                 claim: None,
                 notices,
             }))
@@ -340,14 +337,8 @@ impl Pusher {
     /// # Errors
     /// Returns an error if the disk is nearly full, or if rows arrive faster than they can be sealed. Then nothing was
     /// queued. The future returns an error if the rows are rejected, or if it is unknown whether they are committed.
-    pub async fn write(
-        &self,
-        mut push: Push,
-    ) -> Result<impl Future<Output = Result<Written>> + Send + use<>> {
-        if !push.stated_delays.is_empty() {
-            Box::pin(self.keep_stated_delays(&mut push)).await?;
-        }
-        let Push { command, write, step, notices, memory: _memory, claim, .. } = push;
+    pub async fn write(&self, push: Push) -> Result<impl Future<Output = Result<Written>> + Send + use<>> {
+        let Push { command, write, step, notices, memory: _memory, claim } = push;
         let answered = if FairQueue::is_needed(command.len()) {
             // Spawned so that a stalled client cannot hold the permit.
             let queuing =
@@ -516,14 +507,13 @@ type Part = (Write, PreparedPart);
 
 impl Batch {
     /// Returns the rows for each version and then the held ones, with the notices of the version that was asked for. Its rules decide for all.
-    /// `rows_of` returns the canonical rows for one version after the other. It is asked again if its intake has noted a stated delay.
+    /// `rows_of` returns the canonical rows for one version after the other.
     fn prepare<'t>(
         &self,
         targets: impl Iterator<Item = (&'t Target, &'t ErasedEntities)>,
         mut screen: Screen,
         mut rows_of: impl FnMut(&Intake) -> Result<RecordBatch>,
-    ) -> Result<(Vec<Part>, Vec<Notice>, StatedDelays)> {
-        let mut stated_delays = StatedDelays::new();
+    ) -> Result<(Vec<Part>, Vec<Notice>)> {
         let (mut parts, mut of_held, mut notices) = (Vec::new(), None, Vec::new());
         let mut stopped = BooleanBufferBuilder::new(0);
         for (target, erased) in targets {
@@ -532,33 +522,19 @@ impl Batch {
                 rows_of(&intake).map_err(|error| EarlierVersion::explain(target.earlier.as_ref(), error))?;
             let Screened { kept, held, breaches } = screen.next(rows, &mut stopped)?;
             let (rows, left_out) = erased.leave_out(kept, intake.schema())?;
-            let mut noted = intake.notices().of_file("");
-            let states_delay = noted.iter().any(|notice| notice.message == Intake::STATED_DELAY);
-            noted.retain(|notice| notice.message != Intake::STATED_DELAY);
             if parts.is_empty() {
-                notices = noted;
+                notices = intake.notices().of_file("");
                 notices.extend(notice_of_erased("", left_out));
                 notices.extend(self.judged(&screen, breaches)?);
                 let held = held.zip(screen.held.as_ref());
                 of_held =
                     held.map(|(rows, to)| part(to.view.id, rows, &ViewSchema::of(&to.view))).transpose()?;
             }
-            let is_stopped = (!stopped.is_empty()).then(|| stopped.finish_cloned());
-            if states_delay && let Some(created) = intake.schema().created_time() {
-                // The same rows without derived times tell which of them state one.
-                let given = rows_of(&intake.anew().without_deriving_created_times())?;
-                let given = Screen::like(is_stopped.clone()).next(given, &mut stopped)?.kept;
-                let (given, _) = erased.leave_out(given, intake.schema())?;
-                if given.num_rows() != rows.num_rows() {
-                    return Err(Error::Internal("a batch has other rows without its delay".into()));
-                }
-                stated_delays.push((parts.len(), given.column(created).clone()));
-            }
             parts.push(part(target.view.id, rows, intake.schema())?);
-            screen = Screen::like(is_stopped);
+            screen = Screen::like((!stopped.is_empty()).then(|| stopped.finish_cloned()));
         }
         parts.extend(of_held);
-        Ok((parts, notices, stated_delays))
+        Ok((parts, notices))
     }
 
     /// Refuses the batch if a rule says so, and returns the notices about the other rules that it breaks.

@@ -2,9 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
-use arrow::array::{ArrayRef, RecordBatch};
+use arrow::array::RecordBatch;
 use bytes::Bytes;
-use lineate_intake::{Intake, Notice, NoticeKind};
+use lineate_intake::Intake;
 use lineate_replica::read::CorrectionDates;
 use lineate_state::{
     LoadId, PreparedPart, PreparedWrite, codec,
@@ -23,9 +23,6 @@ const SEARCHES: usize = 8;
 
 /// Keeps fills and other writers of the same events waiting.
 type CorrectionTurns<'r> = (RwLockReadGuard<'r, ()>, (RwLockReadGuard<'r, bool>, WriteTurns));
-
-/// The created times as the writer gave them, for each part of a push in which one equals the delay, with the position of that part.
-pub(super) type StatedDelays = Vec<(usize, ArrayRef)>;
 
 impl Pusher {
     /// Like [`complete_push`], but first dates the corrections. Batches must come in the order in which they are queued.
@@ -107,36 +104,22 @@ impl Pusher {
         Ok(dated)
     }
 
-    /// Keeps readers from dating the corrections that state the time of the delay. Batches must come in the order in which they are queued.
-    pub(super) async fn keep_stated_delays(&self, push: &mut Push) -> Result<()> {
-        let commands = &self.replica.commands;
-        for (position, stated) in std::mem::take(&mut push.stated_delays) {
-            let Some(prepared) = push.write.parts.get_mut(position) else { continue };
-            let Some(dates) = self.dates.iter().find(|dates| dates.view() == prepared.view) else { continue };
-            let rows = prepared.rows.batch().clone();
-            let now = commands.now();
-            if !dates.has_overdue(&rows, now) {
-                continue;
-            }
-            // The search must find the first versions that are only queued.
-            commands.propose(&self.principal, None, Command::Freeze(Vec::new())).await?;
-            let search = dates.clone();
-            let replica = self.replica.clone();
-            let searching =
-                spawn_blocking(move || search.with_stated_delays(&replica, &rows, stated.as_ref(), now));
-            let Some(changed) = searching.await?? else { continue };
-            let (encoded, dated) = part(prepared.view, changed, dates.schema())?;
-            push.command = with_write(&push.command, position, encoded)?;
-            *prepared = dated;
-            if position == 0 {
-                push.notices.push(Notice {
-                    kind: NoticeKind::Converted,
-                    file: String::new(),
-                    column: String::new(),
-                    message: Intake::STATED_DELAY.to_owned(),
-                    rows: 0,
-                });
-            }
+    /// Removes the notice about stated times that equal the delay, unless the batch corrects stored rows.
+    pub(super) async fn check_stated_delays(&self, push: &mut Push) -> Result<()> {
+        let Some(position) = push.notices.iter().position(|notice| notice.message == Intake::STATED_DELAY)
+        else {
+            return Ok(());
+        };
+        let notice = push.notices.remove(position);
+        let Some((dates, rows)) = self.dates.first().cloned().zip(push.rows().cloned()) else {
+            return Ok(());
+        };
+        let replica = self.replica.clone();
+        let now = replica.commands.now();
+        if dates.has_overdue(&rows, now)
+            && spawn_blocking(move || dates.has_corrections(&replica, &rows, now)).await??
+        {
+            push.notices.push(notice);
         }
         Ok(())
     }

@@ -155,8 +155,6 @@ impl Pusher {
             command: command.into(),
             write: PreparedWrite { agent, position, erasures, parts },
             notices,
-            // No corrections are left.
-            stated_delays: Vec::new(),
             ..push
         })
     }

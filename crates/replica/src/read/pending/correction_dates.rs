@@ -179,43 +179,21 @@ impl CorrectionDates {
             })?;
             overdue.retain(|row| !repeated.contains(&row.row));
         }
-        self.with_created_times(rows, &overdue, |_| now)
+        self.with_created_times(rows, &overdue, now)
     }
 
-    /// Adds a microsecond to the corrections and deletions that state the time of the delay, since readers would take that for left out.
-    /// `stated` has the created times as the writer gave them. Returns `None` if there is no such row. Blocks.
+    /// Whether a row whose delay has passed is a further version of a stored event. Blocks.
     ///
     /// # Errors
     /// A segment is missing or damaged.
-    pub fn with_stated_delays(
-        &self,
-        replica: &Replica,
-        rows: &RecordBatch,
-        stated: &dyn Array,
-        now: TimestampUs,
-    ) -> Result<Option<RecordBatch>> {
-        let mut changes = self.overdue(rows, now);
-        changes.retain(|row| stated.is_valid(row.row));
+    pub fn has_corrections(&self, replica: &Replica, rows: &RecordBatch, now: TimestampUs) -> Result<bool> {
+        let overdue = self.overdue(rows, now);
         let encoded = EncodedKeys::of(rows, &self.schema)?;
         let keys: Vec<KeyRef<'_>> = encoded.iter().collect();
         let ids = event_ids(rows, &id_fields(&self.view).unwrap_or_default())?;
         let event = |row: &PastRow| ids.get(row.row).map(|id| event_name(keys[row.row], row.event_time, id));
-
-        // A first write that brings values counts from the delay anyway.
-        let stored = self.stored_events(replica, &keys, &changes, now)?;
-        let held = self.held_events(replica, &keys, &changes)?;
-        let deleted = rows.column(self.schema.deleted()).as_boolean();
-        let with_values: HashSet<Vec<u8>> = self
-            .past_rows(rows, TimestampUs::MAX)
-            .filter(|row| !deleted.value(row.row))
-            .filter_map(|row| event(&row))
-            .collect();
-        changes.retain(|row| {
-            event(row).is_some_and(|event| {
-                stored.contains_key(&event) || held.contains(&event) || !with_values.contains(&event)
-            })
-        });
-        self.with_created_times(rows, &changes, |row| TimestampUs(row.created.0.saturating_add(1)))
+        let stored = self.stored_events(replica, &keys, &overdue, now)?;
+        Ok(overdue.iter().filter_map(event).any(|event| stored.contains_key(&event)))
     }
 
     /// Returns a batch with other created times in some rows, or `None` if there are no such rows.
@@ -223,7 +201,7 @@ impl CorrectionDates {
         &self,
         rows: &RecordBatch,
         changed: &[PastRow],
-        time_of: impl Fn(&PastRow) -> TimestampUs,
+        created: TimestampUs,
     ) -> Result<Option<RecordBatch>> {
         let Some(column) = self.schema.created_time() else { return Ok(None) };
         if changed.is_empty() {
@@ -231,7 +209,7 @@ impl CorrectionDates {
         }
         let mut times = rows.column(column).as_primitive::<TimestampMicrosecondType>().values().to_vec();
         for row in changed {
-            times[row.row] = time_of(row).0;
+            times[row.row] = created.0;
         }
         let mut columns = rows.columns().to_vec();
         columns[column] = Arc::new(TimestampMicrosecondArray::from(times).with_timezone("UTC"));
