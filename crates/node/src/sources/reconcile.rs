@@ -28,6 +28,9 @@ use crate::{
     write::{ChangeKind, Converted, Rejected, RowChange, has_keys_in_message_key, is_keyed_by_entity},
 };
 
+/// The keys that are looked up while the rows in memory are locked.
+const LOCKED_KEYS: usize = 1_024;
+
 const UNKNOWN_ROW: &str = "it changes a row that the view does not have under these keys, and lacks the old values that would find it; \
                            if it is from Debezium, set `REPLICA IDENTITY FULL` on the table; push this change yourself, and discard it here";
 
@@ -198,7 +201,7 @@ impl SourceWriter<'_> {
         let is_event = view.identity.is_some();
         let has_own_times = !is_event && !is_timed_by_source(view);
         let mut known: HashMap<RowName, RowVersions> = HashMap::default();
-        let mut since = TimestampUs::MAX;
+        let mut searches: Vec<(&EntityKey, TimestampUs)> = Vec::new();
         for ((name, row), change) in
             rows.iter().zip(changes).filter(|(_, change)| change.kind != ChangeKind::Plain)
         {
@@ -210,7 +213,8 @@ impl SourceWriter<'_> {
             // A deletion can tie with a row of the same millisecond whose created time has microseconds.
             let may_tie = !is_event && row.is_deleted && row.created_time.is_some();
             if needs_all || has_own_times || may_tie || change.may_be_replaced {
-                since = since.min(if needs_all { TimestampUs::MIN } else { TimestampUs(row.event_time) });
+                let since = if needs_all { TimestampUs::MIN } else { TimestampUs(row.event_time) };
+                searches.push((&name.0, since));
                 known.entry(name.clone()).or_default();
             }
         }
@@ -218,10 +222,26 @@ impl SourceWriter<'_> {
             return Ok(known);
         }
         let up_to = rejected::read_point(self.node).await?;
-        if self.node.rows().read().history(view.history).is_none() {
+
+        // Most changes are later than all rows of their key, and need no search.
+        let mut keys: BTreeSet<EntityKey> = BTreeSet::new();
+        let mut since = TimestampUs::MAX;
+        for searches in searches.chunks(LOCKED_KEYS) {
+            let all_rows = self.node.rows().read();
+            let Some(history) = all_rows.history(view.history) else { break };
+            let last_sealed = history.sealed.values().map(|run| run.segment.event_times.max).max();
+            for &(key, time) in searches {
+                let mut last_rows =
+                    history.unsealed().filter_map(|(_, run)| run.rows.descending(key.into()).next());
+                if last_sealed >= Some(time) || last_rows.any(|row| row.rank.event_time >= time) {
+                    keys.insert(key.clone());
+                    since = since.min(time);
+                }
+            }
+        }
+        if keys.is_empty() {
             return Ok(known);
         }
-        let keys: BTreeSet<EntityKey> = known.keys().map(|(key, _)| key.clone()).collect();
         let wanted = WantedRows {
             keys: Some(keys.into_iter().collect()),
             event_times: TimeRange { min: since, max: TimestampUs::MAX },

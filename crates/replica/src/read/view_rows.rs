@@ -281,7 +281,7 @@ impl ViewRows {
     fn unsealed(&self, history: &History) -> Result<Vec<Unsealed>> {
         let runs = history.unsealed().map(|(_, run)| run);
         let runs = runs.filter(|run| run.summary.first_commit <= self.visibility.snapshot);
-        let few_keys = self.keys.as_ref().filter(|spine| spine.keys().len() <= LOCKED_ROWS);
+        let few_keys = self.keys.as_ref().filter(|spine| spine.keys().len() <= limits::LOAD_KEYS);
         let take = |run: &OpenRun| -> Result<Unsealed> {
             let sorted = few_keys.map(|spine| run.sort_keys(spine.keys().iter(), LOCKED_ROWS)).transpose()?;
             Ok(sorted.flatten().map_or_else(|| Unsealed::Unsorted(run.unsorted()), Unsealed::Sorted))
