@@ -954,14 +954,22 @@ class Store:
         return log
 
     def remove(
-        self, node: Thing, *, reason: str = "", plan: bool = False, yes: bool = False, cascade: bool = False
+        self,
+        node: Thing,
+        *,
+        reason: str = "",
+        plan: bool = False,
+        yes: bool = False,
+        cascade: bool = False,
+        rows_only: bool = False,
     ) -> list[str]:
         """Removes a training set, model, service, view or empty project, and returns the names of what was removed.
 
         Takes the same as `trace`, and `project:NAME`. Without a version, all versions are removed. What is in use stays,
         and the error says by what it is used. Rows and files cannot be restored, so this asks on the terminal or in the
         notebook; `yes` confirms it before. With `plan`, it only returns what would be removed. With `cascade`,
-        everything in the project that uses it is removed, too.
+        everything in the project that uses it is removed, too. With `rows_only`, a training set loses only its rows,
+        and its record and its models stay.
 
         Raises:
             ConflictError: It is in use, or it was not confirmed.
@@ -969,6 +977,8 @@ class Store:
         check_texts(reason=reason)
         named = _node(node)
         named = named if named.startswith("project:") else self._client.node(named)
+        if rows_only:
+            named = f"rows:{named}"
         planned: list[str] = []
         if plan or not yes:
             request = _wire.RemoveRequest(node=named, plan=True, cascade=bool(cascade))

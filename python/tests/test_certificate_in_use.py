@@ -158,7 +158,7 @@ def test_a_retention_is_named_as_the_cause(store):
     deadline = time.monotonic() + DEADLINE_S
     while store.run("dataset", "verify", "aged").code == 0 and time.monotonic() < deadline:
         time.sleep(0.1)
-    assert "its retention has removed those before" in refusal(store, "aged")
+    assert "were removed by the retention of view" in refusal(store, "aged")
 
 
 @pytest.mark.skipif(not shutil.which("faketime"), reason="skip[no-faketime]: faketime is not installed")

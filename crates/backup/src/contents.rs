@@ -31,7 +31,7 @@ pub(crate) struct Contents {
     files: Files,
     /// Files that a command replaced because of an erasure, unless it was refused, with its commit time.
     replaced: BTreeMap<Hash, TimestampUs>,
-    /// Files that lost only texts of refused commands, with the commit time. After an erasure, they count as replaced.
+    /// Files that lost only texts of refused commands or pages of row tables, with the commit time. After an erasure, they count as replaced.
     pruned: BTreeMap<Hash, TimestampUs>,
     /// The index of the last command that names a file, unless only the checkpoint does.
     named_at: BTreeMap<Hash, u64>,
@@ -135,7 +135,7 @@ impl Contents {
         self.named_at.extend(named.into_keys().map(|file| (file, index)));
         let replaced = request.replaced_files().map(|file| (file, commit_time));
         match request.command {
-            Command::PruneTexts(_) => self.pruned.extend(replaced),
+            Command::PruneTexts(_) | Command::RemoveOldRows(_) => self.pruned.extend(replaced),
             Command::EraseRows(lineate_state::command::RowErasureStep::Request { .. }) => {}
             Command::Erase(_) | Command::EraseRows(_) => {
                 self.replaced.append(&mut self.pruned);

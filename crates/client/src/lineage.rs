@@ -221,6 +221,9 @@ impl Client {
 
     /// Adds the project of this client to what is to be removed, unless that is a project.
     fn removable(&self, node: &str) -> String {
+        if let Some(dataset) = node.strip_prefix("rows:") {
+            return format!("rows:{}", self.node(dataset));
+        }
         if node.starts_with("project:") { node.to_owned() } else { self.node(node) }
     }
 

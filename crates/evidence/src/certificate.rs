@@ -129,7 +129,8 @@ impl DatasetEvidence {
         if dataset.contract_version > CONTRACT {
             return Err(Obstacle::TooNew("the version of its rules".to_owned()));
         }
-        contents.check_hashes(dataset.hashes, "the training set")?;
+        let remaining = contents.remaining.get(&subject).and_then(|(said, _)| said.value);
+        contents.check_hashes(remaining.unwrap_or(dataset.hashes), "the training set")?;
         if !contents.definitions.contains_key(&dataset.service) {
             return Err(Obstacle::NoDefinition("its feature service".to_owned()));
         }

@@ -89,6 +89,7 @@ fn remove_old(state: &State, files: &MemBlobs, now: TimestampUs, number: u64) ->
         inputs,
         outputs,
         note: commitment(number, 0),
+        table: None,
     });
     Ok(Some(Work { command, files }))
 }

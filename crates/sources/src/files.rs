@@ -172,7 +172,8 @@ pub(crate) async fn wait_for_listing(
     let since = Instant::now();
     let complete_until = task.complete_until().unwrap_or(TimestampUs(0));
     while !is_sleep_over(since, pause, &task.control.wanted, complete_until) {
-        sleep(TICK).await;
+        // Many quiet sources would otherwise keep the processor busy.
+        sleep((since.elapsed() / 20).clamp(TICK, 5 * TICK)).await;
         writer.check_current()?;
     }
     Ok(())
@@ -262,8 +263,7 @@ async fn tagged_at_once(task: &Task, files: Vec<ListedFile>) -> Result<Vec<Tagge
 fn count_lost_files(task: &Task, listed: &[TaggedFile]) -> usize {
     let present = listed.iter().filter(|one| one.before.is_some_and(|known| known.loaded.is_some())).count();
     let meta = task.node.meta().read();
-    let known = meta.files_of_source(&task.project, &task.view).into_iter().flatten();
-    known.filter(|(_, file)| file.loaded.is_some()).count().saturating_sub(present)
+    meta.count_loaded_files(&task.project, &task.view).saturating_sub(present)
 }
 
 /// Downloads a file, unless it has changed or vanished since it was listed.

@@ -14,7 +14,7 @@ use lineate_state::{
     catalog::sources::is_timed_by_source,
     command::{KnownFile, SourcePosition, SourceStep},
 };
-use lineate_types::{EventIdentity, Hash, TimestampUs, limits};
+use lineate_types::{EventIdentity, Hash, TimestampUs};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -262,7 +262,9 @@ impl FolderMirror<'_> {
                 unfit += 1;
             } else if one.file.bytes > 0 && (one.is_changed() || names_unchanged) {
                 let named = if one.is_changed() { &mut changed_files } else { &mut unchanged_files };
-                named.push(ComparedFile::of(&fetched.file).await?);
+                let mut compared = ComparedFile::of(&fetched.file).await?;
+                compared.has_new_bytes = loaded != Some(fetched.content);
+                named.push(compared);
             }
             let loaded = if error.is_none() && one.file.bytes > 0 { Some(fetched.content) } else { loaded };
             let after = KnownFile { version: Some(one.version), loaded, is_rejected: error.is_some() };
@@ -284,9 +286,7 @@ impl FolderMirror<'_> {
         let step = SourceStep { position: Some(stored), files: known, ..task.step() };
         let _turn = task.control.turn.lock().await;
         writer.check_current()?;
-        // The differences are one file of the load, too.
         changed_files.append(&mut unchanged_files);
-        changed_files.truncate(limits::LOAD_FILES - 1);
         writer.name_in_lineage(changed_files);
         let counts_rows = writer.views().any(|view| view.identity == Some(EventIdentity::Row));
         match writer.commit_load(load, &origin, (scope == FileScope::All).then_some(at), step).await {

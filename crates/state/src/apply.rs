@@ -386,6 +386,9 @@ fn execute(
             parts.meta().correct_clock(at, agent, time, batch)?;
             Ok(Reply::Done)
         }
+        Command::Remove(remove) if remove.rows_only == Some(true) => {
+            parts.meta().remove_dataset_rows(at, agent, &remove, batch)
+        }
         Command::Remove(remove) => {
             parts.rows().check_removal(&remove.histories)?;
             let removed = parts.meta().remove(at, agent, remove, batch)?;

@@ -9,6 +9,7 @@ mod objects;
 mod reply;
 mod reports;
 mod row_erasure;
+mod row_table;
 mod seen_fields;
 mod source;
 mod source_step;
@@ -38,6 +39,8 @@ pub use reports::{Import, LinkDraft, RecordSource, RunEventDraft, StartRun};
 pub use row_erasure::{DatasetErasure, ErasedSegment, HistoryErasure, RemainingRows, RowErasureStep};
 #[doc(hidden)]
 pub use row_erasure::{RemainingDataset, RowsOfOtherKeys};
+#[doc(hidden)]
+pub use row_table::{OldHashesErasure, RowTable, RowTableChange};
 #[doc(hidden)]
 pub use seen_fields::{FieldPresence, SeenFields};
 pub use source::SourceDraft;
@@ -387,8 +390,10 @@ impl Request {
             | Command::ApproveFor(ApproveFor { note, .. })
             | Command::Retire { note, .. }
             | Command::Remove(Remove { note, .. })
-            | Command::RemoveEntity(RemoveEntity { note, .. })
-            | Command::RemoveOldRows(RemoveOldRows { note, .. }) => vec![*note],
+            | Command::RemoveEntity(RemoveEntity { note, .. }) => vec![*note],
+            Command::RemoveOldRows(RemoveOldRows { note, table, .. }) => {
+                table.iter().flat_map(|change| &change.table.pages).chain([note]).copied().collect()
+            }
             Command::RegisterAgent { .. } | Command::CreateGenesis { .. } => vec![self.agent],
             _ => Vec::new(),
         }
@@ -472,6 +477,9 @@ pub struct RemoveOldRows {
     /// The commitment to a text that says what was removed.
     #[n(4)]
     pub note: Hash,
+    /// What is left of the loads and sealed runs. Since level 16.
+    #[n(5)]
+    pub table: Option<RowTableChange>,
 }
 
 /// Definitions to add.

@@ -121,6 +121,9 @@ impl Request {
             Command::Erase(erase) => &erase.rewritten,
             Command::PruneTexts(rewritten) => rewritten,
             Command::EraseRows(step) => step.rewritten(),
+            Command::RemoveOldRows(old) => {
+                old.table.as_ref().map(|change| change.rewritten.as_slice()).unwrap_or_default()
+            }
             _ => &[],
         }
     }

@@ -63,6 +63,9 @@ pub(crate) fn erase_rows(
         }
         RowErasureStep::History(step) => {
             let erasure = parts.rows().check_history_erasure(&step)?;
+            if step.of_other_keys.is_some() {
+                parts.meta().check_level(crate::level::Level::AGEING, "the period of erased rows")?;
+            }
             // The record comes first, as for a removal of old rows.
             parts.meta().erase_from_history(at, &erasure, &step, batch)?;
             parts.rows().erase(at, step, batch);
@@ -75,7 +78,15 @@ pub(crate) fn erase_rows(
         RowErasureStep::Dataset(step) => {
             let erasure = parts.rows().erasures().get(step.erasure).cloned();
             let erasure = erasure.ok_or_else(|| no_erasure(step.erasure))?;
-            parts.meta().erase_from_dataset(at, &erasure, step, batch)?;
+            parts.meta().replace_rows_of_dataset(at, &erasure, step, batch)?;
+        }
+        RowErasureStep::OldHashes(step) => {
+            let erasure = parts.rows().erasures().get(step.erasure).cloned();
+            let erasure = erasure.ok_or_else(|| no_erasure(step.erasure))?;
+            parts.meta().erase_old_hashes(at, &erasure, &step, batch)?;
+        }
+        RowErasureStep::RehashTable { history, change } => {
+            parts.meta().replace_row_table(at, agent, history, Some(&change), batch)?;
         }
         RowErasureStep::Rehash(remaining) => parts.meta().rehash(at, agent, &remaining, batch)?,
         RowErasureStep::Finish { erasure } => {

@@ -29,6 +29,8 @@ mod parts;
 mod preview;
 mod queries;
 mod recall;
+mod remaining_hashes;
+mod removed_rows;
 mod repeat;
 mod returning_rows;
 mod row_erasure;

@@ -693,6 +693,10 @@ fn erased_by(node: &Node, erasure: u64) -> Result<RowsOfKeys> {
                         *views.entry(title).or_default() += rows;
                     }
                 }
+                Record::View(view) => {
+                    let title = format!("{}/{}@v{}", view.project, view.name, view.version);
+                    *views.entry(title).or_default() += rows;
+                }
                 Record::Dataset(dataset) => {
                     let title = format!("{}/{}@v{}", dataset.project, dataset.name, dataset.version);
                     match datasets.iter_mut().find(|(known, _)| *known == about) {
@@ -729,10 +733,13 @@ fn with_erased_queries(node: &Node, erasure: u64) -> Result<Vec<Hash>> {
             meta.ledger().entries_of(record::Kind::Erasure).filter(|entry| entry.commit_time > began);
         entries.map(|entry| meta.ledger().record_of(&entry)).collect::<std::result::Result<_, _>>()?
     };
+    // The erasure of a query seals the order again. That of old hashes does not.
+    let own_order = Some(Commitment(order));
     let order = node.texts().text(Commitment(order));
     let about = later.into_iter().filter_map(|record| {
         let Record::Erasure(erased) = record else { return None };
         let is_part = erased.rows.is_none()
+            && erased.order != own_order
             && erased.principal.0 == agent
             && !removed_rows::is_erasure_of_hashes(node, &erased)
             && erased.order.and_then(|order| node.texts().text(order)) == order;

@@ -353,7 +353,10 @@ pub(crate) fn erasure_since(
     for erasure in numbers.filter_map(|number| erasures.get(number)) {
         if !(only_unfinished && erasure.is_done)
             && erasure.rows_gone.is_none_or(|gone| gone > since)
-            && meta.erased_by(&erasure.order)?.iter().any(|(_, record, _)| is_of_history(record))
+            && meta
+                .erased_by(&erasure.order)?
+                .iter()
+                .any(|(id, record, _)| views.contains(id) || is_of_history(record))
         {
             return Ok(Some(meta.clock_corrections().time_of(erasure.began)));
         }

@@ -69,6 +69,9 @@ fn unseen_changes(source: &Source) -> Option<&'static str> {
             Some("without `compare`, it can miss deletions and late commits")
         }
         (Origin::Files { .. }, None) => Some("without `changes: mirror`, the rows of removed files stay"),
+        (Origin::Table { cursor: Some(_), .. }, Some(Changes::Append)) if source.compare.is_none() => {
+            Some("with `changes: append`, removed rows stay; without `compare`, it can miss late commits")
+        }
         (_, Some(Changes::Append)) => Some("with `changes: append`, removed rows stay"),
         (_, Some(Changes::Debezium)) => {
             Some("it misses truncations unless Debezium has `skipped.operations: none`")

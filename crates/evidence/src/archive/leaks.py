@@ -99,6 +99,7 @@ class Evidence:
             for form in forms:
                 self.forms[record_id] = cbor2.loads(form[1:])
         (kind, self.dataset), self.created = self.records[evidence[1]], self.entries[evidence[1]][0]
+        self.subject = evidence[1]
         expect(kind == "dataset", "the evidence is not about a training set")
 
     def hashes(self, commitment: bytes) -> list[bytes]:
@@ -689,7 +690,13 @@ def check(evidence: Evidence) -> int:
     # The first ones are those of the labels themselves.
     unchecked = set(list(types)[dataset[5][1] :])
     digests = {name: column_hash(kind, labels[name]) for name, kind in types.items()}
-    for name, recorded in zip(types, evidence.hashes(dataset[13])):
+    commitment = dataset[13]
+    if evidence.subject in evidence.remaining:
+        commitment, proven = evidence.hash_of_remaining(evidence.subject, "the training set")
+        erased = evidence.erased.get(evidence.subject, 0)
+        expect(len(labels) + erased == dataset[10], "the training set lacks rows that no erasure has recorded")
+        print(f"{erased} rows of the training set were erased, and the other {len(labels)} are {proven}")
+    for name, recorded in zip(types, evidence.hashes(commitment)):
         if digests[name] != recorded:
             print(f"{name}: is not the recorded column")
             wrong += 1

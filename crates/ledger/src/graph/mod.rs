@@ -82,6 +82,8 @@ pub struct Graph {
     by_uuid: PackedSet<([u8; 16], Slot)>,
     /// The last event of each run that has events.
     last_events: BTreeMap<Slot, Slot>,
+    /// The links and erasures about each view. Its edges also have them, but among all its loads.
+    about_views: BTreeMap<Slot, Vec<Slot>>,
     /// The assertions about each node.
     assertions: BTreeMap<Slot, Vec<Slot>>,
     /// Edges between other records, which links and events of runs contain.

@@ -56,6 +56,8 @@ impl Assertion {
     pub const APPROVAL: &str = "approval";
     /// The predicate of an assertion that the version of a record was removed, or the alias of a promotion.
     pub const REMOVAL: &str = "removal";
+    /// The predicate of an assertion that the rows of a training set were removed. The version stays.
+    pub const ROW_REMOVAL: &str = "row_removal";
     /// The predicate of an assertion that an entity of the project was removed. The value names it.
     pub const ENTITY_REMOVAL: &str = "entity_removal";
     /// The predicate of a request to erase rows of the project before a deadline. The value is the order. Internal.

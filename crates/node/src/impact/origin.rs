@@ -22,6 +22,9 @@ use crate::{Result, api::EntityKeys};
 /// The verdict of a record that names a view, and could have read the rows.
 pub(super) const UNRECORDED: Verdict = Verdict::Possibly(Doubt::UnrecordedRead);
 
+/// The most commits of late rows whose event times are compared with each refresh.
+const COMPARED_COMMITS: usize = 64;
+
 /// What a walk down starts from.
 #[derive(Clone, Copy)]
 pub enum Origin<'a> {
@@ -196,6 +199,12 @@ fn earlier_readers(
             queried.chain(load.filled_from.map(|from| from.view)).filter_map(|view| catalog.view_by_id(view));
         let up_to = read_up_to(meta, *id, load);
         let missed = earliest.range(TimestampUs(up_to.0.saturating_add(1))..).next();
+        // With few commits, each is known, and a refresh cannot have missed loads outside the event times that it read.
+        let is_outside = |input: HistoryId| {
+            earliest.len() <= COMPARED_COMMITS
+                && earliest.keys().all(|commit| *commit <= up_to || meta.is_outside_scan(*id, input, *commit))
+                && meta.scanned_times(*id, input).is_some()
+        };
         // A release is the same if more rows are held after it, and a fill that holds rows has not missed their release.
         let (from, to) =
             (load.filled_from.and_then(|from| catalog.view_by_id(from.view)), catalog.view_by_id(load.view));
@@ -208,7 +217,7 @@ fn earlier_readers(
             && meta.completed_refresh(*id).is_none()
             && up_to < before
             && load.refreshed_for.is_none_or(|at| missed.is_some_and(|(_, event)| *event <= at))
-            && read.any(|view| histories.contains(&view.recorded_history()))
+            && read.any(|view| histories.contains(&view.recorded_history()) && !is_outside(view.history))
     });
     let runs = histories.iter().flat_map(|history| dependencies.naming(meta, *history));
     loads

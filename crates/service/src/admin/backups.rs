@@ -163,7 +163,10 @@ pub fn erased(app: &App) -> Vec<ErasedParts> {
     let of_waiting = waiting
         .chunks(WAITING_KEYS_AT_ONCE)
         .map(|keys| ErasedParts { waiting_keys: keys.to_vec(), ..ErasedParts::default() });
-    let texts: Vec<Hash> = app.node().meta().read().ledger().erased().iter().map(|text| text.0).collect();
+    let texts: Vec<Hash> = {
+        let meta = app.node().meta().read();
+        meta.ledger().erased().difference(meta.ledger().replaced_pages()).map(|text| text.0).collect()
+    };
     let of_texts = texts
         .chunks(ERASED_AT_ONCE)
         .map(|texts| ErasedParts { texts: bytes(&mut texts.iter().copied()), ..ErasedParts::default() });

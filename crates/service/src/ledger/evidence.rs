@@ -14,6 +14,7 @@ use lineate_ledger::{
     merkle::{NodeIndex, Nodes, TreeHash, prove_set},
     record::{Assertion, Kind, Role},
     render::{self, RenderContext},
+    row_table::ROW_TABLE,
 };
 use lineate_proto::v1::{CollectRequest, EvidencePart, Progress, progress::Unit};
 use lineate_types::{Hash, NodeRef, limits};
@@ -100,6 +101,7 @@ fn records_with_hashes(app: &App, subject: &Entry) -> Option<BTreeSet<Hash>> {
     let has_erased = app.node().rows().read().erasures().begun() > 0;
     (has_erased && app.protects_records() && subject.kind == Kind::Dataset).then(|| {
         let mut records = app.node().meta().read().rows_read_by(subject.record);
+        records.retain(|record| app.node().meta().read().row_table_listing(record).is_none());
         records.insert(subject.record);
         records
     })
@@ -283,6 +285,15 @@ impl Collection {
             };
             let is_description = match (edge.role, entry.kind) {
                 (Role::About, Kind::Assertion) if is_explanation() => self.explanation == Some(entry.seq),
+                // Only the newest row table, and its erasure. `select` adds the erasures that explain a missing text.
+                (Role::About, Kind::Assertion) if described.kind == Kind::View => {
+                    let texts = ledger.record_of(&entry).map(|record| record.commitments());
+                    !texts.is_ok_and(|texts| texts.iter().any(|text| ledger.replaced_pages().contains(text)))
+                }
+                (Role::About, Kind::Erasure) if described.kind == Kind::View => ledger
+                    .erasures_of_view(&described.record)
+                    .last()
+                    .is_some_and(|(id, _)| *id == entry.record),
                 (Role::About, Kind::Assertion | Kind::Erasure | Kind::Link | Kind::RunEvent) => true,
                 (Role::Used, Kind::Evaluation | Kind::Promotion) => described.kind == Kind::Model,
                 _ => false,
@@ -351,6 +362,13 @@ impl Collection {
 
     /// The texts that a record is the first one to commit to. Erased ones are left out, and hashes that may cover erased rows.
     fn texts(&self, id: Hash, record: &Record, known: &mut BTreeSet<Commitment>) -> Result<Vec<SealedText>> {
+        if let Record::Assertion(page) = record
+            && page.predicate.as_str() == ROW_TABLE
+            && !(self.subject.kind == Kind::Dataset
+                && self.app.node().meta().read().needs_row_table_page(self.subject.record, page))
+        {
+            known.extend(page.value);
+        }
         let (about, hashes) = match record {
             Record::Assertion(assertion) if assertion.is_hash_of_rows() => (assertion.about, assertion.value),
             _ => (id, record.hashes()),
@@ -394,7 +412,7 @@ impl Collection {
             let mut edges = graph.edges(source, Direction::Down, At::Newest);
             edges.any(|edge| {
                 edge.role == Role::WasDerivedFrom
-                    && (meta.erased_rows(&edge.target) > 0 || is_unsearched(edge.target))
+                    && (meta.has_erased_rows(&edge.target) || is_unsearched(edge.target))
             })
         })
     }

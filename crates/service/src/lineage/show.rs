@@ -178,7 +178,13 @@ fn related(meta: &Meta, node: &graph::Node, record: Option<&Record>) -> Vec<Hash
         _ => Vec::new(),
     };
     // A long run must not push approvals out of the answer.
-    let assertions: Vec<Hash> = ledger.graph().assertions_about(&node.id).map(|entry| entry.record).collect();
+    let mut assertions: Vec<Hash> =
+        ledger.graph().assertions_about(&node.id).map(|entry| entry.record).collect();
+    // The pages of a row table are large, and only for checkers.
+    assertions.retain(|id| {
+        let predicate = ledger.graph().node(*id).and_then(|assertion| assertion.detail);
+        predicate.as_deref() != Some(lineate_ledger::row_table::ROW_TABLE)
+    });
     let place = related
         .len()
         .min(limits::SHOWN_RECORDS.saturating_sub(assertions.len()).max(limits::SHOWN_RECORDS / 2));

@@ -8,7 +8,7 @@ use lineate_segment::segment::SegmentInfo;
 use lineate_types::{DurationUs, Hash, HistoryId, Name, TimestampUs};
 use minicbor::{Decode, Encode};
 
-use super::{FileDraft, RewrittenBlob, SpineDraft};
+use super::{FileDraft, OldHashesErasure, RewrittenBlob, RowTableChange, SpineDraft};
 
 /// A step of the erasure of rows. An erasure is known by its number.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -47,6 +47,19 @@ pub enum RowErasureStep {
     /// Records hashes of the rows that earlier erasures have left without one. It belongs to no erasure. Since level 8.
     #[n(5)]
     Rehash(#[n(0)] Vec<RemainingRows>),
+    /// Erases hashes that a row table has replaced. Since level 16.
+    #[n(20)]
+    OldHashes(#[n(0)] OldHashesErasure),
+    /// Like [`Self::Rehash`], in the row table of a history. Since level 16.
+    #[n(21)]
+    RehashTable {
+        /// The history.
+        #[n(0)]
+        history: HistoryId,
+        /// Its next table.
+        #[n(1)]
+        change: RowTableChange,
+    },
     /// Records keys for a later sweep, and changes no rows. Since level 16.
     #[n(10)]
     Request {
@@ -96,6 +109,31 @@ pub struct HistoryErasure {
     /// What replaces these hashes. `None` if nothing does. Since level 8.
     #[n(6)]
     pub remaining: Option<Vec<RemainingRows>>,
+    /// The next row table. With it, `records` has those of view versions, and `rewritten` and `remaining` have nothing. Since level 16.
+    #[n(7)]
+    pub table: Option<RowTableChange>,
+    /// What other keys than the erased ones lose. Since level 16.
+    #[n(9)]
+    pub of_other_keys: Option<RowsOfOtherKeys>,
+}
+
+/// The rows that an erasure has found by a foreign key. Their own keys are not stored, since they tell whom a person dealt with. Internal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct RowsOfOtherKeys {
+    /// Inclusive bounds of their event times, widened to whole days. `None` if there are no such rows.
+    #[n(0)]
+    pub period: Option<(TimestampUs, TimestampUs)>,
+}
+
+/// What replaces the hashes of a training set in an erasure. Internal.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct RemainingDataset {
+    /// See [`CreateDataset::hashes`](super::CreateDataset::hashes).
+    #[n(0)]
+    pub hashes: Hash,
+    /// The columns in which values became null.
+    #[n(1)]
+    pub cleared_columns: BTreeSet<String>,
 }
 
 /// What is known about the rows that are left of a load or sealed run.
@@ -150,6 +188,9 @@ pub struct DatasetErasure {
     /// See [`CreateDataset::download`](super::CreateDataset::download). Since level 13.
     #[n(6)]
     pub download: Option<Hash>,
+    /// The hashes of the new files, if the replaced ones matched theirs. Since level 16.
+    #[n(7)]
+    pub remaining: Option<RemainingDataset>,
 }
 
 impl RowErasureStep {
@@ -157,15 +198,24 @@ impl RowErasureStep {
     pub(crate) fn commitments(&self) -> Vec<Hash> {
         match self {
             Self::Begin { order, .. } | Self::Request { order, .. } | Self::Sweep { order } => vec![*order],
+            Self::History(HistoryErasure { table: Some(change), .. }) | Self::RehashTable { change, .. } => {
+                change.table.pages.clone()
+            }
+            Self::OldHashes(_) => Vec::new(),
             Self::History(step) => step.remaining.iter().flatten().map(|rows| rows.text).collect(),
             Self::Rehash(remaining) => remaining.iter().map(|rows| rows.text).collect(),
-            Self::Dataset(_) | Self::HistoriesDone { .. } | Self::Finish { .. } => Vec::new(),
+            Self::Dataset(step) => step.remaining.iter().map(|remaining| remaining.hashes).collect(),
+            Self::HistoriesDone { .. } | Self::Finish { .. } => Vec::new(),
         }
     }
 
     /// The blobs of texts that it replaces.
     pub(crate) fn rewritten(&self) -> &[RewrittenBlob] {
         match self {
+            Self::History(HistoryErasure { table: Some(change), .. }) | Self::RehashTable { change, .. } => {
+                &change.rewritten
+            }
+            Self::OldHashes(step) => &step.rewritten,
             Self::History(step) => &step.rewritten,
             Self::Dataset(step) => &step.rewritten,
             Self::Request { .. } | Self::Sweep { .. } => &[],
@@ -176,6 +226,7 @@ impl RowErasureStep {
     /// The segments, key indexes, spines and files of training sets that it replaces.
     pub(crate) fn replaced(&self) -> Vec<Hash> {
         match self {
+            Self::OldHashes(_) | Self::RehashTable { .. } => Vec::new(),
             Self::History(step) => {
                 step.inputs.iter().flat_map(|input| [input.segment, input.key_index]).collect()
             }

@@ -80,6 +80,10 @@ pub(super) const LEVEL: u8 = b'L';
 pub(super) const REVISIONS_SINCE: u8 = b'H';
 /// `E` → the log index of the last erasure or removal.
 pub(super) const ERASED: u8 = b'E';
+/// `X` history → its row table.
+pub(super) const ROW_TABLE: u8 = b'X';
+/// `J` commitment → the history whose row table once had this page.
+pub(super) const REPLACED_PAGE: u8 = b'J';
 
 pub(super) fn catalog() -> Vec<u8> {
     vec![CATALOG]
@@ -207,6 +211,14 @@ pub(super) fn object(ObjectName { term, id }: &ObjectName) -> Vec<u8> {
 
 pub(super) fn announced_object(term: u64) -> Vec<u8> {
     number(ANNOUNCED_OBJECT, &term.to_be_bytes())
+}
+
+pub(super) fn row_table(history: HistoryId) -> Vec<u8> {
+    number(ROW_TABLE, &history.0.to_be_bytes())
+}
+
+pub(super) fn replaced_page(page: &Hash) -> Vec<u8> {
+    number(REPLACED_PAGE, page.as_bytes())
 }
 
 pub(super) fn erased() -> Vec<u8> {

@@ -45,6 +45,7 @@ use level::Levels;
 pub use lineage::gate::EvaluationState;
 pub use lineage::imports::import_tag;
 pub use lineage::load::LoadState;
+pub(crate) use lineage::row_index::RetainedRows;
 pub use lineage::runs::RunFacts;
 pub use lineage::trained::{COMPUTED_CONTRACT_VERSION, CONTRACT_VERSION, DatasetState, ModelState};
 #[doc(hidden)]
@@ -54,6 +55,8 @@ pub use refreshes::Refreshes;
 pub use removal::erase::Text;
 #[doc(hidden)]
 pub use removal::remaining_rows::RowsHash;
+#[doc(hidden)]
+pub use removal::row_tables::RowArrival;
 pub use removal::withdrawals::Withdrawal;
 use removal::withdrawals::WithdrawalIndex;
 #[doc(hidden)]
@@ -79,8 +82,10 @@ pub struct Meta {
     seals: BTreeMap<RunKey, (Hash, TimestampUs)>,
     refreshes: BTreeMap<HistoryId, Refreshes>,
     refresh_loads: refreshes::RefreshLoads,
+    lineage_times: lineage::row_times::LineageTimes,
     sources: sources::Sources,
     withdrawals: WithdrawalIndex,
+    row_tables: BTreeMap<HistoryId, crate::command::RowTable>,
     datasets: BTreeMap<(Name, Name), Vec<DatasetState>>,
     models: BTreeMap<(Name, Name), Vec<ModelState>>,
     /// The record of the last promotion of each alias, by project and model.

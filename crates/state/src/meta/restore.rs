@@ -58,6 +58,7 @@ impl Meta {
         meta.restore_clock_corrections(kv, tree)?;
         meta.restore_texts_and_files(kv, tree, blobs, on_progress)?;
         meta.restore_ledger(kv, tree)?;
+        meta.restore_row_tables(kv, tree)?;
         scan_kind(kv, tree, layout::LOAD, |key, value| {
             meta.insert_load(LoadId(layout::read_number(key)?), codec::decode("load", value)?);
             Ok(())

@@ -5,6 +5,7 @@
 //! of its rows are added.
 
 mod copies;
+mod erased_periods;
 mod erasure_requests;
 mod history;
 pub(crate) mod layout;
@@ -25,6 +26,8 @@ use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewDefinition, ViewId};
 
 pub(crate) use copies::copy_part;
 pub use copies::copy_rows;
+#[doc(hidden)]
+pub use erased_periods::ErasedPeriod;
 #[doc(hidden)]
 pub use erasure_requests::{ErasureRequest, ErasureRequests, WaitingKey};
 pub use history::{History, OldRowsRemoval, RunSummary, SealedRun, StreamRun};

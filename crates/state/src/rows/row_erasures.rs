@@ -13,7 +13,10 @@ use lineate_storage::kv::{KvBatch, OrderedKv};
 use lineate_types::{Hash, Hasher, HistoryId, Name, TimestampUs, limits};
 use minicbor::{Decode, Encode};
 
-use super::{ReadLog, Rows, SealedRun, erasure_requests::ErasureRequests, layout, layout::Numbers};
+use super::{
+    ErasedPeriod, ReadLog, Rows, SealedRun, erased_periods::StoredErasedRows,
+    erasure_requests::ErasureRequests, layout, layout::Numbers,
+};
 use crate::{
     Error, Position, PreparedWrite, Refusal, Result, codec,
     command::{ErasedSegment, HistoryErasure},
@@ -268,13 +271,17 @@ impl Rows {
 
     /// Replaces segments by those without the erased rows. The command was checked by [`Self::check_history_erasure`].
     pub(crate) fn erase(&mut self, at: Position, step: HistoryErasure, batch: &mut KvBatch) {
-        let HistoryErasure { history: id, inputs, outputs, .. } = step;
+        let HistoryErasure { erasure, history: id, inputs, outputs, of_other_keys, .. } = step;
         for segment in outputs {
             self.add(id, SealedRun { segment, load: None }, batch);
         }
         let Some(history) = self.histories.get_mut(&id) else { return };
         let erased = ErasedRows { at: at.commit_time, next_sealed: history.next_sealed() };
-        batch.put(layout::erased(id), codec::encode(&erased));
+        let period = of_other_keys.map(|rows| ErasedPeriod { erasure: Some(erasure), at: erased.at, rows });
+        let periods = period.map(|period| history.erased_periods_with(period));
+        let stored = StoredErasedRows { at: erased.at, next_sealed: erased.next_sealed, periods };
+        batch.put(layout::erased(id), codec::encode(&stored));
+        history.erased_periods = stored.periods;
         history.erased = Some(erased);
         self.remove_segments(id, inputs.into_iter().map(|input| input.number), batch);
         self.generation += 1;
@@ -294,15 +301,20 @@ impl Rows {
         })?;
         scan_kind(kv, tree, layout::ERASED, |key, value| {
             let history = Numbers(key).history()?;
-            let erased = codec::decode("erasure in a history", value)?;
-            self.histories.entry(history).or_default().erased = Some(erased);
+            let stored: StoredErasedRows = codec::decode("erasure in a history", value)?;
+            let history = self.histories.entry(history).or_default();
+            history.erased = Some(ErasedRows { at: stored.at, next_sealed: stored.next_sealed });
+            history.erased_periods = stored.periods;
             Ok(())
         })
     }
 
     /// Forgets the last erasure in a history that was removed.
     pub(super) fn forget_erased(&mut self, id: HistoryId, batch: &mut KvBatch) {
-        if self.histories.get_mut(&id).is_some_and(|history| history.erased.take().is_some()) {
+        if let Some(history) = self.histories.get_mut(&id)
+            && history.erased.take().is_some()
+        {
+            history.erased_periods = None;
             batch.delete(layout::erased(id));
         }
     }

@@ -221,6 +221,7 @@ fn commands() -> Vec<Command> {
             inputs: vec![1, 2],
             outputs: vec![segment(2, 1, 5)],
             note: hash(28),
+            table: None,
         }),
         Command::ChangeAccess(AccessChange::Grant(Grant {
             caller: hash(39),
@@ -306,6 +307,7 @@ fn row_erasures() -> [RowErasureStep; 5] {
             records: [(hash(17), 2)].into(),
             rewritten: rewritten.clone(),
             remaining: None,
+            table: None,
         }),
         RowErasureStep::HistoriesDone { erasure: 1 },
         RowErasureStep::Dataset(DatasetErasure {
@@ -385,6 +387,7 @@ fn golden_bytes_of_hashes_of_remaining_rows() {
         records: [(hash(17), 2)].into(),
         rewritten: Vec::new(),
         remaining: Some(vec![hashed, RemainingRows { rows: None, ..hashed }]),
+        table: None,
         of_other_keys: None,
     };
     let steps = [RowErasureStep::History(erasure), RowErasureStep::Rehash(vec![hashed])];

@@ -5,6 +5,7 @@ use lineate_segment::segment::{SegmentCommit, SegmentInfo, TimeRange};
 use lineate_state::{
     Refusal,
     command::{Command, RemoveOldRows, Reply},
+    level::{Level, RaiseLevel},
 };
 use lineate_types::{HistoryId, TimestampUs, ViewId};
 use serde_json::json;
@@ -85,6 +86,35 @@ fn removed_rows_are_recorded_and_their_numbers_are_not_reused() {
         assert_eq!(removal.map(|removal| removal.before), Some(TimestampUs(35)));
         load_rows(&mut host, &[4], between(90, 90));
         assert_eq!(numbers(&host), [3]);
+    }
+}
+
+#[test]
+fn a_load_is_no_input_once_all_its_rows_are_removed() {
+    let level = Level::AGEING;
+    let raise = Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() });
+    for is_upgraded in [false, true] {
+        let mut host = short_lived();
+        if !is_upgraded {
+            host.apply(raise.clone());
+        }
+        load_rows(&mut host, &[1], between(2, 3));
+        load_rows(&mut host, &[2], between(30, 30));
+        // This old row has come during the removal, and stays.
+        load_rows(&mut host, &[3], between(4, 4));
+        let earlier = host.now();
+        assert!(matches!(host.apply(remove_old(20, &[0], &[])), Reply::Recorded { .. }));
+        host.apply(raise.clone());
+        for meta in [&host.store.meta, &host.restored().meta] {
+            for (snapshot, gone) in [(earlier, 0), (host.now(), 1)] {
+                let expected: std::collections::BTreeSet<_> =
+                    meta.loads().skip(gone).map(|(_, load)| load.record).collect();
+                assert_eq!(
+                    meta.records_of_read_rows(ViewId(VIEW), snapshot).expect("a view"),
+                    Some(expected)
+                );
+            }
+        }
     }
 }
 

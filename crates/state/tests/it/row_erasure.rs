@@ -63,6 +63,7 @@ impl Host {
             of_other_keys: None,
             rewritten: self.rewritten(&hashes),
             remaining: None,
+            table: None,
         }
     }
 

@@ -375,9 +375,9 @@ impl Search {
         Ok(())
     }
 
-    /// Whether a training set in parts reads a history in which rows arrived or were withdrawn after it.
+    /// Whether a training set in parts or without rows reads a history in which rows arrived or were withdrawn after it.
     fn reason_of_parts(&self, dataset: &DatasetState, rows: &[RowsOfView]) -> Result<Option<String>> {
-        if dataset.draft.parts.is_none() {
+        if dataset.has_stored_rows() {
             return Ok(None);
         }
         let (read, snapshot) = (self.histories_of(dataset)?, dataset.draft.snapshot);
@@ -389,7 +389,9 @@ impl Search {
                 && (arrivals.last().is_some_and(|last| last > snapshot)
                     || withdrawals.any(|one| one.spans.contains_key(&view.history)))
         };
-        Ok(rows.iter().any(has_changed).then(|| "its rows are in parts outside the store".to_owned()))
+        let fate =
+            if dataset.rows_removed.is_some() { "were removed" } else { "are in parts outside the store" };
+        Ok(rows.iter().any(has_changed).then(|| format!("its rows {fate}")))
     }
 
     /// Whether a training set reads further rows that arrived after it, and that one of its labels can see.
@@ -422,7 +424,7 @@ impl Search {
     }
 
     fn has_label_from(&self, dataset: &DatasetState, earliest: TimestampUs) -> Result<bool> {
-        if dataset.draft.parts.is_some() {
+        if !dataset.has_stored_rows() {
             return Ok(true);
         }
         let draft = &dataset.draft.spine;

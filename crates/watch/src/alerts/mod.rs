@@ -6,6 +6,7 @@
 //! Alertmanager forgets what is not repeated. So instead of the changes, it gets all checks that have not passed, again and again.
 
 mod format;
+mod overdue_erasures;
 mod webhook;
 
 use std::{
@@ -21,6 +22,7 @@ use tokio::time::Instant;
 pub use self::webhook::Webhook;
 use self::{
     format::Format,
+    overdue_erasures::ErasureAlerts,
     webhook::{Refusal, Retry},
 };
 use crate::{
@@ -53,6 +55,7 @@ pub struct Sender {
     repeat_at: Option<Instant>,
     /// The alerts that Alertmanager has accepted from this leader, by project. Those of an earlier leader are repeated, or time out.
     firing: BTreeMap<Name, Vec<CheckResult>>,
+    erasures: ErasureAlerts,
 }
 
 impl Sender {
@@ -67,6 +70,7 @@ impl Sender {
             refusal: None,
             repeat_at: None,
             firing: BTreeMap::new(),
+            erasures: ErasureAlerts::default(),
         }
     }
 
@@ -78,6 +82,7 @@ impl Sender {
             self.firing.clear();
             return;
         }
+        self.send_overdue_erasures(node).await;
         let is_current = self.done_for == Some(wanted) && self.repeat_at.is_none_or(|at| Instant::now() < at);
         if is_current || self.retry.is_some_and(|(at, _)| Instant::now() < at) {
             return;

@@ -388,7 +388,7 @@ class Summary {
 
 /** Whether a record says that another one is no longer in use. */
 function isEnding(record) {
-  return record.kind === 'assertion' && ['removal', 'retirement', 'withdrawal'].includes(fieldsOf(record).says);
+  return record.kind === 'assertion' && ['removal', 'row_removal', 'retirement', 'withdrawal'].includes(fieldsOf(record).says);
 }
 
 /** What was checked, and what remains to be compared by a person. Throws if the signature is wrong. */

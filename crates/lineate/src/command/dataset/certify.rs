@@ -292,22 +292,20 @@ fn count(batch: &RecordBatch, tally: &mut RowTally) -> Option<()> {
 
 /// Says why a view lacks rows or their hash, and what to do.
 fn with_cause(obstacle: &Obstacle, view: &View) -> String {
+    let rehash = format!("`lineate rehash {}/{}`", view.project, title(view));
     match (obstacle, view.removed_before_us) {
         (Obstacle::RowsMissing { .. }, Some(time)) => {
-            format!("{obstacle}, because its retention has removed those before {}", number::time(time))
+            let time = number::time(time);
+            format!(
+                "{obstacle}, because its retention has removed those before {time}; an operator can record a hash of the others with \
+                 {rehash}"
+            )
         }
         (Obstacle::RowsMissing { .. }, None) => {
             format!("{obstacle}; an erasure may be in progress, or else `lineate verify` finds the damage")
         }
-        (Obstacle::Unhashed { .. }, removed_before) => {
-            let unless = removed_before.map(|time| {
-                format!(
-                    ", unless some of them were among those before {} that its retention has removed",
-                    number::time(time)
-                )
-            });
-            let (project, title, unless) = (&view.project, title(view), unless.unwrap_or_default());
-            format!("{obstacle}; an operator can record one with `lineate rehash {project}/{title}`{unless}")
+        (Obstacle::Unhashed { .. } | Obstacle::RestUnhashed(_), _) => {
+            format!("{obstacle}; an operator can record one with {rehash}")
         }
         _ => obstacle.to_string(),
     }

@@ -31,8 +31,8 @@ use lineate_segment::{
 use lineate_state::{
     Refusal,
     command::{
-        Command, DatasetErasure, Erase, ErasedSegment, FileDraft, HistoryErasure, Reply, RowErasureStep,
-        SpineDraft,
+        Command, DatasetErasure, Erase, ErasedSegment, FileDraft, HistoryErasure, RemainingDataset, Reply,
+        RowErasureStep, RowsOfOtherKeys, SpineDraft,
     },
     meta::DatasetState,
     rows::ReadLog,
@@ -434,6 +434,8 @@ impl RowEraser {
         self.replica.commands.copy_replacements(&lease, &outputs).await?;
         let mut found = RowsOfKeys::default();
         affected.iter().for_each(|segment| found.add(&segment.found));
+        let keeps_periods = self.replica.meta().level() >= lineate_state::level::Level::AGEING;
+        let of_other_keys = keeps_periods.then(|| RowsOfOtherKeys::at_times(found.times_of_other_keys()));
         let rows = found.rows().cast_signed();
         let records = self.replica.meta().records_of_rows(history, &found.commits);
         let inputs = affected.iter().map(|Affected { number, info, .. }| ErasedSegment {
@@ -450,6 +452,7 @@ impl RowEraser {
             rewritten: Vec::new(),
             remaining: None,
             table: None,
+            of_other_keys,
         };
         let hashes = self.row_hashes();
         if hashes.needs_table(history, &step.records) {
@@ -533,26 +536,41 @@ impl RowEraser {
         files: Vec<FileDraft>,
         download: Option<Hash>,
     ) -> Result<()> {
+        let step = DatasetErasure { download, ..dataset.erasure_step(erasure, spine, files) };
+        self.replace_files_and_hashes(step, lease, None, BTreeSet::new()).await
+    }
+
+    /// Like [`Self::replace_files`], and seals the hashes of the new columns and files. Internal.
+    #[doc(hidden)]
+    pub async fn replace_files_and_hashes(
+        &self,
+        mut step: DatasetErasure,
+        lease: &Lease,
+        hashes: Option<Vec<Hash>>,
+        cleared_columns: BTreeSet<String>,
+    ) -> Result<()> {
         self.replica.commands.copy_replacements(lease, &[]).await?;
-        let replaced: BTreeSet<Hash> = dataset.files().collect();
-        let texts = self.replica.meta().hashes_of_rows(&dataset.record)?;
-        let left: BTreeSet<Hash> = files.iter().map(|file| file.physical).chain([spine.physical]).collect();
-        let others = OtherBlobs { named: &left - &replaced, dropped: &replaced - &left, texts: None };
-        let step = DatasetErasure {
-            erasure,
-            dataset: dataset.record,
-            replaced,
-            spine,
-            files,
-            rewritten: Vec::new(),
-            download,
-        };
+        let texts = self.replica.meta().hashes_of_rows(&step.dataset)?;
+        let left: BTreeSet<Hash> =
+            step.files.iter().map(|file| file.physical).chain([step.spine.physical]).collect();
+        let mut others =
+            OtherBlobs { named: &left - &step.replaced, dropped: &step.replaced - &left, texts: None };
+        if let Some(hashes) = hashes {
+            let store = self.replica.commands.texts().clone();
+            let lease = lease.clone();
+            let text = lineate_ledger::document::ContentHashes::new(hashes).encode();
+            let storing = tokio::task::spawn_blocking(move || store.store_together(&lease, &[text]));
+            let (sealed, stored) = storing.await??;
+            step.remaining = sealed.first().map(|&hashes| RemainingDataset { hashes, cleared_columns });
+            others.named.insert(stored.blob);
+            others.texts = Some(stored);
+        }
         let command = |rewritten, _| {
             Command::EraseRows(RowErasureStep::Dataset(DatasetErasure { rewritten, ..step.clone() }))
         };
         let agent = self.replica.commands.agent(&system()).await?;
         match erase_from_blobs(&self.replica, agent, None, &texts, None, &others, command).await {
-            Err(Error::Refused(Refusal::RowsErased)) if !self.has_dataset(&dataset.record) => Ok(()),
+            Err(Error::Refused(Refusal::RowsErased)) if !self.has_dataset(&step.dataset) => Ok(()),
             outcome => outcome.map(drop),
         }
     }
@@ -576,9 +594,9 @@ impl RowEraser {
             .map(drop)
     }
 
-    /// Whether a training set was not removed.
+    /// Whether neither a training set nor its rows were removed.
     fn has_dataset(&self, dataset: &Hash) -> bool {
-        self.replica.meta().datasets().any(|known| known.record == *dataset)
+        self.replica.meta().datasets().any(|known| known.record == *dataset && known.rows_removed.is_none())
     }
 
     /// Ends an erasure, unless it waits for lost segments.

@@ -49,7 +49,7 @@ impl State {
             named.extend(sealed.flat_map(|sealed| files_of_segment(&sealed.segment)));
         }
         let meta = self.meta.read();
-        for dataset in meta.datasets() {
+        for dataset in meta.datasets().filter(|dataset| dataset.rows_removed.is_none()) {
             named.extend(files_of_dataset(&dataset.draft.spine, &dataset.draft.files));
         }
         let artifacts = meta.models().filter_map(|model| model.draft.artifact.as_ref());

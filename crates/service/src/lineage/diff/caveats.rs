@@ -210,6 +210,13 @@ impl<'a> Caveats<'a> {
         if withdrawn.spans().iter().any(|span| up_to.is_split_by(span.at)) {
             self.add(view, "rows were withdrawn from it, which only one side may have read");
         }
+        let erasures = node.meta().read().erasures_in_row_table(history);
+        let erased: u64 =
+            erasures.iter().filter(|(time, _)| at.is_split_by(*time)).map(|(_, rows)| rows).sum();
+        if erased > 0 {
+            let what = counted(erased, "row");
+            self.add(view, &format!("an erasure took {what} from it, which only one side may have read"));
+        }
         let (removed_at, has_unsealed) = {
             let rows = node.rows().read();
             let Some(stored) = rows.history(history) else { return };

@@ -265,7 +265,8 @@ impl Meta {
             return Err(Refusal::PositionChanged.into());
         }
         let inputs = view.inputs().into_iter().filter_map(|input| self.catalog.view_by_id(input));
-        self.inputs_at(&view.project, &inputs.map(|input| input.history).collect(), up_to).map(Some)
+        let histories = inputs.map(|input| input.history).collect();
+        self.inputs_within(&view.project, &histories, up_to, None, next.scanned()).map(Some)
     }
 
     /// Adds the state of a new or restored load.

@@ -81,6 +81,10 @@ impl Meta {
                 }));
             }
         }
+        // The hash of its remaining rows can only go with the table that has it.
+        for page in self.row_table_listing(node).into_iter().flat_map(|table| &table.pages) {
+            texts.push(Text { what: HASHES.into(), of: None, commitment: erasable(*page), record: *node });
+        }
         // No erasure can be about a record of access. Its names are erased as those of agents.
         if let Some(commitment) = record.principal().filter(|_| record.kind() != Kind::Access) {
             texts.push(Text { what: "principal".into(), of: None, commitment, record: *node });
@@ -118,6 +122,21 @@ impl Meta {
             )),
             false => Ok(()),
         }
+    }
+
+    /// Records who has asked to erase rows of a project before a deadline. Returns the id of the record.
+    pub(crate) fn record_erasure_request(
+        &mut self,
+        at: Position,
+        agent: Hash,
+        project: &Name,
+        order: Hash,
+        batch: &mut KvBatch,
+    ) -> Result<Hash> {
+        // An entity has no record, so the request is about the first one of the ledger.
+        let first = self.ledger.entry_at(0).ok_or_else(|| Error::Invalid("the store is empty".into()))?;
+        let record = super::remove::removal(project, first.record, Assertion::ERASURE_REQUEST, order, agent);
+        self.ledger.append(&record, at.commit_time, batch)
     }
 
     /// Records that texts are erased, and replaces the blobs that contained them. Nothing is recorded if all of them
@@ -234,7 +253,8 @@ impl Meta {
 
 /// The kind of text that the value of an assertion is.
 fn kind_of_value(assertion: &Assertion) -> &str {
-    if assertion.is_hash_of_rows() { HASHES } else { assertion.predicate.as_str() }
+    let is_page = assertion.predicate.as_str() == lineate_ledger::row_table::ROW_TABLE;
+    if is_page || assertion.is_hash_of_rows() { HASHES } else { assertion.predicate.as_str() }
 }
 
 /// Adds the texts to which a record commits, except its principal.

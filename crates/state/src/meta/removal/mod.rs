@@ -7,4 +7,5 @@ pub(super) mod remaining_rows;
 mod remove;
 mod retention;
 mod retire;
+pub(super) mod row_tables;
 pub(super) mod withdrawals;

@@ -143,7 +143,7 @@ impl Meta {
         remove: Remove,
         batch: &mut KvBatch,
     ) -> Result<Removed> {
-        let Remove { project, records, note, histories } = remove;
+        let Remove { project, records, note, histories, .. } = remove;
         self.check_removable(&project, &records)?;
         // A project has no record, so its removal is about the first one of the ledger.
         let first = self.ledger.entry_at(0).filter(|_| records.is_empty());

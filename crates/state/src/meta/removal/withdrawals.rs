@@ -345,6 +345,7 @@ impl Meta {
         };
         let refresh = load.and_then(|load| Some((load.history, load.refreshed_for?)));
         self.withdrawals.add(withdrawal);
+        self.index_last_withdrawal(batch);
         if let Some((history, at)) = refresh {
             self.forget_withdrawn_refresh(history, at, batch);
         }
