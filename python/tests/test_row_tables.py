@@ -1,12 +1,15 @@
 """Large erasures and retentions write one table for each view, from which training sets are certified."""
 
 import datetime
+import tarfile
 import time
+from pathlib import Path
 
 import cbor2
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 import pytest
+from archived_store import archiving
 from program import DEADLINE_S, Lineate, module_of, serving
 from test_certificate_erasures import (
     VERIFIED,
@@ -22,6 +25,8 @@ from test_certificate_erasures import (
 
 pytestmark = pytest.mark.long
 
+# Running this file with release 0.15 as LINEATE_BIN writes it.
+AGED_STORE = Path(__file__).with_name("aged_before.tar.gz")
 EXPIRING = """
 project: shop
 entities: [{name: card, keys: [{name: id, type: int64}]}]
@@ -132,3 +137,64 @@ def test_new_sets_are_certified_between_retentions_and_erasures(tmp_path):
             assert_certified(f"erased{card}", left)
         assert store.json("rehash", "pay")["records"] == 0
         store.verified()
+
+
+def age(directory: Path) -> None:
+    """A retention empties one load and divides another, between two erasures."""
+    with serving(directory) as server:
+        store = server.client
+        store.json("apply", "-", stdin=EXPIRING % "")
+        for years in ([1900], [1900, 2019], [2020], [2021], [2022], [2023], [2024]):
+            lines = [f"{card},{year}-06-01T00:00:00Z,{year}" for year in years for card in range(5)]
+            store.json("ingest", "pay", store.write("rows.csv", "\n".join(["id,at,amount", *lines])))
+        erase(store, 4)
+        store.json("apply", "-", "--yes", stdin=EXPIRING % "retention: 36500d,")
+        deadline = time.monotonic() + DEADLINE_S
+        while store.rows() != 24:
+            assert time.monotonic() < deadline
+        erase(store, 3)
+
+
+@pytest.mark.parametrize("rehashes", [False, True])
+def test_a_store_that_aged_below_level_16_is_certified_and_stops_growing(place, rehashes):
+    with tarfile.open(AGED_STORE) as archive:
+        archive.extractall(place.directory, filter="data")
+    place.verified()
+    create(place, "few", keys=[0])
+    assert "lineate rehash shop/pay@v1" in refusal(place, "few")
+    if rehashes:
+        assert place.json("rehash", "pay")["records"] == 1
+        certified(place, "few", "rehashed")
+    for card in (2, 1):
+        assert not [line for line in erase(place, card) if "hash" in line]
+        *_, divided, whole = certified(place, "few", f"without{card}")
+        assert f"the other {card} " in divided and "without comparing them" in divided
+        assert f"the other {5 * card} " in whole and whole.endswith(VERIFIED)
+    assert evidence_of(place, "without1")[0] - evidence_of(place, "without2")[0] == 2
+    place.verified()
+
+
+def test_later_erasures_find_the_paths_that_an_earlier_search_has_passed(tmp_path):
+    with serving(tmp_path) as server:
+        store = server.client
+        fill(store)
+
+        def load(folder: str, card: int, shop: int) -> None:
+            (tmp_path / folder).mkdir()
+            rows = f"id,at,m,amount,note\n{card},2024-02-01T00:00:00Z,{shop},1,A"
+            store.json("ingest", "pay", store.write(f"{folder}/rows.csv", rows))
+
+        def erased_paths(key: str) -> int:
+            return len(store.json("erase", "--entity", key, "--order", "request", "--yes")["queries"])
+
+        load("id=71", 71, 0)
+        load("m=72", 1, 72)
+        load("day=71", 2, 0)
+        assert erased_paths("card=70") == 0
+        load("id=73", 73, 0)
+        assert [erased_paths(key) for key in ("card=71", "shop=72", "card=73")] == [1, 1, 1]
+
+
+if __name__ == "__main__":
+    with archiving(AGED_STORE):
+        age(Path.cwd())

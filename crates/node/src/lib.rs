@@ -60,7 +60,7 @@ pub use background::{
     WantedKeys,
 };
 #[doc(hidden)]
-pub use background::{HashedRows, LocatedInView, RowHashes, TemporaryCopy};
+pub use background::{HashedRows, LocatedInView, QueryIndex, RowHashes, TemporaryCopy};
 #[allow(deprecated)]
 pub use deprecated::Caller;
 #[doc(hidden)]

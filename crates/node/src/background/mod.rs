@@ -25,7 +25,7 @@ pub use delta_tables::LinkedTable;
 pub(crate) use delta_tables::{DeltaTables, SegmentPlace};
 pub use erasure::located_rows::LocatedInView;
 pub use erasure::referring_rows::ReferringRows;
-pub use erasure::row_eraser::{RowEraser, SegmentsErased};
+pub use erasure::row_eraser::{QueryIndex, RowEraser, SegmentsErased};
 pub use erasure::row_hashes::{HashedRows, RowHashes};
 pub use erasure::wanted_keys::{WantedEntity, WantedKeys};
 pub(crate) use event_copies::CopyFiller;

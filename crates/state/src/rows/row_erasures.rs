@@ -103,9 +103,10 @@ impl ErasedKey {
 /// All erasures of rows, by their numbers, which start at 1.
 #[derive(Debug, Clone, Default)]
 pub struct RowErasures {
-    erasures: BTreeMap<u64, RowErasure>,
+    /// Shared, like `keys`: the task that erases holds the earlier state, so each of its steps copies this struct.
+    erasures: BTreeMap<u64, Arc<RowErasure>>,
     /// All keys of the erasures, by their tags. Derived from `erasures`.
-    keys: BTreeMap<Hash, ErasedKey>,
+    keys: Arc<BTreeMap<Hash, ErasedKey>>,
     /// See [`Self::last_placeholder`]. Derived, too.
     last_placeholder: u64,
     /// Shared, so that a step of an erasure does not copy them.
@@ -138,7 +139,7 @@ impl RowErasures {
 
     /// Returns an erasure.
     pub fn get(&self, erasure: u64) -> Option<&RowErasure> {
-        self.erasures.get(&erasure)
+        self.erasures.get(&erasure).map(Arc::as_ref)
     }
 
     /// The erasures that are not done, oldest first.
@@ -146,7 +147,7 @@ impl RowErasures {
         self.erasures
             .iter()
             .filter(|(_, erasure)| !erasure.is_done)
-            .map(|(number, erasure)| (*number, erasure))
+            .map(|(number, erasure)| (*number, erasure.as_ref()))
     }
 
     /// Returns which rows of a key are erased by any erasure. `None` if none are.
@@ -162,14 +163,17 @@ impl RowErasures {
     pub(super) fn insert(&mut self, number: u64, erasure: RowErasure) {
         for (tag, until) in &erasure.keys {
             let erased = ErasedKey { until: *until, began: erasure.began };
-            let key = self.keys.entry(*tag).or_insert(erased);
+            if self.keys.get(tag).is_some_and(|key| key.until >= erased.until && key.began >= erased.began) {
+                continue;
+            }
+            let key = Arc::make_mut(&mut self.keys).entry(*tag).or_insert(erased);
             key.until = key.until.max(erased.until);
             key.began = key.began.max(erased.began);
         }
         if erasure.keys.keys().all(|tag| *tag == RowErasure::NO_KEY) {
             self.last_placeholder = self.last_placeholder.max(number);
         }
-        self.erasures.insert(number, erasure);
+        self.erasures.insert(number, Arc::new(erasure));
     }
 
     /// Checks that a command was built with all erasures known.
@@ -361,6 +365,17 @@ mod tests {
         assert_eq!(tag, tags(1, "p", "e").of(b"k"));
         let others = [tags(2, "p", "e").of(b"k"), tags(1, "q", "e").of(b"k"), tags(1, "p", "f").of(b"k")];
         assert!(!others.contains(&tag) && tags(1, "p", "e").of(b"l") != tag);
+    }
+
+    #[test]
+    fn a_later_step_of_an_erasure_copies_no_keys() {
+        let tag = Hash::of(b"tag");
+        let mut erasures = RowErasures::default();
+        erasures.insert(1, erasure(&tag, 100));
+        let held = erasures.clone();
+        erasures.insert(1, RowErasure { is_done: true, ..erasure(&tag, 100) });
+        assert!(Arc::ptr_eq(&held.keys, &erasures.keys));
+        assert_eq!((held.unfinished().count(), erasures.unfinished().count()), (1, 0));
     }
 
     #[test]

@@ -29,6 +29,7 @@ mod replay;
 mod retention;
 mod retirement;
 mod row_erasure;
+mod row_tables;
 mod runs;
 mod signing_key;
 mod sources;

@@ -12,10 +12,10 @@ mod tokens;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lineate_intake::folded;
+use lineate_intake::{folded, partitions_in};
 use lineate_ledger::{Commitment, Record, record::Kind};
 use lineate_node::{
-    Cancellation, Node, OpenedText, WantedEntity, WantedKeys,
+    Cancellation, Node, OpenedText, QueryIndex, WantedEntity, WantedKeys,
     api::{OnProgress, Progress},
 };
 use lineate_types::{EntityDefinition, ErrorKind, HasKind, Hash, KeyType, Name};
@@ -55,6 +55,8 @@ struct QuerySearch<'a> {
     losing: &'a BTreeSet<Hash>,
     /// The sources of the labels of the training sets that were searched.
     labels: BTreeSet<Hash>,
+    /// See [`QueryIndex::key_columns`].
+    key_columns: BTreeSet<String>,
     found: FoundQueries,
 }
 
@@ -71,9 +73,23 @@ pub(crate) fn find_queries(
     cancellation: &Cancellation,
 ) -> Result<FoundQueries> {
     let entities = entities(node, wanted);
-    let mut search =
-        QuerySearch { node, entities, losing, labels: BTreeSet::new(), found: FoundQueries::default() };
-    let (searched, known) = node.erasures().row_eraser().query_index();
+    let mut index = node.erasures().row_eraser().query_index();
+    for column in entities.iter().flat_map(|entity| &entity.names_in_data) {
+        if index.key_columns.insert(column.clone()) {
+            // Earlier searches have left out the paths that name it.
+            index.searched = 0;
+            index.with_queries.clear();
+        }
+    }
+    let QueryIndex { searched, with_queries: known, key_columns } = index;
+    let mut search = QuerySearch {
+        node,
+        entities,
+        losing,
+        labels: BTreeSet::new(),
+        key_columns,
+        found: FoundQueries::default(),
+    };
     let size = node.meta().read().ledger().size();
     let total = size.saturating_sub(searched) + known.len() as u64;
     let mut with_queries = Vec::new();
@@ -101,7 +117,8 @@ pub(crate) fn find_queries(
             may_have_query => with_queries.extend(may_have_query?.then_some(seq)),
         }
     }
-    node.erasures().row_eraser().set_query_index(size, with_queries);
+    let index = QueryIndex { searched: size, with_queries, key_columns: search.key_columns };
+    node.erasures().row_eraser().set_query_index(index);
     Ok(search.found)
 }
 
@@ -182,7 +199,8 @@ impl QuerySearch<'_> {
             let is_path = matches!(record, Record::Source(_));
             let Some(words) = self.text(text)? else { continue };
             let queries = queries_in(&words);
-            may_have_query |= !queries.is_empty() || (is_path && words.contains(['=', '%']));
+            may_have_query |=
+                queries.iter().any(Query::names_a_table) || (is_path && self.names_key_column(&words));
             if queries.iter().any(has_key) || is_path && self.has_key_in_path(&words, project) {
                 self.found.texts.entry(id).or_default().insert(text.0);
             }
@@ -206,6 +224,10 @@ impl QuerySearch<'_> {
             self.found.texts.entry(dataset).or_default().insert(source.path.0);
         }
         Ok(())
+    }
+
+    fn names_key_column(&self, path: &str) -> bool {
+        partitions_in(path).iter().any(|(column, _)| self.key_columns.contains(&folded(column)))
     }
 
     fn has_key_in_path(&self, path: &str, project: &Name) -> bool {

@@ -72,8 +72,18 @@ pub struct RowEraser {
     turn: Arc<Mutex<()>>,
     /// The erasures that only wait for lost segments, as far as this process knows.
     waiting: Arc<parking_lot::Mutex<BTreeMap<u64, Vec<LostSegment>>>>,
-    /// See [`Self::query_index`].
-    query_index: Arc<parking_lot::Mutex<(u64, Vec<u64>)>>,
+    query_index: Arc<parking_lot::Mutex<QueryIndex>>,
+}
+
+/// Which records may have a query with an entity key, as far as this process has searched them. Internal.
+#[derive(Debug, Clone, Default)]
+pub struct QueryIndex {
+    /// The number of records that were searched.
+    pub searched: u64,
+    /// The positions of those that may have a query, newest first.
+    pub with_queries: Vec<u64>,
+    /// A path only counts if one of its directories names one of these columns. They have neither case nor punctuation.
+    pub key_columns: BTreeSet<String>,
 }
 
 /// A lost segment that may have rows to erase.
@@ -135,16 +145,16 @@ impl RowEraser {
         RowHashes::new(self.replica.clone(), self.compactor.clone())
     }
 
-    /// How many records this process has searched for queries, and the positions of those that may have one, newest first. Internal.
+    /// What the last search for queries has learned. Internal.
     #[doc(hidden)]
-    pub fn query_index(&self) -> (u64, Vec<u64>) {
+    pub fn query_index(&self) -> QueryIndex {
         self.query_index.lock().clone()
     }
 
     /// Replaces [`Self::query_index`] after a search. Internal.
     #[doc(hidden)]
-    pub fn set_query_index(&self, searched: u64, with_queries: Vec<u64>) {
-        *self.query_index.lock() = (searched, with_queries);
+    pub fn set_query_index(&self, index: QueryIndex) {
+        *self.query_index.lock() = index;
     }
 
     /// The erasures that had one of some keys. Blocks. Internal.

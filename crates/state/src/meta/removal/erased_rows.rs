@@ -73,8 +73,8 @@ impl Meta {
     ) -> BTreeMap<Hash, u64> {
         let loads = self.loads_of(history).map(|(_, load)| load);
         let loads: BTreeMap<TimestampUs, Hash> = loads.map(|load| (load.commit_time, load.record)).collect();
-        let runs = self.seals.iter().filter(|(run, _)| run.history == history);
-        let runs: BTreeMap<TimestampUs, Hash> = runs.map(|(_, (record, first))| (*first, *record)).collect();
+        let runs = self.sealed_runs_of(history);
+        let runs: BTreeMap<TimestampUs, Hash> = runs.map(|(record, first)| (*first, *record)).collect();
         let mut records = BTreeMap::new();
         for (commit_time, rows) in rows {
             let run = || runs.range(..=*commit_time).next_back().map(|(_, record)| record);

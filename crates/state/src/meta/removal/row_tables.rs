@@ -14,8 +14,8 @@ use lineate_storage::kv::{KvBatch, OrderedKv};
 use lineate_types::{Hash, HistoryId, Name, TimestampUs};
 
 use crate::{
-    Position, Refusal, Result, codec,
-    command::{OldHashesErasure, RowTable, RowTableChange},
+    Position, Refusal, Result, RunNumber, codec,
+    command::{OldHashesErasure, RowTable, RowTableChange, RunKey},
     level::Level,
     meta::{Meta, layout, ledger::ledger_state::erasable},
     rows::RowErasure,
@@ -52,17 +52,22 @@ impl Meta {
     pub fn row_arrivals(&self, history: HistoryId) -> Vec<RowArrival> {
         let loads =
             self.loads_of(history).map(|(_, load)| (load.record, load.commit_time..=load.commit_time));
-        let seals =
-            self.seals.iter().filter(|(run, _)| run.history == history).map(|(_, (record, first))| {
-                let recorded = self.ledger.entry(record).map(|entry| entry.commit_time);
-                (*record, *first..=recorded.max(self.ledger.upgraded_until()).unwrap_or(TimestampUs::MAX))
-            });
+        let seals = self.sealed_runs_of(history).map(|(record, first)| {
+            let recorded = self.ledger.entry(record).map(|entry| entry.commit_time);
+            (*record, *first..=recorded.max(self.ledger.upgraded_until()).unwrap_or(TimestampUs::MAX))
+        });
         let arrivals = loads.chain(seals).filter_map(|(record, commits)| {
             Some(RowArrival { record, place: self.place_in_row_table(&record)?, commits })
         });
         let mut arrivals: Vec<RowArrival> = arrivals.collect();
         arrivals.sort_by_key(|arrival| arrival.place);
         arrivals
+    }
+
+    /// The record and the first commit time of each sealed run of a history.
+    pub(super) fn sealed_runs_of(&self, history: HistoryId) -> impl Iterator<Item = &(Hash, TimestampUs)> {
+        let key = |run: u64| RunKey { history, run: RunNumber(run) };
+        self.seals.range(key(0)..=key(u64::MAX)).map(|(_, seal)| seal)
     }
 
     /// Whether a load, a sealed run or a training set has lost rows in an erasure. Internal.
