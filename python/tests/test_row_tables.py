@@ -161,7 +161,7 @@ def test_a_store_that_aged_below_level_16_is_certified_and_stops_growing(place, 
         archive.extractall(place.directory, filter="data")
     place.verified()
     create(place, "few", keys=[0])
-    assert "lineate rehash shop/pay@v1" in refusal(place, "few")
+    assert "lineate rehash shop/pay@v2" in refusal(place, "few")
     if rehashes:
         assert place.json("rehash", "pay")["records"] == 1
         certified(place, "few", "rehashed")
