@@ -10,6 +10,7 @@ allowed_hosts: []             # names by which clients reach it before the first
 cache_bytes: 256MiB           # memory from which lookups are answered
 log_bytes: 256MiB             # size of the Raft log at which it is truncated
 keep_for_backups: 1d          # how long the log and merged files are kept for the next backup
+# training_set_retention: 90d # older training sets lose their rows; see docs/removing-data.md
 protect_records: true         # guards gated aliases and the results of checks; see docs/promotion-gates.md
 
 bounds:

@@ -116,7 +116,7 @@ def test_verify_names_an_erasure_that_only_took_values(store):
     store.json("ingest", "shops", store.write("shops.csv", "m,at,size\n7,2024-01-01T00:00:00Z,3\n"))
     create(store, "joined", "visits.m, {view: shops, features: [size], keys: {m: visits.m}}", keys=[2000])
     store.json("erase", "--entity", "shop=7", "--order", "request", "--yes")
-    assert "not compared: an erasure removed values" in store.json("dataset", "verify", "joined")["checks"][-1]["name"]
+    assert "an erasure removed values" in store.refused("dataset", "verify", "joined", kind="not_found")
     assert "an erasure removed values of visits__m; create it again" in refusal(store, "joined")
 
 

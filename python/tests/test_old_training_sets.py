@@ -5,6 +5,7 @@ import datetime
 import lineate
 import pytest
 from program import serving
+from test_derived_views import eventually
 
 NOW = datetime.datetime.now(datetime.UTC)
 DEFINITIONS = """
@@ -56,15 +57,36 @@ def test_a_set_loses_its_rows_and_keeps_its_model(credit):
     assert store.verify()
 
 
+def test_a_retention_takes_the_sets_that_no_live_model_or_gate_needs(tmp_path):
+    labels = [label | {"bad": label["id"] % 2} for label in LABELS]
+    gate = "monitors: [{model: risk@next, gate: {test: holdout@v1, label: bad, expect: [auc >= 0.5]}}]"
+    with serving(tmp_path) as server, lineate.connect(server.address) as store:
+        server.client.json("apply", "-", "--yes", stdin=DEFINITIONS)
+        live, tested, _ = (store.training_set(labels, "own", name=name) for name in ("live", "tested", "holdout"))
+        model = store.register_model("risk", datasets=[live])
+        store.evaluate(model, tested, [0.1, 0.9, 0.1, 0.9], label="bad")
+        store.promote(model, "production")
+        server.client.json("apply", "-", "--yes", stdin=DEFINITIONS + gate)
+        unused = store.register_model("risk", datasets=[store.training_set(labels, "own", name="old")])
+    with serving(tmp_path, LINEATE_TRAINING_SET_RETENTION="1ms") as server, lineate.connect(server.address) as store:
+        eventually(lambda: store.dataset("old").rows_removed, bool)
+        sets = server.client.json("dataset", "list")["datasets"]
+        assert [one["name"] for one in sets if one["rows_removed"]] == ["old"]
+        assert store.verify(unused) and store.verify()
+
+
 def test_the_remaining_rows_verify_after_each_erasure(credit):
     program, store = credit
     sets = {"verified": store.training_set(LABELS, "own"), "partly verified": store.training_set(LABELS, "both")}
     for left in (3, 2):
         erase(program, f"customer={left}")
         for verdict, made in sets.items():
-            report = made.verify()
+            report = store.verify(made)
             assert repr(report).startswith(verdict)
             assert report.checks["rows unchanged since the last erasure"] == left
+        assert sets["verified"].verify()
+        why = program.refused("dataset", "verify", sets["partly verified"].name, kind="not_found")
+        assert "its rows are unchanged since the last erasure, but the join cannot" in why
 
 
 def test_only_windows_that_could_have_an_erased_event_are_undecided(credit):

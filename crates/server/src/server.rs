@@ -82,6 +82,7 @@ pub struct Server {
     store: Store,
     allowed_hosts: Vec<AllowedHost>,
     keep_for_backups: Option<DurationUs>,
+    training_set_retention: Option<DurationUs>,
     protect_records: bool,
     alerts: Vec<Webhook>,
     sources: Sources,
@@ -172,6 +173,7 @@ impl Server {
             store,
             allowed_hosts: Vec::new(),
             keep_for_backups: None,
+            training_set_retention: None,
             protect_records: true,
             alerts: Vec::new(),
             sources: Sources::default(),
@@ -201,6 +203,12 @@ impl Server {
     #[must_use]
     pub fn with_keep_for_backups(self, keep_for_backups: Option<DurationUs>) -> Self {
         Self { keep_for_backups, ..self }
+    }
+
+    /// Sets how long training sets keep their rows (`docs/removing-data.md`). `None` is the default, for ever.
+    #[must_use]
+    pub fn with_training_set_retention(self, training_set_retention: Option<DurationUs>) -> Self {
+        Self { training_set_retention, ..self }
     }
 
     /// Applies the setting `protect_records` (`docs/promotion-gates.md`), which is on by default.
@@ -253,6 +261,7 @@ impl Server {
             store,
             allowed_hosts,
             keep_for_backups,
+            training_set_retention,
             protect_records,
             alerts,
             sources,
@@ -261,6 +270,9 @@ impl Server {
         let configure = |node: &Node| {
             if let Some(limit) = keep_for_backups {
                 node.exports().set_keep_for_backups(limit);
+            }
+            if let Some(kept_for) = training_set_retention {
+                node.maintenance().set_training_set_retention(kept_for);
             }
         };
         let address = listeners.main.address();

@@ -68,6 +68,19 @@ pub enum Error {
         /// When the erasure began.
         erased_at: TimestampUs,
     },
+    /// The files of the training set match their hashes, but the join cannot reproduce some columns any more.
+    #[error(
+        "dataset {dataset} can be read but not verified in full: its rows are unchanged since {since}, but the join cannot \
+         reproduce every column, because {reason}"
+    )]
+    ColumnsSkipped {
+        /// The training set, `project/name@vN`.
+        dataset: String,
+        /// When the hashes of its files were recorded.
+        since: &'static str,
+        /// What happened to one of the columns.
+        reason: String,
+    },
     /// The rows of the training set are outside the store.
     #[error(
         "dataset {0} is in parts outside the store, which has only a sample for monitors; read its files (`lineate dataset show {0}`), \
@@ -99,6 +112,7 @@ impl HasKind for Error {
             Self::HashesErased(_)
             | Self::ValuesErased(_)
             | Self::WithoutRows(_)
+            | Self::ColumnsSkipped { .. }
             | Self::RowsErased { .. }
             | Self::EventsErased { .. }
             | Self::RowsRemoved { .. } => ErrorKind::NotFound,

@@ -50,7 +50,7 @@ pub(crate) fn is_erasure_of_hashes(node: &Node, erased: &Erasure) -> bool {
 /// For each project, says which of some training sets were not searched because their rows are gone.
 pub(crate) fn warnings<'s>(sets: impl Iterator<Item = &'s DatasetState>) -> Vec<(Option<Name>, String)> {
     let mut of_projects: BTreeMap<&Name, Vec<String>> = BTreeMap::new();
-    for set in sets.filter(|set| set.rows_removed.is_some()) {
+    for set in sets.filter(|set| set.rows_removed.is_some() && set.draft.parts.is_none()) {
         of_projects.entry(&set.draft.project).or_default().push(title(set));
     }
     let warnings = of_projects.into_iter().map(|(project, mut titles)| {

@@ -40,10 +40,34 @@ pub struct VerifyReport {
     pub ledger_size: u64,
     /// The RFC 9162 root over them.
     pub ledger_root: TreeHash,
-    /// Why some columns are not in `columns`: an erasure keeps the join from reproducing them. The hashes of the files still cover them.
+    /// Why some columns are not in `columns`: an erasure or a retention keeps the join from reproducing them. The hashes of the files still cover them.
     pub skipped: Option<String>,
     /// Whether everything that was compared matches the record.
     pub verified: bool,
+}
+
+impl VerifyReport {
+    /// Since when the hashes of the files cover the rows. Internal.
+    #[doc(hidden)]
+    pub fn unchanged_since(&self) -> &'static str {
+        if self.dataset.cleared_columns.is_some() { "the last erasure" } else { "they were stored" }
+    }
+
+    /// Keeps a caller from taking a partial comparison for a whole one. A report of damage passes. Internal.
+    ///
+    /// # Errors
+    /// No problem was found, but columns were skipped.
+    #[doc(hidden)]
+    pub fn refuse_skipped_columns(&self) -> Result<()> {
+        match &self.skipped {
+            Some(reason) if self.verified => Err(Error::ColumnsSkipped {
+                dataset: crate::row_erasure::title(&self.dataset),
+                since: self.unchanged_since(),
+                reason: reason.clone(),
+            }),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// One column.
@@ -189,10 +213,10 @@ impl Repetition {
         Ok(checks.collect())
     }
 
-    /// Takes out the columns that differ because of an erasure, and returns the reason for one of them.
+    /// Takes out the columns that differ because of an erasure or a retention, and returns the reason for one of them.
     ///
     /// # Errors
-    /// All others that differ do so because of a retention.
+    /// A record is damaged. Or no erasure has touched the set, and all columns that differ do so because of a retention.
     fn skip_erased(&self, dataset: &DatasetState, columns: &mut Vec<ColumnCheck>) -> Result<Option<String>> {
         let mut reason = None;
         columns.retain(|column| {
@@ -205,8 +229,15 @@ impl Repetition {
             }
             let kept =
                 check_rows_are_kept(&self.worker, &self.targets, dataset, std::slice::from_ref(column));
-            let Err(Error::EventsErased { view, .. }) = kept else { return true };
-            reason = Some(format!("an erasure removed events that view {view} reads"));
+            reason = Some(match kept {
+                Err(Error::EventsErased { view, .. }) => {
+                    format!("an erasure removed events that view {view} reads")
+                }
+                Err(Error::RowsRemoved { view, before, .. }) if dataset.cleared_columns.is_some() => {
+                    format!("rows older than {before} were removed by the retention of view {view}")
+                }
+                _ => return true,
+            });
             false
         });
         check_rows_are_kept(&self.worker, &self.targets, dataset, columns)?;

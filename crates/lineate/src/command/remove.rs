@@ -46,7 +46,8 @@ pub(crate) struct Arguments {
     /// Also remove everything in the project that uses it
     #[arg(long)]
     cascade: bool,
-    /// Remove only the rows of a training set, and keep its record and its models
+    /// Remove only the rows of a training set, and keep its record and its models. The server setting `training_set_retention`
+    /// does this for old sets
     #[arg(long, conflicts_with = "cascade")]
     rows_only: bool,
     /// Only show what would be removed

@@ -82,17 +82,12 @@ impl Verdict {
     }
 }
 
-/// The name of a check that counts training sets which were skipped, wholly or in part.
-pub(crate) fn skipped_check(report: &VerifyReport) -> Option<&str> {
-    report.checks.iter().map(|check| check.name.as_str()).find(|name| name.contains("not compared"))
-}
-
 impl Report for Verdict {
     fn text(&self, page: &mut Page) {
         let report = &self.report;
         let verdict = if !report.verified {
             "is not verified"
-        } else if skipped_check(report).is_some() {
+        } else if report.checks.iter().any(|check| check.name.contains("not compared")) {
             "is partly verified"
         } else {
             "is verified"

@@ -33,7 +33,7 @@ use lineate_types::{DurationUs, Hash, HistoryId, TimestampUs};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::{Compactor, RowHashes, Sealer, event_copies::is_incomplete};
+use super::{Compactor, DatasetRetention, RowHashes, Sealer, event_copies::is_incomplete};
 use crate::{Error, Result, api::Freshness, work::low_priority::spawn_low_priority};
 
 /// How often to look for old rows.
@@ -42,7 +42,7 @@ const INTERVAL: Duration = Duration::from_secs(3_600);
 /// write many segments.
 const PAUSE: Duration = Duration::from_secs(60);
 /// Rows are removed when the oldest ones exceed the retention by this fraction of it. That is also the minimum interval between removals.
-const DELAY: i64 = 16;
+pub(super) const DELAY: i64 = 16;
 
 /// Removes old rows.
 #[derive(Clone)]
@@ -69,10 +69,20 @@ impl OldRowRemover {
     }
 
     /// Removes old rows until the node stops: at once, then every hour and whenever definitions change.
-    pub(super) async fn run(self, definitions_changed: &Notify, stop: CancellationToken) {
+    pub(super) async fn run(
+        self,
+        sets: &DatasetRetention,
+        definitions_changed: &Notify,
+        stop: CancellationToken,
+    ) {
         let mut retry = PAUSE;
         while !stop.is_cancelled() {
-            let outcome = if self.replica.leads() { self.remove_due(&stop).await } else { Ok(()) };
+            let outcome = if self.replica.leads() {
+                let of_views = self.remove_due(&stop).await;
+                of_views.and(sets.remove_due(&stop).await)
+            } else {
+                Ok(())
+            };
             let pause = match outcome {
                 Ok(()) | Err(Error::Cancelled) => {
                     retry = PAUSE;
@@ -88,6 +98,7 @@ impl OldRowRemover {
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = definitions_changed.notified() => {}
+                () = sets.enabled.notified() => {}
                 () = tokio::time::sleep(pause) => {}
             }
         }

@@ -281,7 +281,7 @@ impl Plan {
             Removable::RowsOf(node) => {
                 let (project, named) = named_records(&meta, node)?;
                 let stored =
-                    meta.datasets().filter(|set| set.has_stored_rows() && named.contains(&set.record));
+                    meta.datasets().filter(|set| set.rows_removed.is_none() && named.contains(&set.record));
                 let stored: BTreeSet<Hash> = stored.map(|set| set.record).collect();
                 // If no version has rows, the check says why.
                 (project, None, if stored.is_empty() { named } else { stored }, None)

@@ -75,6 +75,7 @@ pub fn verify_with(app: &App, request: &VerifyDatasetRequest) -> Result<Events<V
             let found =
                 lineate_training::verify(node, project.as_ref(), &name, Arc::clone(&progress)).await?;
             worker.note_summary(&found.dataset.draft.project, &title_of_dataset(&found.dataset));
+            found.refuse_skipped_columns()?;
             let equal_without_corrections = match without_corrections && found.verified {
                 true => {
                     lineate_training::equal_without_corrections(
@@ -323,12 +324,16 @@ fn summary(app: &App, state: &DatasetState) -> Dataset {
         contract_version: state.contract_version,
         rows: draft.all_rows(),
         spine_hash: if state.has_stored_rows() { draft.spine.physical.to_string() } else { String::new() },
-        rows_removed_us: state.rows_removed.map(|at| app.time_us(at)),
+        rows_removed_us: if draft.parts.is_some() {
+            None
+        } else {
+            state.rows_removed.map(|at| app.time_us(at))
+        },
         parts: draft.parts.as_ref().map(|parts| DatasetParts {
             location: String::new(),
             files: parts.files.len() as u64,
             bytes: parts.bytes(),
-            sample_rows: draft.rows,
+            sample_rows: if state.rows_removed.is_some() { 0 } else { draft.rows },
         }),
         time_column: draft.spine.time_column.clone(),
         split: draft.spine.split.iter().map(|split| split.rule.as_str()).collect(),
@@ -421,7 +426,11 @@ fn message(app: &App, state: &DatasetState) -> Dataset {
     };
     if let Some(at) = state.rows_removed {
         let at = lineate_types::TimestampUs(app.time_us(at));
-        warnings.push(format!("its rows were removed at {at}, so it can be neither read nor verified"));
+        warnings.push(if draft.parts.is_some() {
+            format!("its sample was removed at {at}, so monitors cannot compare predictions with it")
+        } else {
+            format!("its rows were removed at {at}, so it can be neither read nor verified")
+        });
     }
     // Those of a sample are not the training set's.
     let (hashes, files) =
@@ -511,9 +520,8 @@ pub(crate) fn report(found: lineate_training::VerifyReport) -> VerifyReport {
         bytes: 0,
     });
     let is_rehashed = found.dataset.cleared_columns.is_some();
-    let since = if is_rehashed { "the last erasure" } else { "they were stored" };
     let unchanged = (found.verified && (is_rehashed || found.skipped.is_some())).then(|| Check {
-        name: format!("rows unchanged since {since}"),
+        name: format!("rows unchanged since {}", found.unchanged_since()),
         count: found.dataset.draft.rows,
         bytes: 0,
     });

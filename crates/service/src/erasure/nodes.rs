@@ -89,7 +89,7 @@ async fn run(app: &App, request: RemoveRequest, progress: OnProgress) -> Result<
         }
         _ => Removable::Node(app.own_node(&parse::node(&node)?)?),
     };
-    let prefix = if matches!(wanted, Removable::RowsOf(_)) { "the rows of " } else { "" };
+    let rows_only = matches!(wanted, Removable::RowsOf(_));
     let RemovedNodes { titles, record } = match plan {
         true => {
             let app = app.clone();
@@ -112,6 +112,18 @@ async fn run(app: &App, request: RemoveRequest, progress: OnProgress) -> Result<
     };
     let record = record.map(|record| record.to_string()).unwrap_or_default();
     let checkpoint = Some(messages::newest_checkpoint(app.node().meta().read().ledger()));
-    let removed = titles.iter().map(|title| format!("{prefix}{title}")).collect();
+    let removed = if rows_only { titles_of_rows(app, &titles) } else { titles };
     Ok(Removal { removed, record, checkpoint })
+}
+
+/// Says what `--rows-only` takes from some training sets. Of a set in parts, the store has only a sample.
+fn titles_of_rows(app: &App, titles: &[String]) -> Vec<String> {
+    let meta = app.node().meta().read();
+    let in_parts = meta.datasets().filter(|set| set.draft.parts.is_some());
+    let in_parts: Vec<String> = in_parts.map(crate::reads::title_of_dataset).collect();
+    let described = titles.iter().map(|title| {
+        let what = if in_parts.contains(title) { "sample" } else { "rows" };
+        format!("the {what} of {title}")
+    });
+    described.collect()
 }

@@ -7,16 +7,18 @@ use lineate_ledger::{
 };
 use lineate_state::{
     command::{
-        Command, CreateDataset, DatasetErasure, FileDraft, Reply, Request, RowErasureStep, SpineDraft,
+        Command, CreateDataset, DatasetErasure, FileDraft, RemainingDataset, Remove, Reply, Request,
+        RowErasureStep, RowsOfOtherKeys, SpineDraft,
     },
     level::{Level, RaiseLevel},
     meta::DatasetState,
+    rows::ErasedPeriod,
 };
-use lineate_types::Hash;
+use lineate_types::{Hash, TimestampUs};
 
 use crate::{
     golden::line,
-    host::{Host, hash, refusal},
+    host::{Host, hash, name, refusal},
     stored::dataset,
 };
 
@@ -62,6 +64,28 @@ fn erasure_of(host: &mut Host, set: &DatasetState, download: Option<Hash>) -> Da
 
 fn erase(step: DatasetErasure) -> Command {
     Command::EraseRows(RowErasureStep::Dataset(step))
+}
+
+#[test]
+fn golden_bytes_of_removed_and_remaining_rows() {
+    let remove = Remove {
+        project: name("p"),
+        records: [].into(),
+        note: hash(17),
+        histories: [].into(),
+        rows_only: Some(true),
+    };
+    let remaining = RemainingDataset { hashes: hash(17), cleared_columns: ["a".to_owned()].into() };
+    let rows = RowsOfOtherKeys { period: Some((TimestampUs(1), TimestampUs(2))) };
+    let period = ErasedPeriod { erasure: Some(3), at: TimestampUs(4), rows };
+    let lines =
+        [line("command", &Command::Remove(remove)), line("remaining", &remaining), line("period", &period)];
+    expect![[r#"
+        command 048215818561708058201111111111111111111111111111111111111111111111111111111111111111a0f5
+        remaining 048258201111111111111111111111111111111111111111111111111111111111111111816161
+        period 0483030481820102
+    "#]]
+    .assert_eq(&lines.concat());
 }
 
 #[test]

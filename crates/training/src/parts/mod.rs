@@ -52,8 +52,10 @@ impl Part {
 /// # Errors
 /// It is in parts, or its rows were removed.
 pub fn refuse_parts(dataset: &DatasetState) -> Result<()> {
-    crate::removed_rows::refuse(dataset)?;
-    dataset.draft.parts.as_ref().map_or(Ok(()), |_| Err(Error::InParts(title(dataset))))
+    if dataset.draft.parts.is_some() {
+        return Err(Error::InParts(title(dataset)));
+    }
+    crate::removed_rows::refuse(dataset)
 }
 
 /// Returns the files of a training set in parts, in the order of its rows. Blocks. Internal.
@@ -61,8 +63,8 @@ pub fn refuse_parts(dataset: &DatasetState) -> Result<()> {
 /// # Errors
 /// It is not in parts, or their hashes were erased or are damaged.
 pub fn list_parts(node: &Node, dataset: &DatasetState) -> Result<Vec<Part>> {
-    crate::removed_rows::refuse(dataset)?;
     let Some(parts) = &dataset.draft.parts else {
+        crate::removed_rows::refuse(dataset)?;
         return Err(Error::Invalid(format!(
             "dataset {} is not in parts: the store has its rows",
             title(dataset)

@@ -390,7 +390,7 @@ impl Search {
                     || withdrawals.any(|one| one.spans.contains_key(&view.history)))
         };
         let fate =
-            if dataset.rows_removed.is_some() { "were removed" } else { "are in parts outside the store" };
+            if dataset.draft.parts.is_none() { "were removed" } else { "are in parts outside the store" };
         Ok(rows.iter().any(has_changed).then(|| format!("its rows {fate}")))
     }
 

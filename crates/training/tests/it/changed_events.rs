@@ -135,5 +135,6 @@ async fn an_erasure_finds_keys_from_features_and_is_named_by_verification() {
     let report = verify(&node, None, &later, quiet()).await.expect("hashes its files");
     assert!(report.verified && report.files.len() == 1, "{report:?}");
     assert_eq!(report.skipped.as_deref(), Some("an erasure removed events that view by_merchant@v1 reads"));
+    report.refuse_skipped_columns().expect_err("a column was not compared");
     node.shutdown().await.expect("stops");
 }

@@ -186,6 +186,13 @@ async fn parts_equal_one_training_set_despite_a_later_load() {
     assert!(matches!(DatasetFile::open(&node, &parted), Err(Error::InParts(_))));
     let verified = verify(&node, None, &"parted".parse().expect("a name"), quiet()).await;
     assert!(matches!(verified, Err(Error::InParts(_))));
+
+    // Without its sample, its parts still verify.
+    let wanted = lineate_node::Removable::RowsOf("dataset:parted".parse().expect("a node"));
+    node.definitions().remove(&tester(), &wanted, "old", quiet()).await.expect("removes");
+    assert!(parted.files().all(|file| node.files().blobs().open(&file).is_err()));
+    let report = verify_part(&node, state(&node, "parted"), 0, parts[0].content.clone(), quiet()).await;
+    assert!(report.expect("compares").verified);
     node.shutdown().await.expect("stops");
 }
 

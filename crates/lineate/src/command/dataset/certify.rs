@@ -218,10 +218,6 @@ async fn rehearse(
     }
     match client.verify_dataset_with(dataset, without_corrections, |progress| bar.show(&progress)).await {
         Ok(report) if report.verified => {
-            if let Some(skipped) = crate::command::verify::skipped_check(&report) {
-                let reason = skipped.split_once(": ").map_or(skipped, |(_, reason)| reason);
-                return Ok(Err(format!("{reason}; create it again")));
-            }
             Ok(Ok(Rehearsal { were_rows_hashed, equal: report.equal_without_corrections }))
         }
         Ok(_) => Ok(Err(format!(

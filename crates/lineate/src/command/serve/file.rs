@@ -18,7 +18,7 @@ use crate::{error::Error, local_path};
 
 /// The largest configuration file, in bytes.
 const FILE_BYTES: u64 = 256 * 1024;
-const SETTINGS: [&str; 18] = [
+const SETTINGS: [&str; 19] = [
     "data_dir",
     "listen",
     "resp",
@@ -28,6 +28,7 @@ const SETTINGS: [&str; 18] = [
     "cache_bytes",
     "log_bytes",
     "keep_for_backups",
+    "training_set_retention",
     "protect_records",
     "bounds",
     "cluster",
@@ -79,6 +80,9 @@ pub(super) struct File {
     /// How long the log and dropped files are kept for the next backup; `0s` keeps none. Choose more than the time between two backups.
     /// Default: `1d`.
     pub(super) keep_for_backups: Option<Wait>,
+    /// How long after its creation a training set keeps its rows, such as `90d`. Its record and its models stay. The sets of models with an
+    /// alias and the test sets of gates do not expire. Use the same value on all nodes. Default: for ever.
+    pub(super) training_set_retention: Option<Wait>,
     /// With `false`, promotion gates accept versions that learned from withdrawn rows or were evaluated on other feature definitions,
     /// MLflow's clients can go around a gated alias,
     /// callers can write to `check_results`, and evidence has hashes that confirm a guess of erased rows. Use the same value on all nodes. Default: `true`.

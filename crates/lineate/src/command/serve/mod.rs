@@ -44,6 +44,7 @@ Options override the environment, which overrides the file, which overrides the 
   cache_bytes                      LINEATE_CACHE_BYTES   256MiB
   log_bytes                        LINEATE_LOG_BYTES     256MiB
   keep_for_backups                 LINEATE_KEEP_FOR_BACKUPS  1d
+  training_set_retention           LINEATE_TRAINING_SET_RETENTION
   protect_records                  LINEATE_PROTECT_RECORDS   true
   cluster:            node --node, nodes --nodes, listen, copies, election_timeout,
                       remote_joins, spread_joins
@@ -144,6 +145,7 @@ async fn serve(
         .with_providers(settings.providers)
         .with_sources(Sources::new(settings.connections, this_build::CONNECTORS))
         .with_protect_records(settings.protect_records)
+        .with_training_set_retention(settings.training_set_retention)
         .with_keep_for_backups(settings.keep_for_backups);
     if is_world_accessible(&data_dir)? {
         let text = format!(

@@ -30,6 +30,7 @@ pub(super) struct Settings {
     pub(super) allowed_hosts: Vec<AllowedHost>,
     pub(super) election_timeout: Option<Duration>,
     pub(super) keep_for_backups: Option<DurationUs>,
+    pub(super) training_set_retention: Option<DurationUs>,
     pub(super) protect_records: bool,
     /// Whether a number of shards was set, which has no effect.
     pub(super) has_shards: bool,
@@ -64,6 +65,7 @@ pub(super) fn resolve(
         cache_bytes,
         log_bytes,
         keep_for_backups,
+        training_set_retention,
         protect_records,
         bounds,
         cluster,
@@ -122,6 +124,7 @@ pub(super) fn resolve(
         election_timeout: election_timeout(environment, cluster.election_timeout)?,
         keep_for_backups: parsed("LINEATE_KEEP_FOR_BACKUPS", environment)?
             .or(keep_for_backups.map(|Wait(limit)| limit)),
+        training_set_retention: retention_of_sets(environment, training_set_retention)?,
         protect_records: parsed("LINEATE_PROTECT_RECORDS", environment)?.or(protect_records).unwrap_or(true),
         serve: ServeOptions {
             data_dir,
@@ -263,6 +266,16 @@ fn election_timeout(environment: Environment<'_>, file: Option<Wait>) -> Result<
         Some(_) => Err(Error::Usage(
             "cluster.election_timeout (LINEATE_ELECTION_TIMEOUT) must be between 1s and 30s".into(),
         )),
+    }
+}
+
+/// Refuses zero, which other programs read as "no limit".
+fn retention_of_sets(environment: Environment<'_>, file: Option<Wait>) -> Result<Option<DurationUs>, Error> {
+    match parsed("LINEATE_TRAINING_SET_RETENTION", environment)?.or(file.map(|Wait(kept_for)| kept_for)) {
+        Some(DurationUs(..=0)) => Err(Error::Usage(
+            "training_set_retention (LINEATE_TRAINING_SET_RETENTION) must be more than 0s; leave it out to keep all rows".into(),
+        )),
+        kept_for => Ok(kept_for),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Verifies the store, and runs the upkeep that a node otherwise does in the background.
 
 use lineate_replica::Cancellation;
-use lineate_types::HistoryId;
+use lineate_types::{DurationUs, HistoryId};
 
 use crate::{
     Result,
@@ -74,6 +74,12 @@ impl MaintenanceHandle<'_> {
     /// Returns an error if a segment is damaged, if the disk is full, or if the node stops.
     pub async fn remove_old_rows(self, history: HistoryId) -> Result<u64> {
         self.node.old_row_remover().remove_old(history, self.node.inner.work.stop()).await
+    }
+
+    /// Makes this node remove the rows of older training sets while it leads. Only the first call counts. Internal.
+    #[doc(hidden)]
+    pub fn set_training_set_retention(self, kept_for: DurationUs) {
+        self.node.inner.background.dataset_retention.enable(kept_for);
     }
 
     /// Freezes open runs, the largest first, until all other unsealed rows take at most `most_bytes` of memory or no

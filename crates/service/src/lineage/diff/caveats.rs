@@ -145,10 +145,10 @@ impl<'a> Caveats<'a> {
         let why = match record {
             _ if !may_read(self.app, set) => HIDDEN,
             _ if is_removed => "it was removed, so its values were not compared",
-            _ if lacks_rows => "its rows were removed, so its values were not compared",
             Ok(Some(Record::Dataset(record))) if record.parts.is_some() => {
                 "its rows are in parts outside the store, so its values were not compared"
             }
+            _ if lacks_rows => "its rows were removed, so its values were not compared",
             Ok(Some(Record::Dataset(record))) => match node.texts().open_hashes(record.hashes) {
                 Ok(Some(hashes)) => {
                     return Some(record.columns.into_iter().map(|column| column.name).zip(hashes).collect());

@@ -41,7 +41,7 @@ pub struct DatasetState {
     /// Its recorded content.
     #[n(4)]
     pub draft: CreateDataset,
-    /// The commit time at which its rows were removed. It then has neither files nor a stored spine. Since level 16.
+    /// The commit time at which its rows, or the sample of its parts, were removed. It then has neither files nor a stored spine. Since level 16.
     #[n(5)]
     pub rows_removed: Option<lineate_types::TimestampUs>,
     /// Present if an erasure has replaced its hashes: the columns in which erasures have made values null. Since level 16.

@@ -1,13 +1,13 @@
 //! Takes rows from training sets that stay: all of them in a removal, or some in an erasure, which gives the others new hashes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_ledger::{
     Record,
     record::{Assertion, InputRole},
 };
 use lineate_storage::kv::KvBatch;
-use lineate_types::Hash;
+use lineate_types::{Hash, TimestampUs};
 
 use super::remove::removal;
 use crate::{
@@ -44,6 +44,7 @@ impl Meta {
     /// The store does not have the rows of one, or a gate or a monitor reads them.
     #[doc(hidden)]
     pub fn check_rows_removable(&self, records: &BTreeSet<Hash>) -> Result<()> {
+        let watched = self.watched_datasets()?;
         for record in records {
             let title =
                 self.ledger.graph().node(*record).map_or_else(|| record.to_string(), |node| node.title());
@@ -53,11 +54,9 @@ impl Meta {
                 )));
             };
             let obstacle = if dataset.rows_removed.is_some() {
-                Some("they were removed already".to_owned())
-            } else if dataset.draft.parts.is_some() {
-                Some("they are in parts outside the store; delete these files yourself".to_owned())
+                Some("they were removed already")
             } else {
-                self.use_of_rows(dataset)?
+                watched.get(record).map(String::as_str)
             };
             if let Some(obstacle) = obstacle {
                 return Err(Error::Conflict(format!("the rows of {title} cannot be removed: {obstacle}")));
@@ -66,39 +65,55 @@ impl Meta {
         Ok(())
     }
 
-    /// Says which gate or monitor reads the rows of a training set, if any does.
-    fn use_of_rows(&self, dataset: &DatasetState) -> Result<Option<String>> {
+    /// Returns the training sets from before a time of day whose rows a retention may remove. Internal.
+    ///
+    /// # Errors
+    /// A record is lost or damaged.
+    #[doc(hidden)]
+    pub fn expired_datasets(&self, before: TimestampUs) -> Result<Vec<&DatasetState>> {
+        let mut needed: BTreeSet<Hash> = self.watched_datasets()?.into_keys().collect();
+        for model in self.models().filter(|model| !model.aliases.is_empty()) {
+            // A live model must stay verifiable, and can get a monitor later.
+            needed.extend(self.sets_trained_on(model)?);
+            // A gate compares candidates with its outputs.
+            let evaluations = self.evaluations().iter().filter(|one| one.draft.model == model.record);
+            needed.extend(evaluations.flat_map(|one| [one.draft.test, one.draft.outputs]));
+        }
+        let old = self.datasets().filter(|set| self.clock_corrections().time_of(set.created) < before);
+        Ok(old.filter(|set| set.rows_removed.is_none() && !needed.contains(&set.record)).collect())
+    }
+
+    /// The records of the training sets whose rows a gate or a monitor reads, each with the reason and advice.
+    fn watched_datasets(&self) -> Result<BTreeMap<Hash, String>> {
+        let mut watched = BTreeMap::new();
         for defined in self.catalog.watches() {
             let Watch::Monitor(monitor) = &defined.watch else { continue };
             let title = format!("monitor:{}@{}", monitor.model, monitor.alias);
-            if let Some(gate) = &monitor.gate
-                && defined.project == dataset.draft.project
-                && gate.test == dataset.draft.name
-                && gate.test_version == dataset.version
-            {
-                return Ok(Some(format!(
-                    "the gate of {title} tests on them; first give it another test set"
-                )));
-            }
             let versions = self.model_versions(&defined.project, &monitor.model);
-            if let Some(model) = versions.iter().find(|model| model.aliases.contains(&monitor.alias))
-                && self.was_trained_on(model, &dataset.record)?
-            {
-                return Ok(Some(format!(
+            if let Some(model) = versions.iter().find(|model| model.aliases.contains(&monitor.alias)) {
+                let reason = format!(
                     "{title} compares predictions with them; first promote another version, or remove the monitor"
-                )));
+                );
+                watched.extend(self.sets_trained_on(model)?.into_iter().map(|set| (set, reason.clone())));
+            }
+            let Some(gate) = &monitor.gate else { continue };
+            let tests = self.dataset_versions(&defined.project, &gate.test);
+            if let Some(test) = tests.iter().find(|test| test.version == gate.test_version) {
+                let reason = format!("the gate of {title} tests on them; first give it another test set");
+                watched.insert(test.record, reason);
             }
         }
-        Ok(None)
+        Ok(watched)
     }
 
-    fn was_trained_on(&self, model: &ModelState, dataset: &Hash) -> Result<bool> {
-        if model.draft.datasets.contains(dataset) {
-            return Ok(true);
+    /// The sets that a model was registered with, and the training inputs of its run.
+    fn sets_trained_on(&self, model: &ModelState) -> Result<BTreeSet<Hash>> {
+        let mut sets: BTreeSet<Hash> = model.draft.datasets.iter().copied().collect();
+        if let Some(Record::Model(record)) = self.ledger.record(&model.record)? {
+            let inputs = self.run_facts(record.run)?.into_iter().flat_map(|run| run.inputs);
+            sets.extend(inputs.filter(|input| input.role == InputRole::Training).map(|input| input.record));
         }
-        let Some(Record::Model(record)) = self.ledger.record(&model.record)? else { return Ok(false) };
-        let mut inputs = self.run_facts(record.run)?.into_iter().flat_map(|run| run.inputs);
-        Ok(inputs.any(|input| input.role == InputRole::Training && input.record == *dataset))
+        Ok(sets)
     }
 
     /// Forgets the files of training sets, and records it.
