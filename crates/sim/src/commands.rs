@@ -187,6 +187,7 @@ fn train(name: Name, snapshot: TimestampUs, number: u64) -> Result<Work> {
         further_sources: None,
         parts: None,
         download: None,
+        label_times: None,
     };
     Ok(Work { command: Command::CreateDataset(draft), files: vec![spine, output] })
 }

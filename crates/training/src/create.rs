@@ -9,6 +9,7 @@ use lineate_node::{
     api::{Notice, OnProgress, Progress, Versioned},
     notice_of_erased, removed_rows,
 };
+use lineate_segment::segment::TimeRange;
 use lineate_state::{
     Refusal,
     command::{ColumnDraft, Command, CreateDataset, FileDraft, SourceDraft, ViewMatches},
@@ -356,6 +357,8 @@ impl Worker {
         let (labels, bytes) = (intake.open_all(&opened)?, label_files.bytes());
         let stored = store_spine(self, labels, rules, &request.time_column, size, bytes, blobs)?;
         let (spine, earliest, left_out) = (stored.draft.clone(), stored.earliest, stored.left_out);
+        let has_times = self.node.meta().read().level() >= Level::AGEING;
+        let label_times = has_times.then_some(TimeRange { min: earliest, max: stored.latest });
         let sources = self.sources(label_files, &opened, &stored)?;
         let Output { columns, hashes, files, matches, costs, with_values, unanswered, doubts } =
             self.store_output(stored, blobs)?;
@@ -381,6 +384,7 @@ impl Worker {
             run: None,
             further_sources: None,
             parts: None,
+            label_times,
         };
         Ok(Drafted { draft, hashes, sources, earliest, left_out, costs, with_values, unanswered, doubts })
     }

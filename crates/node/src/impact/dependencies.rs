@@ -18,6 +18,7 @@ use lineate_state::{
 };
 use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition, ViewId};
 
+use super::timed_datasets::TimedDatasets;
 use crate::meta::{QUERY_JOB, empty_parameter};
 
 /// How a record depends on another one.
@@ -75,6 +76,7 @@ pub struct Dependencies {
     /// For each run, the records that depend on one of its events without naming it.
     of_runs: BTreeMap<Hash, Vec<(Hash, Edge)>>,
     unlisted: Unlisted,
+    pub(super) timed: Option<TimedDatasets>,
 }
 
 /// The far ends of [`Dependency::CouldRead`], by history. Every load can have such an edge to every run, so a walk lists each end once.
@@ -116,6 +118,9 @@ impl Dependencies {
     /// Begins a walk that follows all edges that it lists, which a trace with a greatest depth does not.
     pub fn begin_walk(&mut self) {
         self.unlisted = Unlisted { are_taken: true, ..Unlisted::default() };
+        if let Some(timed) = &mut self.timed {
+            timed.unlisted.clear();
+        }
     }
 
     /// Whether something that happened at a commit time is within the prefix.
@@ -124,7 +129,7 @@ impl Dependencies {
         time.zip(last).is_some_and(|(time, last)| time <= last.commit_time)
     }
 
-    fn has_record(&self, meta: &Meta, id: &Hash) -> bool {
+    pub(super) fn has_record(&self, meta: &Meta, id: &Hash) -> bool {
         meta.ledger().entry(id).is_some_and(|entry| entry.seq < self.size)
     }
 

@@ -5,6 +5,7 @@
 //! The ledger's `Walker` pages through a trace or a comparison, and asks `walk` at each record where to go on. `reads` says when the
 //! records of one side of a comparison have read their inputs. `streamed` finds the seals that the offsets of a topic stand for.
 //! `model_columns` follows the same edges up from a model, column by column, and `logs` leads it through logs of predictions.
+//! `timed_datasets` spares the training sets whose labels could not read a load.
 //!
 //! Invariants:
 //! - edges are matched without a wildcard, so a new kind does not compile until it has a rule in both directions;
@@ -21,6 +22,7 @@ mod origin;
 mod reads;
 mod searched;
 mod streamed;
+mod timed_datasets;
 mod walk;
 mod withdrawn;
 

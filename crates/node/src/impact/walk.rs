@@ -20,6 +20,7 @@ use super::{
     dependencies::{Dependency, Edge, is_query, load_of, read_up_to, stored_dataset, target_features},
     origin::{Arrival, Part, withdrawn_starts},
     searched::has_only_entity,
+    timed_datasets::Departure,
 };
 
 /// The most visits of a walk, beside those of [`most_visits`]. A record is visited again if more of it is reached, or more surely.
@@ -170,7 +171,15 @@ impl<'a> Walk<'a> {
             let Some(near) = meta.ledger().graph().node(id).filter(|near| near.kind.is_some()) else {
                 continue;
             };
-            for (dependency, far) in dependencies.leaving(meta, &near, &part, origin) {
+            let mut edges = dependencies.leaving(meta, &near, &part, origin);
+            if let Some(origin) = origin {
+                let from = Departure { origin, near: &near, part: &part, verdict, depth };
+                let earlier = self.earlier.map(|(earlier, _)| earlier);
+                dependencies.narrow_to_labels(meta, &from, &mut edges, |dataset| {
+                    earlier.is_some_and(|walks| walks.have_passed(dataset, &Part::Whole, Verdict::Affected))
+                });
+            }
+            for (dependency, far) in edges {
                 let is_new_reader = dependency == Dependency::ReadRows && !self.impact.has_read_rows(&far);
                 if !is_new_reader && self.has_seen(&far, &Part::Whole, verdict) {
                     continue;

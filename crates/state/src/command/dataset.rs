@@ -1,6 +1,7 @@
 //! Training sets.
 
 use lineate_ledger::record::Parts;
+use lineate_segment::segment::TimeRange;
 use lineate_types::{Hash, MatchMode, Name, TimestampUs};
 use minicbor::{Decode, Encode};
 
@@ -60,6 +61,9 @@ pub struct CreateDataset {
     /// If it has several files, the hash of the one file that a download makes of them. It is not part of the record. Since level 13.
     #[n(16)]
     pub download: Option<Hash>,
+    /// From its first label to its last one, in all parts. An erasure does not change it, and it is not part of the record. Since level 16.
+    #[n(17)]
+    pub label_times: Option<TimeRange>,
 }
 
 impl CreateDataset {

@@ -42,6 +42,8 @@ pub use ledger::ledger_files::{LedgerFile, LedgerFileWriter, NewLedgerFile, stor
 pub use ledger::ledger_state::LedgerState;
 pub use ledger::new_log::begin_new_log;
 use level::Levels;
+#[doc(hidden)]
+pub use lineage::dataset_reach::DatasetReach;
 pub use lineage::gate::EvaluationState;
 pub use lineage::imports::import_tag;
 pub use lineage::load::LoadState;

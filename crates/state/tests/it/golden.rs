@@ -125,6 +125,7 @@ fn commands() -> Vec<Command> {
             further_sources: None,
             parts: None,
             download: None,
+            label_times: None,
         }),
         Command::RegisterModel(RegisterModel {
             project: name("p"),

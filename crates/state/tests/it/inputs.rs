@@ -60,6 +60,7 @@ impl Host {
             further_sources: None,
             parts: None,
             download: None,
+            label_times: None,
         }))
     }
 

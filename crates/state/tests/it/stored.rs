@@ -120,6 +120,7 @@ pub(crate) fn dataset() -> CreateDataset {
         further_sources: None,
         parts: None,
         download: None,
+        label_times: None,
     }
 }
 

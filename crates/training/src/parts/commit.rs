@@ -125,6 +125,11 @@ impl JoinedParts {
                 sample.rows
             )));
         }
+        if let Some(times) = &mut sample.label_times {
+            let latest = self.receipts.iter().map(|receipt| receipt.latest.unwrap_or(TimestampUs::MAX));
+            times.min = times.min.min(self.earliest());
+            times.max = latest.fold(times.max, Ord::max);
+        }
         sample.matches.iter_mut().for_each(|view| (view.filled, view.expired) = (0, 0));
         self.receipts.iter().for_each(|receipt| add_matches(&mut sample.matches, receipt));
         if let Some(split) = &mut sample.spine.split {

@@ -128,6 +128,7 @@ fn join_in(
         matches: joined.found.iter().map(|found| (found.filled, found.expired)).collect(),
         split: spine.draft.split.map(|split| split.rows).unwrap_or_default(),
         earliest: spine.earliest,
+        latest: Some(spine.latest),
     };
     let mut notices = intake.notices().of_file("");
     notices.extend(worker.plan.failure_notices());

@@ -75,6 +75,9 @@ pub(super) struct Receipt {
     /// The time of its earliest label.
     #[n(5)]
     pub(super) earliest: TimestampUs,
+    /// The time of its latest label. Releases before 0.16 leave it out.
+    #[n(6)]
+    pub(super) latest: Option<TimestampUs>,
 }
 
 impl Ticket {

@@ -6,6 +6,8 @@ use std::{
     ops::{Bound, RangeInclusive},
 };
 
+use lineate_segment::segment::TimeRange;
+use lineate_state::meta::{DatasetReach, Meta};
 use lineate_types::TimestampUs;
 
 /// The most commit times that are kept apart.
@@ -65,6 +67,18 @@ impl Arrivals {
             *event_time = least;
         }
         earliest
+    }
+
+    /// Whether the labels of a training set may see a row that arrived after its snapshot. The rows are in the history of `reach`.
+    pub(super) fn are_within(&self, meta: &Meta, reach: &DatasetReach) -> bool {
+        let are_apart = self.0.len() < COMMITS / 2;
+        self.after(reach.snapshot).any(|(commit_time, min)| {
+            // Only a load has a known last event time.
+            let load = meta.load_committed_at(reach.history, commit_time).filter(|_| are_apart);
+            let max = load
+                .map_or(TimestampUs::MAX, |(_, load)| meta.event_times_of(reach.history, &load.record).max);
+            reach.overlaps(TimeRange { min, max })
+        })
     }
 
     fn after(&self, time: TimestampUs) -> impl Iterator<Item = (TimestampUs, TimestampUs)> {

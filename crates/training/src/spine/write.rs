@@ -4,7 +4,7 @@ use std::{mem, panic::resume_unwind, sync::Arc, thread};
 
 use arrow::{
     array::{ArrayRef, AsArray, RecordBatch},
-    compute::min,
+    compute::{max, min},
     datatypes::{FieldRef, TimestampMicrosecondType},
 };
 use lineate_intake::{IntakeBatches, unpacked_bytes};
@@ -37,6 +37,8 @@ pub(crate) struct NewSpine {
     pub(crate) columns: Vec<(ColumnDraft, Hash)>,
     /// The time of its earliest label.
     pub(crate) earliest: TimestampUs,
+    /// The time of its latest label.
+    pub(crate) latest: TimestampUs,
     /// The number of labels that are later than the snapshot.
     pub(crate) ahead: u64,
     /// The number of labels of erased entities, which are not stored.
@@ -123,6 +125,7 @@ pub(crate) fn store_spine(
         group.finish()?;
     }
     let (earliest, ahead, left_out) = (labels.earliest, labels.ahead, labels.source.left_out);
+    let latest = labels.latest;
     let (file_rows, read_as) = (labels.source.batches.rows_of_files(), labels.source.batches.read_as());
     let split = labels.source.split.as_ref();
     let split = split.map(|split| SplitDraft { rule: split.to_string(), rows: labels.source.split_rows });
@@ -151,6 +154,7 @@ pub(crate) fn store_spine(
         draft,
         columns,
         earliest,
+        latest,
         ahead,
         left_out,
         file_rows,
@@ -212,6 +216,8 @@ struct Labels<'a> {
     time: Option<usize>,
     /// The earliest time so far.
     earliest: TimestampUs,
+    /// The latest time so far.
+    latest: TimestampUs,
     present: TimestampUs,
     /// The number of labels after `present` so far.
     ahead: u64,
@@ -229,7 +235,18 @@ impl<'a> Labels<'a> {
         present: TimestampUs,
     ) -> Result<Self> {
         let (next, earliest) = (source.next()?, TimestampUs::MAX);
-        Ok(Self { source, next, wanted, time, earliest, present, ahead: 0, window: Vec::new(), windows: 0 })
+        Ok(Self {
+            source,
+            next,
+            wanted,
+            time,
+            earliest,
+            latest: TimestampUs::MIN,
+            present,
+            ahead: 0,
+            window: Vec::new(),
+            windows: 0,
+        })
     }
 
     /// Sends the labels of the next window, at least one. Calls `on_read` after each batch.
@@ -255,6 +272,8 @@ impl<'a> Labels<'a> {
                 let times = self.time.and_then(|time| batch.columns().get(time)?.as_primitive_opt());
                 let earliest = times.and_then(min::<TimestampMicrosecondType>);
                 self.earliest = earliest.map_or(self.earliest, |time| self.earliest.min(TimestampUs(time)));
+                let latest = times.and_then(max::<TimestampMicrosecondType>);
+                self.latest = latest.map_or(self.latest, |time| self.latest.max(TimestampUs(time)));
                 let is_ahead = |time: &&i64| **time > self.present.0;
                 self.ahead += times.map_or(0, |times| times.values().iter().filter(is_ahead).count()) as u64;
                 self.window.push(batch.project(&self.wanted)?);

@@ -370,6 +370,7 @@ impl<'a> Converter<'a> {
             run: None,
             parts: None,
             download: None,
+            label_times: None,
         };
         let (version, contract_version, created) = (old.version, old.contract_version, entry.commit_time);
         self.pairs.dataset(&DatasetState {

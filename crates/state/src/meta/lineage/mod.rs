@@ -1,6 +1,7 @@
 //! Records what is made from what: loads, training sets, models, runs and imports.
 
 mod approvals;
+pub(super) mod dataset_reach;
 pub(super) mod gate;
 pub(super) mod imports;
 mod inputs;

@@ -3,7 +3,11 @@
 //! They are the leaves of a tree, in the order of the ledger. A block has [`MEMBERS`] leaves or smaller blocks, and the inputs in it form
 //! one collection. Invariant: the summaries of blocks are only a cache, so no result depends on which of them are computed.
 
-use std::{collections::BTreeMap, ops::Range, sync::OnceLock};
+use std::{
+    collections::BTreeMap,
+    ops::{Range, RangeInclusive},
+    sync::OnceLock,
+};
 
 use lineate_ledger::{Record, record::Collection};
 use lineate_segment::segment::TimeRange;
@@ -144,6 +148,17 @@ impl RowIndex {
         if rows.is_load { self.withdrawn.at(rows.commits.min) } else { None }
     }
 
+    /// The snapshots of the readers that list a load or seal.
+    pub(super) fn listing_snapshots(
+        &self,
+        rows: &IndexedRows,
+        sees_withdrawn: bool,
+    ) -> RangeInclusive<TimestampUs> {
+        let hidden_at = self.hidden_at(rows).filter(|_| !sees_withdrawn);
+        let gone_at = hidden_at.into_iter().chain(self.expired_at(rows)).min();
+        rows.commits.min..=gone_at.map_or(TimestampUs::MAX, |at| TimestampUs(at.0.saturating_sub(1)))
+    }
+
     /// Returns at most [`MEMBERS`] records that stand for the inputs with some event times.
     pub(super) fn search(&self, search: &mut InputSearch<'_>, wanted: TimeRange) -> Vec<Hash> {
         let height = self.leaves.len().saturating_sub(1).max(MEMBERS).ilog(MEMBERS);
@@ -159,10 +174,8 @@ impl RowIndex {
     ) -> Option<Hash> {
         let first = self.leaves.get(position * MEMBERS.pow(height))?;
         if height == 0 {
-            let is_input = first.commits.min <= search.snapshot
-                && overlap(first.event_times, wanted)
-                && self.expired_at(first).is_none_or(|at| search.snapshot < at)
-                && self.hidden_at(first).is_none_or(|at| search.snapshot < at || search.sees_withdrawn);
+            let is_input = overlap(first.event_times, wanted)
+                && self.listing_snapshots(first, search.sees_withdrawn).contains(&search.snapshot);
             if !is_input {
                 return None;
             }

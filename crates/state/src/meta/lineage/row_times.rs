@@ -43,7 +43,7 @@ impl Meta {
     pub fn is_outside_scan(&self, refresh: LoadId, input: HistoryId, commit_time: TimestampUs) -> bool {
         let Some(scanned) = self.scanned_times(refresh, input) else { return false };
         let Some((_, load)) = self.load_committed_at(input, commit_time) else { return false };
-        self.indexed_rows(input, &load.record).is_some_and(|rows| !overlap(rows.event_times, scanned))
+        !overlap(self.event_times_of(input, &load.record), scanned)
     }
 
     /// For each load or seal with withdrawn rows: the snapshots that had these rows, and its event times. Internal.
@@ -251,7 +251,7 @@ impl Meta {
         })
     }
 
-    fn indexed_rows(&self, history: HistoryId, record: &Hash) -> Option<&IndexedRows> {
+    pub(super) fn indexed_rows(&self, history: HistoryId, record: &Hash) -> Option<&IndexedRows> {
         let leaves = self.lineage_times.histories.get(&history)?.leaves();
         leaves.get(leaves.binary_search_by_key(&self.ledger.entry(record)?.seq, |rows| rows.seq).ok()?)
     }
