@@ -470,6 +470,9 @@ def test_lineage_follows_rows_through_versions_and_withdrawals_and_to_models_tha
         client.json("withdraw", "load:l6", "--reason", "wrong", "--yes")
         found = nodes("view:spending", 1, 0)
         assert {node for node, one in found.items() if one["withdrawal"]} == {"last-a.csv", "last-b.csv"}
+        # The labels are of the day before that load.
+        assert not nodes("view:spending", 0, "all")["model:shop/churn@v1"]["withdrawal"]
+        client.json("withdraw", "load:l5", "--reason", "wrong", "--yes")
         assert "withdrawn" in nodes("view:spending", 0, "all")["model:shop/churn@v1"]["withdrawal"]
         got = ask(server.address, "/lookup", f"project=shop&prediction={prediction}".encode()).text
         assert "Rows of spending@v1 were withdrawn" in got

@@ -51,6 +51,16 @@ def test_a_withdrawal_reaches_the_refreshes_that_are_then_replaced(shared, name,
     assert shared.withdraw(wrong, plan=True).computed == {}
 
 
+@pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+def test_a_replacement_repairs_earlier_labels_at_the_times_to_which_it_moves_rows(shared):
+    first = daily(shared, "redated", RECENT)[0]
+    shared.apply(lineate.Service("redated", [derived("redated_top", RECENT.format("redated"))]), quiet=True)
+    shared.ingest("redated", [paid(1, 3.7, 50)], replace=first, yes=True)
+    shared.refresh_outdated("redated")
+    made = shared.training_set([{"card_id": 1, "event_timestamp": day(4)}], "redated", mode="known")
+    assert made.to_arrow()["redated_top__top"].to_pylist() == [50]
+
+
 def test_a_replacement_is_an_input_wherever_it_has_taken_rows_away(shared):
     first = daily(shared, "moved", RECENT)[0]
     with pytest.warns(lineate.DataWarning, match="derived views keep"):

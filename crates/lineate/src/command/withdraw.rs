@@ -130,7 +130,7 @@ impl Report for WithdrawalReport {
             computed.collect(),
         );
         if self.datasets.is_empty() && self.models.is_empty() && incomplete(self).is_none() {
-            page.note("no training set or model has these rows among its recorded inputs");
+            page.note("no training set or model has these rows among its recorded inputs, within the times that it read");
         }
         if !self.services.is_empty() {
             page.note(

@@ -56,7 +56,7 @@ pub enum Verdict {
     NotAffected,
     /// The records do not settle it.
     Possibly(Doubt),
-    /// The origin is among its recorded inputs, at some depth.
+    /// The origin is among its recorded inputs, at some depth, and within the times that were read.
     Affected,
 }
 

@@ -118,7 +118,7 @@ fn outdated(
     refreshes.iter().filter_map(step).collect()
 }
 
-/// The refreshes whose lineage has rows of an input that were withdrawn since.
+/// The refreshes whose lineage has rows of an input that were withdrawn since, or that would read their replacement.
 fn readers_of_withdrawn(replica: &Replica, input: HistoryId, refreshes: &[StoredRefresh]) -> Vec<LoadId> {
     let withdrawn = replica.meta().withdrawn(input);
     let records = replica.meta().withdrawn_inputs(input);

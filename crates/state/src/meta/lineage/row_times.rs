@@ -46,7 +46,8 @@ impl Meta {
         !overlap(self.event_times_of(input, &load.record), scanned)
     }
 
-    /// For each load or seal with withdrawn rows: the snapshots that had these rows, and its event times. Internal.
+    /// For each load or seal with withdrawn rows: the snapshots that had these rows, and the event times of it and its replacement.
+    /// Internal.
     #[doc(hidden)]
     pub fn withdrawn_inputs(&self, history: HistoryId) -> Vec<(Range<TimestampUs>, TimeRange)> {
         let Some(index) = self.lineage_times.histories.get(&history) else { return Vec::new() };
@@ -64,7 +65,10 @@ impl Meta {
                 of_pushes.iter().filter(|(commits, _)| !rows.is_load && overlap(*commits, rows.commits));
             for withdrawn_at in pushes.map(|(_, at)| *at).chain(index.hidden_at(rows)) {
                 let end = index.expired_at(rows).map_or(withdrawn_at, |expired| expired.min(withdrawn_at));
-                found.push((rows.commits.min..end, rows.event_times));
+                // A replacement repairs the past, also where it has moved rows to other times.
+                let replacement = self.load_committed_at(history, withdrawn_at);
+                let moved_to = replacement.map(|(_, load)| self.event_times_of(history, &load.record));
+                found.push((rows.commits.min..end, moved_to.into_iter().fold(rows.event_times, hull)));
             }
         }
         found
