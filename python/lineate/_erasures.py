@@ -32,7 +32,10 @@ def request_erasure(
     scheduled = client.change("Erasures.Schedule", request)
     left = list(scheduled.left)
     if scheduled.needs_sweep:
-        left.extend(client.connection.follow_again("Erasures.Sweep", _wire.SweepRequest(), None).left)
+        swept = client.connection.follow_again("Erasures.Sweep", _wire.SweepRequest(entities=request.entities), None)
+        left = list(swept.left)
+        if swept.models:
+            left.append(f"these models may have to be trained again: {', '.join(swept.models)}")
     warn((), left)
     return from_us(scheduled.deadline_us)
 

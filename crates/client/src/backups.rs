@@ -71,7 +71,8 @@ impl Client {
     #[doc(hidden)]
     pub async fn erased_and_waiting(&self) -> Result<(Erased, Vec<String>, Vec<String>)> {
         let list = || async {
-            service!(self, backups_client::BackupsClient).list_erased(ListErasedRequest {}).await
+            let request = ListErasedRequest { knows_waiting_keys: true };
+            service!(self, backups_client::BackupsClient).list_erased(request).await
         };
         let mut parts = self.retry().stream(list).await?;
         let (mut erased, mut all_second_keys) = (Erased::default(), Vec::new());

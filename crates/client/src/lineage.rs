@@ -130,10 +130,13 @@ impl Client {
         if scheduled.needs_sweep {
             let sweep = || {
                 let mut erasures = service!(self, erasures_client::ErasuresClient);
-                async move { erasures.sweep(SweepRequest {}).await }
+                let entities = request.entities.clone();
+                async move { erasures.sweep(SweepRequest { entities }).await }
             };
             let swept: RowErasure = follow_again(&self.retry(), sweep, on_progress).await?;
-            scheduled.left.extend(swept.left);
+            scheduled.left = swept.left;
+            scheduled.models = swept.models;
+            scheduled.incomplete = swept.incomplete;
             scheduled.checkpoint = swept.checkpoint;
         }
         Ok(scheduled)

@@ -9,7 +9,7 @@ use lineate_node::Error as NodeError;
 use lineate_signin::Providers;
 use lineate_sources::Sources;
 use lineate_tls::Acceptor;
-use lineate_training::Error as TrainingError;
+use lineate_training::{Error as TrainingError, finish_row_erasures};
 use lineate_watch::alerts::{Sender, Webhook};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -152,7 +152,10 @@ async fn finish_erasures(app: WeakApp, stop: CancellationToken) {
             continue;
         }
         // If a request is doing it, this waits for the request.
-        match stop.run_until_cancelled(sweep_and_finish(node)).await {
+        let finishing = async {
+            if is_sweep_due { sweep_and_finish(node).await } else { finish_row_erasures(node).await }
+        };
+        match stop.run_until_cancelled(finishing).await {
             None | Some(Ok(())) | Some(Err(TrainingError::Node(NodeError::Cancelled))) => {
                 // What is left waits for lost segments.
                 if !node.erasures().row_eraser().unfinished().is_empty() {

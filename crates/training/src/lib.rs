@@ -38,6 +38,7 @@ mod rows;
 mod spine;
 mod split;
 mod stored_file;
+mod swept_rows;
 mod targets;
 mod threads;
 mod time_column;

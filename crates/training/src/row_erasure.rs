@@ -498,7 +498,9 @@ fn with_impact(
     let mut rows = report.rows.clone();
     let own = node.erasures().row_eraser().erasures_of(keys)?;
     for erasure in &own {
-        let RowsOfKeys { views, datasets, .. } = erased_by(node, *erasure)?;
+        let erased = erased_by(node, *erasure)?;
+        let RowsOfKeys { views, datasets, .. } =
+            crate::swept_rows::share_of_keys(node, keys, *erasure, erased, &mut report)?;
         rows.views.extend(views);
         rows.datasets.extend(datasets);
     }

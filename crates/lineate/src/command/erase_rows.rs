@@ -112,13 +112,14 @@ impl Report for ScheduledErasure {
         let keys = number::counted(self.keys, "key");
         if self.needs_sweep {
             page.verdict(true, &format!("{keys} erased in a sweep of the waiting requests"), "");
+            page.facts(self.models.iter().map(|model| ("perhaps to train again", model)));
         } else {
             page.verdict(true, &format!("{keys} will be erased by {}", TimestampUs(self.deadline_us)), "");
             page.note(
                 "the rows are still served until the sweep; the table system.erasures shows the request",
             );
+            page.note("after the sweep, --plan names the models to train again and the copies that are left");
         }
-        page.note("--plan names the models and copies that were made from the rows");
         for problem in &self.left {
             page.verdict(false, problem, "");
         }
@@ -130,7 +131,9 @@ impl Report for ScheduledErasure {
             "keys": self.keys,
             "deadline": TimestampUs(self.deadline_us).to_string(),
             "record": self.record,
+            "models": self.needs_sweep.then_some(&self.models),
             "left": self.left,
+            "incomplete": (!self.incomplete.is_empty()).then_some(&self.incomplete),
         });
         checkpoint::put(&mut document, self.checkpoint.as_ref());
         document

@@ -12,6 +12,6 @@ grpc_service! {
         type SweepStream = Events<EraseRowsEvent>;
 
         fn schedule(ScheduleErasureRequest) -> ScheduledErasure = sweeps::schedule(app, request.into_inner()).await?;
-        fn sweep(SweepRequest) -> Events<EraseRowsEvent> = sweeps::sweep(app)?;
+        fn sweep(SweepRequest) -> Events<EraseRowsEvent> = sweeps::sweep(app, request.get_ref())?;
     }
 }

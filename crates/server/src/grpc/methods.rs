@@ -259,7 +259,7 @@ grpc_service! {
         fn copy(Streaming<CopyRequest>) -> Events<CopyReply> =
             backups::copy(app, request.into_inner()).await?;
         fn list_erased(ListErasedRequest) -> Events<ErasedParts> =
-            stream::iter(backups::erased(app)).map(Ok).boxed();
+            stream::iter(backups::list_erased(app, request.into_inner())?).map(Ok).boxed();
     }
 }
 

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use lineate_evidence::note::Verifier;
 use lineate_node::{Error as NodeError, SecondKey, StoreCopy, peers::BackupStep};
 use lineate_proto::v1::{
-    CopiedPart, CopyReply, CopyRequest, CopyStart, ErasedParts, copy_reply::Reply, copy_request::Wanted,
+    CopiedPart, CopyReply, CopyRequest, CopyStart, ErasedParts, ListErasedRequest, copy_reply::Reply,
+    copy_request::Wanted,
 };
 use lineate_types::{Hash, TimestampUs, limits};
 use tokio::{runtime::Handle, time::sleep};
@@ -149,6 +150,21 @@ fn hash(bytes: &[u8]) -> Result<Hash> {
     let bytes =
         bytes.try_into().map_err(|_| Error::Invalid("the hash of a file must have 32 bytes".into()))?;
     Ok(Hash::from_bytes(bytes))
+}
+
+/// Like [`erased`], for a backup or a restore. Internal.
+///
+/// # Errors
+/// Keys wait for a sweep, and the caller would drop them.
+#[doc(hidden)]
+pub fn list_erased(app: &App, request: ListErasedRequest) -> Result<Vec<ErasedParts>> {
+    let parts = erased(app);
+    if !request.knows_waiting_keys && parts.iter().any(|part| !part.waiting_keys.is_empty()) {
+        return Err(Error::Invalid(
+            "erasures wait for a sweep, and this program would lose them; use release 0.16 or later".into(),
+        ));
+    }
+    Ok(parts)
 }
 
 /// What was ever erased.

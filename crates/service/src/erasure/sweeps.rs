@@ -2,12 +2,16 @@
 
 use lineate_node::{Node, api::Progress};
 use lineate_proto::v1::{
-    EraseRowsEvent, RowErasure, ScheduleErasureRequest, ScheduledErasure, erase_rows_event::Event,
+    EraseRowsEvent, RowErasure, ScheduleErasureRequest, ScheduledErasure, SweepRequest,
+    erase_rows_event::Event,
 };
-use lineate_training::{ErasureReport, Error as TrainingError, finish_row_erasures, places_that_sweeps_miss};
+use lineate_training::{
+    ErasureReport, Error as TrainingError, finish_row_erasures, places_that_sweeps_miss,
+    plan_erasure_with_sql,
+};
 use lineate_types::DurationUs;
 
-use super::rows::{keys_of, message, wait_until_forgotten};
+use super::rows::{engine, keys_of, message, wait_until_forgotten};
 use crate::{
     App, Error, Result,
     messages::parse,
@@ -54,14 +58,17 @@ pub async fn schedule(app: &App, request: ScheduleErasureRequest) -> Result<Sche
         left,
         needs_sweep,
         checkpoint,
+        ..ScheduledErasure::default()
     })
 }
 
 /// Runs the sweep that is due, and waits until the old files are gone. A server does this by itself, so any operator may ask for it.
+/// Reports the models and copies of some keys.
 ///
 /// # Errors
-/// There are too many heavy requests. Other errors end the stream.
-pub fn sweep(app: &App) -> Result<Events<EraseRowsEvent>> {
+/// Those of [`schedule`], or there are too many heavy requests. Other errors end the stream.
+pub fn sweep(app: &App, request: &SweepRequest) -> Result<Events<EraseRowsEvent>> {
+    let keys = keys_of(app, &request.entities, |project| app.check_project(project))?;
     let sweeper = app.clone();
     work::run(
         app,
@@ -78,7 +85,17 @@ pub fn sweep(app: &App) -> Result<Events<EraseRowsEvent>> {
                     "some erasures are not done; look at `system.erasures` and `lineate status`".to_owned(),
                 );
             }
-            Ok(message(&sweeper, ErasureReport::default(), left))
+            // The sweep had only the tags. A search for the keys also finds what it has missed.
+            let sql = engine(&sweeper).await;
+            let mut report = plan_erasure_with_sql(sweeper.node(), sql, keys, progress).await?;
+            let views = report.rows.views.drain(..).map(|found| found.view);
+            let datasets = report.rows.datasets.drain(..).map(|found| found.dataset);
+            for place in views.chain(datasets).chain(report.queries.drain(..)) {
+                left.push(format!(
+                    "{place} has these keys after the sweep; run `lineate erase` without a deadline"
+                ));
+            }
+            Ok(message(&sweeper, report, left))
         },
         |progress| EraseRowsEvent { event: Some(Event::Progress(progress)) },
         |report| EraseRowsEvent { event: Some(Event::Report(report)) },

@@ -16,6 +16,9 @@ use minicbor::{Decode, Encode};
 use super::{RowErasure, Rows, layout};
 use crate::{Position, Result, codec};
 
+/// How long the sweep of a request that allows no time may take before the request is overdue.
+const IMMEDIATE_SWEEP_US: i64 = 3_600_000_000;
+
 /// A request to erase keys of one entity. Internal.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ErasureRequest {
@@ -70,7 +73,8 @@ impl ErasureRequest {
 
     /// Whether it has missed its deadline, and is still not done.
     pub fn is_overdue(&self, now: TimestampUs) -> bool {
-        self.done.is_none() && now > self.deadline
+        let grace = if self.deadline <= self.requested { IMMEDIATE_SWEEP_US } else { 0 };
+        self.done.is_none() && now.0 > self.deadline.0.saturating_add(grace)
     }
 }
 
@@ -106,6 +110,11 @@ impl ErasureRequests {
     /// When the next sweep is due. `None` if no request waits.
     pub fn next_sweep(&self) -> Option<TimestampUs> {
         self.waiting().map(|(_, request)| request.sweep_at()).min()
+    }
+
+    /// Whether an erasure is a sweep.
+    pub fn is_sweep(&self, erasure: u64) -> bool {
+        self.swept_entities.contains_key(&erasure)
     }
 
     /// Whether an erasure can have keys of an entity. Only a sweep knows its entities.

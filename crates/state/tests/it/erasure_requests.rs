@@ -2,13 +2,18 @@
 
 use std::ops::Range;
 
+use expect_test::expect;
 use lineate_state::{
     command::{Command, Reply, RowErasureStep},
     level::{Level, RaiseLevel},
+    rows::ErasureRequest,
 };
 use lineate_types::{DurationUs, Hash, Name, TimestampUs, limits};
 
-use crate::host::{Host, hash, refusal};
+use crate::{
+    golden::line,
+    host::{Host, hash, refusal},
+};
 
 const DAY_US: i64 = 86_400_000_000;
 
@@ -98,6 +103,55 @@ fn only_a_later_erasure_serves_a_request() {
     let requests = host.store.rows.erasures().requests();
     assert_eq!(requests.next_sweep(), None);
     assert!(requests.may_erase(3, &name("other"), &name("card")), "it is no sweep");
+}
+
+#[test]
+fn a_request_that_allows_no_time_does_not_alert_at_once() {
+    let mut host = upgraded();
+    request(&mut host, "card", 0..1, 0);
+    let requested = host.now();
+    let requests = host.store.rows.erasures().requests();
+    assert_eq!(requests.overdue(TimestampUs(requested.0 + 60_000_000)).count(), 0);
+    assert_eq!(requests.overdue(TimestampUs(requested.0 + DAY_US)).count(), 1);
+}
+
+#[test]
+fn golden_bytes_of_requests_and_sweeps() {
+    let step = |requested| RowErasureStep::Request {
+        keys: [((name("shop"), name("card")), [hash(1)].into())].into(),
+        order: hash(2),
+        within: DurationUs(7),
+        requested,
+    };
+    let steps = [step(None), step(Some(TimestampUs(5))), RowErasureStep::Sweep { order: hash(2) }];
+    let mut text = steps.map(|step| line("command", &Command::EraseRows(step))).concat();
+    let mut stored = ErasureRequest {
+        project: name("shop"),
+        entity: name("card"),
+        keys: 1,
+        waiting: [hash(1)].into(),
+        requested: TimestampUs(5),
+        deadline: TimestampUs(12),
+        agent: hash(3),
+        order: hash(2),
+        record: hash(4),
+        is_swept: false,
+        erasure: None,
+        done: None,
+    };
+    text += &line("waiting", &stored);
+    stored.waiting.clear();
+    text += &line(
+        "done",
+        &ErasureRequest { is_swept: true, erasure: Some(6), done: Some(TimestampUs(11)), ..stored },
+    );
+    expect![[r#"
+        command 0482181c81820a83a1826473686f70646361726481582001010101010101010101010101010101010101010101010101010101010101015820020202020202020202020202020202020202020202020202020202020202020207
+        command 0482181c81820a84a1826473686f7064636172648158200101010101010101010101010101010101010101010101010101010101010101582002020202020202020202020202020202020202020202020202020202020202020705
+        command 0482181c81820b8158200202020202020202020202020202020202020202020202020202020202020202
+        waiting 048a6473686f706463617264018158200101010101010101010101010101010101010101010101010101010101010101050c582003030303030303030303030303030303030303030303030303030303030303035820020202020202020202020202020202020202020202020202020202020202020258200404040404040404040404040404040404040404040404040404040404040404f4
+        done 048c6473686f7064636172640180050c582003030303030303030303030303030303030303030303030303030303030303035820020202020202020202020202020202020202020202020202020202020202020258200404040404040404040404040404040404040404040404040404040404040404f5060b
+    "#]].assert_eq(&text);
 }
 
 #[test]

@@ -73,6 +73,7 @@ const ABOUT_SHOP: &[(&str, &[&str], Option<u8>)] = &[
     ("Datasets/Verify", &["shop/none"], None),
     ("DerivedViews/RefreshOutdated", &["", "shop/none"], None),
     ("Erasures/Schedule", &["\x0a\x09shop/none"], None),
+    ("Erasures/Sweep", &["\x0a\x09shop/none"], None),
     ("Explanations/Archive", &["none", "shop"], None),
     ("Explanations/Explain", &["none", "shop"], None),
     ("Explanations/RecallPredictions", &["load:shop/l999"], None),
