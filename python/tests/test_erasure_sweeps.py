@@ -126,9 +126,8 @@ def test_the_next_leader_completes_a_sweep(tmp_path):
             store.sql(states).to_arrow()
             store.request_erasure("user", [ADA], order="case 8", within="1s", yes=True)
             # The leader dies at some point after the sweep has begun.
-            seen = until(lambda: store.sql(states).to_arrow().to_pylist())
+            until(lambda: store.sql(states).to_arrow().to_pylist())
             os.kill(leader, signal.SIGKILL)
-            print("SEEN", seen)
         done = "SELECT state FROM system.erasures"
         for node in cluster.nodes:
             until(lambda node=node: node.run("sql", done).stdout.count("done") == 2)
@@ -214,7 +213,9 @@ def test_a_sweep_erases_and_names_what_a_plain_erasure_does(tmp_path):
         directory = copied(tmp_path / "store", tmp_path / name)
         with serving(tmp_path, name, LINEATE_CONFIG=settings) as server, lineate.connect(server.address) as store:
             place = server.client
-            place.refused("dataset", "create", "set", "--spine", "inbox/good0.csv", "--service", "typo", kind="not_found")
+            place.refused(
+                "dataset", "create", "set", "--spine", "inbox/good0.csv", "--service", "typo", kind="not_found"
+            )
             erased = place.json("erase", "--entity", f"user={ADA}", "--order", "case 7", "--yes", *options)
             assert list(directory.glob("tmp/upload-*")) == []
             planned = place.json("erase", "--entity", f"user={ADA}", "--plan")
@@ -229,7 +230,9 @@ def test_a_sweep_erases_and_names_what_a_plain_erasure_does(tmp_path):
             assert column(place, "k", "buyers") == [BOB]
 
             # After the advice is followed, no file has the key.
-            place.json("erase", "--entity", f"pair={ADA}:0", "--entity", "order=0", "--order", "case 7", "--yes", *options)
+            place.json(
+                "erase", "--entity", f"pair={ADA}:0", "--entity", "order=0", "--order", "case 7", "--yes", *options
+            )
             assert files_with(directory, ADA) == []
             assert files_with(directory, f"email = '{BOB}'") and files_with(directory, f"k={BOB}")
             place.verified()
