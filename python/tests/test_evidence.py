@@ -167,7 +167,7 @@ def test_a_record_that_was_left_out_is_missed(collected):
     assert missed == {"source", "view", "service", "load", "dataset", "run", "model"}
 
 
-def test_folded_evidence_may_lack_only_members_of_collections(collected):
+def test_folded_evidence_may_lack_only_what_brought_rows(collected):
     script = script_of(collected[0])
 
     def entry(record: bytes, kind: str, fields: dict) -> tuple:
@@ -175,8 +175,10 @@ def test_folded_evidence_may_lack_only_members_of_collections(collected):
 
     entries = [entry(b"set", "dataset", {9: [b"all"]}), entry(b"all", "collection", {1: [b"load"]})]
     assert script.check_complete(b"set", entries, True) == 1
-    without_file = [*entries, entry(b"load", "load", {2: [b"file"]})]
-    for given, is_folded in [(entries, False), (entries[:1], True), (without_file, True)]:
+    assert script.check_complete(b"set", entries[:1], True) == 1
+    without_view = [*entries, entry(b"load", "load", {1: b"view", 2: [b"view"]})]
+    without_service = [entry(b"set", "dataset", {3: b"service"})]
+    for given, is_folded in [(entries, False), (entries[:1], False), (without_view, True), (without_service, True)]:
         with pytest.raises(ValueError, match="is missing"):
             script.check_complete(b"set", given, is_folded)
 

@@ -30,17 +30,38 @@ impl Client {
         &self,
         prediction_id: &str,
         model: Option<&str>,
+        on_progress: impl FnMut(Progress),
+    ) -> Result<Vec<(String, Vec<u8>)>> {
+        self.archive_with_retries(self.explain_request(prediction_id, model), on_progress).await
+    }
+
+    /// Like [`Self::explanation_archive`], with [folded evidence](Self::folded_evidence).
+    ///
+    /// # Errors
+    /// Those of [`Self::explanation_archive`].
+    pub async fn folded_explanation_archive(
+        &self,
+        prediction_id: &str,
+        model: Option<&str>,
+        on_progress: impl FnMut(Progress),
+    ) -> Result<Vec<(String, Vec<u8>)>> {
+        let request = ExplainRequest { fold: true, ..self.explain_request(prediction_id, model) };
+        self.archive_with_retries(request, on_progress).await
+    }
+
+    async fn archive_with_retries(
+        &self,
+        request: ExplainRequest,
         mut on_progress: impl FnMut(Progress),
     ) -> Result<Vec<(String, Vec<u8>)>> {
         let retry = self.retry();
         let mut failures = retry.begin();
         loop {
             let mut explanations = service!(self, explanations_client::ExplanationsClient);
-            let files =
-                match Live::begin(explanations.archive(self.explain_request(prediction_id, model))).await {
-                    Ok(parts) => files_of(parts, &mut on_progress).await,
-                    Err(error) => Err(error),
-                };
+            let files = match Live::begin(explanations.archive(request.clone())).await {
+                Ok(parts) => files_of(parts, &mut on_progress).await,
+                Err(error) => Err(error),
+            };
             match files {
                 Ok(files) => return Ok(files),
                 Err(error) => retry.pause_or_fail(&mut failures, error).await?,
@@ -76,6 +97,7 @@ impl Client {
             prediction_id: prediction_id.to_owned(),
             project: self.listed(named),
             model: model.to_owned(),
+            fold: false,
         }
     }
 }

@@ -8,7 +8,7 @@ use lineate_types::Hash;
 use minicbor::{Encoder, encode};
 
 const VERSION: u8 = 1;
-/// The version in which members of collections may be missing.
+/// The version in which members of collections, and inputs of loads and training sets, may be missing.
 const FOLDED_VERSION: u8 = 2;
 
 /// A record with what it commits to.

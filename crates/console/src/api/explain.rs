@@ -25,6 +25,6 @@ pub(super) async fn answer(
 ) -> Result<Response> {
     let Options { project, model } = serde_urlencoded::from_str(query.as_deref().unwrap_or_default())
         .map_err(|cause| Failure::invalid(format!("the query is invalid: {cause}")))?;
-    let request = ExplainRequest { prediction_id: super::named(id)?, project, model };
+    let request = ExplainRequest { prediction_id: super::named(id)?, project, model, fold: false };
     Ok(super::reply(explain::explain(&app, &request).await?.json.into_bytes()))
 }

@@ -77,6 +77,7 @@ class Evidence:
 
     def __init__(self, data: bytes):
         evidence = cbor2.loads(data)
+        expect(evidence[0] == 1, "the evidence leaves out loads")
         self.records, self.forms, self.texts = {}, {}, {}
         # The position and the commit time of each record, the number of its erased rows, and the last assertion about the others.
         self.entries, self.erased, self.remaining = {}, {}, {}

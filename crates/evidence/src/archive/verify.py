@@ -28,6 +28,8 @@ MADE_FROM = {
     "source": [4], "view": [5], "service": [4], "load": [1, 2, 9], "seal": [1, 2, 8], "dataset": [3, 4, 5, 9, 15], "collection": [1],
     "run": [5], "run_event": [1, 2, 4], "model": [3], "evaluation": [1, 3], "promotion": [2],
 }
+# The field of each kind whose records folded evidence may lack.
+FOLDED = {"collection": 1, "dataset": 9, "load": 2}
 
 
 def expect(is_right: bool, problem: str) -> None:
@@ -71,7 +73,7 @@ def ids_in(value: object) -> set[bytes]:
 
 
 def check_complete(subject: bytes, entries: list, is_folded: bool = False) -> int:
-    """Checks that no record is missing from which the subject was made. Returns how many collections lack members, as folded evidence may."""
+    """Checks that no record is missing from which the subject was made. Returns how many records lack inputs, as folded evidence may."""
     closed = 0
     records = {fields[3]: (fields[2], record) for fields, _, record in entries}
     left, seen = [subject], {subject}
@@ -80,10 +82,12 @@ def check_complete(subject: bytes, entries: list, is_folded: bool = False) -> in
         expect(record_id in records, f"record b3:{record_id.hex()} is missing, from which this was made")
         kind, record = records[record_id]
         fields = cbor2.loads(record)[2]
-        found = {named for key in MADE_FROM.get(kind, []) for named in ids_in(fields.get(key))} - seen
-        if is_folded and kind == "collection":
-            closed += any(member not in records for member in found)
-            found = {member for member in found if member in records}
+        named = {key: ids_in(fields.get(key)) for key in MADE_FROM.get(kind, [])}
+        if is_folded and kind in FOLDED:
+            absent = {one for one in named[FOLDED[kind]] if one not in records}
+            closed += bool(absent)
+            named[FOLDED[kind]] -= absent
+        found = set().union(*named.values()) - seen
         left += found
         seen |= found
     return closed
@@ -176,7 +180,7 @@ def check(data: bytes, trusted: str | None = None, explanation: list[bytes] | No
     head = f"{size}:{base64.b64decode(root).hex()}"
     lines = [f"{len(entries)} records are unchanged, in the ledger {head}", f"signed by {signer}" if signer else "not signed"]
     if closed:
-        lines.append(f"members of {closed} collections are left out and not checked; the ids of the collections commit to them")
+        lines.append(f"loads and files behind {closed} records are left out and not checked; the ids of these records commit to them")
     if explanation:
         lines += explained(evidence[1], entries, evidence[3], *explanation)
     else:

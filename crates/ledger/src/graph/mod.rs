@@ -24,7 +24,7 @@ mod resolve;
 mod row_index;
 mod section;
 mod titles;
-mod twins;
+mod totals;
 mod visited;
 mod walk;
 
@@ -35,7 +35,7 @@ pub use learned::LinkEdge;
 pub use learned::Relation;
 pub use node::{Node, counted, grouped};
 #[doc(hidden)]
-pub use twins::CountedTwins;
+pub use totals::WalkTotals;
 #[doc(hidden)]
 pub use walk::Extent;
 pub use walk::{Cursor, Direction, WalkEdge, WalkNode, WalkOptions, WalkPage, Walker};

@@ -84,12 +84,12 @@ impl Graph {
         matches!(self.kind_at(slot), Some(Kind::Load | Kind::Seal | Kind::Collection))
     }
 
-    pub(super) fn is_plain(&self, slot: Slot) -> bool {
+    fn is_plain(&self, slot: Slot) -> bool {
         self.is_rows(slot) && !self.row_index.computed.contains(slot)
     }
 
     /// The edges down from a node, with the learned ones.
-    pub(super) fn users(&self, slot: Slot, size: u64) -> impl Iterator<Item = Found> {
+    fn users(&self, slot: Slot, size: u64) -> impl Iterator<Item = Found> {
         self.users_from(slot, self.first_edge(slot, Direction::Down), size)
     }
 

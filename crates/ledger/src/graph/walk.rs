@@ -13,9 +13,7 @@ use lineate_types::{Hash, NodeRef, TimestampUs, limits};
 use minicbor::{Decode, Encode};
 
 use super::{
-    At, EdgePosition, Graph, LinkEdge, Node, Slot,
-    learned::Found,
-    twins::{CountedTwins, TwinCounter},
+    At, EdgePosition, Graph, LinkEdge, Node, Slot, learned::Found, outline::Outline, totals::WalkTotals,
     visited::Visited,
 };
 use crate::{
@@ -260,10 +258,10 @@ pub struct Walker {
     edges: Vec<WalkEdge>,
     depth_limited: bool,
     is_over: bool,
-    /// See [`Self::count_twins`].
-    twins: Option<TwinCounter>,
-    /// The members that are followed after [`Self::stop_at_collections`].
-    outline: Option<Visited>,
+    /// See [`Self::count_only`].
+    totals: Option<WalkTotals>,
+    /// See [`Self::stop_at_collections`].
+    outline: Option<Outline>,
 }
 
 /// How much of a record a walk has reached. Internal.
@@ -351,7 +349,7 @@ impl Walker {
             edges: vec![],
             depth_limited: false,
             is_over: false,
-            twins: None,
+            totals: None,
             outline: None,
         })
     }
@@ -429,20 +427,20 @@ impl Walker {
         graph.slot(id).is_some_and(|slot| self.whole.contains(slot))
     }
 
-    /// Lets a walk that has just begun list only one of the plain loads that have the same neighbours, and count the others. It lists all
-    /// `marked` records. Its cursors cannot be resumed. Internal.
+    /// Lets a walk that has just begun count its records instead of listing them. Its only page has the first record and the views, and no
+    /// edges. Records with different `marks` are counted apart. Internal.
     #[doc(hidden)]
-    pub fn count_twins(&mut self, marked: BTreeSet<Hash>) {
-        self.twins = Some(TwinCounter::except(marked));
+    pub fn count_only(&mut self, marks: BTreeMap<Hash, &'static str>) {
+        self.totals = Some(WalkTotals::new(marks));
     }
 
-    /// What a finished walk has counted, by the records that it has listed. Internal.
+    /// What a finished walk has counted, if it [only counts](Self::count_only). Internal.
     #[doc(hidden)]
-    pub fn take_twins(&mut self) -> BTreeMap<Hash, CountedTwins> {
-        self.twins.take().map(|twins| twins.counted).unwrap_or_default()
+    pub fn take_totals(&mut self) -> Option<WalkTotals> {
+        self.totals.take()
     }
 
-    /// Lets a walk up that has just begun leave out the members of collections, and the loads and seals that no record names. It keeps a path
+    /// Lets a walk up that has just begun leave out the members of collections, and most other loads, seals and collections. It keeps a path
     /// to each view, training set, model and withdrawn load. If it leaves out any, its last page is [limited](WalkPage::depth_limited). Its
     /// cursors cannot be resumed. Internal.
     #[doc(hidden)]
@@ -541,29 +539,35 @@ impl Walker {
         Step::Done
     }
 
-    /// Whether the far end of an edge is left out, or only counted.
+    /// Whether the far end of an edge is left out.
     fn passes_over(&mut self, graph: &Graph, near: Slot, depth: u32, edge: &Found) -> bool {
-        let is_new = !self.visited.contains(edge.far);
-        if let Some(outline) = &self.outline {
-            let is_member = depth > 0 && graph.kind_at(near) == Some(Kind::Collection);
-            let is_inferred = self.inferred.is_some();
-            let is_left_out = is_new
-                && (is_member || is_inferred)
-                && graph.is_rows(edge.far)
-                && !outline.contains(edge.far);
-            self.depth_limited |= is_left_out;
-            return is_left_out;
+        let Some(outline) = &mut self.outline else { return false };
+        let is_inferred = self.inferred.is_some();
+        let is_left_out =
+            !self.visited.contains(edge.far) && !outline.admits(graph, near, depth, edge.far, is_inferred);
+        self.depth_limited |= is_left_out;
+        is_left_out
+    }
+
+    /// Whether the edges that a record states lead to all that a guide would add. Asking it for each load takes most of a large walk's time.
+    fn needs_no_guide(&self, graph: &Graph, slot: Slot) -> bool {
+        if !graph.is_rows(slot) && graph.kind_at(slot) != Some(Kind::Source) {
+            return false;
         }
-        let Some(twins) = &mut self.twins else { return false };
-        if is_new {
-            twins.meet(graph, near, edge, self.cursor.direction, self.cursor.size);
+        match self.cursor.direction {
+            // Only a link to a view, a service or a run implies further inputs.
+            Direction::Up => {
+                let after_recorded = EdgePosition::Up { next: 0, end: 0 };
+                graph.followed_edge(slot, Direction::Up, after_recorded, self.cursor.size).is_none()
+            }
+            // A load also leads to the readers of its view.
+            Direction::Down => {
+                let inputs = graph.edges_of(slot, Direction::Up, self.cursor.size);
+                inputs
+                    .take_while(|(role, _)| *role == Role::SpecializationOf)
+                    .all(|(_, view)| self.whole.contains(view))
+            }
         }
-        let is_counted = twins.unlisted.contains(edge.far);
-        if is_counted {
-            self.visited.insert(edge.far);
-            self.whole.insert(edge.far);
-        }
-        is_counted
     }
 
     fn ask(
@@ -574,6 +578,9 @@ impl Walker {
         guide: &mut Guide<'_>,
     ) -> BTreeMap<Slot, Extent> {
         let mut guided = BTreeMap::new();
+        if self.totals.is_some() && extent == Extent::Whole && self.needs_no_guide(graph, slot) {
+            return guided;
+        }
         for (id, reached) in guide(graph.at_slot(slot).id, extent, self.cursor.direction) {
             let Some(far) = graph.slot(&id) else { continue };
             let known = guided.entry(far).or_insert(reached);
@@ -622,7 +629,7 @@ impl Walker {
     }
 
     fn is_kept(&self) -> bool {
-        self.step >= self.cursor.steps
+        self.totals.is_none() && self.step >= self.cursor.steps
     }
 
     fn is_deepest(&self, depth: u32) -> bool {
@@ -669,7 +676,15 @@ impl Walker {
                     .into_iter()
                     .any(|(far, extent)| !self.has(far, extent)));
         self.depth_limited |= depth_limited;
-        if is_new && self.is_kept() {
+        let mut is_listed = self.is_kept();
+        if is_new && let Some(totals) = &mut self.totals {
+            let is_first = self.nodes.is_empty();
+            is_listed = is_first || graph.kind_at(slot) == Some(Kind::View);
+            if !is_first {
+                totals.count(graph, slot, depth, self.cursor.size);
+            }
+        }
+        if is_new && is_listed {
             self.nodes.push(WalkNode { node: graph.node_at(slot), depth, depth_limited });
         }
     }

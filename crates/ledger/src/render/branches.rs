@@ -6,7 +6,7 @@ use lineate_types::{Hash, Name, limits};
 
 use super::{Note, runs::Runs};
 use crate::{
-    graph::{CountedTwins, Direction, Node, WalkPage, grouped},
+    graph::{Direction, Node, WalkPage, grouped},
     record::{Certainty, Kind, Role},
 };
 
@@ -32,6 +32,8 @@ struct Likeness<'w> {
     view: Option<Hash>,
     /// The job of runs.
     job: Option<&'w Name>,
+    /// The note of loads and seals, which marks something that the reader must not miss.
+    mark: Option<String>,
     certainty: Option<Certainty>,
 }
 
@@ -48,8 +50,6 @@ pub(super) struct Branches<'w> {
     members_left: usize,
     note: Note<'w>,
     is_folding: bool,
-    /// The records that are not on the page, by the one that stands for them.
-    pub(super) twins: BTreeMap<Hash, CountedTwins>,
 }
 
 impl<'w> Branches<'w> {
@@ -63,7 +63,6 @@ impl<'w> Branches<'w> {
             members_left: limits::TRACE_EDGES.max(walk.edges.len()),
             note,
             is_folding,
-            twins: BTreeMap::new(),
         };
         let mut seen = BTreeSet::new();
         for edge in &walk.edges {
@@ -114,8 +113,7 @@ impl<'w> Branches<'w> {
         for child in &children {
             let is_foldable = match self.runs.kind(&child.0) {
                 _ if !self.is_folding => false,
-                // A note marks something that the reader must not miss.
-                Some(Kind::Load | Kind::Seal) => (self.note)(child.0).is_none(),
+                Some(Kind::Load | Kind::Seal) => true,
                 Some(Kind::Source) => is_fold || is_load,
                 Some(Kind::Run) => is_fold,
                 _ => false,
@@ -127,9 +125,7 @@ impl<'w> Branches<'w> {
                 None => groups.push(vec![*child]),
             }
         }
-        groups.retain(|group| {
-            group.len() > UNFOLDED_NODES || group.iter().any(|(id, _)| self.twins.contains_key(id))
-        });
+        groups.retain(|group| group.len() > UNFOLDED_NODES);
         let folded: BTreeSet<Hash> = groups.iter().flatten().map(|(id, _)| *id).collect();
         // A fold takes the place of its first node.
         let mut folds: BTreeMap<Hash, Vec<Child>> =
@@ -145,11 +141,6 @@ impl<'w> Branches<'w> {
         children.into_iter().filter_map(branch).collect()
     }
 
-    /// The number of records that some nodes stand for.
-    pub(super) fn count(&self, ids: &[Hash]) -> u64 {
-        ids.iter().map(|id| 1 + self.twins.get(id).map_or(0, |twins| twins.count)).sum()
-    }
-
     /// Describes folded nodes: `365 loads of flights/weather@v1  8,760 rows  first l1 on 2024-01-01, last l365 on 2024-12-30`.
     pub(super) fn summary(&self, ids: &[Hash]) -> String {
         let nodes: Vec<&Node> = ids.iter().filter_map(|id| self.node(*id)).collect();
@@ -160,29 +151,19 @@ impl<'w> Branches<'w> {
             (_, Some(Kind::Run), Some(project), Some(job)) => format!(" of {project}/{job}"),
             _ => String::new(),
         };
-        let twins: Vec<&CountedTwins> = ids.iter().filter_map(|id| self.twins.get(id)).collect();
-        let first = twins.iter().map(|twins| &twins.first).chain([*first]).min_by_key(|node| node.seq);
-        let last = twins.iter().map(|twins| &twins.last).chain([*last]).max_by_key(|node| node.seq);
-        let Some((first, last)) = first.zip(last) else { return String::new() };
-        let rows_of_twins = twins.iter().filter_map(|twins| twins.rows);
-        let rows = nodes.iter().filter_map(|node| node.rows).chain(rows_of_twins).reduce(u64::saturating_add);
+        let rows = nodes.iter().filter_map(|node| node.rows).reduce(u64::saturating_add);
         let rows = rows.map_or_else(String::new, |rows| {
             format!("  {} {}", grouped(rows), if rows == 1 { "row" } else { "rows" })
         });
-        let (count, kind) = (grouped(self.count(ids)), first.word());
-        format!("{count} {kind}s{of}{rows}  first {}, last {}", self.end(first), self.end(last))
+        let (count, kind) = (grouped(nodes.len() as u64), first.word());
+        let mark = self.mark(first).map(|mark| format!("  {mark}")).unwrap_or_default();
+        let first = end_of_fold(first, self.note);
+        let last = end_of_fold(last, self.note);
+        format!("{count} {kind}s{of}{rows}  first {first}, last {last}{mark}")
     }
 
-    /// Describes the first or the last node of a fold.
-    fn end(&self, node: &Node) -> String {
-        let time = node.commit_time.to_string();
-        let day = time.split('T').next().unwrap_or_default();
-        match ((self.note)(node.id), node.version, &node.name) {
-            (Some(path), ..) => path,
-            (_, Some(version), _) => format!("v{version} on {day}"),
-            (_, _, Some(name)) => format!("{name} on {day}"),
-            _ => format!("on {day}"),
-        }
+    fn mark(&self, node: &Node) -> Option<String> {
+        if self.is_folding && is_load_or_seal(node) { (self.note)(node.id) } else { None }
     }
 
     /// Returns the distinct children of some nodes, with the members of collections in their place.
@@ -222,6 +203,23 @@ impl<'w> Branches<'w> {
         let kind = node.kind?;
         let job = node.name.as_ref().filter(|_| kind == Kind::Run);
         let view = self.views.get(&id).copied();
-        Some(Likeness { kind, project: node.project.as_ref(), view, job, certainty })
+        Some(Likeness { kind, project: node.project.as_ref(), view, job, mark: self.mark(node), certainty })
+    }
+}
+
+fn is_load_or_seal(node: &Node) -> bool {
+    matches!(node.kind, Some(Kind::Load | Kind::Seal))
+}
+
+/// Describes the first or the last node of a fold.
+pub(super) fn end_of_fold(node: &Node, note: Note<'_>) -> String {
+    let time = node.commit_time.to_string();
+    let day = time.split('T').next().unwrap_or_default();
+    let path = if is_load_or_seal(node) { None } else { note(node.id) };
+    match (path, node.version, &node.name) {
+        (Some(path), ..) => path,
+        (_, Some(version), _) => format!("v{version} on {day}"),
+        (_, _, Some(name)) => format!("{name} on {day}"),
+        _ => format!("on {day}"),
     }
 }

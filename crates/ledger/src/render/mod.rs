@@ -13,6 +13,7 @@ mod openlineage;
 mod prov;
 mod record;
 mod runs;
+mod totals;
 mod tree;
 
 pub use context::{Note, RenderContext, Unsealed};
@@ -23,7 +24,7 @@ pub use openlineage::{DetailsOf, RunDetails, openlineage, openlineage_name, uuid
 pub use prov::prov_json;
 pub use record::{RecordContext, record, sealed_text};
 #[doc(hidden)]
-pub use tree::folded_tree_with_twins;
+pub use totals::totals;
 pub use tree::{FoldedTree, folded_tree, tree};
 
 use std::fmt::Write;

@@ -1,6 +1,6 @@
 //! Renders a walk as a text tree. A run is one line, together with its events.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use lineate_types::{Hash, limits};
 
@@ -9,7 +9,7 @@ use super::{
     branches::{Branch, Branches},
     on_one_line,
 };
-use crate::graph::{CountedTwins, WalkPage};
+use crate::graph::WalkPage;
 
 /// A tree in which a line can stand for many nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,22 +45,10 @@ pub fn tree(walk: &WalkPage, context: RenderContext<'_>) -> String {
     draw(walk, context, Branches::of(walk, context.note, false)).text
 }
 
-/// Like [`tree`], but many loads or seals of a view are one line, and so are their files and their runs of a job. A load with a note keeps
-/// its own line.
+/// Like [`tree`], but many loads or seals of a view are one line, and so are their files and their runs of a job. Only loads with the same
+/// note share a line.
 pub fn folded_tree(walk: &WalkPage, context: RenderContext<'_>) -> FoldedTree {
-    folded_tree_with_twins(walk, context, BTreeMap::new())
-}
-
-/// Like [`folded_tree`], with the records that the walk has only counted. Internal.
-#[doc(hidden)]
-pub fn folded_tree_with_twins(
-    walk: &WalkPage,
-    context: RenderContext<'_>,
-    twins: BTreeMap<Hash, CountedTwins>,
-) -> FoldedTree {
-    let mut branches = Branches::of(walk, context.note, true);
-    branches.twins = twins;
-    draw(walk, context, branches)
+    draw(walk, context, Branches::of(walk, context.note, true))
 }
 
 fn draw(walk: &WalkPage, context: RenderContext<'_>, mut branches: Branches<'_>) -> FoldedTree {
@@ -79,8 +67,7 @@ fn draw(walk: &WalkPage, context: RenderContext<'_>, mut branches: Branches<'_>)
         while let Some(line) = stack.pop() {
             let ids = &line.branch.ids;
             let new: Vec<Hash> = ids.iter().copied().filter(|id| drawn.insert(*id)).collect();
-            let is_fold = branches.count(ids) > 1;
-            is_folded |= is_fold;
+            is_folded |= ids.len() > 1;
             let (fork, below_fork) = match line.place {
                 Place::Root => ("", ""),
                 Place::Middle => ("├─ ", "│  "),
@@ -104,7 +91,7 @@ fn draw(walk: &WalkPage, context: RenderContext<'_>, mut branches: Branches<'_>)
                 }
                 continue;
             }
-            for (from_end, branch) in branches.below(&new, is_fold).into_iter().rev().enumerate() {
+            for (from_end, branch) in branches.below(&new, ids.len() > 1).into_iter().rev().enumerate() {
                 let place = if from_end == 0 { Place::Last } else { Place::Middle };
                 stack.push(Line { branch, prefix: prefix.clone(), depth: line.depth + 1, place });
             }
@@ -118,7 +105,7 @@ fn draw(walk: &WalkPage, context: RenderContext<'_>, mut branches: Branches<'_>)
 
 fn label(branch: &Branch, branches: &Branches<'_>, context: RenderContext<'_>) -> String {
     let mut label = match branch.ids[..] {
-        [id] if !branches.twins.contains_key(&id) => {
+        [id] => {
             let node = branches.node(id).map(ToString::to_string).unwrap_or_default();
             (context.note)(id).map_or_else(|| node.clone(), |note| format!("{node}  {note}"))
         }

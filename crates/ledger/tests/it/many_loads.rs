@@ -1,6 +1,6 @@
 //! Walks that pass over loads, compared with those that list them all.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use lineate_ledger::{
     Error,
@@ -40,22 +40,74 @@ fn busy_view() -> BusyView {
     BusyView { ledger, view, sources, loads, run }
 }
 
+fn totals(graph: &Graph, start: Hash, direction: Direction, marks: BTreeMap<Hash, &'static str>) -> String {
+    let options = WalkOptions { direction, limit: 1, ..WalkOptions::default() };
+    let mut walker = Walker::begin(graph, start, &options).expect("there");
+    walker.count_only(marks);
+    walker.advance(graph, usize::MAX);
+    let page = walker.page();
+    assert!(page.is_complete() && page.edges.is_empty());
+    render::totals(&page, walker.take_totals().expect("has counted"), RenderContext::nothing())
+}
+
+/// Adds a load for each of some loads, which was computed from it.
+fn refreshes(ledger: &mut Ledger, inputs: &[Hash]) -> Vec<Hash> {
+    let view = ledger.add(&samples::view("derived", 1, None));
+    (10_000..)
+        .zip(inputs)
+        .map(|(number, input)| ledger.add(&samples::load(number, view, &[*input])))
+        .collect()
+}
+
 #[test]
-fn counted_twins_make_the_same_tree_from_few_records() {
+fn totals_count_each_record_once_and_keep_marks_apart() {
     let BusyView { ledger, view, loads, run, .. } = busy_view();
-    let note = |id: Hash| (id == loads[700]).then(|| "withdrawn".to_owned());
-    let context = RenderContext { note: &note, ..RenderContext::nothing() };
+    let marks = BTreeMap::from([(loads[700], "withdrawn"), (loads[900], "withdrawn")]);
     for (start, direction) in [(run, Direction::Up), (view, Direction::Down)] {
-        let options = WalkOptions { direction, ..WalkOptions::default() };
-        let whole = ledger.graph.walk(start, &options).expect("there");
-        let mut walker = Walker::begin(&ledger.graph, start, &options).expect("there");
-        walker.count_twins(BTreeSet::from([loads[700]]));
-        walker.advance(&ledger.graph, usize::MAX);
-        let page = walker.page();
-        assert!(page.nodes.len() < 220, "{}", page.nodes.len());
-        let tree = render::folded_tree_with_twins(&page, context, walker.take_twins());
-        assert_eq!(tree.text, render::folded_tree(&whole, context).text);
+        let text = totals(&ledger.graph, start, direction, marks.clone());
+        assert!(text.contains("1,278 loads of flights/weather  127,800 rows  first l1 on"), "{text}");
+        assert!(text.contains("last l901 on 1970-01-01  withdrawn"), "{text}");
+        assert_eq!(text.contains("1,280 sources of flights/weather"), direction == Direction::Up, "{text}");
     }
+}
+
+#[test]
+fn the_totals_of_many_views_fit_a_screen() {
+    let BusyView { mut ledger, view, loads, .. } = busy_view();
+    for number in 2_000..2_070 {
+        let derived = ledger.add(&samples::view(&format!("derived{number}"), 1, None));
+        ledger.add(&samples::load(number, derived, &loads[..1]));
+    }
+    let text = totals(&ledger.graph, view, Direction::Down, BTreeMap::new());
+    assert!(text.lines().count() < 10 && text.contains("1,350 loads  "), "{text}");
+}
+
+#[test]
+fn refreshes_with_the_same_mark_share_a_line_of_a_tree() {
+    let BusyView { mut ledger, view, loads, .. } = busy_view();
+    let refreshed = refreshes(&mut ledger, &loads[..30]);
+    let note = |id: Hash| refreshed[10..].contains(&id).then(|| "made from withdrawn rows".to_owned());
+    let options = WalkOptions { direction: Direction::Down, ..WalkOptions::default() };
+    let page = ledger.graph.walk(view, &options).expect("there");
+    let text = render::folded_tree(&page, RenderContext { note: &note, ..RenderContext::nothing() }).text;
+    let marked: Vec<&str> = text.lines().filter(|line| line.contains("withdrawn")).collect();
+    assert!(marked.len() == 1 && marked[0].contains("20 loads  2,000 rows  first l10010"), "{text}");
+}
+
+#[test]
+fn an_outline_bounds_inputs_and_withdrawn_refreshes() {
+    let BusyView { mut ledger, view, loads, .. } = busy_view();
+    let refreshed = refreshes(&mut ledger, &loads);
+    let service = samples::service(1, &[view]).id();
+    let set = ledger.add(&samples::dataset(3, service, &[], &refreshed));
+    for load in refreshed.iter().chain(&loads[700..701]) {
+        ledger.add(&samples::assertion(*load, "withdrawal", "wrong"));
+    }
+    let mut walker = Walker::begin(&ledger.graph, set, &WalkOptions::default()).expect("there");
+    walker.stop_at_collections(&ledger.graph);
+    walker.advance(&ledger.graph, usize::MAX);
+    assert!(walker.page().nodes.len() < 1_120);
+    assert!(walker.has_reached(&ledger.graph, &loads[700]));
 }
 
 #[test]

@@ -82,8 +82,9 @@ pub(crate) async fn run(
     let file = OutputFile::new(path.clone(), force);
     file.check_place(None)?;
     let mut bar = Bar::saying("explaining");
-    let files =
-        client.explanation_archive(&prediction, model.as_deref(), |progress| bar.show(&progress)).await?;
+    let files = client
+        .folded_explanation_archive(&prediction, model.as_deref(), |progress| bar.show(&progress))
+        .await?;
     drop(bar);
     let files = archive::complete(files.into_iter().map(|(name, content)| File { name, content }).collect());
     let bytes = file.write(|archive| archive::write(&files, archive))?;

@@ -41,5 +41,5 @@ pub async fn archive(app: &App, request: &ExplainRequest) -> Result<Events<Evide
     ];
     let (model, record) =
         (ledger::entry(app, &NodeRef::Id(model.id))?, ledger::entry(app, &NodeRef::Id(record))?);
-    evidence::with_record(app, permit, model, record, files).await
+    evidence::with_record(app, permit, model, record, request.fold, files).await
 }

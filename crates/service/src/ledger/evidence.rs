@@ -57,9 +57,11 @@ pub(crate) async fn with_record(
     permit: impl Send + 'static,
     model: Entry,
     explanation: Entry,
+    may_fold: bool,
     files: Vec<File>,
 ) -> Result<Events<EvidencePart>> {
-    let collection = Collection::new(app, model, false, Some(explanation.seq)).await?;
+    let mut collection = Collection::new(app, model, false, Some(explanation.seq)).await?;
+    collection.may_fold = may_fold;
     Ok(stream(app, permit, collection, true, files))
 }
 
@@ -113,7 +115,7 @@ struct Collection {
     subject: Entry,
     signed: SignedCheckpoint,
     without_texts: bool,
-    /// Whether a large lineage stops at collections. A certificate needs all loads.
+    /// Whether a large lineage stops at collections. A certificate needs all loads, and so do the checkers of earlier clients.
     may_fold: bool,
     /// See [`records_with_hashes`].
     with_hashes: Option<BTreeSet<Hash>>,
@@ -138,7 +140,7 @@ impl Collection {
             subject,
             signed,
             without_texts,
-            may_fold: true,
+            may_fold: false,
             with_hashes: None,
             explanation,
         })

@@ -39,9 +39,11 @@ const GRAPH_SLICE: usize = 1_024;
 /// How many facts about the reading of a file a tree shows.
 const DRAWN_FACTS: usize = 4;
 /// The most pages of a walk that are drawn as one folded tree. They are all in memory.
-const FOLDED_PAGES: usize = 50;
+const FOLDED_PAGES: usize = 20;
 /// No further page is added to a folded tree that has this many edges.
-const FOLDED_EDGES: usize = 20 * limits::TRACE_EDGES;
+const FOLDED_EDGES: usize = 5 * limits::TRACE_EDGES;
+/// A lineage of more than a page is drawn as totals if its folded tree has more lines.
+const SCREEN_LINES: usize = 60;
 
 /// Why an answer lacks some of what the rows have reached.
 pub(crate) const HIDDEN: &str = "the rows may reach a project that you cannot read";
@@ -96,12 +98,12 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
     let first_page = trace_pages(app, request, 1, false)?;
     let wants_all_folded =
         request.fold && request.drawing() == Drawing::Tree && request.limit == 0 && request.cursor.is_empty();
-    // The first page can end among the collections of a view, before any load is folded.
-    if !first_page.complete && wants_all_folded {
-        let counted = trace_pages(app, request, FOLDED_PAGES, true)?;
-        if counted.complete && fits_one_answer(&counted.drawing) {
-            return Ok(counted);
+    if !first_page.complete && wants_all_folded && request.depth.is_none() {
+        let joined = trace_pages(app, request, FOLDED_PAGES, false)?;
+        if joined.complete && joined.drawing.lines().count() <= SCREEN_LINES {
+            return Ok(joined);
         }
+        return trace_pages(app, request, 1, true);
     }
     let has_room = first_page.folded && fits_one_answer(&first_page.drawing);
     if first_page.complete || request.limit != 0 || !has_room {
@@ -117,13 +119,8 @@ fn fits_one_answer(tree: &str) -> bool {
     tree.len() <= limits::MESSAGE_BYTES / 2 && tree.lines().count() <= limits::TRACE_NODES
 }
 
-/// Answers with up to `most_pages` pages of a trace as one. If it counts twins instead of listing them, its cursor cannot be used.
-fn trace_pages(
-    app: &App,
-    request: &TraceRequest,
-    most_pages: usize,
-    counts_twins: bool,
-) -> Result<TraceReply> {
+/// Answers with up to `most_pages` pages of a trace as one. Totals take the place of a tree, and always have one page.
+fn trace_pages(app: &App, request: &TraceRequest, most_pages: usize, as_totals: bool) -> Result<TraceReply> {
     let cursor = (!request.cursor.is_empty()).then(|| Cursor::decode(&request.cursor)).transpose();
     let cursor = cursor.map_err(|_| Error::Invalid("the cursor is not from an earlier trace".into()))?;
     let node = match &cursor {
@@ -161,8 +158,8 @@ fn trace_pages(
         walker.starting_at(graph, |start| app.may_see(start))?
     };
     let marks = withdrawn::WithdrawalMarks::at(app, walker.size());
-    if counts_twins {
-        walker.count_twins(marks.marked());
+    if as_totals {
+        walker.count_only(marks.in_short());
     }
     let walk = match request.drawing() {
         // A cursor of level 7 has counted no inferred edges for this drawing.
@@ -196,13 +193,15 @@ fn trace_pages(
                 false => note(id).map(|note| render::joined_lines(&note) + &reading_note(app, id)),
             };
             let context = RenderContext { note: &marked, unsealed: &unsealed, root: Some(root) };
-            match request.fold {
-                true => {
-                    let tree = render::folded_tree_with_twins(&walk, context, walker.take_twins());
-                    folded = tree.is_folded;
-                    tree.text
-                }
-                false => render::tree(&walk, context),
+            if let Some(totals) = walker.take_totals() {
+                folded = true;
+                render::totals(&walk, totals, context)
+            } else if request.fold {
+                let tree = render::folded_tree(&walk, context);
+                folded = tree.is_folded;
+                tree.text
+            } else {
+                render::tree(&walk, context)
             }
         }
         Drawing::Json => pretty(&with_readings(app, render::json(&walk, context), &walk)),

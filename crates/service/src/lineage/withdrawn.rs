@@ -1,6 +1,6 @@
 //! Marks what withdrawn rows have reached.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use lineate_node::impact::{WithdrawalImpact, WithdrawnInput};
 use lineate_state::meta::LoadState;
@@ -26,9 +26,20 @@ impl WithdrawalMarks {
         self.0.is_withdrawn(record)
     }
 
-    /// The records that have a mark.
-    pub(crate) fn marked(&self) -> BTreeSet<Hash> {
-        self.0.marked()
+    /// The marks of all records, without the names of what was withdrawn.
+    pub(crate) fn in_short(&self) -> BTreeMap<Hash, &'static str> {
+        let mut marks = BTreeMap::new();
+        for record in self.0.marked() {
+            let mark = if self.is_withdrawn(&record) {
+                "withdrawn"
+            } else if self.0.behind(&record).iter().any(|input| input.verdict.doubt().is_none()) {
+                "made from withdrawn rows"
+            } else {
+                "possibly made from withdrawn rows"
+            };
+            marks.insert(record, mark);
+        }
+        marks
     }
 
     /// The mark of a record, if it has one.

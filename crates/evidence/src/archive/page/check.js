@@ -40,8 +40,10 @@ const MADE_FROM = {
   source: [4], view: [5], service: [4], load: [1, 2, 9], seal: [1, 2, 8], dataset: [3, 4, 5, 9, 15], collection: [1],
   run: [5], run_event: [1, 2, 4], model: [3], evaluation: [1, 3], promotion: [2],
 };
+// The field of each kind whose records folded evidence may lack.
+const FOLDED_FIELD = { collection: 1, dataset: 9, load: 2 };
 
-/** Checks that no record is missing from which the subject was made. Folded evidence may lack members of collections. */
+/** Checks that no record is missing from which the subject was made. */
 function checkComplete({ bytes, count, kinds, records: { index, starts }, subject, isFolded }) {
   let mayLack = false;
   const seen = new Uint8Array(count);
@@ -55,13 +57,13 @@ function checkComplete({ bytes, count, kinds, records: { index, starts }, subjec
   };
   while (left.length) {
     const number = left.pop();
-    mayLack = isFolded && kinds[number] === 'collection';
     const reader = new Reader(bytes, starts[number]);
     reader.expect(5, 3);
     // Version and kind with their keys, and the key of the fields.
     for (let i = 0; i < 5; i++) pass(reader);
     for (let fields = reader.size(5); fields; fields--) {
       const key = reader.size(0);
+      mayLack = isFolded && FOLDED_FIELD[kinds[number]] === key;
       pass(reader, MADE_FROM[kinds[number]]?.includes(key) ? find : undefined);
     }
   }

@@ -307,7 +307,7 @@ class Summary {
         ['views', views.length > MOST_LINES ? folded(counted(views.length, 'view'), links(views)) : links(views)],
         ['rows from', separated(['load', 'seal', 'source', ...(isFolded ? ['collection'] : [])].flatMap(amount))],
       ]),
-      isFolded ? element('p', ['Members of collections are left out and not checked. The ids of the collections commit to them.'], { class: 'open' }) : undefined,
+      isFolded ? element('p', ['Most loads and files are left out and not checked. The ids of the records here commit to them.'], { class: 'open' }) : undefined,
       endings.length ? shortened(endings, ending) : undefined,
       gaps.length ? shortened(gaps, gap) : undefined,
     ];
