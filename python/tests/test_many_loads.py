@@ -3,7 +3,7 @@
 import contextlib
 import urllib.request
 import zipfile
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import cbor2
@@ -12,6 +12,7 @@ import lineate
 import pytest
 from lineate import _wire
 from program import Lineate, serving
+from test_derived_views import eventually
 from test_evidence import opened, verify
 
 BUSY = lineate.View("busy", lineate.Entity("user", {"id": "int64"}), {"x": "float64"}, event_time="ts")
@@ -45,7 +46,7 @@ def test_folded_archives_verify_and_earlier_clients_get_all_records(tmp_path: Pa
         store.apply(lineate.Service("reader", [BUSY]), yes=True, quiet=True)
         for number in range(66):
             load(store, tmp_path, number, files=76)
-        labels = [{"id": 1, "ts": datetime.now(timezone.utc)}]
+        labels = [{"id": 1, "ts": datetime.now(UTC)}]
         store.register_model("risk", datasets=[store.training_set(labels, "reader", name="labelled", time="ts")])
         log = store.log_predictions("risk@v1")
         log.add(store.get("reader", {"id": 1}), 0.5, ids=["p1"])
@@ -89,17 +90,17 @@ def test_a_time_before_a_pack_is_restored_without_a_text_that_was_erased_from_th
         server.client.json("backup", "backups")
         for number in range(5):
             load(store, tmp_path, number)
-        early = datetime.now(timezone.utc).isoformat()
+        early = datetime.now(UTC).isoformat()
         for number in range(5, 140):
             load(store, tmp_path, number)
         (data,) = (blobs.parent for blobs in tmp_path.glob("*/blobs") if blobs.parent.name != "backups")
-        eventually(lambda: files_with(data / "blobs", b"zq-") < 40)
+        eventually(lambda: files_with(data / "blobs", b"zq-"), lambda files: files < 40)
         server.client.json("backup", "backups")
         server.client.json("erase", "load:l1", "--yes")
         assert files_with(data, b"zq-0000") == 0
         restored.json("restore", "backups", "--at", early, "--erasures-from", server.address)
         server.client.json("backup", "backups")
-        server.client.json("backup", "prune", "backups", "--keep", "1", "--yes")
+        server.client.json("backup", "prune", "backups", "--keep", "1")
     restored.json("verify")
     assert [files_with(tmp_path / "restored", path) for path in (b"zq-0000", b"zq-0004", b"zq-0005")] == [0, 1, 0]
     assert [files_with(tmp_path / "backups", path) for path in (b"zq-0000", b"zq-0004")] == [0, 1]

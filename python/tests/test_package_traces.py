@@ -236,3 +236,10 @@ def test_a_folded_tree_covers_more_records_than_a_page(opened, tmp_path):
     assert "not complete: 10000 nodes" in str(opened.trace("view:busy", all_loads=True))
     tree = str(opened.trace("view:busy"))
     assert "10,240 sources  10,240 rows" in tree and "not complete" not in tree, tree
+    names = ["busy", *(f"other{number}" for number in range(60))]
+    views = [View(name, CARD, {"x": "float64"}, event_time="ts") for name in names]
+    opened.apply(Service("wide", views), quiet=True, yes=True)
+    totals = str(opened.trace("service:wide"))
+    assert len(totals.splitlines()) < 10, totals
+    for expected in ("61 views", "40 loads of main/busy", "10,240 sources of main/busy  10,240 rows"):
+        assert expected in totals, totals
