@@ -6,7 +6,7 @@ use lineate_node::Node;
 use lineate_types::limits;
 
 use super::{
-    sample::{READ_ROWS, id_of, position_of},
+    sample::{READ_ROWS, id_of, position_of, rows_to_read},
     sampled_windows,
 };
 use crate::{
@@ -33,7 +33,7 @@ pub(in crate::monitor) async fn find_ids(
         let mut buckets = 0..1_u16;
         while !buckets.is_empty() && ids.len() < wanted.len() {
             for (predictions, rows_left) in parts.iter_mut().filter(|(_, rows_left)| *rows_left > 0) {
-                let most = *rows_left;
+                let most = rows_to_read(&buckets, *rows_left);
                 predictions.read_ids(buckets.clone(), most, &mut |rows| {
                     *rows_left = rows_left.saturating_sub(rows.num_rows());
                     for row in 0..rows.num_rows() {

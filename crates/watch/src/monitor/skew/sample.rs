@@ -1,6 +1,6 @@
 //! Draws a sample of predictions without reading all of them. The same log gives the same sample.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use arrow::{
     array::{ArrayRef, AsArray, RecordBatch, UInt32Array},
@@ -26,6 +26,9 @@ const SAMPLED_ROWS: usize = 1_000;
 const SAMPLED_BYTES: usize = 128 << 20;
 /// The most rows of a log that are read for a sample, including those of other versions of the model.
 pub(super) const READ_ROWS: usize = 250_000;
+/// The first bucket is read further. Its rows come in the order of their ids, which usually grow with time, so its start has only the
+/// oldest predictions. This covers 90 days of 2,000 predictions a second.
+const FIRST_BUCKET_ROWS: usize = 16_000_000;
 
 /// The predictions of a sample that have asked the same service.
 pub(super) struct ServiceSample {
@@ -51,7 +54,8 @@ pub(super) fn draw(node: &Node, predictions: &Predictions) -> Result<Vec<Service
     let mut buckets = 0..1_u16;
     let mut read = 0;
     while !buckets.is_empty() && read < READ_ROWS && least.rows.len() < least.capacity {
-        read += predictions.read_buckets(buckets.clone(), READ_ROWS - read, |logged| least.add(&logged))?;
+        let most = rows_to_read(&buckets, READ_ROWS - read);
+        read += predictions.read_buckets(buckets.clone(), most, |logged| least.add(&logged))?;
         buckets = buckets.end..(2 * buckets.end).min(limits::BUCKETS);
     }
 
@@ -68,6 +72,11 @@ pub(super) fn draw(node: &Node, predictions: &Predictions) -> Result<Vec<Service
         samples.push(ServiceSample { served: predictions.plan_of(node, &title)?, names, rows, times });
     }
     Ok(samples)
+}
+
+/// The most rows to read of some buckets, if so many are left of the usual limit.
+pub(super) fn rows_to_read(buckets: &Range<u16>, rows_left: usize) -> usize {
+    if buckets.start == 0 { FIRST_BUCKET_ROWS } else { rows_left }
 }
 
 impl LeastHashes {
