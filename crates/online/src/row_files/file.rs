@@ -160,6 +160,13 @@ impl RowFile {
         self.is_discarded.store(true, Ordering::SeqCst);
     }
 
+    /// Discards it, unless the process only lacked a descriptor to open it.
+    pub(crate) fn note_failed_read(&self, error: &io::Error) {
+        if !lineate_os::is_out_of_descriptors(error) {
+            self.discard_because(error);
+        }
+    }
+
     pub(crate) fn discard_because(&self, error: &dyn std::fmt::Display) {
         // A lookup can still have a file that was deleted on purpose.
         if !self.is_discarded.swap(true, Ordering::SeqCst) {

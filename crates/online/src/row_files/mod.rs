@@ -11,7 +11,7 @@ mod run;
 mod writer;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     path::PathBuf,
     sync::{
@@ -126,13 +126,14 @@ impl RowFiles {
         if !self.has_strays.load(Ordering::SeqCst) {
             return Ok(());
         }
-        let (known, mut has_strays) = (self.all(), false);
+        let known: BTreeSet<PathBuf> = self.all().iter().map(|file| file.path().to_owned()).collect();
+        let mut has_strays = false;
         let entries = unless_missing(fs::read_dir(&self.directory))?;
         for entry in entries.into_iter().flatten() {
             let path = entry?.path();
             let number = path.file_name().and_then(|name| name.to_str()?.parse::<u64>().ok());
             self.next.fetch_max(number.map_or(0, |number| number.saturating_add(1)), Ordering::Relaxed);
-            if known.iter().any(|file| file.path() == path) {
+            if known.contains(&path) {
                 continue;
             }
             match open(self.descriptors.file(path.clone())).filter(|file| self.get(file.id()).is_none()) {
@@ -242,7 +243,7 @@ impl UsableFiles {
             match keys.iter().try_for_each(&mut add) {
                 Ok(()) => read.files.add(file.clone()),
                 Err(error) => {
-                    file.discard_because(&error);
+                    file.note_failed_read(&error);
                     return RowsOfKeys::default();
                 }
             }

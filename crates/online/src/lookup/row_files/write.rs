@@ -123,7 +123,7 @@ impl Online {
                 let mut left_out = KeyTable::default();
                 if let Some(base) = base {
                     let (run, keys) =
-                        base.read_buckets(&buckets).inspect_err(|error| base.discard_because(error))?;
+                        base.read_buckets(&buckets).inspect_err(|error| base.note_failed_read(error))?;
                     sources.push(Arc::new(run));
                     left_out = keys;
                 }
