@@ -1,5 +1,8 @@
 //! A late event of a large key with `over: all` has only the events around it read again.
 
+use std::path::Path;
+
+use lineate_node::Node;
 use lineate_types::{TimestampUs, limits};
 use serde_json::json;
 
@@ -13,10 +16,8 @@ fn event(serial: i64, value: i64) -> String {
     format!("{}\n", json!({"id": "a", "happened": happened, "serial": serial, "value": value}))
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_late_event_reads_no_segment_of_other_times() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let node = open_with(directory.path(), limits::CACHE_BYTES, limits::LOG_BYTES).await.expect("opens");
+async fn open_with_totals(directory: &Path) -> Node {
+    let node = open_with(directory, limits::CACHE_BYTES, limits::LOG_BYTES).await.expect("opens");
     let aggregates = json!([{"name": "total", "sum": "value", "over": ["all"]}]);
     let file = json!({
         "project": "p",
@@ -34,6 +35,29 @@ async fn a_late_event_reads_no_segment_of_other_times() {
         .apply(&tester(), &serde_json::from_value(file).expect("valid"), false)
         .await
         .expect("applies");
+    node
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_load_with_corrections_in_many_parts_leaves_nothing_to_the_next_lookup() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = open_with_totals(directory.path()).await;
+    let ids = ["a".to_owned()];
+    load(&node, (0..80_000).map(|serial| event(serial, 1)).collect()).await;
+    folded(&node).await;
+    assert_eq!(values(&look(&node, &ids).await), [Some(80_000)]);
+
+    load(&node, (0..20).map(|number| event(4_000 * number, 2)).collect()).await;
+    folded(&node).await;
+    overwrite(&segments(&node), directory.path());
+    assert_eq!(values(&look(&node, &ids).await), [Some(80_020)]);
+    node.shutdown().await.expect("stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_event_reads_no_segment_of_other_times() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = open_with_totals(directory.path()).await;
     load(&node, (0..100).map(|number| event(2 * number, 1)).collect()).await;
     let earliest = segments(&node);
     load(&node, (100..20_000).map(|number| event(2 * number, 1)).collect()).await;

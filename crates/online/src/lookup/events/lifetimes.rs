@@ -22,6 +22,8 @@ use crate::{
 const FEW_OLD_ROWS: usize = 64;
 /// The same for a key whose fold has parts. Rows behind that fold outdate their parts.
 const FEW_OLD_ROWS_OF_LARGE_KEY: usize = 8_192;
+/// A load leaves at most so many outdated parts of a key to the next lookup. With more, the key is read anew.
+const FEW_OUTDATED_PARTS: usize = 8;
 /// Rows that are not folded yet take about this fraction of the memory, at most.
 const UNFOLDED_SHARE: usize = 32;
 /// The fewest rows that are read from a run at a time.
@@ -73,7 +75,15 @@ impl Online {
                 false => read.push(key),
             }
         }
-        self.merge_events(table, source, keys, offered.into_iter(), Origin::Change(change))?;
+        self.merge_events(table, source, keys, offered.iter().copied(), Origin::Change(change))?;
+        // A few rows can be spread over the whole past of a key, which a lookup should not have to read.
+        for key in offered.into_iter().filter_map(|position| keys.keys().get(position)) {
+            let outdated = table.read().count_outdated_parts(key.bytes, self.hot().hash(key.bytes));
+            if outdated > FEW_OUTDATED_PARTS {
+                read.push(key);
+            }
+        }
+        read.sort_unstable();
         for some in read.chunks(limits::LOAD_KEYS) {
             let reserve = |key: &KeyRef<'_>| {
                 table.write().reserve_for_change(key.bytes, self.hot().hash(key.bytes), change)

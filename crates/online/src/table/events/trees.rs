@@ -169,6 +169,12 @@ impl EventTrees {
         self.entry(key, hash).is_some_and(|entry| entry.state == State::Loaded && entry.tree.has_parts())
     }
 
+    /// How many parts of the fold of a key lack a row that a lookup can ever see.
+    pub(crate) fn count_outdated_parts(&self, key: &[u8], hash: u64) -> usize {
+        let last_lookup = TimestampUs(i64::MAX - 1);
+        self.entry(key, hash).map_or(0, |entry| entry.tree.outdated_parts(last_lookup).len())
+    }
+
     /// Returns the tree of a key if it has outdated parts at a time, and has followed all changes.
     pub(crate) fn outdated(
         &self,
