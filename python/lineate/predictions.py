@@ -347,9 +347,9 @@ class _Writer:
 
 def _new_id() -> str:
     """A UUID of version 7. It begins with the time, so a governed log need not search old segments for it."""
-    milliseconds = time.time_ns() // 1_000_000
-    variant_and_random = uuid.uuid4().int % (1 << 76)
-    return str(uuid.UUID(int=milliseconds << 80 | 7 << 76 | variant_and_random))
+    milliseconds = f"{time.time_ns() // 1_000_000:012x}"
+    after_version = str(uuid.uuid4())[15:]
+    return f"{milliseconds[:8]}-{milliseconds[8:]}-7{after_version}"
 
 
 def _positions(rows: Iterable[int], entities: int) -> Sequence[int]:

@@ -5,6 +5,7 @@ import contextlib
 import datetime
 import json
 import re
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
@@ -259,6 +260,19 @@ def test_a_monitor_judges_what_was_logged_over_json(shop, users, state):
         shop.post("/v1/predictions", receipt=lookup["receipt"], outputs=[0.5] * ITEMS)
     (result,) = shop.store.check(f"model:{name}@production", at=START + 4 * DAY).results
     assert {one.column: one.state for one in result.findings}["users__age"] == state, result
+
+
+def test_new_ids_begin_with_their_time(shop):
+    log = shop.store.log_predictions(shop.model("timed", "people"))
+    entities = [{"user_id": 7}] * 2
+    lookup = shop.post("/v1/lookup/model:timed", entities=entities, receipt=True)
+    ids = shop.post("/v1/predictions", receipt=lookup["receipt"], outputs=[0.5] * 2)["prediction_ids"]
+    ids += log.add(shop.store.get("people", entities), [0.5] * 2)
+    log.flush()
+    assert len(set(ids)) == 4 and shop.logged("timed", "prediction_id") == sorted((one,) for one in ids)
+    for one in map(uuid.UUID, ids):
+        time = datetime.datetime.fromtimestamp((one.int >> 80) / 1000, datetime.UTC)
+        assert one.version == 7 and abs(datetime.datetime.now(datetime.UTC) - time) < DAY
 
 
 def test_a_request_takes_effect_once_also_at_the_same_time_and_while_the_log_grows(shop):

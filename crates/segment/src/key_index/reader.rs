@@ -26,7 +26,7 @@ use crate::{
 const READ_BYTES: u64 = 256 * 1024;
 /// An index gets its filter when it was asked for so many keys. Fewer are not worth reading it.
 const KEYS_BEFORE_FILTER: usize = 256;
-/// An index with more keys gets no Bloom filter. Compaction bounds the number of smaller ones, and so their memory.
+/// An index with more keys gets no Bloom filter. So a filter takes at most 2.8 MB, until its index is closed.
 const BLOOM_KEYS: u64 = 2 * 1024 * 1024;
 
 /// An open key index. Cheap to share; a lookup reads one block.
