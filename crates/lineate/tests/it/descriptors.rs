@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use lineate_harness::Deadline;
 use serde_json::json;
 
 use crate::program::{Place, run_in, serve_limited};
@@ -31,6 +32,51 @@ fn rows(minute: u32) -> String {
             .expect("writes");
     }
     text
+}
+
+#[test]
+fn a_server_has_more_row_files_than_descriptors() {
+    const VIEWS: usize = 17;
+    let place = Place::new();
+    let mut views = Vec::new();
+    let mut features = Vec::new();
+    for number in 0..VIEWS {
+        let name = format!("view{number}");
+        features.push(format!("{name}.value"));
+        let columns = json!([{"name": "value", "type": "int64"}]);
+        views.push(json!({"name": name, "entity": "thing", "event_time": "happened", "features": columns}));
+    }
+    let entities = json!([{"name": "thing", "keys": [{"name": "id", "type": "int64"}]}]);
+    let services = json!([{"name": "every", "features": features}]);
+    let definitions = json!({"project": "p", "entities": entities, "views": views, "services": services});
+    place.write("views.yaml", &definitions.to_string());
+    place.write("settings.yaml", "data_dir: store\nlisten: 127.0.0.1:0\ncache_bytes: 16KiB\n");
+    let mut text = "id,happened,value\n".to_owned();
+    for key in 0..KEYS {
+        writeln!(text, "{key},2024-01-01T00:00:00Z,{key}").expect("writes");
+    }
+    place.write("rows.csv", &text);
+
+    let serving = serve_limited(place.path(), &["--config", "settings.yaml"], DESCRIPTORS);
+    let run = |line: &str| {
+        let arguments: Vec<&str> =
+            line.split(' ').chain(["--addr", &serving.address, "--format", "json"]).collect();
+        run_in(place.path(), &arguments, "").json()
+    };
+    run("apply views.yaml");
+    for number in 0..VIEWS {
+        run(&format!("ingest view{number} rows.csv"));
+    }
+    let deadline = Deadline::start();
+    while std::fs::read_dir(place.path().join("store/tmp/rows")).map_or(0, Iterator::count) < 16 * VIEWS {
+        deadline.pause("a row file for each view and range");
+    }
+    let found = run("get every --entity id=7");
+    for number in 0..VIEWS {
+        assert_eq!(found["entities"][0]["features"][format!("view{number}__value")]["value"], 7);
+    }
+    let log = serving.process.stop().expect("ends in order");
+    assert!(!log.contains("row file"), "{log}");
 }
 
 #[test]
