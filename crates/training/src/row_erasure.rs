@@ -731,8 +731,10 @@ fn with_erased_queries(node: &Node, erasure: u64) -> Result<Vec<Hash>> {
     let Some((began, agent, order)) = known else { return Ok(Vec::new()) };
     let later: Vec<Record> = {
         let meta = node.meta().read();
-        let entries =
-            meta.ledger().entries_of(record::Kind::Erasure).filter(|entry| entry.commit_time > began);
+        let newest_first = (0..meta.ledger().size()).rev().filter_map(|seq| meta.ledger().entry_at(seq));
+        let entries = newest_first
+            .take_while(|entry| entry.commit_time > began)
+            .filter(|entry| entry.kind == record::Kind::Erasure);
         entries.map(|entry| meta.ledger().record_of(&entry)).collect::<std::result::Result<_, _>>()?
     };
     // The erasure of a query seals the order again. That of old hashes does not.

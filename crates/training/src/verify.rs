@@ -376,12 +376,18 @@ pub(crate) fn erasure_since(
     except: &[u64],
 ) -> Result<Option<TimestampUs>> {
     let erasures = node.rows().read().erasures().clone();
+    let last_loss = node.rows().read().history(history).and_then(|rows| rows.erased).map(|erased| erased.at);
     let meta = node.meta().read();
     let views = meta.catalog().every_view().filter(|view| view.history == history);
     let views: Vec<Hash> = views.filter_map(|view| meta.view_record(view.id)).collect();
     let is_of_history = |record: &Record| matches!(record, Record::Load(record::Load { view, .. }) | Record::Seal(record::Seal { view, .. }) if views.contains(view));
     let numbers = (0..=erasures.begun()).filter(|number| !except.contains(number));
+    let is_stored = meta.catalog().views().any(|view| view.history == history);
     for erasure in numbers.filter_map(|number| erasures.get(number)) {
+        // It took nothing from the history, so its records need not be read. A removed history forgets its last loss.
+        if is_stored && erasure.is_done && last_loss < Some(erasure.began) {
+            continue;
+        }
         if !(only_unfinished && erasure.is_done)
             && erasure.rows_gone.is_none_or(|gone| gone > since)
             && meta
@@ -477,6 +483,7 @@ mod tests {
             further_sources: None,
             parts: None,
             download: None,
+            label_times: None,
         };
         let (version, created, record) = (3, TimestampUs(0), Hash::of(b"record"));
         let mut dataset = DatasetState {

@@ -5,6 +5,7 @@
 //! of old rows have their own tasks, so that they do not delay the others.
 
 mod compaction;
+mod dataset_retention;
 mod delta_tables;
 mod erasure;
 mod event_copies;
@@ -21,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use compaction::Compactor;
 pub use compaction::{CompactionBounds, CompactionSize};
+pub(crate) use dataset_retention::DatasetRetention;
 pub use delta_tables::LinkedTable;
 pub(crate) use delta_tables::{DeltaTables, SegmentPlace};
 pub use erasure::located_rows::LocatedInView;
@@ -65,6 +67,7 @@ pub(crate) struct Background {
     pub(crate) sealer: Sealer,
     pub(crate) compactor: Compactor,
     pub(crate) old_row_remover: OldRowRemover,
+    pub(crate) dataset_retention: DatasetRetention,
     pub(crate) row_eraser: RowEraser,
     pub(crate) copy_filler: CopyFiller,
     pub(crate) scrubber: Scrubber,
@@ -85,6 +88,7 @@ impl Background {
         let (sealer, compactor) = (Sealer::new(replica.clone()), Compactor::new(replica.clone()));
         let old_row_remover = OldRowRemover::new(replica.clone(), sealer.clone(), compactor.clone());
         let row_eraser = RowEraser::new(replica.clone(), sealer.clone(), compactor.clone());
+        let dataset_retention = DatasetRetention::new(replica.clone(), row_eraser.clone());
         let copy_filler = CopyFiller::new(replica.clone(), sealer.clone(), running);
         let scrubber = Scrubber::new(replica.clone(), files);
         let object_mover = ObjectMover::new(replica.clone(), objects);
@@ -93,6 +97,7 @@ impl Background {
             sealer,
             compactor,
             old_row_remover,
+            dataset_retention,
             row_eraser,
             copy_filler,
             scrubber,
@@ -106,7 +111,8 @@ impl Background {
     pub(crate) async fn run(self, stop: CancellationToken) {
         let changes = Changes::default();
         let compacting = self.compactor.clone().run(&changes.manifests, stop.clone());
-        let removing = self.old_row_remover.clone().run(&changes.definitions, stop.clone());
+        let removing =
+            self.old_row_remover.clone().run(&self.dataset_retention, &changes.definitions, stop.clone());
         let scrubbing = self.scrubber.clone().run(stop.clone());
         let moving = self.object_mover.clone().run(stop.clone());
         let linking = self.delta_tables.clone().run(stop.clone());

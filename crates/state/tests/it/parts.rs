@@ -5,6 +5,7 @@ use lineate_ledger::{
     Commitment, Record,
     record::{File, Parts},
 };
+use lineate_segment::segment::TimeRange;
 use lineate_state::{
     command::{
         Command, CreateDataset, DatasetErasure, FileDraft, RemainingDataset, Remove, Reply, Request,
@@ -138,6 +139,19 @@ fn a_file_that_an_erasure_keeps_is_not_replaced() {
     let request =
         Request { agent: hash(90), position: None, command: erase(step), texts: None, erasures: None };
     assert_eq!(request.replaced_files().collect::<Vec<_>>(), [hash(43), hash(63)]);
+}
+
+#[test]
+fn the_times_of_labels_need_level_16_and_follow_the_download() {
+    let label_times = Some(TimeRange { min: TimestampUs(1), max: TimestampUs(2) });
+    let draft = CreateDataset { label_times, ..in_two_files() };
+    let command = Command::CreateDataset(draft.clone());
+    assert!(line("command", &command).trim_end().ends_with("4040820102"));
+    let mut host = Host::new();
+    raise(&mut host, Level::PARTS);
+    assert!(refusal(host.apply(command)).to_string().contains("level"));
+    raise(&mut host, Level::AGEING);
+    assert_eq!(created(&mut host, draft).draft.label_times, label_times);
 }
 
 #[test]

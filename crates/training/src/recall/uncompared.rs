@@ -21,7 +21,10 @@ use lineate_node::{
     api::Freshness,
     impact::{self, Doubt, Impact, Origin},
 };
-use lineate_state::{catalog::watches::holds_rows_of, meta::DatasetState};
+use lineate_state::{
+    catalog::watches::holds_rows_of,
+    meta::{DatasetReach, DatasetState, Meta, Withdrawal},
+};
 use lineate_types::{
     DurationUs, Hash, HistoryId, TimestampUs, VersionedName, ViewDefinition, ViewId, limits,
 };
@@ -128,6 +131,14 @@ fn held_for(view: &ViewDefinition) -> String {
 fn is_corrected(view: &ViewDefinition, corrections: &Corrections) -> bool {
     view.project == corrections.project
         && (view.name == corrections.view || holds_rows_of(view) == Some(corrections.view.as_str()))
+}
+
+/// Whether a withdrawal may take rows that the labels of a training set can see.
+fn takes_rows_within(meta: &Meta, withdrawal: &Withdrawal, reach: &DatasetReach) -> bool {
+    withdrawal.spans.get(&reach.history).into_iter().flatten().any(|span| {
+        let load = meta.load_committed_at(reach.history, span.first).filter(|_| span.first == span.last);
+        load.is_none_or(|(_, load)| reach.overlaps(meta.event_times_of(reach.history, &load.record)))
+    })
 }
 
 impl Search {
@@ -383,8 +394,16 @@ impl Search {
         let (read, snapshot) = (self.histories_of(dataset)?, dataset.draft.snapshot);
         let (after, up_to) = (self.corrections.after.max(snapshot), self.corrections.up_to);
         let meta = self.node.meta().read();
+        let reaches = meta.reaches_of(dataset);
         let has_changed = |RowsOfView { view, arrivals }: &RowsOfView| {
             let mut withdrawals = meta.withdrawals().iter().filter(|one| after < one.at && one.at <= up_to);
+            // The walks have found what reaches it through a refresh.
+            if let Some(reaches) = &reaches {
+                return reaches.iter().filter(|reach| reach.history == view.history).any(|reach| {
+                    arrivals.are_within(&meta, reach)
+                        || withdrawals.clone().any(|one| takes_rows_within(&meta, one, reach))
+                });
+            }
             read.contains_key(&view.history)
                 && (arrivals.last().is_some_and(|last| last > snapshot)
                     || withdrawals.any(|one| one.spans.contains_key(&view.history)))
@@ -397,7 +416,16 @@ impl Search {
     /// Whether a training set reads further rows that arrived after it, and that one of its labels can see.
     fn reason_of_further_rows(&self, dataset: &DatasetState) -> Result<Option<String>> {
         let read = self.histories_of(dataset)?;
-        let late = self.further.iter().filter_map(|rows| {
+        let reaches = self.node.meta().read().reaches_of(dataset);
+        // A refresh keeps its time if it is computed again, and the walks have found the refreshes that would read it.
+        let is_unseen_refresh = |rows: &FurtherRows| {
+            let Some(reaches) = &reaches else { return false };
+            let meta = self.node.meta().read();
+            let mut of_history = reaches.iter().filter(|reach| reach.history == rows.history);
+            meta.refreshes(rows.history).is_some()
+                && !of_history.any(|reach| rows.arrivals.are_within(&meta, reach))
+        };
+        let late = self.further.iter().filter(|rows| !is_unseen_refresh(rows)).filter_map(|rows| {
             let ahead = *read.get(&rows.history)?;
             Some((rows.arrivals.earliest_after(dataset.draft.snapshot)?.saturating_sub(ahead), &rows.reason))
         });
@@ -425,7 +453,7 @@ impl Search {
 
     fn has_label_from(&self, dataset: &DatasetState, earliest: TimestampUs) -> Result<bool> {
         if !dataset.has_stored_rows() {
-            return Ok(true);
+            return Ok(dataset.draft.label_times.is_none_or(|labels| earliest <= labels.max));
         }
         let draft = &dataset.draft.spine;
         self.node.files().ensure_intact(&draft.physical)?;

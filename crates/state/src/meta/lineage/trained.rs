@@ -113,6 +113,9 @@ impl Meta {
         if draft.parts.is_some() {
             self.check_level(Level::PARTS, "a training set in parts")?;
         }
+        if draft.label_times.is_some() {
+            self.check_level(Level::AGEING, "recording the times of labels")?;
+        }
         if draft.download.is_some() {
             self.check_level(Level::PARTS, "the hash of a download")?;
         }
