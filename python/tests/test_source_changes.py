@@ -241,22 +241,53 @@ def test_only_an_insertion_brings_an_erased_person_back(topic):
     assert topic.rows("SELECT amount FROM v__history") == [(6,), (7,)]
 
 
-def test_an_erased_event_with_a_later_time_is_left_out_or_doubted_once(topic: Topic) -> None:
-    topic.follow("format: json", EVENTS)
-    topic.send(row(1, 5), 1)
+def erase_first_customer(topic: Topic) -> int:
+    """Returns a second after the erasure."""
     topic.wait()
     words = ["erase", "--entity", "customer=1", "--order", "case 7", "--yes"]
     subprocess.run([binary(), "--addr", topic.store.address, *words], check=True, timeout=DEADLINE_S)
-    later = int(datetime.datetime.now().timestamp()) - START_MS // 1000 + 1
+    return int(datetime.datetime.now().timestamp()) - START_MS // 1000 + 1
+
+
+def test_an_erased_event_cannot_move_but_its_customer_can_come_back(topic: Topic) -> None:
+    topic.follow("format: json", EVENTS)
+    topic.send(row(1, 5), 1)
+    later = erase_first_customer(topic)
     topic.send(row(1, 5, made=time(later).isoformat()), later)
+    topic.send(row(1, 6, later, number=2), later)
     assert not topic.wait().doubt
-    assert topic.rows("SELECT amount FROM v__history") == []
+    assert topic.rows("SELECT amount FROM v__history") == [(6,)]
+
+
+def test_a_customer_who_was_deleted_and_then_erased_can_be_inserted_again(topic: Topic) -> None:
+    topic.follow("changes: debezium")
+    topic.change("c", 1, after=row(1, 5), key={"id": 1})
+    topic.change("d", 2, before=row(1, 5), key={"id": 1})
+    later = erase_first_customer(topic)
+    topic.change("c", later, after=row(1, 6, later), key={"id": 1})
+    assert not topic.wait().doubt
+
+
+def test_the_first_upsert_of_an_erased_state_is_a_doubt(topic: Topic) -> None:
+    topic.follow("changes: upsert")
+    topic.send(row(1, 5), 1)
+    later = erase_first_customer(topic)
     # The doubt outlasts the next batch.
     for key in (1, 2):
         topic.send(row(key, 5, later), later)
         assert "an erased key" in topic.wait().doubt
     topic.store.resume_source("v", accept_gap=True)
-    topic.send(row(1, 6, later, number=2), later)
+    topic.send(row(1, 6, later), later)
+    assert not topic.wait().doubt
+
+
+def test_loaded_rows_and_further_snapshots_are_no_second_rows(topic: Topic) -> None:
+    topic.store.apply(DEFINITIONS.replace("VIEW source: {connection: c, topic: t, SOURCE},", ""), quiet=True)
+    topic.store.push("v", [row(1, 5), row(2, 6)])
+    topic.follow("changes: debezium")
+    for op, second, amount in [("c", 1, 5), ("r", 2, 6), ("r", 3, 7)]:
+        for key in (1, 2):
+            topic.change(op, second, after=row(key, amount), key={"id": key})
     assert not topic.wait().doubt
 
 
@@ -285,7 +316,9 @@ def test_a_second_row_under_the_key_of_its_entity_is_a_doubt(topic: Topic, op: s
         topic.change("d", 2, before=row(1, 5), key=key)
         topic.change("c", 2, after=row(1, 6), key=key)
         assert not topic.wait().doubt
-    topic.change(op, 3, after=row(1, 7), key=key)
+    # The rows of a snapshot are only compared within a batch.
+    for amount in [7] if op == "c" else range(7, 17):
+        topic.change(op, 3, after=row(1, amount), key=key)
     assert "got a second row" in (topic.wait().doubt or "")
 
 

@@ -267,11 +267,19 @@ def test_held_rows_that_can_hide_deletions_are_a_doubt(database):  # noqa: F811
 
 
 def test_an_erased_event_that_moves_to_a_new_file_is_a_doubt(lake):  # noqa: F811
-    pq.write_table(rows({-72: 10}), lake.directory / "resent-1.parquet")
-    with Followed(lake.store, "resent", {"connection": "lake", "files": "resent-*"}, N, identity=["n"]) as view:
+    def put(number: int, event: int, at: dt.datetime, known: dt.datetime) -> None:
+        table = pa.table({"id": [-72], "n": [event], "at": [at], "known": [known]})
+        pq.write_table(table, lake.directory / f"resent-{number}.parquet")
+
+    put(1, 10, AT, AT)
+    source = {"connection": "lake", "files": "resent-*"}
+    with Followed(lake.store, "resent", source, N, identity=["n"], created_time="known") as view:
         view.wait()
         view.erase(-72)
-        pq.write_table(rows({-72: 10}, at=[dt.datetime.now(dt.timezone.utc)]), lake.directory / "resent-2.parquet")
+        now = dt.datetime.now(dt.timezone.utc)
+        put(2, 11, now, now)
+        assert not view.wait().doubt
+        put(3, 10, now, AT)
         assert "an erased key" in (view.wait().doubt or "")
 
 

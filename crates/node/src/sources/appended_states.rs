@@ -84,7 +84,13 @@ impl SourceWriter<'_> {
             states.rows.iter().map(|(key, row)| ((key.clone(), Vec::<Value>::new()), *row)).collect();
         let changes = vec![RowChange::new(ChangeKind::Insert, TimestampUs::MAX); rows.len()];
         let erased = self.node.replica().erased_keys().await?.of_entity(&view.project, &view.entity);
-        let known = self.known_versions(&rows, &changes, &erased).await?;
+        // A deletion before the row of its key is wanted, too, since the rest of the load can have earlier rows.
+        let earliest = states.rows.values().map(|row| row.event_time).min().unwrap_or(i64::MIN);
+        let sought: Vec<_> = rows
+            .iter()
+            .map(|(name, row)| (name.clone(), RowVersion { event_time: earliest, ..*row }))
+            .collect();
+        let known = self.known_versions(&sought, &changes, &erased).await?;
         let deleted = rows.into_iter().filter_map(|(name, row)| {
             let deletion = known.get(&name)?.latest().filter(|latest| latest.is_deleted)?;
             Some((name.0, deletion.event_time > row.event_time))

@@ -64,7 +64,7 @@ impl SourceWriter<'_> {
 
     /// Does all to a batch that depends on the stored rows. Returns the doubts that must be committed with it.
     pub(super) async fn complete_batch(
-        &mut self,
+        &self,
         batch: &mut Converted,
         is_retry: bool,
     ) -> Result<BTreeSet<LastingDoubt>> {
@@ -73,9 +73,10 @@ impl SourceWriter<'_> {
         if stores_doubts && !is_retry && self.has_second_row(batch).await? {
             doubts.insert(LastingDoubt::SecondRow);
         }
+        self.skip_moved_erased_events(batch).await?;
         self.date_repeated_times(batch).await?;
-        self.reconcile(batch, is_retry).await?;
-        if stores_doubts && self.screen_returning_keys(batch).await? {
+        let may_restore_erased = self.reconcile(batch, is_retry).await?;
+        if stores_doubts && may_restore_erased {
             doubts.insert(LastingDoubt::ErasedEvent);
         }
         Ok(doubts)

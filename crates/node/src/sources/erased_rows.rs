@@ -26,16 +26,11 @@ use crate::{
 const ERASED_KEY: &str = "its key was erased, and the table was not seen without it since; delete the row from the table; if the \
                           person has come back, insert it again after `lineate source wait`";
 
-/// The most keys of which a writer remembers that they have come back. Others are looked up for each batch.
-const RETURNED_KEYS: usize = 16_384;
-
 /// An erased key in a row, as its own key or as a second one.
 struct ErasedMention {
     row: usize,
     /// The row's own key.
     key: EntityKey,
-    /// Stands for the erased key in any row.
-    tag: Hash,
     /// Stands for the erased key in the row with this key and id, whatever its times and values.
     name: Hash,
     /// The same with the values of the row.
@@ -264,44 +259,25 @@ impl SourceWriter<'_> {
         batch.take_rows(&Vec::from_iter(staying))
     }
 
-    /// Leaves out the events in a topic that were known before the erasure of a key. Returns whether another row brings an erased key
-    /// back. Its old values are gone, so only an operator can tell a moved or refilled row from a person who has come back.
-    pub(super) async fn screen_returning_keys(&mut self, batch: &mut Converted) -> Result<bool> {
+    /// Leaves out the events in a topic that were known before the erasure of a key, and have got a later event time.
+    pub(super) async fn skip_moved_erased_events(&self, batch: &mut Converted) -> Result<()> {
         let view = &self.targets.newest;
-        let source = &self.stored.source;
-        // Otherwise, a message with a later event time is a new row.
-        let may_repeat_rows = source.changes.is_some() || !id_positions(view).is_empty();
-        if !may_repeat_rows || !matches!(source.origin, Origin::Topic { .. }) {
-            return Ok(false);
+        let is_topic = matches!(self.stored.source.origin, Origin::Topic { .. });
+        if !is_topic || view.identity.is_none() || view.created_time.is_none() {
+            return Ok(());
         }
         let erased = self.node.replica().erased_keys().await?.of_view(self.node.replica(), view);
-        let Some(rows) = batch.rows.first() else { return Ok(false) };
-        let mut mentions = mentions_in(rows, view, &erased)?;
-        mentions.retain(|mention| !mention.is_covered);
-        let is_event = view.identity.is_some();
-        let old: BTreeSet<usize> = mentions
+        let Some(rows) = batch.rows.first() else { return Ok(()) };
+        let moved: BTreeSet<usize> = mentions_in(rows, view, &erased)?
             .iter()
-            .filter(|mention| is_event && mention.was_known)
+            .filter(|mention| mention.was_known && !mention.is_covered)
             .map(|mention| mention.row)
             .collect();
-        if !old.is_empty() {
-            let staying: Vec<usize> = (0..rows.num_rows()).filter(|row| !old.contains(row)).collect();
-            batch.take_rows(&staying)?;
+        if moved.is_empty() {
+            return Ok(());
         }
-
-        // Only the first row since an erasure is doubted.
-        mentions.retain(|mention| {
-            !(mention.is_deletion
-                || old.contains(&mention.row)
-                || self.returned_keys.contains(&(mention.tag, mention.erased_at)))
-        });
-        let returned = self.returned(&mentions).await?;
-        for mention in &mentions {
-            if returned.contains(&mention.tag) && self.returned_keys.len() < RETURNED_KEYS {
-                self.returned_keys.insert((mention.tag, mention.erased_at));
-            }
-        }
-        Ok(mentions.iter().any(|mention| !returned.contains(&mention.tag)))
+        let staying: Vec<usize> = (0..rows.num_rows()).filter(|row| !moved.contains(row)).collect();
+        batch.take_rows(&staying)
     }
 
     /// Whether a watched file has a new event of an erased key, which can be an old one at a later time. Internal.
@@ -312,7 +288,9 @@ impl SourceWriter<'_> {
     pub async fn may_move_erased_event(&self, file: &SourceFile) -> Result<bool> {
         let view = &self.targets.newest;
         let may_move = view.identity.is_some() && self.stored.source.changes.is_none();
-        if !may_move || self.count_erasures().await? == 0 {
+        // A new file brings the events of people who come back. Only a created time can show that one of them is old.
+        let may_state_times = view.created_time.is_some() && view.known_after().is_none();
+        if !may_move || !(file.is_again || may_state_times) || self.count_erasures().await? == 0 {
             return Ok(false);
         }
         let erased = self.node.replica().erased_keys().await?.of_view(self.node.replica(), view);
@@ -320,17 +298,11 @@ impl SourceWriter<'_> {
         let searching = async move {
             while let Some(rows) = batches.recv().await {
                 let mut mentions = mentions_in(&rows, view, &erased)?;
-                mentions.retain(|mention| !mention.is_covered && !mention.is_deletion);
+                mentions.retain(|mention| {
+                    !mention.is_covered && !mention.is_deletion && (file.is_again || mention.was_known)
+                });
                 let returned = self.returned(&mentions).await?;
-                // Once a person has come back, new files bring their new events.
-                let is_expected = |mention: &ErasedMention| {
-                    returned.contains(if file.is_again || mention.was_known {
-                        &mention.name
-                    } else {
-                        &mention.tag
-                    })
-                };
-                if !mentions.iter().all(is_expected) {
+                if mentions.iter().any(|mention| !returned.contains(&mention.name)) {
                     return Ok::<_, Error>(true);
                 }
             }
@@ -340,14 +312,14 @@ impl SourceWriter<'_> {
         if is_found? { Ok(true) } else { read.map(|()| false) }
     }
 
-    /// Those tags, names and contents of some mentions that a version has in a row from after the erasure.
+    /// Those names and contents of some mentions that a version has in a row from after the erasure.
     async fn returned(&self, mentions: &[ErasedMention]) -> Result<BTreeSet<Hash>> {
         let mut keys: Vec<EntityKey> = Vec::new();
         let mut sought: BTreeSet<Hash> = BTreeSet::new();
         for mention in mentions {
             if !mention.is_covered {
                 keys.push(mention.key.clone());
-                sought.extend([mention.tag, mention.name, mention.content]);
+                sought.extend([mention.name, mention.content]);
             }
         }
         let mut returned = BTreeSet::new();
@@ -376,7 +348,7 @@ impl SourceWriter<'_> {
                         // An unfinished erasure has not removed the earlier rows yet.
                         if !mention.is_covered && !mention.is_deletion {
                             found.extend(
-                                [mention.tag, mention.name, mention.content]
+                                [mention.name, mention.content]
                                     .into_iter()
                                     .filter(|hash| sought.contains(hash)),
                             );
@@ -473,7 +445,6 @@ fn mentions_in(
         mentions.push(ErasedMention {
             row,
             key,
-            tag,
             name,
             content: hash_with(name, rows, &features, row),
             erased_at: erasure.until,

@@ -47,12 +47,14 @@ pub(super) type RowName = (EntityKey, Vec<serde_json::Value>);
 impl SourceWriter<'_> {
     /// Gives changes the times at which they replace their rows. Leaves out or rejects those that have nothing to replace. All earlier
     /// batches must be committed. The messages of a retry are older than what the view has, so they are not made to win.
-    pub(super) async fn reconcile(&self, batch: &mut Converted, is_retry: bool) -> Result<()> {
+    ///
+    /// Returns whether an erased key gets a state that may be its old one.
+    pub(super) async fn reconcile(&self, batch: &mut Converted, is_retry: bool) -> Result<bool> {
         if batch.changes.iter().all(|change| change.kind == ChangeKind::Plain) {
-            return Ok(());
+            return Ok(false);
         }
         self.skip_erased_second_keys(batch).await?;
-        let Some(rows) = batch.rows.first() else { return Ok(()) };
+        let Some(rows) = batch.rows.first() else { return Ok(false) };
         let view = &self.targets.newest;
         let erased = self.node.replica().erased_keys().await?.of_entity(&view.project, &view.entity);
         let rows = named_versions(&rows.project(&compared_columns(view))?, view)?;
@@ -77,7 +79,7 @@ impl SourceWriter<'_> {
         let has_rivals = batch.changes.iter().any(|change| change.may_be_replaced);
         let mut known = self.known_versions(&rows, &batch.changes, &erased).await?;
         if known.is_empty() {
-            return Ok(());
+            return Ok(false);
         }
 
         let may_move_states = changes.is_some() && !is_retry && !is_timed_by_source(view);
@@ -85,6 +87,7 @@ impl SourceWriter<'_> {
         let earlier_deletions =
             self.committed_fields().and_then(|fields| fields.erased_deletions).unwrap_or_default();
         let truncated_at = if is_debezium && !is_event { self.last_truncation() } else { None };
+        let mut may_restore_erased = false;
         let mut order: Vec<usize> = Vec::with_capacity(rows.len());
         let mut edits: Vec<(RowVersion, RowVersion)> = Vec::with_capacity(rows.len());
         // The position of the message that has written the latest version of a row.
@@ -125,6 +128,14 @@ impl SourceWriter<'_> {
                     batch.rejected.push((position, refilled_row(sent, now)));
                     continue;
                 }
+                // An upsert can be an update. An insertion can be a refill, if the table had erased states after this erasure.
+                let was_in_table = earlier_deletions
+                    .iter()
+                    .chain(&batch.erased_deletions)
+                    .any(|time| *time > erasure.until.0);
+                let may_be_old = change.kind == ChangeKind::Upsert || (is_debezium && was_in_table);
+                let is_stored = !erasure.covers_late(TimestampUs(row.event_time));
+                may_restore_erased |= may_be_old && is_stored && !is_event && !is_back;
             }
             if change.must_be_known && versions.latest().is_none() {
                 batch.rejected.push((position, batch.sent.reject(position, UNKNOWN_ROW.to_owned(), now)?));
@@ -181,7 +192,7 @@ impl SourceWriter<'_> {
         for (view, rows) in self.views().zip(&mut batch.rows) {
             *rows = edited(rows, &ViewSchema::of(view), &edits)?;
         }
-        Ok(())
+        Ok(may_restore_erased)
     }
 
     /// When the table of a topic was last truncated, by the committed position.

@@ -11,7 +11,7 @@ use foldhash::{HashMap, HashSet, fast::RandomState};
 use lineate_segment::{
     run::{HashedKey, OpenRun},
     schema::{EntityKeys, ViewSchema},
-    segment::TimeRange,
+    segment::SegmentInfo,
 };
 use lineate_types::{EventIdentity, Hash, KeyType, TimestampUs, ViewDefinition};
 
@@ -29,9 +29,11 @@ use crate::{
 
 /// The times of messages are whole milliseconds.
 const MILLISECOND: i64 = 1_000;
-/// The microseconds in which a created time ends if this module has chosen it. That tells a row which returns to its first values from
-/// an old message which is sent again after a correction with a created time of its own.
+/// The microseconds in which the created time of a further version ends if, and only if, it is that of its message.
+/// `docs/design/sources.md` says why the stored row must show that.
 const DATED_MARK: i64 = 7;
+/// So many rows of a key in memory are compared with an event time. If all are later, the row is sought like a sealed one.
+const COMPARED_ROWS: usize = 32;
 
 impl SourceWriter<'_> {
     /// Dates those rows of a batch that would otherwise alter labels from before their messages. All earlier batches must be committed.
@@ -62,12 +64,15 @@ impl SourceWriter<'_> {
         let schema = ViewSchema::of(view);
         let Some(column) = schema.created_time() else { return Ok(()) };
         let stated = rows.column(column).as_primitive::<TimestampMicrosecondType>();
-        let has_past = stated.iter().zip(sent).any(|(time, sent)| time.is_some_and(|time| time < sent.0));
+        let may_change = stated
+            .iter()
+            .zip(sent)
+            .any(|(time, sent)| time.is_some_and(|time| time < sent.0 || has_mark(TimestampUs(time))));
         // With a delay, readers keep corrections from earlier labels.
-        if !has_past || view.known_after().is_some() || view.identity == Some(EventIdentity::Row) {
+        if !may_change || view.known_after().is_some() || view.identity == Some(EventIdentity::Row) {
             return Ok(());
         }
-        let RivalMarks { in_view, anywhere } = self.mark_rivals(view, rows)?;
+        let RivalMarks { in_view, anywhere } = self.mark_rivals(view, rows, stated)?;
         if !anywhere.contains(&true) {
             return Ok(());
         }
@@ -100,7 +105,7 @@ impl SourceWriter<'_> {
             let values = hash_of_values(rows, &schema, *row);
             let created = known_at(versions, TimestampUs(stated.value(*row)), values, sent[*row]);
             times[*row] = Some(created.0);
-            let rank = uncommitted_rank(TimestampUs(event_times.value(*row)), created);
+            let rank = uncommitted_rank(TimestampUs(event_times.value(*row)), created, *row);
             add_version(versions, ValuedVersion { rank, values, is_deleted: deleted.value(*row) });
         }
         let mut columns = rows.columns().to_vec();
@@ -110,7 +115,12 @@ impl SourceWriter<'_> {
     }
 
     /// Finds the rows whose key and event time another row may have. Reads no segment.
-    fn mark_rivals(&self, view: &ViewDefinition, rows: &RecordBatch) -> Result<RivalMarks> {
+    fn mark_rivals(
+        &self,
+        view: &ViewDefinition,
+        rows: &RecordBatch,
+        stated: &TimestampMicrosecondArray,
+    ) -> Result<RivalMarks> {
         let columns: Vec<(&ArrayRef, KeyType)> =
             rows.columns().iter().zip(view.keys.iter().map(|key| key.key_type)).collect();
         let keys = EntityKeys::of_rows(&columns, rows.num_rows())?;
@@ -119,15 +129,15 @@ impl SourceWriter<'_> {
 
         // Fresh events are later than all segments, and than the last row that their key has in memory.
         let all_rows = self.node.rows().read();
-        let mut sealed: Vec<TimeRange> = Vec::new();
+        let mut sealed: Vec<&SegmentInfo> = Vec::new();
         let mut unsealed: Vec<&OpenRun> = Vec::new();
         if let Some(history) = all_rows.history(view.history) {
             sealed.extend(
                 history
                     .sealed
                     .values()
-                    .map(|run| run.segment.event_times)
-                    .filter(|range| range.max >= earliest),
+                    .map(|run| &run.segment)
+                    .filter(|segment| segment.event_times.max >= earliest),
             );
             unsealed.extend(history.unsealed().map(|(_, run)| &run.rows));
         }
@@ -140,14 +150,13 @@ impl SourceWriter<'_> {
         for (row, time) in times.values().iter().copied().map(TimestampUs).enumerate() {
             key.clear();
             keys.encode_into(row, &mut key)?;
-            in_view[row] = sealed.iter().any(|range| range.min <= time && time <= range.max)
-                || unsealed.iter().any(|run| {
-                    run.latest_event_time() >= Some(time)
-                        && run
-                            .descending(HashedKey::of(&key))
-                            .next()
-                            .is_some_and(|last| last.rank.event_time >= time)
-                });
+            // A late event with a fresh created time repeats none that is sealed.
+            let created = TimestampUs(stated.value(row));
+            let may_be_sealed = sealed.iter().any(|segment| {
+                (segment.event_times.min..=segment.event_times.max).contains(&time)
+                    && (has_mark(created) || segment.created_times.is_some_and(|range| created <= range.max))
+            });
+            in_view[row] = may_be_sealed || unsealed.iter().any(|run| may_have_row(run, &key, time));
             anywhere[row] = in_view[row];
             if let Some(earlier) = last_rows.insert(hasher.hash_one((key.as_slice(), time.0)), row) {
                 anywhere[earlier] = true;
@@ -165,21 +174,56 @@ struct RivalMarks {
     anywhere: Vec<bool>,
 }
 
+/// Whether a run in memory may have a row with a key and an event time.
+fn may_have_row(run: &OpenRun, key: &[u8], time: TimestampUs) -> bool {
+    run.latest_event_time() >= Some(time)
+        && run
+            .descending(HashedKey::of(key))
+            .take_while(|row| row.rank.event_time >= time)
+            .enumerate()
+            .any(|(compared, row)| row.rank.event_time == time || compared == COMPARED_ROWS)
+}
+
+fn has_mark(time: TimestampUs) -> bool {
+    time.0.rem_euclid(MILLISECOND) == DATED_MARK
+}
+
 /// The created time of a row, given its earlier versions in ascending order of rank.
 fn known_at(versions: &[ValuedVersion], stated: TimestampUs, values: Hash, sent: TimestampUs) -> TimestampUs {
-    let repeated = versions.iter().rfind(|version| version.rank.created_time == Some(stated));
-    let Some((repeated, latest)) = repeated.zip(versions.last()) else { return stated };
-    if sent <= stated {
-        return stated;
-    }
+    let first = versions.iter().min_by_key(|version| (version.rank.commit_time, version.rank.ordinal));
+    let Some(first) = first else { return stated };
+    let is_dated = |time: TimestampUs| has_mark(time) && first.rank.created_time != Some(time);
+    // A time that a correction states must not look like that of its message.
+    let stated = TimestampUs(stated.0.saturating_add(i64::from(is_dated(stated))));
     let dated =
         TimestampUs(sent.0.div_euclid(MILLISECOND).saturating_mul(MILLISECOND) + DATED_MARK).max(stated);
-    let undoes_change = latest.values != values
-        && latest
-            .rank
-            .created_time
-            .is_some_and(|time| time <= dated && time.0.rem_euclid(MILLISECOND) == DATED_MARK);
-    if repeated.values != values || undoes_change { dated } else { stated }
+
+    // The versions that tie with the row or outrank it.
+    let rivals = &versions[versions.partition_point(|version| version.rank.created_time < Some(stated))..];
+    let Some(latest) = rivals.last() else { return stated };
+    let time_of = |version: &ValuedVersion| version.rank.created_time.unwrap_or(stated);
+
+    // A correction that states a later time wins. A message that is sent again then gets the time that it had.
+    if rivals.iter().map(time_of).any(|time| time > stated && !is_dated(time)) {
+        let mut outranked =
+            rivals.iter().take_while(|version| time_of(version) == stated || is_dated(time_of(version)));
+        if let Some(same) = outranked.find(|version| version.values == values) {
+            return time_of(same);
+        }
+        // Unless it repeats a created time with new values, the message has only come late.
+        if time_of(&rivals[0]) > stated {
+            return stated;
+        }
+    }
+
+    // Otherwise the last message counts.
+    if latest.values == values {
+        time_of(latest)
+    } else if sent <= stated && time_of(latest) == stated {
+        stated
+    } else {
+        dated
+    }
 }
 
 #[cfg(test)]
@@ -191,10 +235,8 @@ mod tests {
     fn send(versions: &mut Vec<ValuedVersion>, value: u8, stated: i64, sent: i64) {
         let values = Hash::of(&[value]);
         let created = known_at(versions, TimestampUs(stated), values, TimestampUs(sent));
-        add_version(
-            versions,
-            ValuedVersion { rank: uncommitted_rank(TimestampUs(0), created), values, is_deleted: false },
-        );
+        let rank = uncommitted_rank(TimestampUs(0), created, versions.len());
+        add_version(versions, ValuedVersion { rank, values, is_deleted: false });
     }
 
     fn seen_at(versions: &[ValuedVersion], label: i64) -> Option<Hash> {
@@ -218,11 +260,26 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_is_sent_again_loses_to_a_correction_with_its_own_time() {
+    fn a_message_that_is_sent_again_loses_to_a_correction_with_any_time_of_its_own() {
+        for microseconds in 0..MILLISECOND {
+            let mut versions = Vec::new();
+            send(&mut versions, 1, microseconds, 1_000);
+            send(&mut versions, 2, microseconds, 2_000);
+            send(&mut versions, 3, 3_000 + microseconds, 5_000);
+            for value in [1, 2] {
+                send(&mut versions, value, microseconds, 6_000);
+                assert_eq!(seen_at(&versions, 1_500), Some(Hash::of(&[1])));
+                assert_eq!(seen_at(&versions, 7_000), Some(Hash::of(&[3])));
+            }
+        }
+    }
+
+    #[test]
+    fn a_raised_created_time_wins_against_a_change_that_was_sent_late() {
         let mut versions = Vec::new();
-        send(&mut versions, 1, 0, 1_000);
-        send(&mut versions, 2, 2_000, 3_000);
-        send(&mut versions, 1, 0, 4_000);
-        assert_eq!(seen_at(&versions, 5_000), Some(Hash::of(&[2])));
+        send(&mut versions, 1, 0, 5_000);
+        send(&mut versions, 2, 0, 6_000);
+        send(&mut versions, 3, 1_000, 7_000);
+        assert_eq!(seen_at(&versions, 8_000), Some(Hash::of(&[3])));
     }
 }

@@ -1,6 +1,8 @@
 //! Notices that a table of states behind Debezium has two rows for one entity. With `message.key.columns`, its messages look as if the
 //! entity were the primary key, and deleting either row would delete the entity.
 
+use std::cmp::Ordering;
+
 use foldhash::HashSet;
 use lineate_segment::schema::ViewSchema;
 use lineate_state::catalog::sources::{Changes, is_timed_by_source};
@@ -17,6 +19,9 @@ use crate::{
     Result,
     write::{ChangeKind, Converted, RowChange, has_keys_in_message_key, is_keyed_by_entity},
 };
+
+/// So many insertions of a batch are compared with stored rows. A search for all keys of a backlog would read the whole view for each batch.
+const SOUGHT_INSERTIONS: usize = 64;
 
 impl SourceWriter<'_> {
     /// Whether a batch that is not reconciled yet adds a row for an entity that has one.
@@ -42,7 +47,8 @@ impl SourceWriter<'_> {
         let sought: HashSet<VersionGroup> = entities
             .iter()
             .zip(&batch.changes)
-            .filter(|(_, change)| adds_row(change))
+            .filter(|(_, change)| change.kind == ChangeKind::Insert)
+            .take(SOUGHT_INSERTIONS)
             .map(|(entity, _)| entity.clone())
             .collect();
         let mut known = self.stored_values(view, sought, VersionTimes::Any).await?;
@@ -59,22 +65,38 @@ impl SourceWriter<'_> {
             let values = hash_of_values(rows, &schema, row);
             if let Some(latest) = versions.last().filter(|latest| !latest.is_deleted) {
                 let is_repeat = versions.iter().any(|version| version.values == values);
+                let committed = latest.rank.commit_time;
+                let made_since = made_at(latest, view).map(|time| change.made_at.cmp(&time));
                 let is_second = match change.kind {
-                    // An insertion that is delivered again is no later than the row, and has values that the row has had.
-                    ChangeKind::Insert => made_at(latest, view).map_or(!is_repeat, |time| {
-                        change.made_at > time || (change.made_at == time && !is_repeat)
-                    }),
-                    // A snapshot replaces the rows that were stored before it.
-                    ChangeKind::Read => !is_repeat && latest.rank.commit_time >= change.made_at,
+                    // A snapshot or an earlier delivery can have brought this very row, but not before it was inserted.
+                    ChangeKind::Insert if is_repeat => {
+                        committed < change.made_at && made_since.is_some_and(Ordering::is_gt)
+                    }
+                    ChangeKind::Insert => {
+                        // A load from before the source started can have a later version of it.
+                        let may_be_loaded = (change.made_at..self.opened_at).contains(&committed);
+                        !may_be_loaded && made_since.is_none_or(Ordering::is_ge)
+                    }
+                    // Only rows with the same time are surely from one snapshot.
+                    ChangeKind::Read => {
+                        !is_repeat
+                            && committed == TimestampUs::MAX
+                            && latest.rank.created_time == Some(change.made_at)
+                    }
                     _ => false,
                 };
                 if is_second {
                     return Ok(true);
                 }
             }
-            let event_time =
-                versions.last().map_or(change.made_at, |latest| latest.rank.event_time.max(change.made_at));
-            let rank = uncommitted_rank(event_time, change.made_at);
+
+            // The last change counts, whatever its times are.
+            let last = versions.last().map(|latest| latest.rank);
+            let event_time = last.map_or(change.made_at, |rank| rank.event_time.max(change.made_at));
+            let created = last
+                .and_then(|rank| rank.created_time)
+                .map_or(change.made_at, |time| time.max(change.made_at));
+            let rank = uncommitted_rank(event_time, created, row);
             add_version(versions, ValuedVersion { rank, values, is_deleted: change.kind.deletes() });
         }
         Ok(false)

@@ -121,8 +121,8 @@ impl SourceWriter<'_> {
 }
 
 /// The rank of a row that is about to be written.
-pub(super) fn uncommitted_rank(event_time: TimestampUs, created: TimestampUs) -> Rank {
-    Rank { event_time, created_time: Some(created), commit_time: TimestampUs::MAX, ordinal: 0 }
+pub(super) fn uncommitted_rank(event_time: TimestampUs, created: TimestampUs, row: usize) -> Rank {
+    Rank { event_time, created_time: Some(created), commit_time: TimestampUs::MAX, ordinal: row as i64 }
 }
 
 /// Inserts a version after all that do not outrank it.

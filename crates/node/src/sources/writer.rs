@@ -11,7 +11,7 @@ use lineate_intake::Notice;
 use lineate_replica::{Cancellation, ERASED_MESSAGE, ErasedEntities, system};
 use lineate_segment::{row_bytes::least_row_bytes, run::batch_bytes, schema::ViewSchema};
 use lineate_state::{catalog::sources::Origin, command::SourceStep, level::Level, meta::StoredSource};
-use lineate_types::{ErrorKind, HasKind, Hash, Name, TimestampUs, VersionedName, ViewDefinition, limits};
+use lineate_types::{ErrorKind, HasKind, Name, TimestampUs, VersionedName, ViewDefinition, limits};
 
 use super::{SourceFile, advice, empty_rows, rejected, spool::Spool, stored_in};
 use crate::{
@@ -43,8 +43,7 @@ pub struct SourceWriter<'a> {
     pub(super) principal: lineate_types::Principal,
     /// The files that the lineage of its next load names.
     pub(super) compared: Vec<write::ComparedFile>,
-    /// The tags and erasure times of some erased keys that have stored rows again.
-    pub(super) returned_keys: BTreeSet<(Hash, TimestampUs)>,
+    pub(super) opened_at: TimestampUs,
 }
 
 /// Where the messages go, as of a version of the catalog.
@@ -105,7 +104,7 @@ impl<'a> SourceWriter<'a> {
             principal: system(),
             stored,
             compared: Vec::new(),
-            returned_keys: BTreeSet::new(),
+            opened_at: node.time().now(),
         })
     }
 
