@@ -135,10 +135,10 @@ def test_a_correction_of_a_held_row_counts_from_its_push(store):
     store.push("kept", [row(user, 99, n=1) for user in (1, 2, 3)])
     store.push("kept", [row(1, 20, n=1), row(2, 20, n=2)])
     store.push("kept", row(3, 20, n=1, known_at=PAID + pd.Timedelta(minutes=1)))
-    assert [then_and_now(store, "kept", user) for user in (1, 2, 3)] == [[None, 20], [20, 20], [20, 20]]
+    assert [then_and_now(store, "kept", user) for user in (1, 2, 3)] == [[None, 20], [20, 20], [None, 20]]
     hold_from(100)
     store.fill("kept", from_view="kept_held")
-    assert [then_and_now(store, "kept", user) for user in (1, 3)] == [[99, 20], [20, 20]]
+    assert [then_and_now(store, "kept", user) for user in (1, 3)] == [[99, 20], [99, 20]]
 
 
 def test_a_second_migration_keeps_the_new_column_of_a_correction(store):

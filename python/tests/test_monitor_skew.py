@@ -95,15 +95,15 @@ def test_corrections_are_found_in_a_bounded_sample_of_earlier_periods(store):
 
 
 def test_with_a_delay_a_correction_makes_no_skew_but_a_moved_event_is_reported(store):
-    model = ServedModel(store, "moved", created_time="ts + 1m")
+    model = ServedModel(store, "shifted", created_time="ts + 1m")
     changed = pd.DataFrame({"id": range(80), "ts": model.now - 72 * HOUR, "x": 5.0, "same": 1})
-    store.push("moved", changed)
+    store.push("shifted", changed)
     assert shares(model.check()[1]) == model.true_shares() == {}
 
-    store.push("moved", changed.assign(__deleted=True))
-    store.push("moved", changed.assign(ts=model.now - 71 * HOUR))
+    store.push("shifted", changed.assign(__deleted=True))
+    store.push("shifted", changed.assign(ts=model.now - 71 * HOUR))
     result, found = model.check(max_skew=0.1)
-    assert shares(found) == model.true_shares() == dict.fromkeys(["moved__x", "moved_sums__x_7d", "twice"], 0.4)
+    assert shares(found) == model.true_shares() == dict.fromkeys(["shifted__x", "shifted_sums__x_7d", "twice"], 0.4)
     assert result.state == "failed"
 
 

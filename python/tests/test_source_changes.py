@@ -478,7 +478,7 @@ def test_a_default_of_avro_is_a_doubt_until_a_null_comes(world, changes):  # noq
     for number in (5, 1, None):
         value = {"number": number, "day": 0}
         if changes == "debezium":
-            value = {"after": value, "source": {"ts_ms": START_MS}, "op": "c"}
+            value = {"after": value, "source": {"ts_ms": START_MS}, "op": "c" if number == 5 else "u"}
         world.send(json.dumps({"id": 1}), b"\0\0\0\0\1" + avro(schema, value))
         world.follow(format="avro", changes=changes)
         assert world.rows() == [(1, number, schema["name"])]
