@@ -14,7 +14,8 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
-from store_model import answers, claims, runs
+from store_model import answers, claims, periods, runs
+from store_model.ageing import RemoveRows, RequestErasure, Sweep
 from store_model.mirrors import OF_MIRRORS, DeleteFile, MirrorFile
 from store_model.model import Model
 from store_model.operations import OPERATIONS
@@ -60,6 +61,8 @@ def test_a_planted_mistake_is_found_and_shrunk(monkeypatch):
 
 
 def test_a_set_that_a_withdrawal_leaves_out_is_found(monkeypatch):
+    # It is found even if the model shares a wrong rule by which the set could not have read the rows.
+    monkeypatch.setattr(periods, "overlap", lambda *_: False)
     check, named = claims.withdrawal, []
 
     def without_sets(session, write, report):
@@ -266,6 +269,126 @@ def test_sets_in_parts_meet_each_cause_of_a_refusal():
     wanted += [(name, "did not compare a set in parts") for name in ("Recall", "Diff")]
     wanted += [(name, "refused a set in parts") for name in ("Train", "Certify")]
     assert [effect for effect in wanted if not run.effects[effect]] == []
+
+
+def replayed(operations, profile_table="pay__events", **pay) -> Counter:
+    """The effects of some operations on a store without created times."""
+    shape = {"has_created": False, "has_extra": False}
+    setup = runs.Setup(shape | {"ttl_days": 3}, shape | {"identity": "id"} | pay, profile_table, "256MiB")
+    run = runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
+    if run.error:
+        raise AssertionError(run.operations[-1:]) from run.error
+    return run.effects
+
+
+def load_of_days(view, *days, amount=10):
+    cards = [{"card": card, "shop": 71 + card % 3, "pid": "a", "amount": amount} for card in (1, 2, 3, 4)]
+    return OPERATIONS["Load"](view, [card | {"time": day} for card in cards for day in days], None)
+
+
+@pytest.mark.long
+def test_waiting_erasures_survive_crashes_and_restores():
+    operations = [
+        load_of_days("pay", -3, -2),
+        load_of_days("limits", -2),
+        RequestErasure("card", 1),
+        RequestErasure("card", 2),
+        OPERATIONS["Restart"](True),
+        OPERATIONS["Join"](0, "event", "both"),
+        OPERATIONS["Backup"](),
+        OPERATIONS["Erase"]("card", 2),
+        RequestErasure("shop", 71),
+        # Card 2 comes back, and asks again.
+        RequestErasure("card", 2),
+        OPERATIONS["Restore"](),
+        load_of_days("pay", -1, "now11"),
+        OPERATIONS["Backup"](),
+        Sweep(),
+        OPERATIONS["Restore"](),
+        OPERATIONS["Compare"](0, ["lookups", "tables", "earlier_training_set"]),
+        OPERATIONS["Verify"](),
+    ]
+
+    assert replayed(operations)["Sweep", "took later rows"] == 3
+
+
+@pytest.mark.long
+def test_the_claims_name_a_set_without_rows():
+    operations = [
+        load_of_days("pay", -3),
+        OPERATIONS["Join"](0, "event", "both"),
+        OPERATIONS["Train"]("registered", 0),
+        RemoveRows(0),
+        OPERATIONS["Backup"](),
+        RemoveRows(0),
+        load_of_days("limits", -2),
+        OPERATIONS["Recall"](6, "limits", "write"),
+        OPERATIONS["Diff"](0, True),
+        OPERATIONS["Certify"](0),
+        OPERATIONS["Erase"]("card", 1),
+        OPERATIONS["Restore"](),
+        OPERATIONS["Withdraw"](0, "pay"),
+        OPERATIONS["Promote"](2, True),
+        OPERATIONS["Verify"](),
+    ]
+
+    effects = replayed(operations)
+
+    wanted = [(name, "named a set without rows") for name in ("Recall", "Erase", "Withdraw")]
+    wanted += [("Diff", "did not compare a set without rows"), ("Certify", "refused a set without rows")]
+    wanted += [("RemoveRows", "refused"), ("Promote", "refused")]
+    assert [effect for effect in wanted if not effects[effect]] == []
+
+
+@pytest.mark.long
+def test_proofs_last_through_erasures_and_a_retention():
+    join, certify, erase = (OPERATIONS[name] for name in ("Join", "Certify", "Erase"))
+    # The retention empties the first load and divides the second. Five loads get a row table.
+    operations = [
+        *(load_of_days("limits", *days) for days in ([-7], [-6, -4], [-3], [-2], [-1])),
+        join(0, "event", "both", day=-6),
+        join(0, "event", "both", day=-1),
+        erase("card", 1),
+        certify(1),
+        OPERATIONS["Expire"](),
+        certify(1),
+        certify(0),
+        join(0, "event", "both"),
+        erase("card", 2),
+        OPERATIONS["Restart"](True),
+        certify(0),
+        OPERATIONS["Rehash"]("limits"),
+        OPERATIONS["Verify"](),
+    ]
+
+    effects = replayed(operations)
+
+    outcomes = ("accepted a rewritten set", "accepted after a retention", "refused")
+    assert [effects["Certify", outcome] for outcome in outcomes] == [3, 2, 1]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("profile_table", ["pay", "pay__events", "pay__history"])
+@pytest.mark.parametrize("view", ["limits", "pay"])
+def test_lineage_is_right_at_each_edge_of_a_window(view, profile_table):
+    join, outdated = OPERATIONS["Join"], OPERATIONS["RefreshOutdated"]()
+    days = range(-7, 1)
+    # Each day has a load, and readers that have it as their newest one.
+    operations = [load_of_days("pay", -6)]
+    loads = []
+    for day in days:
+        loads.append(len(operations))
+        operations += [load_of_days(view, day, amount=40 + 3 * day), OPERATIONS["Recall"](loads[-1], view, "write")]
+        operations += [outdated, OPERATIONS["Refresh"]("grade", -3, False, 0), join(0, "event", day=-3)]
+        operations += [join(0, "event", "both", True, day=-3), RemoveRows(0)]
+    for load in reversed(loads):
+        operations += [OPERATIONS["Withdraw"](load, view), outdated]
+
+    effects = replayed(operations, profile_table, has_profile_window=True)
+
+    wanted = [("Withdraw", "named through a derived view"), ("Withdraw", "named a set without rows")]
+    wanted += [("RefreshOutdated", "replaced"), ("RefreshOutdated", "repeated")]
+    assert [effect for effect in wanted if not effects[effect]] == []
 
 
 def test_watched_files_equal_the_model():

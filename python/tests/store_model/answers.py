@@ -143,10 +143,14 @@ def winner(view, card: int | None, point: Point):
     return rows[-1] if rows else None
 
 
+def ttl_us(view) -> float:
+    days = view.shape.ttl_days if view.shape else GRADE_TTL_DAYS if view.name == "grade" else None
+    return days * DAY_US if days else inf
+
+
 def has_expired(view, row, point: Point) -> bool:
     """Whether a row or a refresh is older than the TTL of its view."""
-    days = view.shape.ttl_days if view.shape else GRADE_TTL_DAYS if view.name == "grade" else None
-    return bool(days) and row.time < point.time - days * DAY_US
+    return row.time < point.time - ttl_us(view)
 
 
 def latest(view, card: int | None, point: Point):
@@ -272,6 +276,9 @@ def query(view, point: Point, profile_table: str) -> dict:
         "pay__events": events(pay, point),
         "pay__history": [row for row in visible(pay, point, pay.history.rows) if not row.deleted],
     }[profile_table]
+    if pay.shape.has_profile_window:
+        oldest, youngest = (days * DAY_US for days in definitions.PROFILE_WINDOW_DAYS)
+        rows = [row for row in rows if youngest <= point.time - row.time <= oldest]
     totals = {card: sum(row.values["amount"] or 0 for row in rows if row.card == card) for card in CARDS}
     return {card: total for card, total in totals.items() if total % 3}
 

@@ -17,9 +17,9 @@ import pyarrow as pa
 from lineate import _wire
 from program import module_of
 
-from . import experiments
+from . import experiments, periods
 from .answers import NEWEST
-from .comparisons import Difference, _query, expect, rows_of, target_arguments
+from .comparisons import Difference, _query, expect, losses, rows_of, target_arguments
 from .definitions import WRITTEN, keys_of
 from .experiments import Source
 from .model import Reading, SetInParts, TrainingSet, View, Write
@@ -67,11 +67,11 @@ def recall(session: Session, view: str, write: Write | None, since: int | None =
     counts = {one.dataset: {column.name: column.changed for column in one.columns} for one in reply.datasets}
     uncompared = {one.node for one in reply.possibly_changed}
     for stored in model.training_sets:
-        if isinstance(stored, SetInParts):
-            expect("recall", f"whether it has compared the sample of {stored.name}", stored.node in counts, False)
+        if not stored.has_stored_rows():
+            expect("recall", f"whether it has compared {stored.name}", stored.node in counts, False)
             if _has_late_rows(stored, view, *period):
                 expect("recall", f"whether {stored.name} is named as uncompared", stored.node in uncompared, True)
-                yield "did not compare a set in parts"
+                yield f"did not compare {_kind_of(stored)}"
             continue
         change, counted = changes[stored], counts.get(stored.node, {})
         for column in sorted({*counted, *change.changed}):
@@ -93,7 +93,7 @@ def erasure_plan(session: Session, entity: str, key: int, plan) -> Iterator[str]
     losing = [stored for stored in model.training_sets if stored.rows_after_erasing(entity, key) != stored.rows]
     listed = {f"dataset:{one.name}" for one in plan.datasets}
     kept = [stored.sample if isinstance(stored, SetInParts) else stored for stored in model.training_sets]
-    rewritten = {stored.node for stored in kept if stored.rows_after_erasing(entity, key) != stored.rows}
+    rewritten = {one.node for one in kept if not one.is_removed and one.rows_after_erasing(entity, key) != one.rows}
     expect("erasure", "the training sets that lose rows or values", listed & {one.node for one in kept}, rewritten)
 
     others = [source for source in model.sources() if source not in losing]
@@ -101,8 +101,9 @@ def erasure_plan(session: Session, entity: str, key: int, plan) -> Iterator[str]
     # It also names what an earlier erasure of the key has left.
     holders = model.holders_of(entity, key)
     possible = [one for one in model.training_sets if one.node in holders] + experiments.depending_on(model, holders)
-    # It cannot look into parts.
-    yield from _expect_named("erasure", named_by(plan), changed, possible + in_parts, model.sources())
+    # It cannot look into parts, or into rows that were removed.
+    possible += [stored for stored in model.training_sets if not stored.has_stored_rows()]
+    yield from _expect_named("erasure", named_by(plan), changed, possible, model.sources())
 
 
 def named_by(erasure) -> set[str]:
@@ -111,9 +112,9 @@ def named_by(erasure) -> set[str]:
     return {f"dataset:{name}" for name in names} | {*erasure.models}
 
 
-def sets_in_parts_with(session: Session, entity: str, key: int) -> set[str]:
-    """The titles of the sets whose parts have rows or values of a key, and of their models."""
-    sets = [stored for stored in session.model.training_sets if isinstance(stored, SetInParts)]
+def unsearched_with(session: Session, entity: str, key: int) -> set[str]:
+    """The titles of the sets with a key in their parts or their removed rows, and of their models."""
+    sets = [stored for stored in session.model.training_sets if not stored.has_stored_rows()]
     return _titles([stored for stored in sets if stored.rows_after_erasing(entity, key) != stored.rows])
 
 
@@ -132,12 +133,13 @@ def diff(session: Session, stored: TrainingSet, *, has_same_name: bool) -> Itera
 
     found = store.diff(stored.node, again.node)
     expect("diff", "why it is incomplete", found.incomplete, None)
-    if isinstance(stored, SetInParts):
-        is_said = any(one.startswith(stored.node) and "parts" in one for one in found.caveats)
+    if not stored.has_stored_rows():
+        cause = "removed" if stored.is_removed else "parts"
+        is_said = any(one.startswith(stored.node) and cause in one for one in found.caveats)
         expect("diff", f"whether it says that it has not compared {stored.name}: {found.caveats}", is_said, True)
         hashed = [one.what for one in found.differences if one.what.startswith("column ") and "b3:" in one.left]
         expect("diff", f"the columns of {stored.name} that have the hash of its sample", hashed, [])
-        yield "did not compare a set in parts"
+        yield f"did not compare {_kind_of(stored)}"
         return
     if session.model.erasures and any(one.startswith(f"{stored.node}: an erasure") for one in found.caveats):
         yield "not compared"
@@ -208,17 +210,19 @@ def has_learned_another_grade(session: Session, source: Source, name: str) -> bo
 
 
 def certificate(session: Session, stored: TrainingSet) -> Iterator[str]:
-    """`certify` succeeds exactly if the checker does. It refuses if an erasure has changed the set or its join."""
+    """`certify` succeeds exactly if the checker does. It refuses if the remaining rows do not give the set."""
     directory = session.directory / f"certificate{session.operation}"
     run = session.server.client.run("dataset", "certify", stored.name, "--output", directory, "--format", "json")
-    if isinstance(stored, SetInParts):
-        if run.stdout or "in parts" not in run.error()["message"]:
-            raise Difference("certify", stored.name, run.stdout + run.stderr, "refused as a set in parts")
-        yield "refused a set in parts"
+    if not stored.has_stored_rows():
+        cause = "rows were removed" if stored.is_removed else "in parts"
+        if run.stdout or cause not in run.error()["message"]:
+            raise Difference("certify", stored.name, run.stdout + run.stderr, f"refused as {_kind_of(stored)}")
+        yield f"refused {_kind_of(stored)}"
         return
     if not stored.is_repeatable():
-        if run.stdout or "eras" not in run.error()["message"]:
-            raise Difference("certify", stored.name, run.stdout + run.stderr, "names the erasure")
+        causes = losses(session, stored)
+        if run.stdout or not any(word in run.error()["message"] for word in causes):
+            raise Difference("certify", stored.name, run.stdout + run.stderr, " or ".join(causes.values()))
         yield "refused"
         return
     if not run.stdout:
@@ -238,8 +242,13 @@ def certificate(session: Session, stored: TrainingSet) -> Iterator[str]:
         return
     expect("certify", "its exit code, and what is not recomputed", reported, (0, []))
     expect("leaks.py", said.getvalue(), code, 0)
-    if "unchanged since" in said.getvalue():
-        has_lost_rows = any(view.history.is_erased for view in stored.read_views())
+    if stored.is_rewritten:
+        expect("leaks.py", f"whether it names the erasure: {said.getvalue()}", "eras" in said.getvalue(), True)
+        yield "accepted a rewritten set"
+    if any(view.history.is_thinned for view in stored.read_views()):
+        yield "accepted after a retention"
+    elif "unchanged since" in said.getvalue():
+        has_lost_rows = stored.is_rewritten or any(view.history.is_erased for view in stored.read_views())
         expect("leaks.py", f"whether rows were erased: {said.getvalue()}", True, has_lost_rows)
         yield "accepted after an erasure"
     else:
@@ -257,11 +266,21 @@ def recorded_reads(session: Session) -> Iterator[str]:
         yield "found the reads"
 
 
-def _has_late_rows(stored: SetInParts, view: str, after: int, up_to: int) -> bool:
-    """Whether a view that it reads at any depth got rows in a period, after its snapshot and in time for a label."""
-    histories = {one.history for read in stored.read_views() for one in read.sources() if one.name == view}
+def _kind_of(unstored: TrainingSet) -> str:
+    return "a set without rows" if unstored.is_removed else "a set in parts"
+
+
+def _has_late_rows(stored: TrainingSet, view: str, after: int, up_to: int) -> bool:
+    """Whether a view that it reads got rows in a period, after its snapshot and within the reach of its labels."""
     last = max(row["time"] for row in stored.rows)
-    late = [row for history in histories for row in history.rows if max(after, stored.snapshot) < row.commit <= up_to]
+    late = [
+        row
+        for read in stored.service.read_views()
+        if read.name == view
+        for row in read.history.rows
+        if max(after, stored.snapshot) < row.commit <= up_to
+        and periods.includes(periods.joined(stored, read), row.time)
+    ]
     # A refresh can have no rows.
     return any(row.time <= last and row.withdrawn == inf and getattr(row, "result", True) for row in late)
 
@@ -277,8 +296,8 @@ def _expect_named(
     for source in changed:
         if isinstance(source, Reading):
             yield ("named the model of a query" if source.is_query else "named the model of a view")
-        elif isinstance(source, SetInParts):
-            yield "named a set in parts"
+        elif not source.has_stored_rows():
+            yield f"named {_kind_of(source)}"
         else:
             yield "named a set with its model" if source.models else "named a set"
     if unrelated:

@@ -14,7 +14,7 @@ from lineate import _parts
 from lineate._times import from_us, to_us
 from lineate.flight import Stream
 
-from . import answers, delays
+from . import answers, delays, periods
 from .answers import ABSENT, EXPIRED, Point, Target, TimeSplit
 from .definitions import CARDS, INPUTS, SHOPS, TARGET_DAYS, WRITTEN, idea, keys_of
 from .model import Row, Service, SetInParts, TrainingSet, View
@@ -60,15 +60,16 @@ def expect_table(route: str, where: str, server: pa.Table, model: list[dict]) ->
 
 
 @contextlib.contextmanager
-def expect_refusal(route: str, stored: SetInParts) -> Iterator[None]:
-    """The block must fail, and say that this set is in parts."""
+def expect_refusal(route: str, stored: TrainingSet) -> Iterator[None]:
+    """The block must fail, and say that this set is in parts, or that its rows were removed."""
+    cause = "removed" if stored.is_removed else "in parts"
     outcome = "answered"
     try:
         yield
     except lineate.LineateError as error:
         outcome = str(error)
-    if stored.name.removeprefix("bank/") not in outcome or "in parts" not in outcome:
-        raise Difference(route, stored.name, outcome, "refused as a set in parts")
+    if stored.name.removeprefix("bank/") not in outcome or cause not in outcome:
+        raise Difference(route, stored.name, outcome, f"refused as {cause}")
 
 
 def rows_of(table: pa.Table) -> list[dict]:
@@ -154,17 +155,37 @@ def rejected_files(session: Session, random: Random) -> None:
         expect("source", "its state", states, ["paused" if watch.is_paused else "following"])
 
 
+def waiting_erasures(session: Session) -> None:
+    if not session.is_earlier_release:
+        found = _query(session, "SELECT entity, state, deadline FROM system.erasures WHERE state <> 'done'")
+        wanted = [
+            {"entity": one.entity, "state": "waiting", "deadline": one.deadline} for one in session.model.requests
+        ]
+        expect_table("requests", "system.erasures", found, wanted)
+
+
+def is_withdrawn(session: Session, load: str) -> bool:
+    return _query(session, f"SELECT 1 FROM system.loads WHERE record = '{load}' AND withdrawn IS NOT NULL").num_rows > 0
+
+
 def earlier_training_set(session: Session, random: Random) -> None:
     if session.model.training_sets:
         stored_training_set(session, random.choice(session.model.training_sets))
 
 
 def stored_training_set(session: Session, stored: TrainingSet) -> None:
-    """It has its rows, and verifies unless an erasure has changed them or the result of its join."""
+    """It has its rows, and verifies unless an erasure or a retention has changed the result of its join."""
     found = session.store.dataset(stored.name)
+    expect("removal", f"whether {stored.name} has lost its rows", found.rows_removed, stored.is_removed)
+    if stored.is_removed:
+        for read in (found.to_arrow, found.verify):
+            with expect_refusal("removal", stored):
+                read()
+        return
     expect_rows("stored training set", stored.name, rows_of(found.to_arrow()), stored.rows)
     if isinstance(stored, SetInParts):
-        expect("sample", stored.name, found._message.parts.sample_rows, len(stored.sample.rows))
+        sampled = 0 if stored.sample.is_removed else len(stored.sample.rows)
+        expect("sample", stored.name, found._message.parts.sample_rows, sampled)
         stored_parts(session, stored)
         return
     try:
@@ -172,8 +193,22 @@ def stored_training_set(session: Session, stored: TrainingSet) -> None:
         outcome = "verified" if report.verified else repr(report)
     except lineate.NotFoundError as error:
         outcome = str(error)
-    wanted = "verified" if stored.is_repeatable() else "names the erasure"
-    expect("verify", f"{stored.name}: {outcome}", "names the erasure" if "eras" in outcome else outcome, wanted)
+    if stored.is_repeatable():
+        expect("verify", stored.name, outcome, "verified")
+        return
+    causes = losses(session, stored)
+    if not any(word in outcome for word in causes):
+        raise Difference("verify", stored.name, outcome, " or ".join(causes.values()))
+    if stored.is_rewritten and stored.service.views["pay"].shape.revision >= 6:
+        expect("verify", f"whether it has compared the files: {outcome}", "unchanged since" in outcome, True)
+
+
+def losses(session: Session, stored: TrainingSet) -> dict[str, str]:
+    """What can keep the join from giving the rows of a set again: a word of each error, and its effect."""
+    causes = {"eras": "names the erasure"} if session.model.erasures else {}
+    if any(view.history.is_thinned for view in stored.read_views()):
+        causes["retention"] = "names the retention"
+    return causes
 
 
 def stored_parts(session: Session, stored: SetInParts) -> list[str]:
@@ -181,9 +216,7 @@ def stored_parts(session: Session, stored: SetInParts) -> list[str]:
     client, outcomes = session.store._client, []
     listed = _parts.listing(client, stored.name)
     expect("parts", stored.name, [part.rows for part in listed.parts], list(map(len, stored.parts)))
-    causes = {"eras": "names the erasure"} if session.model.erasures else {}
-    if any(view.history.is_thinned for view in stored.read_views()):
-        causes["retention"] = "names the retention"
+    causes = losses(session, stored)
     for position, rows in enumerate(stored.parts):
         try:
             report = _parts.verify_part(client.connection, listed, position)
@@ -218,10 +251,11 @@ def training_set(
     *,
     has_target: bool,
     gap_days: int | None = None,
+    day: int | None = None,
 ) -> None:
     """Stores one, in the server and in the model. With `gap_days`, it is split by time."""
     model, target = session.model, target_of(session, service, mode) if has_target else None
-    labels = labels_for(session, random, service)
+    labels = labels_for(session, random, service, day)
     spine, now, more = _spine(labels), session.now(), target_arguments(target)
     split = None if gap_days is None else TimeSplit(session.micros(-3), session.micros(-1), gap_days)
     more["split"] = split and split.text()
@@ -236,15 +270,21 @@ def training_set(
         expect("split", split, {part: len(found.split(part)) for part in sizes}, sizes)
     where = f"{service.reference}, mode {mode}, snapshot {snapshot}"
     expect_rows("training set", where, rows_of(found.to_arrow()), rows)
-    model.training_sets.append(
-        TrainingSet(found.name, service, mode, snapshot or now, rows, target, split=more["split"])
-    )
+    stored = TrainingSet(found.name, service, mode, snapshot or now, rows, target, split=more["split"])
+    add_training_set(session, stored)
 
 
-def labels_for(session: Session, random: Random, service: Service) -> list[dict]:
-    """Each entity, and one without keys, at many times."""
+def add_training_set(session: Session, stored: TrainingSet) -> None:
+    if not session.is_earlier_release:
+        stored.label_times = periods.around([row["time"] for row in stored.rows])
+    session.model.training_sets.append(stored)
+
+
+def labels_for(session: Session, random: Random, service: Service, day: int | None = None) -> list[dict]:
+    """Each entity, and one without keys, at many times or on one day."""
+    times = _times(session, random) if day is None else [session.micros(day)]
     entities = [*_entities(service), dict.fromkeys(keys_of(service.name))]
-    labels = [entity | {"time": time} for entity, time in product(entities, _times(session, random))]
+    labels = [entity | {"time": time} for entity, time in product(entities, times)]
     random.shuffle(labels)
     return labels
 

@@ -15,6 +15,7 @@ WRITTEN = ("limits", "pay")
 INPUTS = {"profile": ("pay",), "grade": ("profile", "limits")}
 WINDOW_DAYS = (2, 30)
 GRADE_TTL_DAYS = 4
+PROFILE_WINDOW_DAYS = (3, 1)
 SERVICES = {
     "cards": ("limits", "pay", "by_card", "profile", "grade"),
     "grades": ("grade",),
@@ -56,6 +57,8 @@ class Shape:
     """Whether a row without a created time gets one from `DELAY_DAYS`. It needs `has_created`."""
     is_extra_nested: bool = False
     """Whether `extra` comes from the path `nested.extra`, where watched files have other values."""
+    has_profile_window: bool = False
+    """Whether `profile` reads only the rows of `pay` whose age is within `PROFILE_WINDOW_DAYS`."""
     revision: int = LATEST_REVISION
     """That of the view and of all that read it. It is 5 if release 0.13 has defined them."""
 
@@ -98,7 +101,11 @@ def keys_of(service: str) -> list[str]:
 def queries(shapes: dict[str, Shape], profile_table: str) -> dict[str, str]:
     """The SQL of the derived views. Both leave out some keys, so that keys come and go between refreshes."""
     paid, limit = shapes["pay"].amount_name, shapes["limits"].amount_name
-    condition = " WHERE NOT __deleted" if profile_table == "pay__history" else ""
+    conditions = ["NOT __deleted"] if profile_table == "pay__history" else []
+    if shapes["pay"].has_profile_window:
+        first, last = (f"now() - INTERVAL '{days} days'" for days in PROFILE_WINDOW_DAYS)
+        conditions += [f"time >= {first}", f"time <= {last}"]
+    condition = f" WHERE {' AND '.join(conditions)}" if conditions else ""
     return {
         "profile": f"SELECT card, sum({paid}) AS total FROM {profile_table}{condition} "
         f"GROUP BY card HAVING sum({paid}) % 3 <> 0",

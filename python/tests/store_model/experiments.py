@@ -6,10 +6,10 @@ from collections import Counter
 from dataclasses import dataclass, field, replace
 from math import inf
 
-from . import answers
+from . import answers, periods
 from .answers import Point
 from .definitions import INPUTS, LISTED, WRITTEN
-from .model import Model, Reading, TrainingSet, Write
+from .model import Model, Reading, Refresh, TrainingSet, View, Write
 
 Source = TrainingSet | Reading
 """What a model can learn from."""
@@ -138,21 +138,39 @@ def may_have_read(model: Model, write: Write) -> list[Source]:
     """Those that read a view while it had the rows of a write, or a refresh, fill or release that could see them."""
     reached = [write, *(replace(one, withdrawn=write.withdrawn) for one in write.rewritten)]
 
-    def has_rows(views, first: float, last: int) -> bool:
+    def has_rows(view: str, period: periods.Period, first: float, last: int) -> bool:
+        of_view = [one for one in reached if one.view.removesuffix("_held") == view]
         return any(
-            one.view.removesuffix("_held") in views and one.commit <= last and first < one.withdrawn for one in reached
+            one.commit <= last and first < one.withdrawn and periods.overlap(one.period, period) for one in of_view
         )
 
     for later in sorted(model.writes + model.withdrawn, key=lambda one: one.commit):
-        read = INPUTS.get(later.view, [later.view]) if later.kind in ("refresh", "fill", "release") else []
-        if has_rows(read, later.commit - 1, later.commit - 1):
-            reached.append(later)
-    # The mode `served` also sees rows that were withdrawn before the snapshot.
-    return [
-        one
-        for one in model.sources()
-        if has_rows(one.views(), -inf if one.mode == "served" else one.snapshot, one.snapshot)
-    ]
+        if later.kind in ("refresh", "fill", "release"):
+            read = later.rows()[0].scans if later.kind == "refresh" else {later.view: periods.ALWAYS}
+            if any(has_rows(view, period, later.commit - 1, later.commit - 1) for view, period in read.items()):
+                reached.append(later)
+
+    def is_reached(source: Source) -> bool:
+        if isinstance(source, Reading):
+            return has_rows(source.view.name, periods.ALWAYS, source.snapshot, source.snapshot)
+        # The mode `served` also sees rows that were withdrawn before the snapshot.
+        first = -inf if source.mode == "served" else source.snapshot
+        views = source.read_views()
+        return any(has_rows(view.name, periods.joined(source, view), first, source.snapshot) for view in views)
+
+    return list(filter(is_reached, model.sources()))
+
+
+def must_be_replaced(model: Model, view: View, refresh: Refresh) -> bool:
+    """Whether rows that were withdrawn since a refresh have changed its result, or were within its scans."""
+    gone = {
+        row: refresh.scans[source.name]
+        for source in view.inputs
+        for row in source.history.rows
+        if row.commit < refresh.commit < row.withdrawn < inf
+    }
+    is_changed = Experiment(model, without=frozenset(gone)).result(view, refresh) != refresh.result
+    return is_changed or any(periods.includes(scan, row.time) for row, scan in gone.items())
 
 
 def depending_on(model: Model, views: set[str]) -> list[Source]:

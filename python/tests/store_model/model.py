@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
+from itertools import product
 from math import inf
 
-from . import answers, delays
+from . import answers, delays, periods
 from .definitions import DAY_US, DELAY_DAYS, INPUTS, LISTED, SERVICES, WRITTEN, Rules, Shape, queries
 
 
@@ -68,6 +69,8 @@ class Refresh:
     known: int
     commit: int
     result: dict
+    scans: dict[str, periods.Period]
+    """What it could read of each input."""
     withdrawn: float = inf
 
 
@@ -150,6 +153,7 @@ class Write:
     withdrawn: float = inf
     rewritten: list[Write] = field(default_factory=list)
     """The writes whose place a replay has taken. They can only be withdrawn with it."""
+    period: periods.Period = periods.ALWAYS
 
     def rows(self) -> list:
         return [row for history in self.histories for row in history.rows + history.held if row.commit == self.commit]
@@ -172,6 +176,9 @@ class TrainingSet:
     is_rewritten: bool = False
     models: list[str] = field(default_factory=list)
     split: str | None = None
+    label_times: periods.Period = periods.ALWAYS
+    is_removed: bool = False
+    """Whether the store has only its record. `rows` then has what its models have learned from."""
 
     @property
     def node(self) -> str:
@@ -187,11 +194,17 @@ class TrainingSet:
         """The rows that some labels get at its snapshot, from the rows that are left."""
         return answers.joined(self.service, labels, self.mode, self.snapshot, self.target)
 
+    def has_stored_rows(self) -> bool:
+        return not self.is_removed and not isinstance(self, SetInParts)
+
     def is_repeatable(self) -> bool:
-        """Whether it has its rows and the result of its join, which only an erasure can change."""
-        return not self.is_rewritten and self.joined(self.rows) == self.rows
+        """Whether the join still gives its rows. The erasures of release 0.13 leave a set without hashes."""
+        has_hashes = not self.is_rewritten or self.service.views["pay"].shape.revision >= 6
+        return has_hashes and self.joined(self.rows) == self.rows
 
     def erase(self, entity: str, key: int) -> None:
+        if self.is_removed:
+            return
         kept = self.rows_after_erasing(entity, key)
         self.is_rewritten |= kept != self.rows
         self.rows = kept
@@ -254,6 +267,15 @@ class Prediction:
 
 
 @dataclass(frozen=True)
+class ErasureRequest:
+    """A key that waits for a sweep."""
+
+    entity: str
+    key: int
+    deadline: int
+
+
+@dataclass(frozen=True)
 class WatchedFile:
     """What an operation has written to a path. No other operation writes the same bytes."""
 
@@ -302,6 +324,7 @@ class Model:
         self.writes: list[Write] = []
         self.withdrawn: list[Write] = []
         self.erasures: list[tuple[str, int, int]] = []
+        self.requests: list[ErasureRequest] = []
         self.taken: dict[tuple[str, int], set[str]] = {}
         """For each erased entity and key, the names of the views and the nodes of the training sets that had it."""
         self.training_sets: list[TrainingSet] = []
@@ -543,25 +566,34 @@ class Model:
         return [refresh for refresh in answers.history(view) if refresh.time == time]
 
     def refresh(self, view: View, time: int, known: int, commit: int) -> Refresh:
-        refresh = Refresh(time, known, commit, answers.query(view, answers.Point(time), self.profile_table))
+        point = answers.Point(time)
+        scans = {source.name: periods.scanned(source, point, self.profile_table) for source in view.inputs}
+        refresh = Refresh(time, known, commit, answers.query(view, point, self.profile_table), scans)
         view.history.rows.append(refresh)
         return refresh
 
-    def repair(self, view: View, refresh: Refresh) -> str | None:
-        """What an outdated refresh needs: `replaced` after a withdrawal, and `repeated` after late rows."""
-        if any(began < refresh.commit < ended for one in view.inputs for began, ended in one.history.withdrawals):
-            return "replaced"
+    def may_be_replaced(self, view: View, refresh: Refresh) -> bool:
+        """Whether a write that a refresh could read was withdrawn since."""
+        of_commit = {write.commit: write.period for write in self.writes + self.withdrawn}
+        return any(
+            began < refresh.commit < ended and periods.overlap(of_commit[began], refresh.scans[source.name])
+            for source in view.inputs
+            for began, ended in source.history.withdrawals
+        )
+
+    def may_be_repeated(self, view: View, refresh: Refresh) -> bool:
+        """Whether it is the last refresh for its time, and could have read a row that came later."""
         is_last = refresh is max(self.refreshes(view, refresh.time), key=lambda one: one.known)
         for source in view.inputs:
             point = answers.Point(refresh.time, "event" if source.inputs else "default")
-            if is_last and any(row.commit > refresh.commit and point.sees(row) for row in source.history.rows):
-                return "repeated"
-        return None
+            if is_last and any(map(point.sees, _late_rows(source, refresh))):
+                return True
+        return False
 
     def is_current(self, view: View, refresh: Refresh) -> bool:
         """Whether no row that came after a refresh counts at its time."""
         for source in view.inputs:
-            later = [row for row in source.history.rows if row.commit > refresh.commit]
+            later = _late_rows(source, refresh)
             point = answers.Point(refresh.time, "event" if source.inputs else "default")
             if any(map(point.sees, later)) if source.inputs else answers.visible(source, point, later):
                 return False
@@ -605,7 +637,18 @@ class Model:
             found |= {view.name} if has_key else set()
         return found | self.taken.get((entity, key), set())
 
+    def erase_together(self, erasures: list[tuple[str, int, int]]) -> None:
+        """One erasure of several keys, each with its entity and time."""
+        for erasure in sorted(erasures):
+            self.erase(*erasure)
+            # Its records do not say which key a row had.
+            self.taken = dict.fromkeys(self.taken, set().union(*self.taken.values()))
+        # It searches the lists of keys for the cards both before and after the shops lose their events.
+        for stored, (entity, key, _) in product(self.training_sets, sorted(erasures)):
+            stored.erase(entity, key)
+
     def erase(self, entity: str, key: int, time: int) -> None:
+        self.requests = [one for one in self.requests if (one.entity, one.key) != (entity, key)]
         self.erasures.append((entity, key, time))
         self.taken[entity, key] = self.holders_of(entity, key)
         for stored in self.training_sets:
@@ -626,6 +669,11 @@ class Model:
                 for refresh in history.rows:
                     history.is_erased |= key in refresh.result
                     refresh.result.pop(key, None)
+
+
+def _late_rows(source: View, refresh: Refresh) -> list:
+    scan = refresh.scans[source.name]
+    return [row for row in source.history.rows if row.commit > refresh.commit and periods.includes(scan, row.time)]
 
 
 def _rows_after_erasure(view: View, entity: str, key: int, time: int) -> list[Row]:

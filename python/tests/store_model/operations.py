@@ -8,7 +8,6 @@
 
 import copy
 from dataclasses import dataclass, replace
-from itertools import product
 from random import Random
 
 import lineate
@@ -19,7 +18,7 @@ from lineate import _push, _wire
 from lineate._times import from_us
 from program import Lineate
 
-from . import answers, claims, comparisons, corrections, delays, gates, serving
+from . import answers, claims, comparisons, corrections, delays, experiments, gates, serving
 from .comparisons import Difference, expect
 from .definitions import CARDS, INPUTS, SHOPS, WRITTEN, Rules
 from .model import Reading, SetInParts, View, Write
@@ -192,7 +191,7 @@ class Erase:
 
     @classmethod
     def draw(cls, session, random):
-        if len(session.model.erasures) < 3:
+        if len(session.model.erasures) + len(session.model.requests) < 3:
             return random.choice([cls("card", random.choice(CARDS)), cls("shop", random.choice(SHOPS))])
 
     def run(self, session):
@@ -200,13 +199,14 @@ class Erase:
             client, entities = (session.store._client, [{"entity": self.entity, "values": [str(self.key)]}])
             plan = client.change("Lineage.EraseRows", _wire.EraseRowsRequest(entities=entities, plan=True))
             yield from claims.erasure_plan(session, self.entity, self.key, plan)
-            in_parts = claims.sets_in_parts_with(session, self.entity, self.key)
+            unsearched = claims.unsearched_with(session, self.entity, self.key)
             session.model.erase(self.entity, self.key, session.now())
             report = client.change("Lineage.EraseRows", _wire.EraseRowsRequest(entities=entities, order="law"))
             expect("erasure", "rows that it left without a hash", [one for one in report.left if "hash" in one], [])
             expect(
-                "erasure", "the parts and models that it keeps quiet about", in_parts - claims.named_by(report), set()
+                "erasure", "the sets and models that it keeps quiet about", unsearched - claims.named_by(report), set()
             )
+            comparisons.waiting_erasures(session)
             if any(view.rows for view in report.views):
                 yield self.entity
             for stored in session.model.training_sets[-3:]:
@@ -449,16 +449,18 @@ class RefreshOutdated:
         reports = list(session.report.refreshes)
         for view in (view for name in INPUTS for view in model.histories(name)):
             for old in sorted(answers.history(view), key=lambda one: (one.time, one.known)):
-                if repair := model.repair(view, old):
-                    # A correction that counts from its commit changes no earlier result, but may cause a repetition.
-                    is_made = any((one.view, one.at_us) == (view.reference, old.time) for one in reports)
-                    if repair == "repeated" and not is_made and model.is_current(view, old):
-                        continue
-                    new = _refreshed(session, reports, view, old.time, old.known if repair == "replaced" else None)
-                    if repair == "replaced":
-                        model.withdraw(next(one for one in model.writes if one.commit == old.commit), new.commit)
+                write = next(one for one in model.writes if one.commit == old.commit)
+                is_made = any((one.view, one.at_us) == (view.reference, old.time) for one in reports)
+                is_replaced = experiments.must_be_replaced(model, view, old)
+                if not is_replaced and model.may_be_replaced(view, old):
+                    is_replaced = comparisons.is_withdrawn(session, write.record)
+                # A correction that counts from its commit changes no earlier result, but may cause a repetition.
+                if is_replaced or (model.may_be_repeated(view, old) and (is_made or not model.is_current(view, old))):
+                    new = _refreshed(session, reports, view, old.time, old.known if is_replaced else None)
+                    if is_replaced:
+                        model.withdraw(write, new.commit)
                     if new.result != old.result:
-                        yield repair
+                        yield "replaced" if is_replaced else "repeated"
         expect("refresh", "further refreshes", reports, [])
         expect("refresh", "results that differ from their query", model.stale(), [])
 
@@ -482,6 +484,7 @@ class Restart:
         # After a crash, the time of the store can be ahead of the clock.
         now = session.now()
         comparisons.table(session, session.model.view("pay"), "", answers.Point(now, snapshot=now))
+        comparisons.waiting_erasures(session)
         yield "killed" if self.kill else "stopped"
 
 
@@ -499,7 +502,7 @@ class Backup:
 
 @operation(3, "restored")
 class Restore:
-    """Goes on with a new store from the last backup. Only erasures are repeated, and a source is paused."""
+    """Goes on with a new store from the last backup. Only erasures and their requests stay. A source is paused."""
 
     @classmethod
     def draw(cls, session, random):
@@ -510,19 +513,14 @@ class Restore:
             backups, session.data_dir = f"{session.data_dir}-backups", f"store{session.operation}"
             program = Lineate(session.directory, ("--data-dir", session.data_dir))
             program.json("restore", backups, "--erasures-from", session.server.address)
-            repeated = sorted(session.model.erasures[len(restored.erasures) :])
-            for erasure in repeated:
-                restored.erase(*erasure)
-                # They are repeated as one erasure, whose records do not say which key a row had.
-                restored.taken = dict.fromkeys(restored.taken, set().union(*restored.taken.values()))
-            # That erasure searches the lists of keys for the cards both before and after the shops lose their events.
-            for stored, (entity, key, _) in product(restored.training_sets, repeated):
-                stored.erase(entity, key)
+            restored.erase_together(session.model.erasures[len(restored.erasures) :])
+            restored.requests = session.model.requests
             if restored.watch:
                 restored.watch.is_paused = True
             session.model, session.backup = restored, None
             session.stop()
             session.start()
+            comparisons.waiting_erasures(session)
             yield "restored"
 
 
@@ -559,6 +557,8 @@ class Join:
     service: str = "grades"
     has_target: bool = False
     gap_days: int | None = None
+    day: int | None = None
+    """The time of all labels. Without it, they have many."""
 
     @classmethod
     def draw(cls, session, random):
@@ -568,10 +568,10 @@ class Join:
             return cls(seed, random.choice(["event", *comparisons.MODES]), gap_days=gap_days)
 
     def run(self, session):
-        service = session.model.newest_services()[self.service]
-        comparisons.training_set(
-            session, Random(self.seed), service, self.mode, has_target=self.has_target, gap_days=self.gap_days
-        )
+        if not (service := session.model.newest_services().get(self.service)):
+            return
+        options = {"has_target": self.has_target, "gap_days": self.gap_days, "day": self.day}
+        comparisons.training_set(session, Random(self.seed), service, self.mode, **options)
         yield "left a gap" if self.gap_days else "joined"
 
 
@@ -594,8 +594,9 @@ class Train:
                     session.store.sql(f'SELECT * FROM "{stored.name.removeprefix("bank/")}__dataset"').to_arrow()
                 yield "refused a set in parts"
                 return
-            stored.models.append(self.train(session.store, found, f"model{session.operation}").node)
-            yield self.how
+            if not stored.is_removed:
+                stored.models.append(self.train(session.store, found, f"model{session.operation}").node)
+                yield self.how
 
     def train(self, store, training_set, name):
         if self.how == "registered":

@@ -152,7 +152,7 @@ class CommitParts:
         expect("commit", "its name and its rows", (found.name, len(found)), (stored.name, len(rows)))
         stored.rows, stored.parts = rows, making.parts
         stored.sample = TrainingSet(stored.name, stored.service, stored.mode, stored.snapshot, sampled, stored.target)
-        model.training_sets.append(stored)
+        comparisons.add_training_set(session, stored)
         stored.models.append(store.register_model(f"model{session.operation}", datasets=[found]).node)
         comparisons.stored_training_set(session, stored)
         connection = store._client.connection
@@ -182,7 +182,7 @@ class VerifyParts:
 class Expire:
     """Gives `limits` a retention, and waits until its old rows are gone.
 
-    No claim and no write of the model knows retentions. So only operations of this module can follow.
+    Only joins, sweeps and proofs can follow. The model does not know when a retention takes the rows of later writes.
     """
 
     def run(self, session):

@@ -10,7 +10,8 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from random import Random
 
-from . import comparisons, mirrors
+from . import ageing, comparisons, mirrors
+from .ageing import OF_AGEING
 from .backfills import FillEvents
 from .definitions import WRITTEN, Shape
 from .migrations import MigrateEvents
@@ -47,7 +48,7 @@ AT_THE_END = (Diff,) * 4 + (Rehash,) * 2
 """Those that look back over a whole run."""
 SOURCES_FROM = 1000
 """Half of the seeds from this one on have a source, and all end with a retention. Those of CI are below it, since each
-wait for a source is slow. They have the operations of `_draw_corrections` only at their end."""
+wait for a source is slow. They have the operations of `_draw_corrections` and `ageing` only at their end."""
 DELAYED_VIEWS = ((), ("pay",), (), ("limits",), (), WRITTEN, ())
 """The remainder of a seed chooses the views whose created time, if they have one, is a delay."""
 GOVERNED_EVERY = 5
@@ -92,6 +93,8 @@ def explore(seed: int, steps: int) -> Run:
         getattr(setup, view)["has_delay"] = getattr(setup, view)["has_created"]
     if os.environ.get(EARLIER_PROGRAM):
         limits["revision"] = pay["revision"] = 5
+    if seed >= SOURCES_FROM:
+        pay["has_profile_window"] = Random(f"window {seed}").random() < 0.5
     of_source = Random(f"source {seed}")
     if seed >= SOURCES_FROM and of_source.random() < 0.5:
         view = of_source.choice(WRITTEN)
@@ -165,8 +168,10 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
     of_claims, of_predictions = Random(f"claims {seed}"), Random(f"predictions {seed}")
     of_parts = Random(f"parts {seed}")
     of_corrections = Random(f"corrections {seed}")
+    of_ageing = Random(f"ageing {seed}")
+    is_ageing = seed >= SOURCES_FROM and not session.is_earlier_release
     apart = BEFORE_COMPARING + AFTER_COMPARING + AT_THE_END + OF_SOURCES + OF_PREDICTIONS + OF_PARTS + AFTER_PARTS
-    apart += (Correct, FillEvents, MeasureSkew, MigrateEvents, UpgradeStore, *OF_MIRRORS, *OF_REPLAYS)
+    apart += (Correct, FillEvents, MeasureSkew, MigrateEvents, UpgradeStore, *OF_MIRRORS, *OF_REPLAYS, *OF_AGEING)
     kinds = [kind for kind in OPERATIONS.values() if kind not in apart]
     weights = [kind.weight * random.choice([1, 1, 3]) for kind in kinds]
     longest_step = random.choice([1, 3, 6, 6])
@@ -183,11 +188,15 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
                 pass
             yield drawn
             yield from filter(None, (kind.draw(session, of_parts) for kind in OF_PARTS))
+            if is_ageing and of_ageing.random() < 0.2:
+                yield of_ageing.choices(OF_AGEING, [2, 1, 2])[0].draw(session, of_ageing)
             while session.model.watch and of_source.random() < 0.55:
                 (kind,) = of_source.choices(source_kinds, [kind.weight for kind in source_kinds])
                 yield from filter(None, [kind.draw(session, of_source)])
         if seed >= SOURCES_FROM and of_corrections.random() < 0.25:
             yield from _draw_corrections(session, of_corrections)
+        if is_ageing and of_ageing.random() < 0.25:
+            yield from ageing.draw_single_days(session, of_ageing)
         if of_predictions.random() < 0.4:
             yield from filter(None, (kind.draw(session, of_predictions) for kind in OF_PREDICTIONS))
         yield from filter(None, (kind.draw(session, of_claims) for kind in BEFORE_COMPARING))
@@ -205,7 +214,12 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
         if has_mirror:
             yield Pause()
         yield from [BeginParts(seed, "cards", of_parts.choice(comparisons.MODES)), JoinPart(), Expire()]
-    yield from [CommitParts(), VerifyParts(), Verify()]
+    yield from [CommitParts(), VerifyParts()]
+    if is_ageing:
+        yield from ageing.draw_proofs(session, of_ageing)
+    else:
+        yield from (kind.draw(session, of_ageing) for kind in OF_AGEING)
+    yield Verify()
 
 
 def _draw_corrections(session: Session, random: Random) -> Iterator[object]:

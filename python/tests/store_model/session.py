@@ -13,6 +13,7 @@ import pyarrow as pa
 from lineate._times import to_us
 from program import serving
 
+from . import periods
 from .definitions import DAY_US, EMBEDDING, LATEST_REVISION, Shape, document, embedding
 from .model import History, Model, Row, View, Watch, WatchedFile, Write
 
@@ -153,7 +154,11 @@ class Session:
     def wrote(self, kind: str, view: str, commit: int, record: str, histories: list[History]) -> None:
         """Notes a write, so that it can be withdrawn."""
         version = self.model.view(view.removesuffix("_held"))
-        self.model.writes.append(Write(self.operation, kind, view, commit, record, histories, version))
+        write = Write(self.operation, kind, view, commit, record, histories, version)
+        # A load also has the times of the one that it replaces.
+        if kind == "refresh" or not any(one.withdrawn == commit for one in self.model.withdrawn):
+            write.period = periods.of_write(write)
+        self.model.writes.append(write)
 
     def changed_at(self, commit: int) -> None:
         """Has later comparisons look at both sides of a commit."""
