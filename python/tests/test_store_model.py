@@ -374,7 +374,7 @@ def test_lineage_is_right_at_each_edge_of_a_window(view, profile_table):
     join, outdated = OPERATIONS["Join"], OPERATIONS["RefreshOutdated"]()
     days = range(-7, 1)
     # Each day has a load, and readers that have it as their newest one.
-    operations = [load_of_days("pay", -6)]
+    operations = [load_of_days("pay", -6), load_of_days("limits", -6)]
     loads = []
     for day in days:
         loads.append(len(operations))

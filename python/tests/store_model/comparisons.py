@@ -190,7 +190,7 @@ def stored_training_set(session: Session, stored: TrainingSet) -> None:
         return
     try:
         report = found.verify()
-        outcome = "verified" if report.verified else repr(report)
+        outcome = "verified" if report.verified and "not compared" not in repr(report) else repr(report)
     except lineate.NotFoundError as error:
         outcome = str(error)
     if stored.is_repeatable():
