@@ -138,5 +138,13 @@ def draw_proofs(session: Session, random: Random) -> Iterator[object]:
     yield from [Sweep(), operations.Certify(0), operations.Rehash("limits")]
 
 
+def draw_refused_certificate(session: Session) -> Iterator[object]:
+    """Few erasures leave a set that the join no longer gives, so a random choice would miss it."""
+    for age, stored in enumerate(reversed(session.model.training_sets)):
+        if stored.is_rewritten and stored.has_stored_rows() and not stored.is_repeatable():
+            yield operations.Certify(age)
+            return
+
+
 def _request(session: Session, entity: str, key: int, within: str):
     return session.store.request_erasure(entity, [key], order="law", within=within, yes=True)

@@ -573,12 +573,13 @@ class Model:
         return refresh
 
     def may_be_replaced(self, view: View, refresh: Refresh) -> bool:
-        """Whether a write that a refresh could read was withdrawn since."""
-        of_commit = {write.commit: write.period for write in self.writes + self.withdrawn}
+        """Whether a write was withdrawn since a refresh, which could read its times or those of its replacement."""
         return any(
-            began < refresh.commit < ended and periods.overlap(of_commit[began], refresh.scans[source.name])
+            write.commit in (began, ended) and periods.overlap(write.period, refresh.scans[source.name])
             for source in view.inputs
             for began, ended in source.history.withdrawals
+            if began < refresh.commit < ended
+            for write in self.writes + self.withdrawn
         )
 
     def may_be_repeated(self, view: View, refresh: Refresh) -> bool:

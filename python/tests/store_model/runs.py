@@ -219,6 +219,7 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
         yield from ageing.draw_proofs(session, of_ageing)
     else:
         yield from (kind.draw(session, of_ageing) for kind in OF_AGEING)
+    yield from ageing.draw_refused_certificate(session)
     yield Verify()
 
 
