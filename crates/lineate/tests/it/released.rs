@@ -525,6 +525,30 @@ fn store_and_backup_of_level_15_keep_their_replay_and_their_sources() {
 }
 
 #[test]
+fn store_and_backup_of_level_16_keep_their_hashes_times_and_waiting_erasures() {
+    let fixture = Fixture::named("level-16");
+    fixture.json("--data-dir restored", "restore backup --no-later-erasures");
+    for directory in ["store", "restored"] {
+        // A server would sweep once the requests are due. An embedded store waits for a command, whatever the date.
+        let target = format!("--data-dir {directory} --project shop");
+        fixture.check_answers("store", &target);
+        for line in ["dataset verify thinned", "verify dataset:cleared", "verify"] {
+            assert_eq!(fixture.json(&target, line)["verified"], true, "{line}");
+        }
+        let certify = format!("dataset certify again --output {directory}-certificate");
+        assert_eq!(fixture.json(&target, &certify)["certified"], true);
+
+        // The sweep also takes the customers 5 and 6, who have waited.
+        fixture.json(&target, "erase --entity customer=8 --order request --within 0s --yes");
+        fixture.json(&target, &format!("export sales --output {directory}.ndjson"));
+        let rows = fixture.place.read(&format!("{directory}.ndjson"));
+        for (id, is_left) in [(4, true), (5, false), (6, false), (8, false)] {
+            assert_eq!(rows.contains(&format!("\"id\":{id},")), is_left, "{id}");
+        }
+    }
+}
+
+#[test]
 fn store_and_backup_of_level_8_keep_the_hashes_of_what_erasures_left() {
     let fixture = Fixture::named("level-8");
     fixture.json("--data-dir restored", "restore backup --no-later-erasures");

@@ -31,12 +31,15 @@ mod level_14;
 #[rustfmt::skip]
 #[allow(warnings, clippy::all, reason = "frozen")]
 mod level_15;
+#[rustfmt::skip]
+#[allow(warnings, clippy::all, reason = "frozen")]
+mod level_16;
 
 use lineate_server::Release;
 use lineate_types::Hash;
 
 /// The level, the source and its hash.
-const PROGRAMS: [(u32, &str, &str); 10] = [
+const PROGRAMS: [(u32, &str, &str); 11] = [
     (6, include_str!("level_6.rs"), "27476f4a08e2f63440b2d58edfc09a9a95bafa900ddf21532228522bdcb2f540"),
     (7, include_str!("level_7.rs"), "d61192ed87ddebb8189dc5885a587bb909e2a3f39b7b315239a5b1a7cd86f085"),
     (8, include_str!("level_8.rs"), "d57e82ecd480ac0d625d9d800aa8e7a4a38f66790e1ea655012cfdb3c6de18ca"),
@@ -47,6 +50,7 @@ const PROGRAMS: [(u32, &str, &str); 10] = [
     (13, include_str!("level_13.rs"), "0c0ca58c05cb17da9652cf016c8b9b19350033cb4c9c664bf3fd7254f2ece370"),
     (14, include_str!("level_14.rs"), "ab3c9df0d30ba39e767deb4d6e48c192a5ab02c8a0b697fd6463915f831778d1"),
     (15, include_str!("level_15.rs"), "94ba055865abc5e90c1833f87ef0834bb8007808557ce0dba6ffe57a9082ddef"),
+    (16, include_str!("level_16.rs"), "9a5d6c445f3fe484c7982bffbc187203766f98d7c529546db9c4ed0940b20c36"),
 ];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -107,6 +111,12 @@ async fn the_program_of_level_14_works() {
 async fn the_program_of_level_15_works() {
     let directory = tempfile::tempdir().expect("a directory");
     Box::pin(level_15::main(directory.path())).await.expect("works");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_program_of_level_16_works() {
+    let directory = tempfile::tempdir().expect("a directory");
+    Box::pin(level_16::main(directory.path())).await.expect("works");
 }
 
 #[test]
