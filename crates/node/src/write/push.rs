@@ -4,6 +4,7 @@
 
 mod corrections;
 mod first_rows;
+mod greatest_ids;
 
 use std::{
     sync::{Arc, atomic::AtomicBool},

@@ -127,7 +127,22 @@ impl ViewRows {
         wanted: WantedRows,
         reads: &Arc<ReadCounts>,
     ) -> Result<Self> {
-        Self::open_committed(replica, view, TimestampUs::MIN, up_to, wanted, reads)
+        Self::open_committed(replica, view, TimestampUs::MIN, up_to, wanted, reads, &|_| true)
+    }
+
+    /// Like [`Self::open`], for a caller that can rule out segments. Those stay closed. Internal.
+    ///
+    /// # Errors
+    /// A segment is missing or damaged.
+    #[doc(hidden)]
+    pub fn open_among(
+        replica: &Replica,
+        view: Arc<ViewDefinition>,
+        up_to: TimestampUs,
+        wanted: WantedRows,
+        may_have_rows: &dyn Fn(&SegmentInfo) -> bool,
+    ) -> Result<Self> {
+        Self::open_committed(replica, view, TimestampUs::MIN, up_to, wanted, &Arc::default(), may_have_rows)
     }
 
     /// Opens all versions of the rows that were committed within the time of a range. [`Self::read`] selects its buckets. Blocks.
@@ -136,7 +151,7 @@ impl ViewRows {
     /// A segment is missing or damaged.
     pub fn open_range(replica: &Replica, view: Arc<ViewDefinition>, range: &RowRange) -> Result<Self> {
         let (wanted, reads) = (WantedRows::EVERYTHING, Arc::default());
-        Self::open_committed(replica, view, range.after, range.up_to, wanted, &reads)
+        Self::open_committed(replica, view, range.after, range.up_to, wanted, &reads, &|_| true)
     }
 
     fn open_committed(
@@ -146,6 +161,7 @@ impl ViewRows {
         up_to: TimestampUs,
         wanted: WantedRows,
         reads: &Arc<ReadCounts>,
+        may_have_rows: &dyn Fn(&SegmentInfo) -> bool,
     ) -> Result<Self> {
         let WantedRows { versions, keys, event_times } = wanted;
         let keys = keys.map(|keys| spine_of(&keys)).transpose()?;
@@ -180,6 +196,9 @@ impl ViewRows {
             None => return Ok(opened),
         };
         for info in &segments {
+            if !may_have_rows(info) {
+                continue;
+            }
             let segment = Arc::new(replica.blobs.open_segment(info)?.counting(reads));
             opened.rows += info.rows;
             opened.runs.push(segment.clone());

@@ -7,7 +7,7 @@ use foldhash::quality::FixedState;
 /// With four bits for each key, one or two in a hundred absent keys pass.
 const KEYS_PER_WORD: usize = 6;
 
-/// The greatest of some keys, and optionally a Bloom filter that has all bits of a key in one word.
+/// The greatest of some keys, and a Bloom filter that has all bits of a key in one word.
 pub(super) struct KeyFilter {
     /// It rules out new keys that are ordered by time.
     greatest: Vec<u8>,
@@ -15,7 +15,7 @@ pub(super) struct KeyFilter {
 }
 
 impl KeyFilter {
-    /// Has a Bloom filter for so many keys, or none for 0.
+    /// Has room for so many keys.
     pub(super) fn new(keys: usize) -> Self {
         Self { greatest: Vec::new(), words: vec![0; keys.div_ceil(KEYS_PER_WORD)] }
     }

@@ -2,7 +2,6 @@
 
 use std::{
     ops::Range,
-    slice,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicUsize, Ordering},
@@ -26,7 +25,7 @@ use crate::{
 const READ_BYTES: u64 = 256 * 1024;
 /// An index gets its filter when it was asked for so many keys. Fewer are not worth reading it.
 const KEYS_BEFORE_FILTER: usize = 256;
-/// An index with more keys gets no Bloom filter. So a filter takes at most 2.8 MB, until its index is closed.
+/// An index with more keys gets no filter. So a filter takes at most 2.8 MB, until its index is closed.
 const BLOOM_KEYS: u64 = 2 * 1024 * 1024;
 
 /// An open key index. Cheap to share; a lookup reads one block.
@@ -153,11 +152,11 @@ impl KeyIndex {
 
     /// See [`RowSource::possible_keys`](crate::run::RowSource::possible_keys).
     pub(crate) fn possible_keys<'k>(&self, keys: &[KeyRef<'k>]) -> Vec<KeyRef<'k>> {
-        if self.filter.get().is_none() {
+        if self.filter.get().is_none() && self.keys() <= BLOOM_KEYS {
             // Only the caller that reaches the number builds the filter. The others go on without it.
             let before = self.unfiltered_keys.fetch_add(keys.len(), Ordering::Relaxed);
             if (before..before + keys.len()).contains(&KEYS_BEFORE_FILTER) {
-                match self.build_filter(self.keys() <= BLOOM_KEYS) {
+                match self.build_filter() {
                     Ok(filter) => drop(self.filter.set(filter)),
                     // A caller that needs the unreadable block reports it.
                     Err(_) => self.unfiltered_keys.store(0, Ordering::Relaxed),
@@ -168,24 +167,42 @@ impl KeyIndex {
         keys.iter().copied().filter(|key| filter.is_none_or(|filter| filter.may_have(key.bytes))).collect()
     }
 
-    fn build_filter(&self, has_all_keys: bool) -> Result<KeyFilter> {
-        let mut filter = KeyFilter::new(if has_all_keys { self.keys() as usize } else { 0 });
-        let mut add_block = |entry: &BlockEntry, mut block: &[u8]| -> Result<()> {
+    fn build_filter(&self) -> Result<KeyFilter> {
+        let mut filter = KeyFilter::new(self.keys() as usize);
+        self.visit_blocks(&self.directory, |entry, mut block| {
             for _ in 0..entry.keys {
                 filter.add(self.take_entry(&mut block)?.0);
             }
             Ok(())
-        };
-        if has_all_keys {
-            self.visit_blocks(&self.directory, &mut add_block)?;
-        } else {
-            // The greatest key is the last one of its bucket.
-            let buckets = self.directory.chunk_by(|one, next| one.bucket == next.bucket);
-            for last in buckets.filter_map(<[BlockEntry]>::last) {
-                self.visit_blocks(slice::from_ref(last), &mut add_block)?;
+        })?;
+        Ok(filter)
+    }
+
+    /// Returns the greatest wanted key, or no bytes if there is none. All wanted keys must be within `bounds`. Internal.
+    ///
+    /// # Errors
+    /// A block cannot be read or is damaged.
+    #[doc(hidden)]
+    pub fn greatest_key(&self, bounds: &Range<&[u8]>, is_wanted: fn(&[u8]) -> bool) -> Result<Vec<u8>> {
+        let mut greatest: Vec<u8> = Vec::new();
+        for bucket in self.directory.chunk_by(|one, next| one.bucket == next.bucket) {
+            // Read backwards, until the earlier blocks can only have lesser keys.
+            for entry in bucket.iter().rev().skip_while(|entry| entry.key().bytes >= bounds.end) {
+                let block = self.read_block(entry)?;
+                let mut rest: &[u8] = &block;
+                for _ in 0..entry.keys {
+                    let (key, _) = self.take_entry(&mut rest)?;
+                    if key > greatest.as_slice() && is_wanted(key) {
+                        key.clone_into(&mut greatest);
+                    }
+                }
+                let first = entry.key().bytes;
+                if first <= bounds.start || first <= greatest.as_slice() {
+                    break;
+                }
             }
         }
-        Ok(filter)
+        Ok(greatest)
     }
 
     fn find_in_block(
@@ -360,8 +377,11 @@ mod tests {
         assert_eq!(index.possible_keys(&absent[..10]).len(), 10);
         assert!(index.possible_keys(&absent).len() < 100);
         assert_eq!(index.possible_keys(&stored), stored);
-        let of_large_index = index.build_filter(false).unwrap();
-        assert!(stored.iter().all(|key| of_large_index.may_have(key.bytes)));
-        assert!(!of_large_index.may_have(key(3_999).bytes));
+        let bounds = key(0).bytes..key(3_999).bytes;
+        assert_eq!(index.greatest_key(&bounds, |_| true).unwrap(), key(3_998).bytes);
+        assert_eq!(index.greatest_key(&bounds, |bytes| bytes[32] == b'1').unwrap(), key(1_998).bytes);
+        assert!(index.greatest_key(&bounds, |_| false).unwrap().is_empty());
+        let middle = key(1_000).bytes..key(2_000).bytes;
+        assert_eq!(index.greatest_key(&middle, |bytes| bytes.ends_with(b"1000")).unwrap(), key(1_000).bytes);
     }
 }

@@ -18,6 +18,7 @@ use lineate_replica::{
     rules,
 };
 use lineate_segment::{
+    SegmentInfo,
     run::{KeyRef, WantedTimes},
     schema::{EntityKeys, ViewSchema},
 };
@@ -29,18 +30,25 @@ use lineate_types::{EntityKey, HistoryId, Requester, TimestampUs, ViewDefinition
 use parking_lot::Mutex;
 use tokio::{sync::Notify, task::spawn_blocking};
 
-use super::{Push, Pusher, part, too_large};
+use super::{
+    Push, Pusher,
+    greatest_ids::{GreatestIds, LeastIds},
+    part, too_large,
+};
 use crate::{Error, Result};
 
 /// What `broken_rules` says about a row that is held because its key was written before. Internal.
 #[doc(hidden)]
 pub const LATER_ROW: &str = "(not the first row)";
+/// A segment with fewer keys is always opened. Compactions soon merge it.
+const LARGE_SEGMENT_KEYS: u64 = 256 * 1024;
 
-/// The keys of the batches that are being written. Clones share them.
+/// The keys of the batches that are being written, and the greatest stored ones. Clones share them.
 #[derive(Clone, Default)]
 pub(crate) struct KeyClaims {
     claimed: Arc<Mutex<BTreeSet<(HistoryId, EntityKey)>>>,
     released: Arc<Notify>,
+    greatest_ids: Arc<GreatestIds>,
 }
 
 /// The keys of one batch. Dropping this releases them.
@@ -99,7 +107,8 @@ impl Pusher {
         let up_to = self.replica.commands.read_now().await?;
         let has_twins = keys.len() < count;
         let (replica, view) = (self.replica.clone(), view.clone());
-        let known = spawn_blocking(move || written_keys(&replica, view, up_to, keys));
+        let greatest_ids = claims.greatest_ids.clone();
+        let known = spawn_blocking(move || written_keys(&replica, &greatest_ids, view, up_to, keys));
         let known = known.await.map_err(Error::from)??;
         if (known.is_empty() && !has_twins) || self.is_retry(&push).await {
             return Ok(Push { claim: Some(claim), ..push });
@@ -163,6 +172,7 @@ impl Pusher {
 /// Returns those of some keys that have a row. A withdrawn row counts, and a tombstone does not. Blocks.
 fn written_keys(
     replica: &Replica,
+    greatest_ids: &GreatestIds,
     view: ViewDefinition,
     up_to: TimestampUs,
     keys: BTreeSet<EntityKey>,
@@ -174,7 +184,12 @@ fn written_keys(
     let mut sorted: Vec<KeyRef<'_>> = keys.iter().map(KeyRef::of).collect();
     sorted.sort_unstable();
     let wanted = WantedRows { keys: Some(keys.iter().cloned().collect()), ..WantedRows::EVERYTHING };
-    let opened = ViewRows::open(replica, Arc::new(view), up_to, wanted, &Arc::default())?;
+    let least_ids = LeastIds::of(&sorted);
+    let may_have_keys = |info: &SegmentInfo| {
+        info.keys < LARGE_SEGMENT_KEYS
+            || greatest_ids.may_have(replica.blobs.store().as_ref(), &info.key_index, &least_ids)
+    };
+    let opened = ViewRows::open_among(replica, Arc::new(view), up_to, wanted, &may_have_keys)?;
     for run in opened.runs() {
         // Almost all keys are new, which a filter in memory or the key index tells.
         let possible = run.possible_keys(&sorted);
