@@ -68,3 +68,63 @@ def test_many_harmless_withdrawals_from_a_collection_do_not_hide_a_harmful_one(s
     assert project.mark("model:ttl@v1") == ""
     project.store.withdraw(read, yes=True)
     assert "withdrawn" in project.mark("model:ttl@v1")
+
+
+@pytest.mark.long
+def test_a_gate_refuses_a_model_only_if_one_of_its_sets_could_read_the_load(server):
+    project = Project(server, "gated", [EXPIRING], {"ttl": "[plain.amount]"})
+    store = project.store
+    loads = {on: project.load("plain", paid(1, on, on)) for on in (9, 15, 19)}
+
+    def training_set(on: int) -> lineate.TrainingSet:
+        labels = [{"id": card, "at": day(on), "bad": card} for card in (0, 1)]
+        return store.training_set(labels, "ttl", time="at", name=f"day{on}")
+
+    def promote(*datasets: lineate.TrainingSet) -> None:
+        model = store.register_model("risk", datasets=list(datasets))
+        store.evaluate(model, test_set, [0.1, 0.9], label="bad")
+        store.promote(model, "production")
+        assert store.model("risk@production").name == model.name
+
+    early, late, test_set = (training_set(on) for on in (10, 20, 21))
+    promote(late)
+    gate = "{model: risk@production, gate: {test: day21@v1, label: bad, expect: [auc >= 0.9]}}"
+    store.apply(f"project: gated\nmonitors: [{gate}]", quiet=True)
+    store.withdraw(loads[15], yes=True)
+    promote(early, late)
+    store.withdraw(loads[9], yes=True)
+    with pytest.raises(lineate.GateError, match="made from withdrawn"):
+        promote(early, late)
+    promote(late)
+    promote(training_set(10), late)
+
+
+@pytest.mark.long
+def test_each_load_that_shows_in_a_value_reaches_its_set(server):
+    views = [
+        PAY.replace("identity: []", "identity: [], ttl: 3d"),
+        "{name: shops, entity: shop, event_time: ts, ttl: 5d, features: [{name: stars, type: int64}]}",
+        BY_SHOP.replace("over: [30d]", "over: [4d], offset: [4d], step: 4d"),
+        "{name: past, entity: card, events: pay, aggregates: [{name: seen, last_k: m, k: 2, over: [7d]}]}",
+        "{name: ever, entity: card, events: pay, aggregates: [{name: most, max: amount, over: [all]}]}",
+    ]
+    services = {
+        "stepped": "['by_shop.*']",
+        "lifetime": "['ever.*']",
+        "chained": "[pay.m, {view: shops, keys: {m: pay.m}}]",
+        "listed": "[past.seen_7d, {view: shops, keys: {m: past.seen_7d}, pool: avg}]",
+    }
+    project = Project(server, "shown", views, services)
+    # Each day has a card and a shop of its own, so a value shows which loads were read.
+    days = range(7, 23)
+    events = [project.load("pay", paid(on, on, 1, m=on, tip=0)) for on in days]
+    shops = [project.load("shops", {"m": on, "ts": day(on), "stars": 1}) for on in days]
+    labels = [{"id": on, "m": on, "at": day(20)} for on in days]
+    sets = {name: project.store.training_set(labels, name, time="at", name=name).to_arrow() for name in services}
+    for loads, readers in ((events, list(services)), (shops, ["chained", "listed"])):
+        named = [reached(project, load) for load in loads]
+        assert named[0] <= {"lifetime"} and not named[-1]
+        for reader in readers:
+            values = sets[reader].columns[-1].to_pylist()
+            assert any(values), reader
+            assert all(reader in sets_of_load for sets_of_load, value in zip(named, values, strict=True) if value)
