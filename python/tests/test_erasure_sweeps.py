@@ -38,6 +38,14 @@ def column(place, name, table):
     return [json.loads(line)[name] for line in answer.stdout.splitlines()]
 
 
+def test_a_sweep_without_a_key_says_what_to_run(tmp_path):
+    place = Lineate(tmp_path)
+    place.json("init")
+    refused = place.run("erase", "--within", "0s", "--yes")
+    assert refused.code == 2
+    assert "--within needs --entity" in refused.stderr
+
+
 @pytest.mark.long
 def test_a_server_sweeps_all_requests_after_a_crash(tmp_path):
     with serving(tmp_path) as server:

@@ -45,7 +45,7 @@ Later rows of an entity are accepted, but none from before its erasure. Write a 
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
     /// KIND:[PROJECT/]NAME[@vN], agent:NAME or b3:HEX
-    #[arg(value_name = "NODE", required_unless_present = "entity")]
+    #[arg(value_name = "NODE", required_unless_present_any = ["entity", "within"])]
     node: Option<String>,
     /// Erase all rows of this entity: [PROJECT/]ENTITY=KEY, or =KEY1:KEY2 if it has two keys; can be repeated
     #[arg(long, value_name = "ENTITY=KEY", value_parser = erase_rows::entity, conflicts_with_all = ["node", "what"])]
@@ -57,7 +57,7 @@ pub(crate) struct Arguments {
     /// Who ordered it, or why; stored with the record of the erasure
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     order: String,
-    /// Only record the request; one sweep erases all waiting entities within this time, such as 28d
+    /// Only record the request; one sweep erases all waiting entities within this time, such as 28d, or now with 0s
     #[arg(long, value_name = "DURATION", conflicts_with_all = ["node", "what"])]
     within: Option<DurationUs>,
     /// Only show what would be erased
@@ -74,6 +74,11 @@ pub(crate) async fn run(
     output: &mut Output,
 ) -> Result<Outcome, Error> {
     let Arguments { node, entity: entities, what, order, within, plan, yes } = arguments;
+    if within.is_some() && entities.is_empty() {
+        return Err(Error::Usage(
+            "--within needs --entity; to sweep all waiting requests now, repeat one of them with `--within 0s`".to_owned(),
+        ));
+    }
     let Some(node) = node else {
         return erase_rows::run(Wanted { entities, order, within, plan, yes }, client, output).await;
     };
