@@ -111,7 +111,7 @@ impl Report for ScheduledErasure {
     fn text(&self, page: &mut Page) {
         let keys = number::counted(self.keys, "key");
         if self.needs_sweep {
-            page.verdict(true, &format!("{keys} erased in a sweep of the waiting requests"), "");
+            page.verdict(true, &format!("{keys} erased, in one sweep with any other waiting keys"), "");
             page.facts(self.models.iter().map(|model| ("perhaps to train again", model)));
         } else {
             page.verdict(true, &format!("{keys} will be erased by {}", TimestampUs(self.deadline_us)), "");

@@ -199,10 +199,27 @@ fn skip_removed(
     };
     let outdated = steps.len();
     steps.retain(|step| step.at >= before);
-    let message = format!(
-        "the retention of {input} has removed its rows from before {before}, so {view} is computed without them; outdated refreshes \
-         for earlier times stay until you withdraw them: {}",
-        outdated - steps.len()
-    );
+    let effect = effect_of_retention(&view.to_string(), outdated - steps.len());
+    let message = format!("the retention of {input} has removed its rows from before {before}, so {effect}");
     vec![Notice { kind: NoticeKind::Removed, file: String::new(), column: String::new(), message, rows: 0 }]
+}
+
+/// Says what the retention of an input means for a view, of which `skipped` outdated refreshes are not computed again.
+fn effect_of_retention(view: &str, skipped: usize) -> String {
+    let lack = format!("{view} lacks them if its query reaches back that far");
+    if skipped == 0 {
+        return lack;
+    }
+    format!("{lack}; outdated refreshes for earlier times stay until you withdraw them: {skipped}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::effect_of_retention;
+
+    #[test]
+    fn only_skipped_refreshes_ask_for_a_withdrawal() {
+        assert!(!effect_of_retention("sums@v1", 0).contains("withdraw"));
+        assert!(effect_of_retention("sums@v1", 2).ends_with("until you withdraw them: 2"));
+    }
 }
