@@ -28,7 +28,8 @@ pub struct History {
     /// The last erasure of the rows of some keys.
     pub erased: Option<ErasedRows>,
     /// What erasures have taken from other keys. `None` if the last one did not say.
-    pub(super) erased_periods: Option<Vec<super::ErasedPeriod>>,
+    #[doc(hidden)]
+    pub erased_periods: Option<Vec<super::ErasedPeriod>>,
 }
 
 /// A removal of the rows that are older than the retention of a view.
