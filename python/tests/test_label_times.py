@@ -1,5 +1,7 @@
 """A wrong or late load reaches only the training sets whose labels could read its event times."""
 
+from datetime import UTC, datetime
+
 import lineate
 import pytest
 from program import serving
@@ -55,6 +57,38 @@ def test_a_set_without_rows_keeps_its_times(server):
     project.store.remove("dataset:ttl@v1", rows_only=True, yes=True)
     late = [project.load("plain", paid(1, on, on)) for on in (17, 20, 21)]
     assert [project.recall(load)[1] for load in late] == [set(), {"ttl"}, set()]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("write", ["load", "push"])
+def test_a_served_set_is_marked_only_if_a_label_could_see_the_rows(server, write):
+    views = [PLAIN % ("plain", ""), DOUBLED]
+    project = Project(server, f"served_{write}", views, {"direct": "[plain.amount]", "twice": "[doubled.twice]"})
+    store = project.store
+    project.load("plain", paid(1, 18, 1))
+    began = datetime.now(UTC)
+    if write == "load":
+        wrong = [project.load("plain", paid(1, 19, 50))]
+    else:
+        store.push("plain", [paid(1, 19, 50)])
+        wrong = ["view:plain", "--since", began.isoformat()]
+    store.refresh("doubled")
+    before = datetime.now(UTC)
+    project.program.json("withdraw", *wrong, "--yes")
+    withdrawn = datetime.now(UTC)
+    project.program.json("refresh", "--outdated")
+    repaired = datetime.now(UTC)
+
+    def trained(service: str, *times: datetime, snapshot: datetime | None = None) -> tuple[list[int], bool]:
+        labels = [{"id": 1, "at": time} for time in times]
+        stored = store.training_set(labels, service, time="at", name=service, mode="served", snapshot=snapshot)
+        model = store.register_model(service, datasets=[stored])
+        return stored.to_arrow().columns[-1].to_pylist(), "withdrawn" in project.mark(f"model:{model.name}")
+
+    assert trained("direct", before, withdrawn) == ([50, 1], True)
+    assert trained("direct", withdrawn, snapshot=before) == ([50], True)
+    assert trained("twice", withdrawn) == ([100], True)
+    assert [trained("direct", withdrawn), trained("twice", repaired)] == [([1], False), ([2], False)]
 
 
 @pytest.mark.long

@@ -153,8 +153,8 @@ def may_have_read(model: Model, write: Write) -> list[Source]:
     def is_reached(source: Source) -> bool:
         if isinstance(source, Reading):
             return has_rows(source.view.name, periods.ALWAYS, source.snapshot, source.snapshot)
-        # The mode `served` also sees rows that were withdrawn before the snapshot.
-        first = -inf if source.mode == "served" else source.snapshot
+        # The mode `served` also sees rows that were withdrawn between the first label and the snapshot.
+        first = min(source.label_times[0], source.snapshot) if source.mode == "served" else source.snapshot
         views = source.read_views()
         return any(has_rows(view.name, periods.joined(source, view), first, source.snapshot) for view in views)
 

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_ledger::{graph::Node, record::Kind};
-use lineate_state::meta::{DatasetReach, Meta};
-use lineate_types::{Hash, HistoryId};
+use lineate_state::meta::{DatasetReach, DatasetState, Meta};
+use lineate_types::{Hash, HistoryId, TimestampUs};
 
 use super::{
     Dependencies, Origin, Verdict,
@@ -17,7 +17,8 @@ use super::{
 /// The training sets that know the times of their labels.
 #[derive(Debug, Default)]
 pub(super) struct TimedDatasets {
-    records: BTreeSet<Hash>,
+    /// Each with its [`first_served_commit`].
+    records: BTreeMap<Hash, TimestampUs>,
     reaches: BTreeMap<HistoryId, Vec<DatasetReach>>,
     /// Those that the current walk has not listed yet.
     pub(super) unlisted: BTreeMap<SimilarRows, Vec<DatasetReach>>,
@@ -69,7 +70,9 @@ impl Dependencies {
         let rows = from.near.id;
         let Some(history) = self.history_of(meta, rows) else { return };
         let timed = self.timed_datasets(meta);
-        edges.retain(|(dependency, far)| *dependency != Dependency::ReadRows || !timed.records.contains(far));
+        edges.retain(|(dependency, far)| {
+            *dependency != Dependency::ReadRows || !timed.records.contains_key(far)
+        });
         if kind == Kind::Collection {
             return;
         }
@@ -79,8 +82,11 @@ impl Dependencies {
         let event_times = from.keeps_its_times(meta).then(|| meta.event_times_of(history, &rows));
         let until_withdrawal = meta.listing_snapshots(history, &rows, false);
         let until_expiry = meta.listing_snapshots(history, &rows, true);
+        let first_commits = &timed.records;
         let could_read = |reach: &mut DatasetReach| {
-            let snapshots = if reach.sees_withdrawn { &until_expiry } else { &until_withdrawal };
+            let was_served = reach.sees_withdrawn
+                && first_commits.get(&reach.dataset).is_none_or(|first| first <= until_withdrawal.end());
+            let snapshots = if was_served { &until_expiry } else { &until_withdrawal };
             snapshots.contains(&reach.snapshot) && event_times.is_none_or(|times| reach.overlaps(times))
         };
         let similar = SimilarRows {
@@ -126,10 +132,22 @@ impl Dependencies {
     fn find_timed_datasets(&self, meta: &Meta) -> TimedDatasets {
         let mut timed = TimedDatasets::default();
         let datasets = meta.datasets().filter(|dataset| self.has_record(meta, &dataset.record));
-        for reach in datasets.filter_map(|dataset| meta.reaches_of(dataset)).flatten() {
-            timed.records.insert(reach.dataset);
-            timed.reaches.entry(reach.history).or_default().push(reach);
+        for dataset in datasets {
+            let first_commit = first_served_commit(meta, dataset);
+            for reach in meta.reaches_of(dataset).into_iter().flatten() {
+                timed.records.insert(reach.dataset, first_commit);
+                timed.reaches.entry(reach.history).or_default().push(reach);
+            }
         }
         timed
     }
+}
+
+/// In the mode `served`, no label of a training set sees rows that were withdrawn by this commit time.
+pub(super) fn first_served_commit(meta: &Meta, dataset: &DatasetState) -> TimestampUs {
+    let Some(labels) = dataset.draft.label_times else { return TimestampUs::MIN };
+    let snapshot = dataset.draft.snapshot;
+    // The join may have known more corrections of the clock. They only date a withdrawal earlier.
+    let corrections = meta.clock_corrections().recorded_by(snapshot);
+    corrections.commit_time_at(labels.min).min(snapshot)
 }

@@ -20,7 +20,7 @@ use super::{
     dependencies::{Dependency, Edge, is_query, load_of, read_up_to, stored_dataset, target_features},
     origin::{Arrival, Part, withdrawn_starts},
     searched::has_only_entity,
-    timed_datasets::Departure,
+    timed_datasets::{Departure, first_served_commit},
 };
 
 /// The most visits of a walk, beside those of [`most_visits`]. A record is visited again if more of it is reached, or more surely.
@@ -557,7 +557,11 @@ impl Crossing<'_> {
             (_, Some((id, load))) => read_up_to(self.meta, id, load),
             (Some(Kind::Dataset), _) => match self.snapshot_and_mode() {
                 // Its earlier labels see rows that were withdrawn by its snapshot.
-                Some((snapshot, Some(MatchMode::Served))) => snapshot.min(first),
+                Some((snapshot, Some(MatchMode::Served))) => {
+                    let stored = stored_dataset(self.meta, self.far);
+                    let first_commit = stored.map_or(first, |set| first_served_commit(self.meta, set));
+                    snapshot.min(first.max(first_commit))
+                }
                 Some((snapshot, _)) => snapshot,
                 None => return Some(Verdict::Possibly(Doubt::Damaged)),
             },
