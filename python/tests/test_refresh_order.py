@@ -188,6 +188,45 @@ def test_a_shorter_retention_names_the_services_whose_derived_values_change(shar
     assert any("kept@v1" in line and lacks in line for line in shared.plan(shorter).confirmations)
 
 
+@pytest.mark.long
+def test_a_refresh_that_would_lack_removed_rows_is_refused(shared, tmp_path):
+    today = (now() - day(0)).days
+    window = SPENT.format("aged").replace("GROUP", "WHERE paid_at > now() - INTERVAL '{} days' GROUP")
+    views = [derived(f"last{days}", window.format(days)) for days in (10, 25, 40)]
+    shared.apply(payments("aged", ttl="1d"), derived("aged_sums", SPENT.format("aged")), *views, quiet=True)
+    for age in (30, 15, 2):
+        shared.ingest("aged", [paid(1, today - age, age)])
+    wrong = last_load(shared)
+    for view in ("aged_sums", "last10", "last40"):
+        shared.refresh(view, at=day(today))
+    shared.apply(payments("aged", ttl="1d", retention="20d"), yes=True, quiet=True)
+    eventually(lambda: shared._describe("view", "aged").view.removed_before_us, bool)
+
+    # The window of 25 days is longer than the retention, but has lost no row.
+    for view in ("aged_sums", "last10", "last25"):
+        assert shared.refresh(view, at=day(today - 1))
+        assert shared.refresh(view, at=day(today - 1), again=True)
+    assert shared.refresh("last10", at=day(today), again=True)
+    for view, when, advice in [
+        ("last40", {}, "shorten the window"),
+        ("last10", {"at": day(today - 25)}, "window begins after"),
+        ("aged_sums", {"at": day(today), "again": True}, "had these rows"),
+    ]:
+        with pytest.raises(lineate.InvalidError, match=advice):
+            shared.refresh(view, **when)
+
+    # A late row does not justify the loss, but a withdrawal does.
+    program = on_command_line(shared, tmp_path)
+    total = "SELECT spent FROM last40"
+    shared.ingest("aged", [paid(1, today - 3, 100)])
+    program.run("refresh", "aged", "--outdated")
+    assert shared.sql(total).to_arrow()["spent"].to_pylist() == [47]
+    withdrawn = program.run("withdraw", wrong, "--yes")
+    assert "retention" not in withdrawn.stdout + withdrawn.stderr
+    program.run("refresh", "aged", "--outdated")
+    assert shared.sql(total).to_arrow()["spent"].to_pylist() == [115]
+
+
 def chain(store, name: str, sql: str = "2 * spent") -> None:
     """Payments, their sums, twice these, and a service with the name of the payments."""
     twice = derived(f"{name}_twice", f"SELECT card_id, {sql} AS twice FROM {name}_sums")

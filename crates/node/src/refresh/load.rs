@@ -11,7 +11,7 @@ use tokio::{task::spawn_blocking, time::timeout};
 use super::{
     change::{HistoryChange, KeyCounts},
     erased_keys::ErasedKeyFilter,
-    foreign_tombstones,
+    foreign_tombstones, removed_rows,
     steps::{KnownFrom, Step, inputs, next_period},
     timeline::RefreshTimes,
 };
@@ -109,15 +109,8 @@ pub(super) async fn run(context: &RefreshContext, step: Step, now: TimestampUs) 
 impl RunningRefresh {
     /// Blocks until the rows are committed.
     fn finish(self, cancellation: &Cancellation) -> Result<Refreshed> {
-        let Self {
-            step: Step { view, at, known },
-            mut change,
-            mut result,
-            mut erased,
-            scanned,
-            derivation,
-            period,
-        } = self;
+        let Self { step, mut change, mut result, mut erased, scanned, derivation, period } = self;
+        let Step { at, known, .. } = step;
         let timeline = change.timeline_from(at, cancellation)?;
         let now = change.replica.commands.clock_corrections().time_of(change.snapshot.at());
         let created = match known {
@@ -151,13 +144,15 @@ impl RunningRefresh {
                 }
             })?;
         drop(result);
+        let scans = derivation.scanned_times();
+        removed_rows::check(&change.replica, &step, &derivation.views, &scans, &timeline.refreshes)?;
         change.complete_successors(&timeline, times, &written.segments, cancellation)?;
-        change.scanned_times = derivation.scanned_times();
+        change.scanned_times = scans;
         let next = change.next_position(at);
         let next = RefreshPosition { period: period.or(next.period), ..next };
         match change.commit(next, RefreshChange::Result { created }, Some(written))? {
             Reply::Loaded { commit_time, record, .. } => {
-                Ok(Refreshed { view: view.to_string(), at, rows, vanished, commit_time, record })
+                Ok(Refreshed { view: step.view.to_string(), at, rows, vanished, commit_time, record })
             }
             other => Err(Error::Internal(format!("unexpected reply {other:?}"))),
         }

@@ -14,6 +14,7 @@ mod late_rows;
 mod load;
 mod outdated;
 mod queries;
+mod removed_rows;
 mod rows;
 mod steps;
 mod timeline;
@@ -106,12 +107,10 @@ impl Refresher {
             }
             RefreshTime::Now => {
                 while refreshing.next_period(view).await? {}
-                refreshing.run(Step { view: view.clone(), at: now, known: KnownFrom::Commit }).await?;
+                refreshing.run(Step::requested(view, now, KnownFrom::Commit)).await?;
             }
             RefreshTime::NextPeriod => drop(refreshing.next_period(view).await?),
-            RefreshTime::At(at) => {
-                refreshing.run(Step { view: view.clone(), at, known: KnownFrom::EventTime }).await?
-            }
+            RefreshTime::At(at) => refreshing.run(Step::requested(view, at, KnownFrom::EventTime)).await?,
             RefreshTime::Again(at) => {
                 for step in refreshing.read(|meta| repeated_steps(meta, view, at)) {
                     refreshing.run(step).await?;
@@ -287,8 +286,8 @@ fn repeated_steps(meta: &Meta, view: &ViewDefinition, at: TimestampUs) -> Vec<St
     let mut seen = BTreeSet::new();
     let views = meta.catalog().with_inputs(view).into_iter().filter(|read| seen.insert(read.history));
     let step = |read: &ViewDefinition| match is_refreshed(meta, read.history, at) {
-        true => Some(Step { view: read.clone(), at, known: KnownFrom::Now }),
-        false => (read.id == view.id).then(|| Step { view: read.clone(), at, known: KnownFrom::EventTime }),
+        true => Some(Step::requested(read, at, KnownFrom::Now)),
+        false => (read.id == view.id).then(|| Step::requested(read, at, KnownFrom::EventTime)),
     };
     views.filter_map(step).collect()
 }

@@ -15,7 +15,8 @@ use tokio::task::spawn_blocking;
 
 use super::{
     late_rows::LateRowSearch,
-    steps::{KnownFrom, Step},
+    removed_rows::RemovedInputRows,
+    steps::{KnownFrom, Step, StepCause},
     timeline::{StoredRefresh, Timeline, visit_ranks},
 };
 use crate::{
@@ -52,7 +53,7 @@ pub(super) async fn steps(node: &Node, view: ViewDefinition) -> Result<(Vec<Step
             add_late_rows(&replica, &snapshot, input, &refreshes, &cancellation, &mut late)?;
         }
         let mut steps = outdated(&replica, &view, &inputs, &refreshes, &late);
-        let mut notices = skip_removed(&replica, &view, &inputs, &mut steps);
+        let mut notices = skip_removed(&replica, &view, &inputs, &refreshes, &mut steps);
         notices.extend(beyond_repair(&own_node, &view, &inputs, &refreshes, &steps));
         Ok((steps, notices))
     };
@@ -113,7 +114,7 @@ fn outdated(
         } else {
             return None;
         };
-        Some(Step { view: view.clone(), at: times.at, known })
+        Some(Step { view: view.clone(), at: times.at, known, cause: StepCause::Outdated })
     };
     refreshes.iter().filter_map(step).collect()
 }
@@ -180,28 +181,52 @@ fn beyond_repair(
     Some(Notice { kind: NoticeKind::Removed, file: String::new(), column: String::new(), message, rows: 0 })
 }
 
-/// Leaves out the steps for times whose rows a retention has removed. They would replace results with empty ones.
+/// Leaves out the steps for times whose rows a retention has removed, and the repeats that would lose rows of their originals.
 fn skip_removed(
     replica: &Replica,
     view: &ViewDefinition,
     inputs: &[ViewDefinition],
+    refreshes: &[StoredRefresh],
     steps: &mut Vec<Step>,
 ) -> Vec<Notice> {
-    let removed_before = |view: &ViewDefinition| Some(replica.rows().history(view.history)?.removal?.before);
-    let own = removed_before(view);
+    let own =
+        replica.rows().history(view.history).and_then(|rows| rows.removal).map(|removal| removal.before);
     steps.retain(|step| {
         Some(step.at) >= own || step.replaces().is_some_and(|load| is_retained(replica, load))
     });
-    let removed = inputs.iter().filter_map(|input| Some((removed_before(input)?, input)));
-    let Some((before, input)) = removed.max_by_key(|(before, _)| *before).filter(|_| !steps.is_empty())
-    else {
-        return Vec::new();
-    };
+    let removed = inputs.iter().filter_map(|input| RemovedInputRows::of(replica, input));
+    removed.filter_map(|removed| skip_incomplete(replica, view, &removed, refreshes, steps)).collect()
+}
+
+/// Does that for one input. Returns a notice unless its removed rows are out of the reach of all steps.
+fn skip_incomplete(
+    replica: &Replica,
+    view: &ViewDefinition,
+    removed: &RemovedInputRows<'_>,
+    refreshes: &[StoredRefresh],
+    steps: &mut Vec<Step>,
+) -> Option<Notice> {
+    let input = removed.input;
+    let before = removed.removal.before;
     let outdated = steps.len();
     steps.retain(|step| step.at >= before);
+    let mut is_reached = steps.len() < outdated;
+    steps.retain(|step| {
+        let Some(original) = step.original(refreshes) else { return true };
+        let recorded = replica.meta().scanned_times(original.load, input.history);
+        let scan = recorded.unwrap_or(WantedRows::EVERYTHING.event_times);
+        // Without a withdrawn refresh of a derived input, the scan begins at an earlier one.
+        let may_widen =
+            input.derived().is_some() && input.ttl.is_none_or(|ttl| step.at.saturating_sub(ttl) < before);
+        is_reached = is_reached || may_widen || removed.are_within(scan);
+        step.replaces().is_some() || !removed.were_read_by(original, scan)
+    });
+    if !is_reached {
+        return None;
+    }
     let effect = effect_of_retention(&view.to_string(), outdated - steps.len());
     let message = format!("the retention of {input} has removed its rows from before {before}, so {effect}");
-    vec![Notice { kind: NoticeKind::Removed, file: String::new(), column: String::new(), message, rows: 0 }]
+    Some(Notice { kind: NoticeKind::Removed, file: String::new(), column: String::new(), message, rows: 0 })
 }
 
 /// Says what the retention of an input means for a view, of which `skipped` outdated refreshes are not computed again.
@@ -210,7 +235,7 @@ fn effect_of_retention(view: &str, skipped: usize) -> String {
     if skipped == 0 {
         return lack;
     }
-    format!("{lack}; outdated refreshes for earlier times stay until you withdraw them: {skipped}")
+    format!("{lack}; outdated refreshes that need them stay until you withdraw them: {skipped}")
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use lineate_state::{LoadId, meta::Meta};
 use lineate_types::{HistoryId, TimestampUs, ViewDefinition};
 
+use super::timeline::StoredRefresh;
 use crate::{Error, Result};
 
 /// The most periods that are caught up. More are due only if a schedule has a mistake.
@@ -15,6 +16,18 @@ pub(super) struct Step {
     /// The event time of its rows.
     pub(super) at: TimestampUs,
     pub(super) known: KnownFrom,
+    pub(super) cause: StepCause,
+}
+
+/// Why a refresh is computed. That decides whether it may lack rows that a retention has removed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum StepCause {
+    /// A caller has named its time, also as the `since` of a new schedule.
+    Request,
+    /// A schedule goes on.
+    Schedule,
+    /// A withdrawal or late rows have outdated an earlier one.
+    Outdated,
 }
 
 /// When the rows of a refresh count as known.
@@ -31,6 +44,17 @@ pub(super) enum KnownFrom {
 }
 
 impl Step {
+    pub(super) fn requested(view: &ViewDefinition, at: TimestampUs, known: KnownFrom) -> Self {
+        Self { view: view.clone(), at, known, cause: StepCause::Request }
+    }
+
+    /// The refresh that it replaces or repeats, among some in the order of their times.
+    pub(super) fn original<'a>(&self, refreshes: &'a [StoredRefresh]) -> Option<&'a StoredRefresh> {
+        let end = refreshes.partition_point(|refresh| refresh.times.at <= self.at);
+        let mut of_time = refreshes[..end].iter().rev().take_while(|refresh| refresh.times.at == self.at);
+        of_time.find(|refresh| self.replaces().is_none_or(|load| load == refresh.load))
+    }
+
     /// The first period of a view that has begun by `until` and has no rows. `None` if there is none, or no schedule.
     ///
     /// # Errors
@@ -52,7 +76,9 @@ impl Step {
             )));
         }
         let known = if periods == 0 { KnownFrom::Commit } else { KnownFrom::EventTime };
-        Ok(Some(Self { view: view.clone(), at, known }))
+        let has_begun = meta.refreshes(view.history).is_some_and(|all| all.position.period.is_some());
+        let cause = if has_begun || periods == 0 { StepCause::Schedule } else { StepCause::Request };
+        Ok(Some(Self { view: view.clone(), at, known, cause }))
     }
 
     /// Whether nothing is left to do.
@@ -93,7 +119,7 @@ impl Step {
                 && !is_refreshed(meta, input.history, self.at)
             {
                 let known = if self.known == KnownFrom::Commit { self.known } else { KnownFrom::EventTime };
-                return Ok(Some(Self { view: input.clone(), at: self.at, known }));
+                return Ok(Some(Self { view: input.clone(), at: self.at, known, cause: self.cause }));
             }
         }
         Ok(None)

@@ -36,7 +36,8 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
         app.node().meta().read().records_withdrawn_by(withdrawal)?.into_iter().collect();
     let impact = impact::downstream(app.node().meta(), Origin::Withdrawn(withdrawal));
     let views = newest_views(&app.node().meta().read(), withdrawal);
-    let mut notices: Vec<Notice> = views.iter().filter_map(|view| removed_rows(app, view)).collect();
+    let mut notices: Vec<Notice> =
+        views.iter().filter_map(|view| removed_rows(app, view, withdrawal)).collect();
     let meta = app.node().meta().read();
     let title =
         |record: &Hash| meta.ledger().graph().node(*record).map(|node| node.title()).unwrap_or_default();
@@ -247,8 +248,20 @@ fn reread_rows(meta: &Meta, view: &ViewDefinition) -> Option<Notice> {
 }
 
 /// Says that a retention has removed rows that might win again.
-fn removed_rows(app: &App, view: &ViewDefinition) -> Option<Notice> {
+fn removed_rows(app: &App, view: &ViewDefinition, withdrawal: &Withdrawal) -> Option<Notice> {
     let before = app.node().rows().read().history(view.history)?.removal?.before;
+    let meta = app.node().meta().read();
+    if let WithdrawnRows::Load(id) = withdrawal.rows
+        && let Some(load) = meta.load(id)
+    {
+        // The load has hidden no row that had expired by its first event time.
+        let first = meta.event_times_of(view.history, &load.record).min;
+        let mut versions = meta.catalog().views().filter(|version| version.history == view.history);
+        if versions.all(|version| version.reach().is_some_and(|reach| first.saturating_sub(reach) >= before))
+        {
+            return None;
+        }
+    }
     let message = format!(
         "the retention of {view} has removed its rows from before {before}, so these do not win again; load them again if you need them"
     );
