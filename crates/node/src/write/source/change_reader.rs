@@ -19,6 +19,7 @@ use super::{
     FilterCounts,
     conditions::{ComparedColumns, MessageConditions, Selection, equals, is_true},
     connect_values::{ConnectSchema, WantedValue},
+    debezium_message::DebeziumMessage,
     envelopes::{after_registry_header, key_json},
     json_fields::{JsonFields, message_text, quoted, unquoted},
     placeholders::{self, FULL_IDENTITY_ADVICE},
@@ -115,6 +116,12 @@ impl<'a> ChangeReader<'a> {
     /// The rows of a message of JSON. An error rejects the message, as in the other methods.
     pub(super) fn read_json(&mut self, message: &Bytes, envelope: &Envelope) -> Result<Vec<ChangedRow>> {
         let text = message_text(message)?;
+        if self.changes == Some(Changes::Debezium)
+            && let Some(parsed) = self.schema.expected_payload(text).and_then(DebeziumMessage::parse_ordinary)
+        {
+            self.counts.has_unexamined_nulls |= after_registry_header(message).is_some();
+            return self.read_debezium(parsed, envelope);
+        }
         let payload = match self.changes {
             Some(_) => self.schema.payload_of(text)?,
             None => Some(JsonFields::parse(text)?),
@@ -122,7 +129,7 @@ impl<'a> ChangeReader<'a> {
         let Some(mut row) = payload else { return self.read_tombstone(envelope) };
         if self.changes == Some(Changes::Debezium) {
             self.counts.has_unexamined_nulls |= after_registry_header(message).is_some();
-            return self.read_debezium(&row, envelope);
+            return self.read_debezium(DebeziumMessage::of_fields(&row)?, envelope);
         }
         let is_marked = row.get(DELETED_COLUMN).is_some_and(is_true);
         let mut undecoded = None;
@@ -165,7 +172,8 @@ impl<'a> ChangeReader<'a> {
             self.note_avro_defaults(rows, at);
         }
         if self.changes == Some(Changes::Debezium) {
-            return self.read_debezium(&JsonFields::of_row(rows, at), envelope);
+            let fields = JsonFields::of_row(rows, at);
+            return self.read_debezium(DebeziumMessage::of_fields(&fields)?, envelope);
         }
         let selection =
             self.conditions.select(envelope, |path| columns.json_at(path, at), &mut self.counts)?;
@@ -235,38 +243,25 @@ impl<'a> ChangeReader<'a> {
         Some(RowChange { may_have_moved: kind != ChangeKind::Plain, ..RowChange::new(kind, made_at) })
     }
 
-    fn read_debezium(&mut self, message: &JsonFields<'_>, envelope: &Envelope) -> Result<Vec<ChangedRow>> {
-        let lacks = |field: &str| {
-            Error::Invalid(format!(
-                "it is not a change from Debezium, since it has no `{field}`; if the connector flattens its messages, say `changes: upsert`"
-            ))
-        };
-        let kind = match &*unquoted(message.get("op").ok_or_else(|| lacks("op"))?) {
-            "r" => ChangeKind::Read,
-            "c" => ChangeKind::Insert,
-            "u" => ChangeKind::Update,
-            "d" => ChangeKind::Delete,
-            _ => return Err(Error::Invalid("its `op` is none of `r`, `c`, `u` and `d`".into())),
-        };
-        let milliseconds = message.at_path("source.ts_ms").and_then(|json| json.parse::<i64>().ok());
-        let made_at = match milliseconds.ok_or_else(|| lacks("source.ts_ms"))? {
+    fn read_debezium(
+        &mut self,
+        message: DebeziumMessage<'_>,
+        envelope: &Envelope,
+    ) -> Result<Vec<ChangedRow>> {
+        let DebeziumMessage { kind, made_at_ms, mut before, after } = message;
+        let made_at = match made_at_ms {
             // Some connectors have no time for the rows of a snapshot.
             0 => envelope.time.unwrap_or(self.now),
             milliseconds => TimestampUs(milliseconds.saturating_mul(1_000)),
         };
         let change = RowChange::new(kind, made_at);
-        let row_at = |field: &str| {
-            message.get(field).filter(|json| *json != "null").map(JsonFields::parse).transpose()
-        };
-        let mut before = row_at("before")?;
         if let Some(before) = &mut before {
             self.decode(before, false)?;
         }
-        if kind == ChangeKind::Delete {
-            return self.debezium_deletion(before.unwrap_or_default(), envelope, change);
+        match after {
+            Some(after) => self.debezium_write(before, after, envelope, change),
+            None => self.debezium_deletion(before.unwrap_or_default(), envelope, change),
         }
-        let after = row_at("after")?.ok_or_else(|| lacks("after"))?;
-        self.debezium_write(before, after, envelope, change)
     }
 
     fn debezium_write(

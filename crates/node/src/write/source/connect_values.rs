@@ -69,6 +69,11 @@ impl ConnectSchema {
         JsonFields::parse(payload).map(Some)
     }
 
+    /// The text of the payload, assuming that a message is wrapped like the last one. Parses nothing, so the caller must check it.
+    pub(super) fn expected_payload<'m>(&self, message: &'m str) -> Option<&'m str> {
+        if self.is_wrapped() { self.after_same_schema(message) } else { Some(message) }
+    }
+
     /// Whether the last message had a wrapper.
     pub(super) fn is_wrapped(&self) -> bool {
         !self.text.is_empty()

@@ -1,11 +1,15 @@
 //! The fields of a JSON object, whose values stay text. So numbers keep their digits, and what is not needed is not parsed.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::{borrow::Cow, collections::BTreeMap, fmt};
 
 use arrow::array::RecordBatch;
 use bytes::Bytes;
 use lineate_intake::{folded, paths, values};
 use lineate_types::{Name, ViewDefinition};
+use serde::{
+    Deserialize, Deserializer,
+    de::{MapAccess, Visitor},
+};
 use serde_json::{Value, value::RawValue};
 
 use super::envelopes::after_registry_header;
@@ -13,22 +17,23 @@ use crate::{Error, Result};
 
 /// What Python writes for floats that JSON lacks.
 const ODD_FLOATS: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
+/// Most objects have no more fields than this.
+const USUAL_FIELDS: usize = 16;
 
 /// The names of the fields of an object, and the JSON of their values.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct JsonFields<'a>(pub(super) Vec<(Cow<'a, str>, Cow<'a, str>)>);
 
+struct FieldsVisitor;
+
 impl<'a> JsonFields<'a> {
+    /// Returns the fields in the order of their names. If a name is repeated, its last value counts.
+    ///
     /// # Errors
     /// The text is not one object.
     pub(super) fn parse(json: &'a str) -> Result<Self> {
-        if let Ok(fields) = serde_json::from_str::<BTreeMap<&'a str, &'a RawValue>>(json) {
-            return Ok(Self(
-                fields
-                    .into_iter()
-                    .map(|(name, raw)| (Cow::Borrowed(name), Cow::Borrowed(raw.get())))
-                    .collect(),
-            ));
+        if let Ok(fields) = serde_json::from_str::<Self>(json) {
+            return Ok(fields);
         }
         // A name has an escape, or a float is not JSON.
         let quoted = with_quoted_floats(json);
@@ -102,6 +107,34 @@ impl<'a> JsonFields<'a> {
     }
 }
 
+/// Borrows all names, so it fails if one has an escape.
+impl<'de: 'a, 'a> Deserialize<'de> for JsonFields<'a> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Self, D::Error> {
+        let mut fields: Vec<(&'de str, &'de str)> = deserializer.deserialize_map(FieldsVisitor)?;
+        // The sort is stable, so the last value of a name comes first, and stays.
+        fields.reverse();
+        fields.sort_by_key(|field| field.0);
+        fields.dedup_by_key(|field| field.0);
+        Ok(Self(fields.into_iter().map(|(name, json)| (Cow::Borrowed(name), Cow::Borrowed(json))).collect()))
+    }
+}
+
+impl<'de> Visitor<'de> for FieldsVisitor {
+    type Value = Vec<(&'de str, &'de str)>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> std::result::Result<Self::Value, A::Error> {
+        let mut fields = Vec::with_capacity(USUAL_FIELDS);
+        while let Some((name, raw)) = map.next_entry::<&'de str, &'de RawValue>()? {
+            fields.push((name, raw.get()));
+        }
+        Ok(fields)
+    }
+}
+
 /// The JSON of a message, without what a serializer has put before it.
 pub(super) fn message_text(message: &[u8]) -> Result<&str> {
     let text = std::str::from_utf8(after_registry_header(message).unwrap_or(message))
@@ -152,6 +185,12 @@ mod tests {
         assert_eq!(["a.b", "e.f", "g"].map(|path| fields.at_path(path)), [Some("1.10"), Some("null"), None]);
         assert_eq!(fields.to_bytes(), r#"{"a":{"b": 1.10},"c":"NaN","d":"NaN","e":null}"#);
         assert!(JsonFields::parse("[1]").is_err());
+    }
+
+    #[test]
+    fn the_last_value_of_a_repeated_name_counts() {
+        let fields = JsonFields::parse(r#"{"b":1,"a":2,"b":3}"#).unwrap();
+        assert_eq!(fields.to_bytes(), r#"{"a":2,"b":3}"#);
     }
 
     #[test]

@@ -4,6 +4,7 @@ mod change_reader;
 mod conditions;
 mod connect_values;
 mod convert;
+mod debezium_message;
 mod envelopes;
 mod json_fields;
 mod kept_envelopes;
