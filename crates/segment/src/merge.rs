@@ -57,17 +57,18 @@ pub fn merge_runs(
     let mut writer = SegmentWriter::new(blobs, history, schema, CommitSource::Column)?;
     runs.iter().try_for_each(|run| writer.check_columns(*run))?;
     let stored = writer.stored_schema().clone();
-    merge_rows(runs, &keys, &stored, MOST_ROWS, is_wanted, |keys, batch| writer.push(keys, batch))?;
+    merge_rows(runs, &keys, &stored, MOST_ROWS, |_| true, is_wanted, |keys, batch| writer.push(keys, batch))?;
     writer.finish()
 }
 
 /// Merges the rows that are wanted. Calls `take` with some of them at a time, at most `first_rows` the first time, and with their
-/// keys and how many rows each has.
+/// keys and how many rows each has. If `has_key` refuses a key, its rows are not visited.
 fn merge_rows<'k, E: From<Error>>(
     runs: &[&dyn RowSource],
     keys: &'k [Arc<RunKeys>],
     schema: &SchemaRef,
     first_rows: usize,
+    has_key: impl Fn(KeyRef<'k>) -> bool,
     is_wanted: impl Fn(KeyRef<'k>, &Rank) -> bool,
     mut take: impl FnMut(Drain<'_, (KeyRef<'k>, u32)>, &RecordBatch) -> Result<(), E>,
 ) -> Result<(), E> {
@@ -76,6 +77,9 @@ fn merge_rows<'k, E: From<Error>>(
     let mut heads = vec![0; keys.len()];
     while let Some(key) = least_key(keys, &heads) {
         let mut rows = RowsOfKey::take(keys, &mut heads, key);
+        if !has_key(key) {
+            continue;
+        }
         let mut of_key = 0;
         while let Some((run, Candidate { row, rank, .. })) = rows.next(keys) {
             if !is_wanted(key, &rank) {

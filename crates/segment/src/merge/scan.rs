@@ -71,8 +71,8 @@ impl Scan<'_> {
         mut take: impl FnMut(&RecordBatch) -> Result<(), E>,
     ) -> Result<(), E> {
         let keys = self.read_keys()?;
-        let is_here = |key: KeyRef<'_>, rank: &Rank| self.keys.contains(key) && is_wanted(key, rank);
-        merge_rows(self.runs, &keys, self.schema, self.first_rows, is_here, |keys, batch| {
+        let has_key = |key: KeyRef<'_>| self.keys.contains(key);
+        merge_rows(self.runs, &keys, self.schema, self.first_rows, has_key, is_wanted, |keys, batch| {
             drop(keys);
             take(batch)
         })
