@@ -4,8 +4,8 @@ use lineate_node::{
     Node,
     api::{SourceState, SourceStatus},
 };
-use lineate_state::catalog::sources::{Changes, Origin, Source};
-use lineate_types::{DurationUs, Name};
+use lineate_state::catalog::sources::{Changes, MessageFormat, Origin, Source, is_timed_by_source};
+use lineate_types::{DurationUs, EventIdentity, Name, ViewDefinition};
 
 use crate::{
     CheckResult, Finding, Present, Result, State, blocking, invalid, models::AtRiskOfViews, results,
@@ -22,6 +22,8 @@ const DOUBT: &str = "(doubt)";
 const NOT_REACHED: &str = "no server has reached it yet";
 const NOT_READ: &str = "nothing was read since it was started again";
 const ONLY_RETRIED: &str = "it has only retried since it was started; `lineate check` says why";
+/// How the notices begin that name a field or a value of a condition.
+const NEVER_MET: &str = "no message has had ";
 
 /// Fills in the result for the present.
 pub(crate) async fn run(
@@ -42,17 +44,19 @@ pub(crate) async fn run(
         let last = results::latest(node, writers, &result.project, present).await?.remove(&result.check);
         before.extend(last.into_iter().flat_map(|last| last.findings));
     }
-    let unseen = node.meta().read().catalog().source(&result.project, view).and_then(unseen_changes);
+    let caveats = caveats(node, &status);
     let (node, project, name) = (node.clone(), result.project.clone(), view.clone());
     let models = blocking(move || Ok(risks.get(&node, &project, &name))).await?;
     result.findings = findings(&status, has_worked, &before);
     result.summary = summary(&status, &result.findings);
     if result.findings.is_empty()
         && status.state == SourceState::Following
-        && let Some((detail, unseen)) = result.summary.detail.as_mut().zip(unseen)
+        && let Some(detail) = result.summary.detail.as_mut()
     {
-        detail.push_str("; ");
-        detail.push_str(unseen);
+        for caveat in caveats {
+            detail.push_str("; ");
+            detail.push_str(caveat);
+        }
     }
     if status.rejected > 0 {
         result.query = format!(r#"SELECT * FROM "{}"."{view}_rejected" LIMIT 100"#, result.project);
@@ -62,7 +66,44 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// The changes that a source of this kind can miss without noticing, so that a passed check does not promise too much.
+/// What a source cannot know, so that a passed check does not promise too much.
+fn caveats(node: &Node, status: &SourceStatus) -> Vec<&'static str> {
+    let meta = node.meta().read();
+    let source = meta.catalog().source(&status.project, &status.view);
+    let newest = meta.catalog().view_versions(&status.project, &status.view).pop();
+    let Some((source, view)) = source.zip(newest) else { return Vec::new() };
+    let mut all: Vec<&'static str> = unseen_changes(source).into_iter().collect();
+    if source.changes == Some(Changes::Debezium) {
+        if matches!(source.origin, Origin::Topic { format: MessageFormat::Json, .. }) {
+            all.push("JSON without a schema can have defaults for nulls unless `replace.null.with.default` is `false`");
+        }
+        if view.identity.is_none() {
+            all.push("with `message.key.columns`, it can miss that an entity has a second row");
+        }
+    }
+    all.extend(changes_of_the_past(source, view));
+    if status.notices.iter().any(|notice| notice.starts_with(NEVER_MET)) {
+        all.push("a condition may be misspelt, and `lineate source status` names what has never come");
+    }
+    all
+}
+
+/// How a change can alter earlier labels unnoticed. `apply` does not warn of most topics and folders, since they usually only grow.
+fn changes_of_the_past(source: &Source, view: &ViewDefinition) -> Option<&'static str> {
+    if view.identity == Some(EventIdentity::Row) || is_timed_by_source(view) || view.known_after().is_some() {
+        return None;
+    }
+    if view.created_time.is_none() {
+        return Some("without a `created_time`, corrections reach earlier labels");
+    }
+    let trusts_producer =
+        matches!(source.origin, Origin::Topic { .. }) && source.changes != Some(Changes::Debezium);
+    trusts_producer.then_some(
+        "a correction can reach earlier labels if both its created time and its message's timestamp are old",
+    )
+}
+
+/// The changes that a source of this kind can miss without noticing.
 fn unseen_changes(source: &Source) -> Option<&'static str> {
     match (&source.origin, source.changes) {
         (Origin::Table { cursor: Some(_), .. }, None) if source.compare.is_none() => {
@@ -73,6 +114,9 @@ fn unseen_changes(source: &Source) -> Option<&'static str> {
             Some("with `changes: append`, removed rows stay; without `compare`, it can miss late commits")
         }
         (_, Some(Changes::Append)) => Some("with `changes: append`, removed rows stay"),
+        (Origin::Table { cursor: Some(_), .. }, None) => {
+            Some("it can miss deletions and late commits until the next comparison")
+        }
         (_, Some(Changes::Debezium)) => {
             Some("it misses truncations unless Debezium has `skipped.operations: none`")
         }

@@ -297,9 +297,13 @@ pub(super) fn fill_after_rename(not_in_file: &OtherViews<'_>, view: &ViewDefinit
     ))
 }
 
-/// If a view gets a created time, says what that means for rows that are copied from the version before it.
+/// If a view gets a created time or has a delay, says what that means for rows that are copied from the version before it.
 pub(super) fn times_of_filled_rows(present: &ViewDefinition, view: &ViewDefinition) -> String {
-    let is_new = present.created_time.is_none() && view.known_after().is_none();
+    if view.known_after().is_some() {
+        return "; until then, corrections of those rows reach earlier labels unless they state `known_at`"
+            .to_owned();
+    }
+    let is_new = present.created_time.is_none();
     let Some(created) = view.created_time.as_ref().filter(|_| is_new) else { return String::new() };
     format!(
         ", which have no `{created}` and count as known only from when they were written; if the files have it, ingest them \

@@ -1,0 +1,34 @@
+"""A passed check and a plan say what can go wrong unnoticed."""
+
+from test_source_changes import DEFINITIONS, row, topic  # noqa: F401
+
+
+def detail_of_passed_check(followed):
+    followed.wait()
+    [result] = followed.store.check("source:v").results
+    assert result.state == "passed", result.detail
+    return result.detail
+
+
+def test_a_condition_may_be_misspelt_until_its_value_comes(topic):  # noqa: F811
+    topic.follow("deleted: {type: canceled}")
+    topic.send(row(1, 5, type="cancelled"), 1)
+    assert "misspelt" in detail_of_passed_check(topic)
+    topic.send(row(1, 5, second=2, type="canceled"), 2)
+    detail = detail_of_passed_check(topic)
+    assert "misspelt" not in detail and "earlier labels" in detail
+
+
+def test_the_check_names_the_settings_of_debezium_that_it_cannot_see(topic):  # noqa: F811
+    topic.follow("changes: debezium")
+    topic.change("c", 1, after=row(1, 5), key={"id": 1})
+    detail = detail_of_passed_check(topic)
+    assert "replace.null.with.default" in detail and "message.key.columns" in detail
+    assert "earlier labels" not in detail
+
+
+def test_a_plan_says_that_corrections_leak_until_the_fill(topic, capsys):  # noqa: F811
+    delayed = DEFINITIONS.replace("known, VIEW", "made + 1m,").replace(", SOURCE", "")
+    topic.store.apply(delayed, quiet=True)
+    topic.store.apply(delayed.replace("number, type: int64", "number, type: float64"), yes=True)
+    assert "until then, corrections" in " ".join(capsys.readouterr().out.split())
