@@ -27,6 +27,8 @@ const HAS_LOST_ROWS: &str = "files were overwritten, replaced or deleted, and th
 const BACKDATED_ROW: &str = "backdated_row";
 /// That of the doubt about an erased event that may have returned.
 const ERASED_EVENT: &str = "erased_event";
+/// That of the doubt about a version that an erased one may have replaced.
+const REVIVED_VERSION: &str = "revived_version";
 /// Unless a caller waits, the pause after a comparison is so many times as long as the comparison.
 const PAUSE_FACTOR: u32 = 10;
 /// The most emptied directories that are remembered.
@@ -161,6 +163,7 @@ impl RemovalWatch {
             Err(error) if SourceWriter::is_about_content(&error) => Ok(false),
             found => found,
         };
+        let may_be_rewritten = file.is_again || self.position.edited.is_some();
         let doubts = &mut self.position.doubts;
         let count_before = doubts.len();
         if !doubts.contains(BACKDATED_ROW) && unless_unfit(writer.repeats_created_time(file).await)? {
@@ -168,6 +171,13 @@ impl RemovalWatch {
         }
         if !doubts.contains(ERASED_EVENT) && unless_unfit(writer.may_move_erased_event(file).await)? {
             doubts.insert(ERASED_EVENT.to_owned());
+        }
+        if level >= Level::AGEING
+            && may_be_rewritten
+            && !doubts.contains(REVIVED_VERSION)
+            && unless_unfit(writer.may_revive_version(file).await)?
+        {
+            doubts.insert(REVIVED_VERSION.to_owned());
         }
         if doubts.len() == count_before { Ok(()) } else { self.store(task, writer).await }
     }

@@ -10,17 +10,23 @@ use arrow::{
     compute::{filter_record_batch, kernels::zip::zip},
     datatypes::TimestampMicrosecondType,
 };
+use foldhash::HashSet;
 use lineate_intake::values;
 use lineate_replica::{ErasedEntities, read::WantedRows};
 use lineate_segment::schema::{EntityKeys, ViewSchema};
 use lineate_state::catalog::sources::{Changes, Origin, is_timed_by_source};
 use lineate_types::{EntityKey, Hash, KeyType, TimestampUs, ViewDefinition, limits};
 
-use super::{SourceFile, SourceWriter, lingering_keys::LingeringKeys, rejected};
+use super::{
+    SourceFile, SourceWriter,
+    lingering_keys::LingeringKeys,
+    rejected,
+    stored_values::{VersionTimes, version_groups},
+};
 use crate::{
     Error, Result,
     api::{Envelope, Messages, RowHistory},
-    write::{ChangeKind, Converted, Rejected},
+    write::{ChangeKind, Converted, Rejected, RevivalPeriods},
 };
 
 const ERASED_KEY: &str = "its key was erased, and the table was not seen without it since; delete the row from the table; if the \
@@ -303,6 +309,42 @@ impl SourceWriter<'_> {
                 });
                 let returned = self.returned(&mentions).await?;
                 if mentions.iter().any(|mention| !returned.contains(&mention.name)) {
+                    return Ok::<_, Error>(true);
+                }
+            }
+            Ok(false)
+        };
+        let (read, is_found) = tokio::join!(file.send_rows(self.node.replica(), view, sender), searching);
+        if is_found? { Ok(true) } else { read.map(|()| false) }
+    }
+
+    /// Whether a rewritten file has an event that the view lacks, and may have lost with an erased version. Internal.
+    ///
+    /// # Errors
+    /// The file does not fit ([`Self::is_about_content`]), or a segment is damaged.
+    #[doc(hidden)]
+    pub async fn may_revive_version(&self, file: &SourceFile) -> Result<bool> {
+        let view = &self.targets.newest;
+        let periods = RevivalPeriods::of(self.node.replica(), view);
+        if periods.is_empty() {
+            return Ok(false);
+        }
+        let erased = self.node.replica().erased_keys().await?.of_view(self.node.replica(), view);
+        let schema = ViewSchema::of(view);
+        let without_ttl = ViewDefinition { ttl: None, ..view.clone() };
+        let (sender, mut batches) = tokio::sync::mpsc::channel::<RecordBatch>(1);
+        let searching = async move {
+            while let Some(rows) = batches.recv().await {
+                let times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
+                let deleted = rows.column(schema.deleted()).as_boolean();
+                let is_old: BooleanArray = (0..rows.num_rows())
+                    .map(|row| Some(!deleted.value(row) && periods.contains(TimestampUs(times.value(row)))))
+                    .collect();
+                let (old, _) = erased.leave_out(filter_record_batch(&rows, &is_old)?, &schema)?;
+                let events: HashSet<_> =
+                    version_groups(&old, view, VersionTimes::Same)?.into_iter().flatten().collect();
+                let count = events.len();
+                if self.stored_values(&without_ttl, events, VersionTimes::Same).await?.len() < count {
                     return Ok::<_, Error>(true);
                 }
             }

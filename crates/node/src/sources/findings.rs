@@ -26,6 +26,8 @@ pub(super) enum LastingDoubt {
     Truncation,
     /// Since level 16.
     SecondRow,
+    /// The watcher of files sets this one. Since level 16.
+    RevivedVersion,
 }
 
 /// The fields of a position that hold them.
@@ -53,6 +55,10 @@ impl LastingDoubt {
             Self::HiddenRow => {
                 "rows were appended before the time of a deleted row, which keeps their key absent"
             }
+            Self::RevivedVersion => {
+                "a rewritten file has added an event from before the erasure of a second key, which may be a version that \
+                 an erased one had replaced"
+            }
             Self::Truncation => "the view has kept its rows from before a truncation",
             Self::SecondRow => {
                 "an entity got a second row, so deleting either deletes the entity, or else a deletion or truncation was missed"
@@ -71,6 +77,9 @@ impl LastingDoubt {
             Self::HiddenRow => "add `changes: mirror` to the source to serve them; to leave the key absent,",
             Self::SecondRow => {
                 "follow the table itself with `changes: mirror`; or leave one row for each entity, take a new snapshot, and"
+            }
+            Self::RevivedVersion => {
+                "if so, remove that event from the files, and delete it from the view; then"
             }
             Self::Truncation => {
                 "once the source has caught up, push the deletions of the rows that the table lacks; then"
@@ -194,7 +203,7 @@ mod tests {
 
     #[test]
     fn findings_keep_their_format_and_the_rest_of_the_position() {
-        let golden = r#"{"pass":0,"doubts":["erased_event","hidden_row","truncation","second_row"],"restored_until":7}"#;
+        let golden = r#"{"pass":0,"doubts":["erased_event","hidden_row","truncation","second_row","revived_version"],"restored_until":7}"#;
         let mut position = SourcePosition { state: golden.into(), shown: String::new() };
         let findings = PositionFindings::at(Some(&position));
         PositionFindings::default().store_in(&mut position);

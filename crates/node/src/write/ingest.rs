@@ -46,6 +46,7 @@ use super::{
     load_report::{RequestedFile, report, report_already_loaded, report_if_repeated},
     moves::{PendingLoad, complete_loads},
     recent_notices::RecentNotices,
+    revival::RevivalPeriods,
     uploads::Uploads,
     withdraw::WithdrawRequest,
 };
@@ -296,6 +297,9 @@ impl Loading<'_> {
                 .iter()
                 .filter_map(|source| known_files::reloaded_table(self.replica, view, &source.path));
             rows.notices.extend(reloaded);
+        }
+        if !known.is_empty() || self.replaced.is_some() {
+            rows.notices.extend(RevivalPeriods::of(self.replica, view).notice(&segments));
         }
         // If the same files are loaded twice at the same time, the view has their rows twice, and returns them once.
         let again = !known.is_empty() || self.replaced.is_some() || read.iter().any(|source| source.is_again);

@@ -16,6 +16,7 @@ mod pauses;
 mod push;
 mod recent_notices;
 mod release;
+mod revival;
 mod source;
 mod uploads;
 mod withdraw;
@@ -31,6 +32,7 @@ pub(crate) use push::KeyClaims;
 pub use push::{InputRows, LATER_ROW, Push, Pusher, Written};
 pub use recent_notices::RecentNotices;
 pub(crate) use release::release;
+pub(crate) use revival::RevivalPeriods;
 pub(crate) use source::{
     ChangeKind, Converted, Converter, FilterCounts, Rejected, RejectedChange, RowChange,
     has_keys_in_message_key, is_keyed_by_entity, rejected_rows,

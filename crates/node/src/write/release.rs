@@ -78,6 +78,7 @@ pub(crate) async fn release(
     let rows = load.segments.iter().map(|segment| segment.rows).sum();
     notices.retain(|_| rows > 0);
     notices.extend(release.notices());
+    notices.extend(super::RevivalPeriods::of(replica, &release.versions.to).notice(&load.segments));
     let source = FilledSource { from, rows, left_out: release.replaced, commit_time: None, record: None };
     if load.side.is_none() {
         return Ok((source, notices));

@@ -139,10 +139,11 @@ impl DifferenceFinder {
         }
         if let Some(rival) = self.slot.table {
             let stored = if row.slot[0] == PRESENT { self.group.latest_stored } else { self.slot.stored };
-            let is_stored = stored.is_some_and(|stored| stored.values == rival.values);
+            let is_settled = stored.is_some_and(|stored| stored.values == rival.values)
+                || (rival.is_erased && stored.is_none_or(|stored| stored.is_deleted));
             if self.rules.writes_all {
                 self.write(rival, OWN_TIME, OWN_TIME);
-            } else if is_stored && rival.rank == row.rank && !self.rules.is_ordered {
+            } else if is_settled && rival.rank == row.rank && !self.rules.is_ordered {
                 // Otherwise, duplicates would take turns whenever the table is read in another order.
                 return;
             }
@@ -165,6 +166,11 @@ impl DifferenceFinder {
             self.follow_key(&mut slot, last.slot[0]);
         } else if let Some(deletion) = slot.stored.filter(|stored| stored.is_deleted) {
             self.group.deleted_at = self.group.deleted_at.max(Some(deletion.known));
+        }
+        // An event is gone if its last version is erased. But a held or future version has not replaced the stored one yet.
+        let erased = slot.table.take_if(|row| row.is_erased);
+        if erased.is_some_and(|row| row.is_stopped || row.known > self.rules.at) {
+            return;
         }
         match (slot.table, slot.stored) {
             (Some(row), _) => self.write_if_changed(row, &slot),
@@ -465,6 +471,32 @@ mod tests {
                 DecisionRules { at: 20, ..rules },
             );
             assert_eq!([9, 19, 20].map(|label| answer(&stored, label, true)), [vec![7], vec![], vec![8]]);
+        }
+    }
+
+    #[test]
+    fn an_erased_version_keeps_out_those_that_it_has_replaced() {
+        let stored = RowDigest { values: 7, ..RowDigest::default() };
+        let plain = RowDigest { side: RowSide::Table, ..stored };
+        let erased = RowDigest { values: 9, is_erased: true, ..plain };
+        let written = |rows: &[RowDigest], is_ordered: bool| -> Vec<RowSide> {
+            let rules =
+                DecisionRules { deletes: true, has_events: true, is_ordered, ..DecisionRules::default() };
+            let mut finder = DifferenceFinder::new(rules);
+            for row in rows {
+                finder.push(RowDigest::from_words(row.to_words()));
+            }
+            finder.end_group();
+            finder.writes.iter().map(|write| write.side).collect()
+        };
+        assert!(written(&[plain, erased], true).is_empty());
+        assert_eq!(written(&[erased, plain], true), [RowSide::Table]);
+        assert_eq!(written(&[stored, plain, erased], true), [RowSide::View]);
+        assert!(written(&[stored, plain, RowDigest { is_stopped: true, ..erased }], true).is_empty());
+        assert!(written(&[stored, plain, RowDigest { known: 1, ..erased }], true).is_empty());
+        for [one, other] in [[plain, erased], [erased, plain]] {
+            assert!(written(&[one, other], false).is_empty());
+            assert!(written(&[stored, one, other], false).is_empty());
         }
     }
 

@@ -59,6 +59,8 @@ pub(super) struct RowDigest {
     pub(super) is_anonymous: bool,
     /// In the table: a rule holds it. In the view: a rejected row may be its next version.
     pub(super) is_stopped: bool,
+    /// It is an event in the table that has an erased key. It is never written, but still outranks the earlier versions.
+    pub(super) is_erased: bool,
 }
 
 /// The stored rows that rejected rows of a table may stand for. These have not vanished.
@@ -90,8 +92,10 @@ pub(super) struct RowDigester {
 impl RowDigest {
     pub(super) fn to_words(self) -> [i64; DIGEST_WORDS] {
         let Self { group, slot, side, rank, position, values, event_time, known, .. } = self;
-        let flags =
-            i64::from(self.is_deleted) + 2 * i64::from(self.is_anonymous) + 4 * i64::from(self.is_stopped);
+        let flags = i64::from(self.is_deleted)
+            + 2 * i64::from(self.is_anonymous)
+            + 4 * i64::from(self.is_stopped)
+            + 8 * i64::from(self.is_erased);
         let side = side as i64;
         [
             group[0], group[1], slot[0], slot[1], side, rank[0], rank[1], rank[2], position, values,
@@ -117,6 +121,7 @@ impl RowDigest {
             is_deleted: flags & 1 != 0,
             is_anonymous: flags & 2 != 0,
             is_stopped: flags & 4 != 0,
+            is_erased: flags & 8 != 0,
         }
     }
 }
@@ -243,6 +248,7 @@ impl RowDigester {
                 is_anonymous,
                 is_stopped: side == RowSide::View
                     && rejected.covers(key, event_time, self.identity.is_some()),
+                is_erased: false,
             });
         }
         Ok(digests)

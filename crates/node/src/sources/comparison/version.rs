@@ -210,6 +210,7 @@ impl VersionComparison {
     }
 
     /// Leaves out erased and expired rows. The view cannot keep them, so they would differ each time.
+    /// Erased events of the table are only marked, or else the versions that they have replaced would count again.
     fn add_digests(
         &self,
         rows: &RecordBatch,
@@ -218,13 +219,15 @@ impl VersionComparison {
         held: Option<&BooleanBuffer>,
         digests: &mut DigestSorter<'_>,
     ) -> Result<()> {
+        let may_replace = side == RowSide::Table && self.rules.has_events && !self.rules.writes_all;
         let staying = self.erased.staying(&canonical(rows, schema)?, schema)?;
         for (row, mut digest) in
             self.digester.digests(rows, side, first, &self.rejected)?.into_iter().enumerate()
         {
             let is_erased = staying.as_ref().is_some_and(|staying| !staying.value(row));
             let ends_held_row = side == RowSide::HeldView && digest.is_deleted;
-            if is_erased || ends_held_row || digest.event_time < self.kept_from.0 {
+            digest.is_erased = is_erased && may_replace && !digest.is_anonymous;
+            if (is_erased && !digest.is_erased) || ends_held_row || digest.event_time < self.kept_from.0 {
                 continue;
             }
             digest.is_stopped |= held.is_some_and(|held| held.value(row));

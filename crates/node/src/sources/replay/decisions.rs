@@ -98,7 +98,7 @@ pub(super) fn settle(
     rules: ReplayRules,
     rewritten_from: &mut Option<i64>,
 ) -> Result<Vec<PlannedRow>> {
-    drop_held_rows(&mut rows);
+    drop_outranked_rows(&mut rows);
     rows.sort_unstable_by_key(|one| (one.row.id, one.written()));
     let mut counting = Vec::new();
     for versions in rows.chunk_by(|one, next| one.row.id.is_some() && one.row.id == next.row.id) {
@@ -152,17 +152,17 @@ pub(super) fn settle(
     Ok(counting)
 }
 
-/// Removes the held rows of a mirror, and the duplicates that were never stored because a comparison chose those.
-fn drop_held_rows(rows: &mut Vec<PlannedRow>) {
+/// Removes erased events and the held rows of a mirror, with the versions that they outrank and that the view lacks.
+fn drop_outranked_rows(rows: &mut Vec<PlannedRow>) {
     let rank = |one: &PlannedRow| (one.row.created, one.written());
-    let mut highest_held = BTreeMap::new();
-    for one in rows.iter().filter(|one| one.message.is_some_and(|message| message.is_held)) {
+    let mut highest_rivals = BTreeMap::new();
+    for one in rows.iter().filter(|one| one.message.is_some_and(|message| message.only_outranks)) {
         let own = rank(one);
-        let highest = highest_held.entry(one.row.id).or_insert(own);
+        let highest = highest_rivals.entry(one.row.id).or_insert(own);
         *highest = own.max(*highest);
     }
     rows.retain(|one| {
-        one.stored.is_some() || highest_held.get(&one.row.id).is_none_or(|held| rank(one) > *held)
+        one.stored.is_some() || highest_rivals.get(&one.row.id).is_none_or(|rival| rank(one) > *rival)
     });
 }
 

@@ -25,7 +25,10 @@ use super::{
     reading::ReadMessages,
     summaries::{Digest, NUMBERS_IN_PARTITION, Standing, StoredRow, summarise},
 };
-use crate::{Error, Result, write::is_read_without_ids};
+use crate::{
+    Error, Result,
+    write::{RevivalPeriods, is_read_without_ids},
+};
 
 /// The positions of rows, each with a created time for which it is written.
 type ChosenRows = Partitions<(u64, Option<i64>)>;
@@ -34,6 +37,8 @@ pub(super) struct ReplayPlan {
     pub(super) counts: ReplayedRows,
     /// The added rows that no version has had.
     pub(super) never_stored: u64,
+    /// Those of them that may have gone with an erased version which the source no longer has.
+    pub(super) possibly_revived: u64,
     /// The kept rows that are not deletions.
     pub(super) kept_values: u64,
     /// The commit time from which the load takes the place of all rows, if it does.
@@ -84,6 +89,7 @@ impl ReplayPlan {
                 ..counts
             },
             never_stored: 0,
+            possibly_revived: 0,
             kept_values: 0,
             rewritten_from: None,
             live,
@@ -94,6 +100,7 @@ impl ReplayPlan {
         // The first pass finds the oldest row that has to go. All rows from its commit on are written again.
         let mut first: Option<i64> = None;
         let mut added_from = i64::MAX;
+        let erased = RevivalPeriods::of(replica, &read.newest);
         let counts_copies =
             read.newest.identity != Some(EventIdentity::Row) && is_read_without_ids(replica, &read.newest);
         for partition in planned.numbers() {
@@ -104,6 +111,8 @@ impl ReplayPlan {
                     // A time in the future does not say when its row could have been stored.
                     let time = one.row.event_time;
                     added_from = added_from.min(if time > read.rules.began { i64::MIN } else { time });
+                    let is_version = one.row.id.is_some() && !one.row.is_deletion;
+                    plan.possibly_revived += u64::from(is_version && erased.contains(TimestampUs(time)));
                 }
                 // Windows over an earlier version without ids would count a copy beside its original.
                 if counts_copies && !settled.iter().all(PlannedRow::is_unchanged) {
@@ -214,7 +223,7 @@ fn planned_rows(
             pairs.entry(pair.message).or_insert_with(|| Vec::with_capacity(1)).push(pair);
         }
         for message in read.fitting.read(partition)? {
-            if message.is_held {
+            if message.only_outranks {
                 add(PlannedRow::added(message, arrival))?;
                 continue;
             }

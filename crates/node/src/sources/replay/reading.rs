@@ -41,7 +41,7 @@ pub(super) struct ReadMessages {
     pub(super) rules: ReplayRules,
     /// The newest version first. With [`ReplayRules::removes_excluded`], they all follow again without `where`.
     pub(super) versions: Vec<MappedMessages>,
-    /// The rows of the newest version that may be written, and the held ones of a mirror, by their numbers.
+    /// The rows of the newest version that may be written, and those that only outrank others, by their numbers.
     pub(super) fitting: Partitions<MessageRow>,
     /// The messages that do not fit it, or that its rules stop.
     pub(super) unfit: u64,
@@ -140,16 +140,19 @@ impl ReadMessages {
             self.newest.retention.map_or(i64::MIN, |kept| self.rules.began.saturating_sub(kept.0));
         let times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
         for (row, mut message) in messages.into_iter().enumerate() {
-            if verdict.as_ref().is_some_and(|verdict| verdict.is_stopped.value(row)) {
+            let is_stopped = verdict.as_ref().is_some_and(|verdict| verdict.is_stopped.value(row));
+            let has_erased_key = never_erased.as_ref().is_some_and(|marks| !marks.value(row));
+            // An erased version of an event has taken the earlier ones with it.
+            let is_erased_event = has_erased_key && self.newest.identity.is_some();
+            if message.row.id.is_some() && (is_erased_event || (is_stopped && self.rules.compares)) {
+                let rival = MessageRow { only_outranks: true, ..message };
+                self.fitting.add(message.number / NUMBERS_IN_PARTITION, &rival)?;
+            }
+            if is_stopped {
                 self.unfit += 1;
-                if self.rules.compares && message.row.id.is_some() {
-                    message.is_held = true;
-                    self.fitting.add(message.number / NUMBERS_IN_PARTITION, &message)?;
-                }
             } else if times.value(row) >= self.filter.since {
                 message.position = self.spooled + row as u64;
-                message.may_be_added = times.value(row) >= retained_from
-                    && never_erased.as_ref().is_none_or(|marks| marks.value(row));
+                message.may_be_added = times.value(row) >= retained_from && !has_erased_key;
                 self.fitting.add(message.number / NUMBERS_IN_PARTITION, &message)?;
             }
         }

@@ -66,9 +66,9 @@ pub(super) struct MessageRow {
     /// Whether it may become a row without having been one. An erasure or the retention may have removed it.
     #[n(4)]
     pub(super) may_be_added: bool,
-    /// Whether a rule holds it. Then it only keeps out the duplicates that it outranks.
+    /// Whether it only keeps out the versions that it outranks, because a rule holds it or it has an erased key.
     #[n(5)]
-    pub(super) is_held: bool,
+    pub(super) only_outranks: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, Encode, Decode)]
