@@ -223,8 +223,48 @@ def test_a_refresh_that_would_lack_removed_rows_is_refused(shared, tmp_path):
     assert shared.sql(total).to_arrow()["spent"].to_pylist() == [47]
     withdrawn = program.run("withdraw", wrong, "--yes")
     assert "retention" not in withdrawn.stdout + withdrawn.stderr
-    program.run("refresh", "aged", "--outdated")
+    assert "/last10@v1 --at" in withdrawn.stdout and "/last40@v1 --at" not in withdrawn.stdout
+    [advice] = re.findall(r"lineate (refresh \S+/last40 --outdated)", withdrawn.stdout)
+    program.run(*advice.split())
     assert shared.sql(total).to_arrow()["spent"].to_pylist() == [115]
+
+
+@pytest.mark.long
+def test_a_schedule_skips_the_periods_that_would_lack_removed_rows(shared):
+    def described(view: str):
+        return shared._describe("view", view).view
+
+    def stored(view: str) -> list[int]:
+        query = f"SELECT spent FROM {view}__history WHERE spent IS NOT NULL ORDER BY event_time"
+        return shared.sql(query).to_arrow()["spent"].to_pylist()
+
+    today = (now() - day(0)).days
+    window = SPENT.format("cut").replace("GROUP", "WHERE paid_at > now() - INTERVAL '{} days' GROUP")
+    shared.apply(payments("cut", ttl="1d"), quiet=True)
+    for age in (22, 18, 2):
+        shared.ingest("cut", [paid(1, today - age, age)])
+    shared.apply(payments("cut", ttl="1d", retention="20d"), yes=True, quiet=True)
+    eventually(lambda: described("cut").removed_before_us, bool)
+
+    # The first period is complete. Those of 21, 17 and 13 days ago lack the payment of 22.
+    schedule = {"every": "4d", "since": day(today - 25)}
+    direct = derived("cut_direct", window.format(10), refresh=schedule)
+    outer = derived("cut_outer", "SELECT card_id, spent FROM cut_inner", refresh=schedule)
+    shared.apply(direct, derived("cut_inner", window.format(10)), outer, yes=True, quiet=True)
+    gap = rf"skipped periods from {day(today - 21):%Y-%m-%d}\S+ to {day(today - 13):%Y-%m-%d}"
+    for view in ("cut_direct", "cut_outer"):
+        assert eventually(lambda view=view: stored(view), lambda sums: 2 in sums) == [18, 2]
+        assert re.search(gap, described(view).refresh_error)
+
+    # A longer retention does not bring the payment back. The latest row does not need it.
+    month = derived("cut_month", window.format(30), refresh={"every": "1d"})
+    latest = derived("cut_latest", "SELECT card_id, amount AS spent FROM cut", refresh={"every": "1d"})
+    shared.apply(payments("cut", ttl="30d", retention="40d"), month, latest, yes=True, quiet=True)
+    eventually(lambda: described("cut_month").refresh_error, lambda why: "skipped periods" in why)
+    with pytest.raises(lineate.InvalidError, match="window begins after"):
+        shared.refresh("cut_month")
+    assert stored("cut_month") == []
+    assert eventually(lambda: stored("cut_latest"), bool)[0] == 2
 
 
 def chain(store, name: str, sql: str = "2 * spent") -> None:

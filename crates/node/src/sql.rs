@@ -86,6 +86,7 @@ pub struct Derivation {
     passed_keys: Mutex<Vec<Option<String>>>,
     origins: Mutex<Vec<BTreeSet<(ViewId, String)>>>,
     scanned_times: Mutex<BTreeMap<HistoryId, TimeRange>>,
+    scanned_histories: Mutex<BTreeSet<HistoryId>>,
 }
 
 /// What the query engine has found out about the query of a derived view.
@@ -246,6 +247,7 @@ impl Derivation {
             passed_keys: Mutex::default(),
             origins: Mutex::default(),
             scanned_times: Mutex::default(),
+            scanned_histories: Mutex::default(),
         })
     }
 
@@ -287,6 +289,12 @@ impl Derivation {
         let mut scanned = self.scanned_times.lock().unwrap_or_else(PoisonError::into_inner);
         let known = scanned.entry(history).or_insert(times);
         *known = TimeRange { min: known.min.min(times.min), max: known.max.max(times.max) };
+    }
+
+    /// The histories of which a scan has read more than the latest row of each key. Internal.
+    #[doc(hidden)]
+    pub fn scanned_histories(&self) -> MutexGuard<'_, BTreeSet<HistoryId>> {
+        self.scanned_histories.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// For each history that was scanned, a range with the event times of all its scans.

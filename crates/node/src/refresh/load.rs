@@ -63,6 +63,14 @@ impl RefreshContext {
     }
 }
 
+/// How a step has ended.
+pub(super) enum StepOutcome {
+    Committed(Refreshed),
+    AlreadyDone,
+    /// Nothing was stored, because a retention has removed rows that it needs. The text says which.
+    Incomplete(String),
+}
+
 /// A refresh whose query is running.
 struct RunningRefresh {
     step: Step,
@@ -75,11 +83,16 @@ struct RunningRefresh {
     period: Option<TimestampUs>,
 }
 
-/// Carries out one refresh, all or nothing, unless it is done.
+/// Carries out one refresh, all or nothing, unless it is done. `skipped` is the last period that its view has skipped.
 ///
 /// # Errors
 /// The query fails, its result does not fit the view, the disk is full, or the command is refused.
-pub(super) async fn run(context: &RefreshContext, step: Step, now: TimestampUs) -> Result<Option<Refreshed>> {
+pub(super) async fn run(
+    context: &RefreshContext,
+    step: Step,
+    skipped: Option<TimestampUs>,
+    now: TimestampUs,
+) -> Result<StepOutcome> {
     let RefreshContext { node, engine, principal, progress } = context;
     let (view, at) = (&step.view, step.at);
     let derived = view.derived().ok_or_else(|| Error::Internal(format!("{view} has no query")))?;
@@ -91,9 +104,9 @@ pub(super) async fn run(context: &RefreshContext, step: Step, now: TimestampUs) 
         HistoryChange::begin(node, principal, view, withdrawal, listed.following(progress.clone())).await?;
     // After the position was read, so that a refresh that another leader commits is either seen here, or refuses this one.
     if step.is_done(&node.meta().read()) {
-        return Ok(None);
+        return Ok(StepOutcome::AlreadyDone);
     }
-    let period = next_period(&node.meta().read(), view.history, now).filter(|period| *period == at);
+    let period = next_period(&node.meta().read(), view.history, skipped, now).filter(|period| *period == at);
     let erased = ErasedKeyFilter::of(node, engine, view, at, change.snapshot.at()).await?;
     let inputs = inputs(&node.meta().read(), view);
     let derivation = Derivation::revised(inputs, at, view.revision);
@@ -103,12 +116,12 @@ pub(super) async fn run(context: &RefreshContext, step: Step, now: TimestampUs) 
     let running = RunningRefresh { step, change, result, erased, scanned, derivation, period };
     let finishing =
         |cancellation| async move { spawn_blocking(move || running.finish(&cancellation)).await? };
-    node.tasks().work(finishing).await.map(Some)
+    node.tasks().work(finishing).await
 }
 
 impl RunningRefresh {
     /// Blocks until the rows are committed.
-    fn finish(self, cancellation: &Cancellation) -> Result<Refreshed> {
+    fn finish(self, cancellation: &Cancellation) -> Result<StepOutcome> {
         let Self { step, mut change, mut result, mut erased, scanned, derivation, period } = self;
         let Step { at, known, .. } = step;
         let timeline = change.timeline_from(at, cancellation)?;
@@ -144,15 +157,17 @@ impl RunningRefresh {
                 }
             })?;
         drop(result);
-        let scans = derivation.scanned_times();
-        removed_rows::check(&change.replica, &step, &derivation.views, &scans, &timeline.refreshes)?;
+        if let Some(why) = removed_rows::refusal(&change.replica, &step, &derivation, &timeline.refreshes) {
+            return Ok(StepOutcome::Incomplete(why));
+        }
         change.complete_successors(&timeline, times, &written.segments, cancellation)?;
-        change.scanned_times = scans;
+        change.scanned_times = derivation.scanned_times();
         let next = change.next_position(at);
         let next = RefreshPosition { period: period.or(next.period), ..next };
         match change.commit(next, RefreshChange::Result { created }, Some(written))? {
             Reply::Loaded { commit_time, record, .. } => {
-                Ok(Refreshed { view: step.view.to_string(), at, rows, vanished, commit_time, record })
+                let view = step.view.to_string();
+                Ok(StepOutcome::Committed(Refreshed { view, at, rows, vanished, commit_time, record }))
             }
             other => Err(Error::Internal(format!("unexpected reply {other:?}"))),
         }

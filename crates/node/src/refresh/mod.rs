@@ -16,12 +16,14 @@ mod outdated;
 mod queries;
 mod removed_rows;
 mod rows;
+mod skipped;
 mod steps;
 mod timeline;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Instant,
 };
 
 use lineate_state::{LoadId, Refusal, command::WithdrawnRows, level::Level, meta::Meta};
@@ -36,12 +38,16 @@ use crate::{
 use change::HistoryChange;
 #[doc(hidden)]
 pub use erased_keys::views_leaving_out_erased_keys;
+use load::StepOutcome;
 pub use load::{RefreshContext, Refreshed};
 pub use queries::{plan_queries, plan_queries_revising};
-use steps::{KnownFrom, Step, is_refreshed, next_period};
+use skipped::SkippedPeriods;
+use steps::{KnownFrom, Step, StepCause, is_refreshed, next_period};
 
 /// How often a refresh is computed before giving up, if keys are erased or it is refreshed elsewhere in the meantime.
 const ATTEMPTS: usize = 3;
+/// The most periods that a schedule skips before other views get their turn.
+const SKIPS_IN_A_TURN: usize = 16;
 
 /// The times for which a view is to be refreshed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,6 +67,7 @@ pub enum RefreshTime {
 pub struct Refresher {
     /// Of two concurrent refreshes of a history, one would be computed in vain.
     locks: Mutex<BTreeMap<HistoryId, Arc<tokio::sync::Mutex<()>>>>,
+    skipped: SkippedPeriods,
 }
 
 /// The refreshes of one request.
@@ -69,13 +76,16 @@ struct Refreshing<'a> {
     context: &'a RefreshContext,
     now: TimestampUs,
     done: Vec<Refreshed>,
+    /// The last history whose schedule has skipped a period.
+    skipping: Option<HistoryId>,
 }
 
 /// The derived views whose next period has begun.
 pub fn due_views(node: &Node) -> Vec<ViewDefinition> {
     let now = node.time().now();
     let meta = node.meta().read();
-    let is_due = |view: &&ViewDefinition| next_period(&meta, view.history, now).is_some_and(|at| at <= now);
+    let is_due =
+        |view: &&ViewDefinition| next_period(&meta, view.history, None, now).is_some_and(|at| at <= now);
     meta.catalog().scheduled_views().into_iter().filter(is_due).cloned().collect()
 }
 
@@ -83,7 +93,8 @@ impl Refresher {
     /// Refreshes a derived view, and before that its derived inputs. Returns what was committed, in order.
     ///
     /// # Errors
-    /// The view is not derived, the time is in the future, or a refresh fails. Those before it stay.
+    /// The view is not derived, the time is in the future, or a refresh fails. Those before it stay. Except for
+    /// [`RefreshTime::NextPeriod`], a skipped period is an error too, after all other refreshes are committed.
     pub async fn refresh(
         &self,
         context: &RefreshContext,
@@ -98,7 +109,7 @@ impl Refresher {
         let node = &context.node;
         let now =
             node.time().time_of(node.lookups().lookup_time(None, Freshness::default()).await?.read_point());
-        let mut refreshing = Refreshing { refresher: self, context, now, done: Vec::new() };
+        let mut refreshing = Refreshing { refresher: self, context, now, done: Vec::new(), skipping: None };
         match time {
             RefreshTime::At(at) | RefreshTime::Again(at) if at > now => {
                 return Err(Error::Invalid(format!(
@@ -109,7 +120,14 @@ impl Refresher {
                 while refreshing.next_period(view).await? {}
                 refreshing.run(Step::requested(view, now, KnownFrom::Commit)).await?;
             }
-            RefreshTime::NextPeriod => drop(refreshing.next_period(view).await?),
+            RefreshTime::NextPeriod => {
+                for _ in 0..SKIPS_IN_A_TURN {
+                    if !refreshing.next_period(view).await? || !refreshing.done.is_empty() {
+                        break;
+                    }
+                }
+                return Ok(refreshing.done);
+            }
             RefreshTime::At(at) => refreshing.run(Step::requested(view, at, KnownFrom::EventTime)).await?,
             RefreshTime::Again(at) => {
                 for step in refreshing.read(|meta| repeated_steps(meta, view, at)) {
@@ -117,7 +135,17 @@ impl Refresher {
                 }
             }
         }
-        Ok(refreshing.done)
+        let Some(skipped) = refreshing.skipping.and_then(|history| self.skipped_periods(history)) else {
+            return Ok(refreshing.done);
+        };
+        let why = format!("{skipped} (other refreshes that were stored: {})", refreshing.done.len());
+        Err(Error::Query { kind: ErrorKind::Invalid, why })
+    }
+
+    /// Says which periods the schedule of a history has recently skipped on this node, and why. Internal.
+    #[doc(hidden)]
+    pub fn skipped_periods(&self, history: HistoryId) -> Option<String> {
+        self.skipped.report(history, Instant::now())
     }
 
     /// Computes the refreshes of a project again that a withdrawal or late rows have outdated, inputs first. With a view, only those of the
@@ -137,8 +165,13 @@ impl Refresher {
         node.replica().require_level(Level::REVISIONS).await?;
         let views = outdated::derived_views(node.meta().read().catalog(), project, view);
         let quiet = RefreshContext { progress: Arc::new(|_| {}), ..context.clone() };
-        let mut refreshing =
-            Refreshing { refresher: self, context: &quiet, now: node.time().now(), done: Vec::new() };
+        let mut refreshing = Refreshing {
+            refresher: self,
+            context: &quiet,
+            now: node.time().now(),
+            done: Vec::new(),
+            skipping: None,
+        };
         let (mut notices, mut failed, mut first_failure) = (Vec::new(), BTreeSet::<HistoryId>::new(), None);
         for view in views {
             let inputs = refreshing.read(|meta| steps::inputs(meta, &view));
@@ -201,9 +234,11 @@ impl Refresher {
 }
 
 impl Refreshing<'_> {
-    /// Refreshes the first period that is due. Returns whether there was one.
+    /// Refreshes or skips the first period that is due. Returns whether there was one.
     async fn next_period(&mut self, view: &ViewDefinition) -> Result<bool> {
-        let Some(step) = self.read(|meta| Step::due(meta, view, self.now, self.now))? else {
+        let Some(step) =
+            self.read(|meta| Step::due(meta, &self.refresher.skipped, view, self.now, self.now))?
+        else {
             return Ok(false);
         };
         self.run(step).await.map(|()| true)
@@ -237,7 +272,10 @@ impl Refreshing<'_> {
         if self.read(|meta| step.is_done(meta)) {
             return Ok(());
         }
-        while let Some(input) = self.read(|meta| step.first_of_inputs(meta, self.now))? {
+        let skipped = &self.refresher.skipped;
+        while !step.is_skipped(skipped)
+            && let Some(input) = self.read(|meta| step.first_of_inputs(meta, skipped, self.now))?
+        {
             self.run_alone(input).await?;
         }
         self.run_alone(step).await
@@ -246,16 +284,29 @@ impl Refreshing<'_> {
     async fn run_alone(&mut self, step: Step) -> Result<()> {
         let _alone = self.refresher.lock_of(step.view.history).lock_owned().await;
         let mut attempt = 1;
-        while !self.read(|meta| step.is_done(meta)) {
-            match load::run(self.context, step.clone(), self.now).await {
-                Ok(refreshed) => {
-                    self.done.extend(refreshed);
+        let skipped = &self.refresher.skipped;
+        while !step.is_skipped(skipped) && !self.read(|meta| step.is_done(meta)) {
+            match load::run(self.context, step.clone(), skipped.last(step.view.history), self.now).await {
+                Ok(StepOutcome::Committed(refreshed)) => {
+                    self.done.push(refreshed);
                     break;
                 }
+                Ok(StepOutcome::AlreadyDone) => break,
+                Ok(StepOutcome::Incomplete(why)) => return self.skip_or_refuse(&step, why),
                 Err(error) if is_overtaken(&error) && attempt < ATTEMPTS => attempt += 1,
                 Err(error) => return Err(explain(&step, error)),
             }
         }
+        Ok(())
+    }
+
+    /// Ends a step that lacks removed rows. They do not come back, so a schedule does not wait for them.
+    fn skip_or_refuse(&mut self, step: &Step, why: String) -> Result<()> {
+        let error = explain(step, Error::Invalid(why));
+        let StepCause::Schedule(history) = step.cause else { return Err(error) };
+        tracing::warn!(project = %step.view.project, %error, "skipped a period of a schedule");
+        self.refresher.skipped.add(history, step.at, error.to_string(), Instant::now());
+        self.skipping = Some(history);
         Ok(())
     }
 

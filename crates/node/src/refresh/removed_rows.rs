@@ -2,18 +2,18 @@
 //!
 //! The rows are gone, so the span of their load or seal stands for them. That can refuse a complete result, but misses no row.
 
-use std::{cell::OnceCell, collections::BTreeMap, ops::RangeInclusive};
+use std::{cell::OnceCell, ops::RangeInclusive};
 
 use lineate_replica::Replica;
 use lineate_segment::segment::TimeRange;
 use lineate_state::rows::OldRowsRemoval;
-use lineate_types::{DurationUs, HistoryId, TimestampUs, ViewDefinition};
+use lineate_types::{DurationUs, TimestampUs, ViewDefinition};
 
 use super::{
     steps::{KnownFrom, Step, StepCause},
     timeline::StoredRefresh,
 };
-use crate::{Error, Result};
+use crate::sql::Derivation;
 
 /// What a retention has removed from one input.
 pub(super) struct RemovedInputRows<'a> {
@@ -73,7 +73,13 @@ impl<'a> RemovedInputRows<'a> {
     }
 
     /// What to do about a step that must not be stored. `original` is the refresh that it repeats.
-    fn advice(&self, step: &Step, scan: TimeRange, original: Option<&StoredRefresh>) -> Option<&'static str> {
+    fn advice(
+        &self,
+        step: &Step,
+        derivation: &Derivation,
+        original: Option<&StoredRefresh>,
+    ) -> Option<&'static str> {
+        let scan = derivation.scanned_times().remove(&self.input.history)?;
         if original.is_some_and(|refresh| self.were_read_by(refresh, scan)) {
             return Some(
                 "the stored refresh had these rows, and stays; if it is wrong, withdraw it, or run `lineate refresh --outdated` after \
@@ -82,8 +88,8 @@ impl<'a> RemovedInputRows<'a> {
         }
         // A query without a lower bound asks for the rows that are kept.
         let is_unbounded = scan.min == TimestampUs::MIN;
-        let is_scheduled = step.cause == StepCause::Schedule;
-        let reads_kept_rows = is_unbounded && (is_scheduled || step.at >= self.removal.before);
+        let is_present = step.known == KnownFrom::Commit;
+        let reads_kept_rows = is_unbounded && (is_present || step.at >= self.removal.before);
         if step.cause == StepCause::Outdated || reads_kept_rows || !self.are_within(scan) {
             return None;
         }
@@ -92,44 +98,37 @@ impl<'a> RemovedInputRows<'a> {
         if !is_unbounded && !kept_for.is_none_or(covers_scan) {
             return Some("shorten the window of the query, or give that view a `retention` that covers it");
         }
-        // The definitions are right. A refused period would hold up all later ones, and the present has what a lookup has.
-        let removed_at = self.replica.commands.clock_corrections().time_of(self.removal.at);
-        let is_current = step.known == KnownFrom::Commit
-            && (removed_at >= step.at || self.input.ttl.is_some_and(covers_scan));
-        if is_scheduled || is_current {
-            tracing::warn!(view = %step.view, at = %step.at, input = %self.input, "a refresh can lack rows that a retention has removed");
+        // The latest rows of the present are those that a lookup returns.
+        let reads_latest = !derivation.scanned_histories().contains(&self.input.history);
+        if is_present && reads_latest && self.input.ttl.is_some_and(covers_scan) {
             return None;
         }
-        Some("refresh for a time whose window begins after that, or give the schedule a later `since`")
+        Some(
+            "only a time whose window begins after that can be refreshed, and earlier results count until then",
+        )
     }
 }
 
-/// Checks a step after its query, because a retention can remove rows while that runs. `refreshes` include those for its time.
+/// Says why the result of a step is incomplete and must not be stored. `refreshes` include those for its time.
 ///
-/// # Errors
-/// Its result would be incomplete.
-pub(super) fn check(
+/// Call it after the query, because a retention can remove rows while that runs.
+pub(super) fn refusal(
     replica: &Replica,
     step: &Step,
-    inputs: &[ViewDefinition],
-    scans: &BTreeMap<HistoryId, TimeRange>,
+    derivation: &Derivation,
     refreshes: &[StoredRefresh],
-) -> Result<()> {
+) -> Option<String> {
     // Withdrawn rows must leave the result in any case. The report says what it lacks.
     if step.replaces().is_some() {
-        return Ok(());
+        return None;
     }
     let original = step.original(refreshes);
-    for input in inputs {
-        if let Some(removed) = RemovedInputRows::of(replica, input)
-            && let Some(scan) = scans.get(&input.history)
-            && let Some(advice) = removed.advice(step, *scan, original)
-        {
-            return Err(Error::Invalid(format!(
-                "its query reaches back to rows of {input} from before {}, which the retention has removed; {advice}",
-                removed.removal.before
-            )));
-        }
-    }
-    Ok(())
+    derivation.views.iter().find_map(|input| {
+        let removed = RemovedInputRows::of(replica, input)?;
+        let advice = removed.advice(step, derivation, original)?;
+        Some(format!(
+            "its query reaches back to rows of {input} from before {}, which the retention has removed; {advice}",
+            removed.removal.before
+        ))
+    })
 }

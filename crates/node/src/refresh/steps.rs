@@ -3,7 +3,7 @@
 use lineate_state::{LoadId, meta::Meta};
 use lineate_types::{HistoryId, TimestampUs, ViewDefinition};
 
-use super::timeline::StoredRefresh;
+use super::{skipped::SkippedPeriods, timeline::StoredRefresh};
 use crate::{Error, Result};
 
 /// The most periods that are caught up. More are due only if a schedule has a mistake.
@@ -19,13 +19,13 @@ pub(super) struct Step {
     pub(super) cause: StepCause,
 }
 
-/// Why a refresh is computed. That decides whether it may lack rows that a retention has removed.
+/// Why a refresh is computed. That decides what happens if it lacks rows that a retention has removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum StepCause {
-    /// A caller has named its time, also as the `since` of a new schedule.
+    /// A caller has named its time.
     Request,
-    /// A schedule goes on.
-    Schedule,
+    /// Its time is a period of the schedule of this history: its own, or that of a view that reads it.
+    Schedule(HistoryId),
     /// A withdrawal or late rows have outdated an earlier one.
     Outdated,
 }
@@ -61,12 +61,15 @@ impl Step {
     /// Too many periods are due.
     pub(super) fn due(
         meta: &Meta,
+        skipped: &SkippedPeriods,
         view: &ViewDefinition,
         until: TimestampUs,
         now: TimestampUs,
     ) -> Result<Option<Self>> {
         let Some(schedule) = meta.catalog().schedule_of(view.history) else { return Ok(None) };
-        let Some(at) = next_period(meta, view.history, now).filter(|at| *at <= until) else {
+        let Some(at) =
+            next_period(meta, view.history, skipped.last(view.history), now).filter(|at| *at <= until)
+        else {
             return Ok(None);
         };
         let periods = now.0.saturating_sub(at.0).checked_div(schedule.every.0).unwrap_or(0);
@@ -76,9 +79,12 @@ impl Step {
             )));
         }
         let known = if periods == 0 { KnownFrom::Commit } else { KnownFrom::EventTime };
-        let has_begun = meta.refreshes(view.history).is_some_and(|all| all.position.period.is_some());
-        let cause = if has_begun || periods == 0 { StepCause::Schedule } else { StepCause::Request };
-        Ok(Some(Self { view: view.clone(), at, known, cause }))
+        Ok(Some(Self { view: view.clone(), at, known, cause: StepCause::Schedule(view.history) }))
+    }
+
+    /// Whether it belongs to a period that its schedule has skipped.
+    pub(super) fn is_skipped(&self, skipped: &SkippedPeriods) -> bool {
+        matches!(self.cause, StepCause::Schedule(history) if Some(self.at) <= skipped.last(history))
     }
 
     /// Whether nothing is left to do.
@@ -101,18 +107,23 @@ impl Step {
     ///
     /// # Errors
     /// Too many periods are due.
-    pub(super) fn first_of_inputs(&self, meta: &Meta, now: TimestampUs) -> Result<Option<Self>> {
+    pub(super) fn first_of_inputs(
+        &self,
+        meta: &Meta,
+        skipped: &SkippedPeriods,
+        now: TimestampUs,
+    ) -> Result<Option<Self>> {
         let mut deepest: Option<Self> = None;
-        while let Some(input) = deepest.as_ref().unwrap_or(self).of_an_input(meta, now)? {
+        while let Some(input) = deepest.as_ref().unwrap_or(self).of_an_input(meta, skipped, now)? {
             deepest = Some(input);
         }
         Ok(deepest)
     }
 
-    fn of_an_input(&self, meta: &Meta, now: TimestampUs) -> Result<Option<Self>> {
+    fn of_an_input(&self, meta: &Meta, skipped: &SkippedPeriods, now: TimestampUs) -> Result<Option<Self>> {
         let inputs = self.view.inputs().into_iter().filter_map(|input| meta.catalog().view_by_id(input));
         for input in inputs.filter(|input| input.derived().is_some()) {
-            if let Some(due) = Self::due(meta, input, self.at, now)? {
+            if let Some(due) = Self::due(meta, skipped, input, self.at, now)? {
                 return Ok(Some(due));
             }
             if meta.catalog().schedule_of(input.history).is_none()
@@ -135,10 +146,15 @@ pub(super) fn is_refreshed(meta: &Meta, history: HistoryId, at: TimestampUs) -> 
     meta.refreshes(history).is_some_and(|refreshes| refreshes.times.contains(&at))
 }
 
-/// The start of the next period of a schedule. Those that a caller has refreshed are skipped.
-pub(super) fn next_period(meta: &Meta, history: HistoryId, now: TimestampUs) -> Option<TimestampUs> {
+/// The start of the next period of a schedule after `skipped`. Those that a caller has refreshed do not count.
+pub(super) fn next_period(
+    meta: &Meta,
+    history: HistoryId,
+    skipped: Option<TimestampUs>,
+    now: TimestampUs,
+) -> Option<TimestampUs> {
     let schedule = meta.catalog().schedule_of(history)?;
-    let last = meta.refreshes(history).and_then(|refreshes| refreshes.position.period);
+    let last = meta.refreshes(history).and_then(|refreshes| refreshes.position.period).max(skipped);
     let following = |at: &TimestampUs| at.0.checked_add(schedule.every.0).map(TimestampUs);
     std::iter::successors(Some(schedule.next(last, now)), following)
         .find(|at| !is_refreshed(meta, history, *at))

@@ -7,7 +7,7 @@ use std::{
 };
 
 use lineate_node::refresh::Refresher;
-use lineate_types::ViewId;
+use lineate_types::{ViewDefinition, ViewId};
 
 /// The pause after a scheduled refresh has failed. It doubles with each further failure.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
@@ -30,8 +30,13 @@ struct Failure {
 }
 
 impl Refreshes {
+    /// Why the schedule of a view is held up, or else why it has recently skipped periods.
+    pub(crate) fn problem(&self, view: &ViewDefinition) -> Option<String> {
+        self.error(view.id).or_else(|| self.refresher.skipped_periods(view.history))
+    }
+
     /// Why the last scheduled refresh of a view failed. `None` if it did not.
-    pub(crate) fn error(&self, view: ViewId) -> Option<String> {
+    fn error(&self, view: ViewId) -> Option<String> {
         self.failures().get(&view).map(|failure| failure.why.clone())
     }
 

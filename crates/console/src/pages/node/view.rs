@@ -55,7 +55,7 @@ pub(super) async fn page(visit: Visit, subject: Subject, detail: Detail) -> Resu
         let failed = view
             .refresh_error
             .as_ref()
-            .map(|why| Notice::bad(Cell::message(&format!("its last refresh failed: {why}"))));
+            .map(|why| Notice::bad(Cell::message(&format!("a scheduled refresh failed: {why}"))));
         let age = |time: Option<TimestampUs>| {
             Cell::from(time.map(|time| Cell::age(time, now).below(&words::time(time)))).or("none")
         };

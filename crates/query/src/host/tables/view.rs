@@ -203,6 +203,9 @@ impl Table for ViewTable {
         if let Some(derivation) = &session.derivation {
             let deciding = self.deciding_times(wanted.event_times);
             derivation.note_scan(view.history, deciding);
+            if *versions == WantedVersions::All {
+                derivation.scanned_histories().insert(view.history);
+            }
             wanted.event_times.min = deciding.min;
         }
         let rows = match (&wanted.keys, versions) {

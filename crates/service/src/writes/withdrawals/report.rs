@@ -18,7 +18,7 @@ use lineate_state::{
     command::WithdrawnRows,
     meta::{LoadState, Meta, Withdrawal},
 };
-use lineate_types::{Hash, HistoryId, Name, ViewDefinition};
+use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewDefinition};
 
 use crate::{App, Result, lineage, messages};
 
@@ -38,6 +38,7 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
     let views = newest_views(&app.node().meta().read(), withdrawal);
     let mut notices: Vec<Notice> =
         views.iter().filter_map(|view| removed_rows(app, view, withdrawal)).collect();
+    let removed = removed_before(app);
     let meta = app.node().meta().read();
     let title =
         |record: &Hash| meta.ledger().graph().node(*record).map(|node| node.title()).unwrap_or_default();
@@ -85,7 +86,9 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
         datasets: listed(datasets.map(|dataset| title(&dataset.record)), &mut left_out),
         models: listed(models, &mut left_out),
         computed: listed(
-            loads.iter().filter_map(|(id, load)| computed(&meta, *id, load, repetitions.contains(id))),
+            loads
+                .iter()
+                .filter_map(|(id, load)| computed(&meta, *id, load, repetitions.contains(id), &removed)),
             &mut left_out,
         ),
         left_out,
@@ -184,10 +187,20 @@ fn doubts(meta: &Meta, impact: &Impact, records: impl Iterator<Item = Hash>) -> 
 }
 
 /// `None` if its view was removed, or has held rows: these are withdrawn with the load of their view.
-fn computed(meta: &Meta, id: LoadId, load: &LoadState, is_repetition: bool) -> Option<ComputedLoad> {
+fn computed(
+    meta: &Meta,
+    id: LoadId,
+    load: &LoadState,
+    is_repetition: bool,
+    removed: &BTreeMap<HistoryId, TimestampUs>,
+) -> Option<ComputedLoad> {
     let versions = meta.catalog().views().filter(|view| view.history == load.history);
     let view = versions.max_by_key(|view| view.version).filter(|view| holds_rows_of(view).is_none())?;
     let title = format!("load:{}/l{}", view.project, id.0);
+    if load.refreshed_for.is_some_and(|at| needs_replacement(meta, view, id, at, removed)) {
+        let command = format!("lineate refresh {}/{} --outdated", view.project, view.name);
+        return Some(ComputedLoad { command, load: title, view: view.to_string() });
+    }
     let again = match (load.refreshed_for, load.filled_from.filter(|_| !load.fills_values())) {
         (Some(at), _) if is_repetition => {
             format!(" && lineate refresh {}/{view} --at {at} --again", view.project)
@@ -204,6 +217,31 @@ fn computed(meta: &Meta, id: LoadId, load: &LoadState, is_repetition: bool) -> O
         load: title,
         view: view.to_string(),
     })
+}
+
+/// For each history, the event time before which a retention has removed its rows.
+fn removed_before(app: &App) -> BTreeMap<HistoryId, TimestampUs> {
+    let rows = app.node().rows().read();
+    rows.histories().filter_map(|(id, history)| Some((id, history.removal?.before))).collect()
+}
+
+/// Whether `refresh --at` may be refused because of removed rows, while `--outdated` can replace the refresh.
+fn needs_replacement(
+    meta: &Meta,
+    view: &ViewDefinition,
+    refresh: LoadId,
+    at: TimestampUs,
+    removed: &BTreeMap<HistoryId, TimestampUs>,
+) -> bool {
+    let mut is_reached = false;
+    for input in view.inputs().into_iter().filter_map(|input| meta.catalog().view_by_id(input)) {
+        let Some(&before) = removed.get(&input.history) else { continue };
+        if at < before {
+            return false;
+        }
+        is_reached |= meta.scanned_times(refresh, input.history).is_none_or(|scan| scan.min < before);
+    }
+    is_reached
 }
 
 /// The refreshes that follow another one for the same time, of those that are not withdrawn.
