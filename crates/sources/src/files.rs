@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     convert::Infallible,
-    sync::atomic::Ordering,
+    sync::{LazyLock, atomic::Ordering},
     time::{Duration, Instant},
 };
 
@@ -31,6 +31,8 @@ const LOAD_FILES: usize = 1_024;
 const LOAD_BYTES: u64 = 4 * 1024 * 1024 * 1024;
 /// A load that has failed goes on with this many files, and then with twice as many as were committed last.
 const LEAST_AFTER_FAILURE: usize = 16;
+/// After this part of a pause, a source wakes only at every fifth tick.
+const QUIET_AFTER: Duration = Duration::from_secs(5);
 /// Why an overwritten file of events is rejected.
 const WOULD_COUNT_TWICE: &str = "the file was loaded before with other bytes, and the view has `identity: row`, so its events would count \
                                  twice; put new events into a new file, or withdraw its load and give it another name; \
@@ -172,11 +174,18 @@ pub(crate) async fn wait_for_listing(
     let since = Instant::now();
     let complete_until = task.complete_until().unwrap_or(TimestampUs(0));
     while !is_sleep_over(since, pause, &task.control.wanted, complete_until) {
-        // Many quiet sources would otherwise keep the processor busy.
-        sleep((since.elapsed() / 20).clamp(TICK, 5 * TICK)).await;
+        let period = if since.elapsed() < QUIET_AFTER { TICK } else { 5 * TICK };
+        sleep(until_common_tick(period)).await;
         writer.check_current()?;
     }
     Ok(())
+}
+
+/// The time until the next multiple of a period. All sources count from one start, so that they wake the process once, and not once each.
+fn until_common_tick(period: Duration) -> Duration {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    let passed = START.elapsed().as_nanos() % period.as_nanos();
+    period.saturating_sub(Duration::from_nanos(passed as u64))
 }
 
 /// Whether a caller waits for the source.
