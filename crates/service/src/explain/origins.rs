@@ -106,7 +106,7 @@ impl Commits {
                 .and_then(|rows| rows.unsealed().map(|(_, run)| run.summary.first_commit).min())
         };
         let meta = app.node().meta().read();
-        let loads = meta.loads().filter(|(_, load)| load.history == history);
+        let loads = meta.loads_of(history);
         Self {
             loads: loads.map(|(_, load)| (load.commit_time, load.record)).collect(),
             withdrawn: meta.withdrawn_by_callers(history),

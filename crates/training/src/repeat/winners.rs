@@ -82,7 +82,7 @@ impl Refreshes {
             return Self(Vec::new());
         }
         let mut ranks = Vec::new();
-        for (id, load) in meta.loads().filter(|(_, load)| load.history == view.history) {
+        for (id, load) in meta.loads_of(view.history) {
             let created_time = match meta.refresh_change(id).map(|(_, change)| change) {
                 Some(RefreshChange::Tombstones { .. }) => continue,
                 Some(RefreshChange::Result { created }) => created,
