@@ -34,6 +34,7 @@ from ageing_years import AgeingStore
 MEAN_WEEKS = 12
 FEW_LOADS = 1_000
 ERASED_LOADS = 48
+SCREEN_LINES = 60
 
 
 @dataclass(frozen=True)
@@ -127,10 +128,9 @@ def run_loads(directory: Path, options: argparse.Namespace) -> bool:
         measured.append(measure_loads(grown, directory / age, options.versions))
     young, old = measured
     ratios: dict[str, float] = dict.fromkeys(["load, ms", "refresh, ms", "check, ms", "view's page, ms"], 2)
-    # A trace has seven lines for each version of the view, but must not grow with the loads.
-    ratios["trace, lines"] = 1.1
     limits = dict.fromkeys(["incomplete traces", "incomplete plans", "refused evidence"], 0)
     limits["evidence, MB"] = 20
+    limits["trace, lines"] = SCREEN_LINES
     figures = [ComparedFigure(name, young[name], old[name], ratios.get(name), limits.get(name)) for name in young]
     return print_comparison(f"{FEW_LOADS:,} loads", f"{options.loads:,} loads", figures)
 

@@ -93,6 +93,8 @@ def define_versions(server: MeasuredServer, versions: int) -> None:
 def measure_loads(grown: Path, scratch: Path, versions: int) -> dict[str, float]:
     """Measures a copy of a store from `grow_loads`, with a live model that was made from all its loads."""
     view = f"sales@v{versions}"
+    # The new rows must be within the window of the query, however long the store took to grow.
+    hour_ago = datetime.datetime.now(datetime.timezone.utc).replace(microsecond=0) - HOUR
     with measured_server(copied(grown, scratch)) as server:
         server.wait_for_scrubber()
         figures = {
@@ -106,7 +108,7 @@ def measure_loads(grown: Path, scratch: Path, versions: int) -> dict[str, float]
         }
 
         def load_row(number: int) -> None:
-            at = NOW - HOUR + datetime.timedelta(seconds=number)
+            at = hour_ago + datetime.timedelta(seconds=number)
             server.load(view, f"row{number}.csv", csv_file([number % 10], at))
 
         def load_rows() -> None:
