@@ -425,13 +425,6 @@ def test_a_value_that_never_comes_is_a_doubt(topic):
     assert 'no message has had "payed" in `type`' in topic.wait().notices
 
 
-@pytest.mark.parametrize("feature", ["updated_at", "shipped_at"])
-def test_a_plain_topic_is_only_warned_of_if_it_names_updates(topic, capsys, feature):
-    definitions = DEFINITIONS.replace("created_time: known, VIEW", "").replace(", SOURCE", "")
-    topic.store.apply(definitions.replace("number, type: int64", f"{feature}, type: timestamp"))
-    assert ("also alters labels" in capsys.readouterr().out) == (feature == "updated_at")
-
-
 def test_values_that_never_come_are_named_in_all_conditions(topic):
     topic.follow("where: {type: {not: tset}}, deleted: {type: canceled}")
     topic.send(row(1, 5, type="cancelled"), 1)

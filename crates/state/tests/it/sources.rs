@@ -240,6 +240,12 @@ fn a_plan_warns_if_updates_of_a_table_would_give_wrong_values() {
         (by_cursor("updated_at"), "updated_at", None, false),
         (delta.clone(), "updated_at", None, true),
         (delta, "at", None, false),
+        (json!({"connection": "c", "files": "f"}), "at", None, false),
+        (json!({"connection": "c", "files": "f", "changes": "append"}), "at", None, false),
+        (json!({"connection": "c", "files": "f"}), "at", Some(json!("row")), false),
+        (json!({"connection": "c", "topic": "t"}), "at", None, false),
+        (json!({"connection": "c", "topic": "t"}), "at", Some(json!(["x"])), false),
+        (json!({"connection": "c", "topic": "t"}), "at", Some(json!("row")), false),
     ] {
         let mut view =
             json!({"name": "followed", "entity": "thing", "event_time": event_time, "source": source});

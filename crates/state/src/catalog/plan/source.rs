@@ -1,6 +1,6 @@
 //! Plans the source of a view, and the view for its rejected messages.
 
-use lineate_types::{DataType, EventIdentity, Revision, ViewDefinition};
+use lineate_types::{EventIdentity, Revision, ViewDefinition};
 
 use super::{ChangeKind, Planner, source_changes};
 use crate::{
@@ -276,19 +276,11 @@ fn warning_about_updates(view: &ViewDefinition, source: &Source) -> Option<Strin
 fn warning_about_earlier_labels(view: &ViewDefinition, source: &Source) -> Option<String> {
     let event_time = name_in_data(view, &view.event_time);
     let can_change = match &source.origin {
-        Origin::Delta { .. } | Origin::Table { cursor: None, .. } => true,
         Origin::Table { cursor: Some(cursor), .. } => {
             source.compare.is_some() || !event_time.eq_ignore_ascii_case(cursor)
         }
-        Origin::Files { .. } => source.changes == Some(Changes::Mirror),
-        Origin::Topic { .. } => {
-            // Most plain topics only append, unless their rows say when they were last changed.
-            let names_updates = view.features.iter().any(|feature| {
-                names_last_change(feature.name.as_str())
-                    && matches!(view.stored_column(feature.name.as_str()), Some((_, DataType::Timestamp)))
-            });
-            source.changes.is_some() || source.deleted.is_some() || names_updates
-        }
+        // Even a new file or message replaces the row that has its key and event time.
+        _ => true,
     };
     // With the time of the source as its event time, a change is a later row.
     let keeps_past =
