@@ -22,11 +22,11 @@ pub use history_reads::HistoryReads;
 #[doc(hidden)]
 pub use late_change_rule::{late_changes, late_changes_of_migration};
 pub use on_demand::{OnDemandColumn, OnDemandInput, OnDemandPlan};
-#[doc(hidden)]
-pub use pending::outranked_rows;
 pub use pending::{ChangedValues, MatchedValues, ValueFiles, changed_values};
 #[doc(hidden)]
 pub use pending::{CorrectionDates, TiedRows, ranks_of};
+#[doc(hidden)]
+pub use pending::{LoadCount, distant_repeats, outranked_rows};
 pub use recorded_rows::recorded_schema;
 pub use removed_rows::removed_rows;
 pub use row_counts::{RowRange, count_rows, count_rows_without};

@@ -269,8 +269,11 @@ impl Reviewer<'_> {
         }));
         let Some(sql) = view.derived().map(|derived| derived.sql.to_lowercase()) else { return doubts };
         let words = sql.split(|letter: char| !letter.is_ascii_alphanumeric() && !"_@".contains(letter));
+        let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
+        let reads =
+            |column: &Name| words.windows(2).any(|pair| pair[0] != "as" && pair[1] == column.as_str());
         let histories: BTreeSet<&str> =
-            words.filter_map(|word| word.strip_suffix("__history")?.split('@').next()).collect();
+            words.iter().filter_map(|word| word.strip_suffix("__history")?.split('@').next()).collect();
         let adds_up_all_rows = ["sum(", "count(", "avg("].iter().any(|call| sql.contains(*call))
             && !sql.contains("__commit_time");
         for input in view.inputs().into_iter().filter_map(|input| self.catalog.view_by_id(input)) {
@@ -279,6 +282,15 @@ impl Reviewer<'_> {
             {
                 doubts.push(format!(
                     "`{name}__history` also has duplicate, corrected and deleted events; `{name}__events` has each event once"
+                ));
+            }
+            if let Some(column) = &input.created_time
+                && has_late_changes(input, input.revision)
+                && reads(column)
+            {
+                doubts.push(format!(
+                    "in this query, `{column}` of `{name}` can be the time of the delay even for a correction that was pushed later; \
+                     state `{column}` in corrections, or read `__commit_time` of `{name}__history`"
                 ));
             }
             if input.identity.is_none() && adds_up_all_rows && histories.contains(name.as_str()) {

@@ -1,10 +1,10 @@
-//! Notices about loaded rows that meet stored versions of themselves.
+//! Notices about loaded rows that meet other versions of themselves.
 
 use std::collections::BTreeSet;
 
-use lineate_intake::Notice;
-use lineate_replica::read::outranked_rows;
-use lineate_segment::segment::SegmentInfo;
+use lineate_intake::{Notice, NoticeKind};
+use lineate_replica::read::{LoadCount, distant_repeats, outranked_rows};
+use lineate_segment::{segment::SegmentInfo, versions::id_fields};
 use lineate_types::{TimestampUs, ViewDefinition};
 use tokio::task::spawn_blocking;
 
@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl Loading<'_> {
-    /// Says if rows of some uncommitted segments lose to stored ones, or can replace backfilled values.
+    /// Says if rows of some uncommitted segments lose to stored ones or to those of another segment, or can replace backfilled values.
     pub(super) async fn collisions(
         &self,
         view: &ViewDefinition,
@@ -29,17 +29,19 @@ impl Loading<'_> {
         let cancellation = self.cancellation.clone();
         let loaded_view = view.clone();
         let segments = segments.to_vec();
-        let counted = spawn_blocking(move || {
-            outranked_rows(&replica, &loaded_view, &segments, &replaced, &cancellation)
+        let (repeats, counted) = spawn_blocking(move || {
+            let repeats = distant_repeats(&replica, &loaded_view, &segments, &cancellation);
+            (repeats, outranked_rows(&replica, &loaded_view, &segments, &replaced, &cancellation))
         })
         .await?;
         self.cancellation.check()?;
         // A load must succeed even if stored rows cannot be read, since it may be their repair.
         let outranked = counted.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot compare a load with the stored rows");
-            0
+            LoadCount::default()
         });
-        Ok(lost.into_iter().chain(notice_of_outranked(view, outranked)).collect())
+        let notices = lost.into_iter().chain(notice_of_outranked(view, outranked.rows));
+        Ok(notices.chain(notices_of_large_load(view, repeats?, outranked)).collect())
     }
 
     /// The commit times of the loads that are withdrawn with this one.
@@ -49,4 +51,42 @@ impl Loading<'_> {
         let loads = replaced.loads(&meta).into_iter().filter(|(_, load)| load.history == view.history);
         loads.map(|(_, load)| load.commit_time).collect()
     }
+}
+
+/// Returns the notices about rows that another segment of the load repeats, and about counts that are partial.
+fn notices_of_large_load(view: &ViewDefinition, repeats: LoadCount, outranked: LoadCount) -> Vec<Notice> {
+    let name = &view.name;
+    let mut messages = Vec::new();
+    if repeats.rows > 0 {
+        let which =
+            if repeats.rows == 1 { "1 row has".to_owned() } else { format!("{} rows have", repeats.rows) };
+        let mut message = format!(
+            "{which} the same key and times as a later row of this load that was sorted separately, which wins"
+        );
+        if id_fields(view).is_some_and(|ids| !ids.is_empty()) {
+            message += "; they have the same id, and their values were not compared; if they are separate events, add a column that \
+                        tells them apart to `identity`";
+        }
+        messages.push(message);
+    }
+    if repeats.is_partial {
+        messages.push(format!(
+            "some keys have too many rows to compare, so rows with the same key and times may replace each other without being \
+             counted; compare the number of loaded rows with that of `{name}__events`"
+        ));
+    }
+    if outranked.is_partial {
+        messages.push(format!(
+            "this load overlaps too many stored rows to compare them all, so rows may lose to versions with a later created time \
+             without being counted; `{name}__events` shows the versions that count"
+        ));
+    }
+    let notice = |message| Notice {
+        kind: NoticeKind::Replaced,
+        file: String::new(),
+        column: String::new(),
+        message,
+        rows: 0,
+    };
+    messages.into_iter().map(notice).collect()
 }

@@ -3,6 +3,7 @@
 mod changed_values;
 mod copy_order;
 mod correction_dates;
+mod distant_repeats;
 mod outranked_rows;
 mod stored_versions;
 mod tied_rows;
@@ -15,6 +16,7 @@ use lineate_types::TimestampUs;
 
 pub use changed_values::{ChangedValues, changed_values};
 pub use correction_dates::CorrectionDates;
+pub use distant_repeats::distant_repeats;
 pub use outranked_rows::outranked_rows;
 pub use stored_versions::ranks_of;
 pub use tied_rows::TiedRows;
@@ -22,6 +24,18 @@ pub use value_files::{MatchedValues, ValueFiles};
 
 use super::HistoryRuns;
 use crate::{Result, replica::Replica};
+
+/// Rows whose keys and times are compared at a time, roughly.
+const STEP_ROWS: u64 = 256 * 1024;
+
+/// A number of rows of a load. Internal.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct LoadCount {
+    /// The rows that were found.
+    pub rows: u64,
+    /// Whether there can be more, because some rows were not compared.
+    pub is_partial: bool,
+}
 
 /// Those of some segments that may have rows in a range of buckets, end exclusive.
 fn overlapping<'s>(segments: &'s [SegmentInfo], buckets: &Range<u16>) -> Vec<&'s SegmentInfo> {

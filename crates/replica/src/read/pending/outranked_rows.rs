@@ -18,7 +18,7 @@ use lineate_segment::{
 use lineate_types::{ClockCorrections, EventIdentity, TimestampUs, ViewDefinition, limits};
 
 use super::{
-    open, overlapping,
+    LoadCount, STEP_ROWS, open, overlapping,
     stored_versions::{for_each_version, schema_of_ids},
 };
 use crate::{
@@ -27,8 +27,8 @@ use crate::{
     replica::Replica,
 };
 
-/// Rows whose keys and times are compared at a time, roughly.
-const STEP_ROWS: u64 = 256 * 1024;
+/// The stored rows that any load may read in vain. It may read two more for each of its own.
+const SEARCHED_ROWS: u64 = 8 * 1024 * 1024;
 /// The commit time that marks the rows of the load.
 const PENDING: TimestampUs = TimestampUs(0);
 
@@ -43,10 +43,14 @@ struct LoadComparison<'a> {
     event_times: TimeRange,
     order: RowOrder,
     clock: ClockCorrections,
+    /// Whether the load is so small that its keys are looked up in the stored rows.
+    looks_up_keys: bool,
+    /// The stored rows that were read so far.
+    read: u64,
 }
 
 /// Counts the events whose last version in some uncommitted segments loses to a stored one, except to those of the `replaced` commits.
-/// If there are many rows and a sample of the keys has no such event, only rows since the last load are compared. Blocks. Internal.
+/// After a long search without such an event, only rows since the last load are compared, and the count is partial. Blocks. Internal.
 ///
 /// # Errors
 /// A segment is missing or damaged, or the caller disconnected.
@@ -56,52 +60,74 @@ pub fn outranked_rows(
     segments: &[SegmentInfo],
     replaced: &BTreeSet<TimestampUs>,
     cancellation: &Cancellation,
-) -> Result<u64> {
+) -> Result<LoadCount> {
+    let mut count = LoadCount::default();
     if view.created_time.is_none() || view.identity == Some(EventIdentity::Row) {
-        return Ok(0);
+        return Ok(count);
     }
     let min = segments.iter().map(|info| info.event_times.min).min();
     let max = segments.iter().map(|info| info.event_times.max).max();
-    let Some((min, max)) = min.zip(max) else { return Ok(0) };
+    let Some((min, max)) = min.zip(max) else { return Ok(count) };
     let event_times = TimeRange { min, max };
     let wanted = WantedRows { event_times, ..WantedRows::EVERYTHING };
     let stored = ViewRows::open(replica, Arc::new(view.clone()), TimestampUs::MAX, wanted, &Arc::default())?;
     if stored.runs().is_empty() {
-        return Ok(0);
+        return Ok(count);
     }
     let order = if view.identity.is_some() { RowOrder::Events } else { RowOrder::of(view) };
     let clock = replica.commands.clock_corrections();
-    let comparison =
-        LoadComparison { replica, segments, stored: &stored, replaced, event_times, order, clock };
+    let stored_rows = stored.statistics(&[])?.rows;
+    let loaded_rows: u64 = segments.iter().map(|info| info.rows).sum();
+    let looks_up_keys = stored_rows > STEP_ROWS && loaded_rows < stored_rows / 16;
+    let mut comparison = LoadComparison {
+        replica,
+        segments,
+        stored: &stored,
+        replaced,
+        event_times,
+        order,
+        clock,
+        looks_up_keys,
+        read: 0,
+    };
+    // Rows that were known before all loaded ones cannot win, unless a row without a created time ranks lowest.
+    let earliest = segments.iter().filter_map(|info| info.created_times).map(|times| times.min).min();
+    let harmless = if order == RowOrder::Events || view.known_after().is_some() {
+        stored.runs_known_by(earliest.unwrap_or(TimestampUs::MAX))
+    } else {
+        HistoryRuns::new()
+    };
     let last_load = replica.meta().loads_of(view.history).next_back().map(|(_, load)| load.commit_time);
     let recent = stored.runs_after(last_load.unwrap_or(TimestampUs::MIN));
-    let rows = stored.statistics(&[])?.rows + segments.iter().map(|info| info.rows).sum::<u64>();
+    let rows = stored_rows + loaded_rows;
     let width = (u64::from(limits::BUCKETS) / rows.div_ceil(STEP_ROWS).max(1)).max(1) as u16;
-    // The first step is the sample.
     let first = segments.iter().map(|info| info.first_bucket.0).min().unwrap_or(0);
-    let mut outranked = 0;
     for start in (first..limits::BUCKETS).step_by(width.into()) {
         cancellation.check()?;
         let buckets = start..limits::BUCKETS.min(start + width);
         let mut runs = stored.runs_in(&buckets);
-        if start > first && outranked == 0 {
+        runs.retain(|run| !harmless.iter().any(|other| Arc::ptr_eq(run, other)));
+        if count.rows == 0 && comparison.read > SEARCHED_ROWS + 2 * loaded_rows {
+            let all = runs.len();
             runs.retain(|run| recent.iter().any(|other| Arc::ptr_eq(run, other)));
+            count.is_partial |= runs.len() < all && !overlapping(segments, &buckets).is_empty();
         }
-        outranked += comparison.count(&runs, &buckets)?;
+        count.rows += comparison.count(&runs, &buckets)?;
     }
-    Ok(outranked)
+    Ok(count)
 }
 
 impl LoadComparison<'_> {
-    fn count(&self, stored: &HistoryRuns, buckets: &Range<u16>) -> Result<u64> {
+    fn count(&mut self, stored: &HistoryRuns, buckets: &Range<u16>) -> Result<u64> {
         let segments = overlapping(self.segments, buckets);
-        if segments.is_empty() {
+        if segments.is_empty() || stored.is_empty() {
             return Ok(0);
         }
         // List the stored rows of the load's period.
-        let mut stored_keys = Vec::new();
-        for run in stored {
-            stored_keys.push(run.keys_in(buckets.clone())?);
+        let stored_keys = self.stored_keys(stored, &segments, buckets)?;
+        for run in &stored_keys {
+            let keys = run.keys().iter().enumerate().filter(|(_, key)| buckets.contains(&key.bucket.0));
+            self.read += keys.map(|(position, _)| run.rows_of(position).len() as u64).sum::<u64>();
         }
         let mut rivals = self.ranked_rows(&stored_keys, buckets);
         if rivals.is_empty() {
@@ -143,6 +169,27 @@ impl LoadComparison<'_> {
             })?;
         }
         Ok(last_loaded.iter().filter(|(event, time)| last_stored.get(*event) > Some(*time)).count() as u64)
+    }
+
+    /// The stored keys and times in some buckets, at least for the keys of the loaded segments.
+    fn stored_keys(
+        &self,
+        stored: &HistoryRuns,
+        loaded: &[&SegmentInfo],
+        buckets: &Range<u16>,
+    ) -> Result<Vec<Arc<RunKeys>>> {
+        let all_keys = |runs: &HistoryRuns| -> Result<Vec<Arc<RunKeys>>> {
+            runs.iter().map(|run| Ok(run.keys_in(buckets.clone())?)).collect()
+        };
+        if !self.looks_up_keys {
+            return all_keys(stored);
+        }
+        let loaded = all_keys(&open(self.replica, loaded, PENDING)?)?;
+        let mut keys: Vec<KeyRef<'_>> = loaded.iter().flat_map(|run| run.keys().iter()).collect();
+        keys.retain(|key| buckets.contains(&key.bucket.0));
+        keys.sort();
+        keys.dedup();
+        stored.iter().map(|run| Ok(run.keys_for(&keys, WantedTimes::All)?)).collect()
     }
 
     fn ranked_rows<'r>(&self, runs: &'r [Arc<RunKeys>], buckets: &Range<u16>) -> Vec<RankedRow<'r>> {

@@ -1,0 +1,83 @@
+"""Large loads count the rows that other versions replace, or say that they could not."""
+
+import warnings
+
+import lineate
+import numpy as np
+import pandas as pd
+import pytest
+
+USER = lineate.Entity("user", {"id": "int64"})
+TIME = pd.Timestamp("2024-01-01", tz="UTC")
+DAY = pd.Timedelta(days=1)
+
+
+@pytest.fixture
+def store(tmp_path):
+    with lineate.open(tmp_path / "store") as opened:
+        yield opened
+
+
+def define(store, features: dict, **options) -> None:
+    store.apply(lineate.View("pay", USER, features, event_time="ts", **options), quiet=True)
+
+
+def load(store, **columns) -> str:
+    """Loads rows, and returns the notices about their versions."""
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        store.ingest("pay", pd.DataFrame(columns))
+    messages = [str(warning.message) for warning in caught]
+    return "\n".join(message for message in messages if "same key" in message or "lose to" in message)
+
+
+def after(seconds):
+    return TIME + pd.to_timedelta(seconds, unit="s")
+
+
+@pytest.mark.parametrize(("identity", "last_id", "lost"), [(None, 1, 1), (["n"], 0, 1), (["n"], 1, 0), ("row", 0, 0)])
+def test_the_last_row_of_a_load_in_several_parts_meets_the_first(store, identity, last_id, lost):
+    define(store, {"n": "int64", "text": "string"}, identity=identity)
+    # 100 MB of one key do not fit into one segment.
+    random = np.random.default_rng(0)
+    texts = [random.bytes(5_000).hex() for _ in range(10_001)]
+    notices = load(store, id=1, ts=after([*range(10_000), 0]), n=[*range(10_000), last_id], text=texts)
+    assert store.sql("SELECT count(*) AS n FROM pay__events").to_arrow().to_pylist() == [{"n": 10_001 - lost}]
+    if lost:
+        assert "1 row has the same key and times as a later row of this load that was sorted separately" in notices
+    else:
+        assert not notices
+
+
+@pytest.mark.long
+def test_single_rows_that_lose_are_found_among_many_stored_ones(store):
+    define(store, {"n": "int64"}, created_time="known")
+    ids = np.arange(600_000)
+    assert not load(store, id=ids, ts=TIME, known=TIME + DAY, n=0)
+    for loser, rows in enumerate([100] * 5 + [100_000]):
+        known = after(np.where(ids[:rows] == loser, 0, 100_000))
+        assert "(1 row)" in load(store, id=ids[:rows], ts=TIME, known=known, n=1)
+    assert not load(store, id=ids, ts=TIME, known=TIME + 2 * DAY, n=2)
+
+
+@pytest.mark.long
+def test_a_load_says_that_a_key_has_too_many_rows_to_compare(store):
+    define(store, {"n": "int64"})
+    assert "too many rows to compare" in load(store, id=1, ts=after(np.arange(5_000_000) * 7_919 % 5_000_000), n=0)
+
+
+@pytest.mark.long
+def test_a_load_says_that_it_overlaps_too_many_stored_rows(store):
+    define(store, {"n": "int64"}, created_time="known")
+    rows = np.arange(10_000_000)
+    assert not load(store, id=rows % 10_000, ts=after(rows // 10_000), known=TIME + DAY, n=0)
+    assert "too many stored rows" in load(store, id=rows[:10_000], ts=TIME, known=TIME + DAY, n=1)
+    # No stored row can win against rows that are created now.
+    assert not load(store, id=rows[:10_000], ts=TIME, known=pd.Timestamp.now("UTC"), n=2)
+
+
+def test_apply_warns_of_a_query_that_reads_the_time_of_a_delay(store):
+    define(store, {"n": "int64"}, created_time="ts + 1m")
+    for column in ("n", "known_at"):
+        view = lineate.View(f"of_{column}", USER, sql=f"SELECT id, {column} AS x FROM pay")
+        assert ("the time of the delay" in str(store.apply(view, quiet=True))) == (column == "known_at")
