@@ -12,7 +12,7 @@ use super::{
     change::{HistoryChange, KeyCounts},
     erased_keys::ErasedKeyFilter,
     foreign_tombstones, removed_rows,
-    steps::{KnownFrom, Step, inputs, next_period},
+    steps::{KnownFrom, Step, StepCause, inputs, next_period},
     timeline::RefreshTimes,
 };
 use crate::{
@@ -124,6 +124,12 @@ impl RunningRefresh {
     fn finish(self, cancellation: &Cancellation) -> Result<StepOutcome> {
         let Self { step, mut change, mut result, mut erased, scanned, derivation, period } = self;
         let Step { at, known, .. } = step;
+        // A new leader skips the same periods again, so it must not compute their results.
+        if matches!(step.cause, StepCause::Schedule(_))
+            && let Some(why) = removed_rows::refusal(&change.replica, &step, &derivation, &[])
+        {
+            return Ok(StepOutcome::Incomplete(why));
+        }
         let timeline = change.timeline_from(at, cancellation)?;
         let now = change.replica.commands.clock_corrections().time_of(change.snapshot.at());
         let created = match known {

@@ -111,7 +111,7 @@ impl<'a> RemovedInputRows<'a> {
 
 /// Says why the result of a step is incomplete and must not be stored. `refreshes` include those for its time.
 ///
-/// Call it after the query, because a retention can remove rows while that runs.
+/// It can refuse once the query is planned. `None` is final only after the query, because a retention can remove rows while that runs.
 pub(super) fn refusal(
     replica: &Replica,
     step: &Step,
