@@ -188,6 +188,29 @@ def test_a_shorter_retention_names_the_services_whose_derived_values_change(shar
     assert any("kept@v1" in line and lacks in line for line in shared.plan(shorter).confirmations)
 
 
+def test_the_plan_warns_of_a_query_that_reaches_beyond_a_retention(shared):
+    events, total = payments("brief", ttl="1d", retention="5d"), SPENT.format("brief")
+    recent = "WHERE paid_at > now() - INTERVAL '{} days'".format
+
+    def warnings(sql: str, of=events) -> str:
+        return "\n".join(shared.plan(of, derived("brief_sums", sql)).warnings)
+
+    selected = "SELECT card_id, amount FROM brief__events"
+    filtered = total.replace("AS spent", f"FILTER ({recent(30)}) AS spent")
+    for sql in (total, filtered, selected):
+        assert re.search("sees only the last 5d of brief.* give `paid_at` a lower bound", warnings(sql))
+    assert "refused or skipped" in warnings(total.replace("GROUP", f"{recent(6)} GROUP"))
+    assert not warnings(total.replace("GROUP", f"{recent(5)} GROUP"))
+    assert not warnings(f"{selected} {recent(3)}")
+    assert not warnings("SELECT card_id, amount FROM brief")
+    assert not warnings(total, of=payments("brief", ttl="1d"))
+
+    assert shared.apply(events, derived("brief_sums", total), quiet=True).warnings
+    assert not warnings(total)
+    assert "the last 5d" in warnings(filtered)
+    assert "the last 4d" in warnings(total, of=payments("brief", ttl="1d", retention="4d"))
+
+
 @pytest.mark.long
 def test_a_refresh_that_would_lack_removed_rows_is_refused(shared, tmp_path):
     today = (now() - day(0)).days

@@ -40,7 +40,7 @@ use change::HistoryChange;
 pub use erased_keys::views_leaving_out_erased_keys;
 use load::StepOutcome;
 pub use load::{RefreshContext, Refreshed};
-pub use queries::{plan_queries, plan_queries_revising};
+pub use queries::{ONLY_KEPT_ROWS, plan_queries, plan_queries_revising};
 use skipped::SkippedPeriods;
 use steps::{KnownFrom, Step, StepCause, is_refreshed, next_period};
 

@@ -14,13 +14,17 @@ use lineate_state::{
         authored::{Definitions, QueryColumn, QueryPlan},
     },
 };
-use lineate_types::{DataType, ErrorKind, HasKind, Name, Revision, ViewDefinition, ViewId};
+use lineate_types::{DataType, ErrorKind, HasKind, Name, Revision, TimestampUs, ViewDefinition, ViewId};
 use tokio::{runtime::Handle, task::spawn_blocking};
 
 use crate::{
     Error, Node, Result,
     sql::{Derivation, FoundInputs, PlannedQuery, Query, SqlEngine, WRONG_VALUES},
 };
+
+/// Begins a warning about a query that reaches beyond the retention of an input. Internal.
+#[doc(hidden)]
+pub const ONLY_KEPT_ROWS: &str = "the query sees only the last";
 
 /// Returns a definition file with the plans of its queries, ready to be planned or applied.
 ///
@@ -70,6 +74,7 @@ pub async fn plan_queries_revising(
             let mut doubts = derivation.warnings();
             // From the third revision on, these forms are right.
             doubts.retain(|doubt| revision <= Revision::SECOND || !doubt.starts_with(WRONG_VALUES));
+            doubts.extend(retention_warnings(catalog, &derivation));
             warnings.insert(name.clone(), doubts.clone());
             let found = derivation.found();
             let plan = planned.map(|planned| query_plan(&planned, &derivation.views, &found));
@@ -86,6 +91,27 @@ pub async fn plan_queries_revising(
         Ok((planned, warnings))
     };
     spawn_blocking(planning).await?
+}
+
+/// A warning for each input whose history or events a planned query reads further back than they are kept.
+fn retention_warnings(catalog: &Catalog, derivation: &Derivation) -> Vec<String> {
+    let histories = derivation.scanned_histories().clone();
+    let scans = derivation.scanned_times();
+    let warnings = histories.into_iter().filter_map(|history| {
+        let kept_for = catalog.kept_for(history)?;
+        let start = scans.get(&history)?.min;
+        if derivation.at.saturating_sub(kept_for) <= start {
+            return None;
+        }
+        let ViewDefinition { name, event_time, .. } = derivation.views.iter().rfind(|view| view.history == history)?;
+        let effect = if start == TimestampUs::MIN {
+            format!("results leave out older rows; raise the retention, or give `{event_time}` a lower bound in the `WHERE` of the query")
+        } else {
+            "refreshes that lack older rows are refused or skipped; raise the retention, or shorten the window".to_owned()
+        };
+        Some(format!("{ONLY_KEPT_ROWS} {kept_for} of {name}, which has a retention, so {effect}"))
+    });
+    warnings.collect()
 }
 
 /// The words of a query that can be names of views, without endings such as `__history`.

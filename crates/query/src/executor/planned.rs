@@ -91,7 +91,12 @@ impl Planned {
         if self.session.parameters.is_empty() && self.parameters > 0 {
             return Ok(self.columns_without_values());
         }
+        let is_derived = self.session.is_derived;
         let (state, plan) = self.with_values()?;
+        if is_derived && only_selects(&plan)? {
+            // Only this tells the host which times are scanned. A failure is reported when the query runs.
+            drop(state.create_physical_plan(&plan).await);
+        }
         columns_of(&state, plan).await
     }
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use lineate_node::{
     api::{DefinitionChanges, Intent, OnProgress, PlanGuard},
-    refresh::plan_queries_revising,
+    refresh::{ONLY_KEPT_ROWS, plan_queries_revising},
 };
 use lineate_proto::v1::{
     ApplyRequest, Plan, PlanEvent,
@@ -129,6 +129,9 @@ impl Prepared {
         for change in plan.changes.iter_mut().filter(|change| change.what == "view") {
             let name = change.name.split_once('@').and_then(|(name, _)| Name::new(name).ok());
             let warnings = name.and_then(|name| query_warnings.get(&name)).into_iter().flatten();
+            // The author may want just the rows that are kept.
+            let is_unchanged = change.kind == i32::from(Kind::Unchanged);
+            let warnings = warnings.filter(|warning| !(is_unchanged && warning.starts_with(ONLY_KEPT_ROWS)));
             change.details.extend(warnings.map(|warning| format!("warning: {warning}")));
         }
         watches::warn_of_gates(&app, &definitions, &mut plan);
