@@ -94,8 +94,13 @@ def follow(session: Session) -> Iterator[str]:
 
 def _folder(session: Session, view: View) -> dict[tuple, Row]:
     """The row that counts for each event: that with the latest created time, and then the last one."""
-    rows = sorted(rows_in_files(session, view), key=lambda row: row.created or inf)
-    return {answers.event_of(view.shape, row): row for row in rows}
+    rows = rows_in_files(session, view, with_erased=bool(view.shape.identity))
+    last = {answers.event_of(view.shape, row): row for row in sorted(rows, key=lambda row: row.created or inf)}
+    # An erased version takes its event with it, unless a rule would hold it.
+    staying = {row.message for row in rows_in_files(session, view)}
+    hold_from = session.model.rules[view.name].hold_from
+    staying |= {row.message for row in rows if row.values["amount"] is not None and row.values["amount"] >= hold_from}
+    return {event: row for event, row in last.items() if row.message in staying}
 
 
 def _take_comparison(session: Session) -> Iterator[str]:

@@ -121,7 +121,8 @@ def _check_stored_rows(before: View, view: View, in_files: list[Row]) -> None:
 def _check_added_rows(session: Session, before: View, view: View, in_files: list[Row]) -> None:
     """If the view had nothing for a key and event time, it gets each event once, unless one of its keys was erased."""
     stored = {(row.card, row.time) for row in before.history.rows}
-    stored |= {(row.card, row.time) for row in in_files if session.model.is_erased(row.keys(), -inf)}
+    all_rows = rows_in_files(session, view, with_erased=True) if view.shape.identity else in_files
+    stored |= {(row.card, row.time) for row in all_rows if session.model.is_erased(row.keys(), -inf)}
 
     def events(rows: list[Row]) -> Counter:
         places = {answers.event_of(view.shape, row): (row.card, row.time) for row in rows}

@@ -144,12 +144,12 @@ OF_SOURCES = (WriteFile, CopyFile, Pause, Resume, RetryFiles)
 """Only runs with a source have these."""
 
 
-def rows_in_files(session: Session, view: View) -> list[Row]:
-    """What a version makes of the files that are not rejected, the oldest first and without erased rows."""
+def rows_in_files(session: Session, view: View, *, with_erased: bool = False) -> list[Row]:
+    """What a version makes of the files that are not rejected, the oldest first."""
     model = session.model
     files = [file for file in session.files.values() if file.path not in model.watch.rejected]
     rows = [row for file in sorted(files, key=lambda file: file.modified) for row in file.rows]
-    return [view.stored(row, *row.message) for row in rows if not model.is_erased(row.keys(), row.time)]
+    return [view.stored(row, *row.message) for row in rows if with_erased or not model.is_erased(row.keys(), row.time)]
 
 
 def new_loads(session: Session) -> dict[int, str]:
