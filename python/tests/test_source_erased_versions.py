@@ -58,7 +58,8 @@ def test_a_replay_leaves_it_out(lake, options):  # noqa: F811
 def test_a_replay_without_the_erased_version_needs_a_confirmation(lake):  # noqa: F811
     sales = Sales(lake, ", changes: append")
     sales.write("2", {2: 7})
-    with pytest.raises(lineate.LineateError, match="1 of its new rows may be earlier versions"):
+    assert lake.store.replay_source("sales", plan=True).added == 1
+    with pytest.raises(lineate.InvalidError, match=r"erased by a second key \(1\)"):
         lake.store.replay_source("sales")
     assert lake.store.replay_source("sales", yes=True).added == 1
 

@@ -236,6 +236,13 @@ fn replay_warnings(source: &Source, rows: &ReplayedRows) -> Vec<String> {
              same rows with another form of a key, id or time, they would count twice, so withdraw them first"
         ));
     }
+    if rows.revived > 0 {
+        warnings.push(format!(
+            "rows would be added that may be earlier versions of events that were erased by a second key ({}); if so, remove all \
+             versions of those events from the source first",
+            rows.revived
+        ));
+    }
     if outdated > 0 {
         warnings.push(format!(
             "rows that were updated, deleted or not read again would keep their old values, and null for an added feature (up to \

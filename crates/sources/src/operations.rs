@@ -167,7 +167,8 @@ impl Sources {
                 }
                 Failure::Closed => Error::Cancelled,
             })?;
-            (step.position, gap) = found.map(|found| (found.position, found.description)).unzip();
+            (step.position, gap) =
+                found.map(|found| (found.position, writer.with_revival_warning(found.description))).unzip();
             step.expected = Some(writer.stored().number);
         }
         node.sources().step(principal, (project, view), step, gap.as_deref()).await?;

@@ -398,13 +398,6 @@ impl ReplayWork {
                 "the earlier rows have the times at which they were read, so they cannot be found in the table; withdraw their loads first",
             ));
         }
-        if plan.possibly_revived > 0 && !self.options.is_confirmed {
-            return Err(refusal(&format!(
-                "{} of its new rows may be earlier versions of events that were erased by a second key; remove all versions of those \
-                 events from the source, and repeat it with `--yes`",
-                plan.possibly_revived
-            )));
-        }
         Ok(())
     }
 

@@ -54,6 +54,9 @@ pub struct ReplayedRows {
     pub guessed: u64,
     /// Kept rows that may be added ones with another form of their keys, id or time.
     pub doubled: u64,
+    /// Added rows that may have gone with an erased version which the source no longer has. Internal.
+    #[doc(hidden)]
+    pub revived: u64,
     /// Kept rows of a table or mirror that may differ from what the definition would have stored.
     pub outdated: u64,
     /// Rows in which a value becomes null.
@@ -69,10 +72,10 @@ pub struct ReplayedRows {
 }
 
 impl ReplayedRows {
-    /// Whether withdrawn rows would return, or rows could be lost, stay wrong or count twice.
+    /// Whether withdrawn or replaced rows could return, or rows could be lost, stay wrong or count twice.
     pub fn needs_confirmation(&self) -> bool {
         let lost = self.skipped + self.guessed + self.removed + self.emptied;
-        let doubtful = self.returned + self.doubled + self.outdated;
+        let doubtful = self.returned + self.revived + self.doubled + self.outdated;
         self.load.is_none() && (lost + doubtful > 0 || (self.left_behind > 0 && self.added > 0))
     }
 

@@ -37,8 +37,6 @@ pub(super) struct ReplayPlan {
     pub(super) counts: ReplayedRows,
     /// The added rows that no version has had.
     pub(super) never_stored: u64,
-    /// Those of them that may have gone with an erased version which the source no longer has.
-    pub(super) possibly_revived: u64,
     /// The kept rows that are not deletions.
     pub(super) kept_values: u64,
     /// The commit time from which the load takes the place of all rows, if it does.
@@ -89,7 +87,6 @@ impl ReplayPlan {
                 ..counts
             },
             never_stored: 0,
-            possibly_revived: 0,
             kept_values: 0,
             rewritten_from: None,
             live,
@@ -112,7 +109,7 @@ impl ReplayPlan {
                     let time = one.row.event_time;
                     added_from = added_from.min(if time > read.rules.began { i64::MIN } else { time });
                     let is_version = one.row.id.is_some() && !one.row.is_deletion;
-                    plan.possibly_revived += u64::from(is_version && erased.contains(TimestampUs(time)));
+                    plan.counts.revived += u64::from(is_version && erased.contains(TimestampUs(time)));
                 }
                 // Windows over an earlier version without ids would count a copy beside its original.
                 if counts_copies && !settled.iter().all(PlannedRow::is_unchanged) {
