@@ -1,6 +1,6 @@
 """A passed check and a plan say what can go wrong unnoticed."""
 
-from test_source_changes import DEFINITIONS, row, topic  # noqa: F401
+from test_source_changes import DEFINITIONS, erase_first_customer, row, topic  # noqa: F401
 
 
 def detail_of_passed_check(followed):
@@ -25,6 +25,14 @@ def test_the_check_names_the_settings_of_debezium_that_it_cannot_see(topic):  # 
     detail = detail_of_passed_check(topic)
     assert "replace.null.with.default" in detail and "message.key.columns" in detail
     assert "earlier labels" not in detail
+
+
+def test_after_an_erasure_the_check_says_how_a_person_can_come_back(topic):  # noqa: F811
+    topic.follow("format: json")
+    topic.send(row(1, 5), 1)
+    assert "erased" not in detail_of_passed_check(topic)
+    erase_first_customer(topic)
+    assert "erased person's old row" in detail_of_passed_check(topic)
 
 
 def test_a_plan_says_that_corrections_leak_until_the_fill(topic, capsys):  # noqa: F811

@@ -68,6 +68,7 @@ pub(crate) async fn run(
 
 /// What a source cannot know, so that a passed check does not promise too much.
 fn caveats(node: &Node, status: &SourceStatus) -> Vec<&'static str> {
+    let has_erasures = node.rows().read().erasures().begun() > 0;
     let meta = node.meta().read();
     let source = meta.catalog().source(&status.project, &status.view);
     let newest = meta.catalog().view_versions(&status.project, &status.view).pop();
@@ -82,13 +83,16 @@ fn caveats(node: &Node, status: &SourceStatus) -> Vec<&'static str> {
         }
     }
     all.extend(changes_of_the_past(source, view));
+    if has_erasures {
+        all.push("an erased person's old row can come back if it is sent with a later time");
+    }
     if status.notices.iter().any(|notice| notice.starts_with(NEVER_MET)) {
         all.push("a condition may be misspelt, and `lineate source status` names what has never come");
     }
     all
 }
 
-/// How a change can alter earlier labels unnoticed. `apply` does not warn of most topics and folders, since they usually only grow.
+/// How a change can alter earlier labels unnoticed.
 fn changes_of_the_past(source: &Source, view: &ViewDefinition) -> Option<&'static str> {
     if view.identity == Some(EventIdentity::Row) || is_timed_by_source(view) || view.known_after().is_some() {
         return None;
