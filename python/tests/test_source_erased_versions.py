@@ -81,3 +81,9 @@ def test_loading_it_again_warns(lake):  # noqa: F811
     rows = pa.table({"id": [1], "at": [DAY], "known_at": [DAY], "sale": [1], "seller_id": [7]})
     with pytest.warns(lineate.DataWarning, match="erased by a second key"):
         lake.store.ingest("sales", rows, again=True)
+
+
+def test_the_plan_warns_before_a_source_starts_over(lake):  # noqa: F811
+    Sales(lake)
+    moved = DEFINITIONS.replace(" OPTIONS", "").replace('files: "*.parquet"', "delta: sales")
+    assert "erased by a second key" in " ".join(lake.store.plan(moved).confirmations)

@@ -321,13 +321,7 @@ impl SourceWriter<'_> {
     /// Adds a warning to the description of a gap if reading old data again can bring back a replaced version. Internal.
     #[doc(hidden)]
     pub fn with_revival_warning(&self, gap: String) -> String {
-        if RevivalPeriods::of(self.node.replica(), &self.targets.newest).is_empty() {
-            return gap;
-        }
-        format!(
-            "{gap}; events were erased by a second key, and if an earlier version of one is read again, it counts again, so delete \
-             that event"
-        )
+        RevivalPeriods::of(self.node.replica(), &self.targets.newest).with_warning(gap)
     }
 
     /// Whether a rewritten file has an event that the view lacks, and may have lost with an erased version. Internal.

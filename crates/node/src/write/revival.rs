@@ -34,6 +34,17 @@ impl RevivalPeriods {
         self.overlaps(event_time, event_time)
     }
 
+    /// Adds a warning, if one is due, to a text which says that a source may read old data again.
+    pub(crate) fn with_warning(&self, text: String) -> String {
+        if self.is_empty() {
+            return text;
+        }
+        format!(
+            "{text}; events were erased by a second key, and if an earlier version of one is read again, it counts again, so delete \
+             that event"
+        )
+    }
+
     /// Warns if new segments with old data can have such a version.
     pub(super) fn notice(&self, segments: &[SegmentInfo]) -> Option<Notice> {
         let may_revive = segments.iter().any(|one| self.overlaps(one.event_times.min, one.event_times.max));

@@ -23,7 +23,6 @@ use lineate_state::{
     },
     command::{Command, Define, Reply},
     level::Level,
-    meta::Meta,
 };
 use lineate_types::{HistoryId, Name, Requester, ServiceDefinition};
 
@@ -32,6 +31,7 @@ use crate::{
     Error, Result,
     api::{Answered, DefinitionChanges, Intent, OldRows, OnProgress, PlanGuard},
     work::copy_fills::CopyFills,
+    write::RevivalPeriods,
 };
 
 /// How often a plan is made before giving up, if the catalog changes in the meantime.
@@ -283,9 +283,10 @@ fn of_writers(moved: &MovedWrites, has_rows: impl Fn(HistoryId) -> bool) -> Vec<
 }
 
 /// The sources that have read something, and would start anew with something else.
-fn new_positions(meta: &Meta, resolved: &Resolved) -> Vec<ChangedAnswers> {
+fn new_positions(replica: &Replica, resolved: &Resolved) -> Vec<ChangedAnswers> {
     let new_position = |change: &WatchChange| {
         let Some(Watch::Source(source)) = &change.watch else { return None };
+        let meta = replica.meta();
         let old =
             meta.source(&change.project, &source.view).filter(|old| !old.source.shares_position(source))?;
         let has_read =
@@ -294,6 +295,12 @@ fn new_positions(meta: &Meta, resolved: &Resolved) -> Vec<ChangedAnswers> {
             "it reads {source} from the start, and forgets how far it has read {}; the rows of the view stay",
             old.source
         );
+        let view = meta.catalog().view_versions(&change.project, &source.view).pop().cloned();
+        drop(meta);
+        let difference = match view {
+            Some(view) => RevivalPeriods::of(replica, &view).with_warning(difference),
+            None => difference,
+        };
         let (from, to) = (change.name.clone(), change.name.clone());
         has_read.then(|| ChangedAnswers {
             from,
@@ -351,7 +358,7 @@ fn planned(
         }
     }
     drop(rows);
-    plan.changed_answers.extend(new_positions(&replica.meta(), &plan.resolved));
+    plan.changed_answers.extend(new_positions(replica, &plan.resolved));
     let updates = annotation_updates(replica, &file.project, &plan.changes, &plan.notes);
     add_to_plan(&mut plan.changes, &updates);
     let mut old_rows = Vec::new();
