@@ -600,7 +600,7 @@ async fn a_copied_checkpoint_stays_until_the_log_has_passed_it() {
     assert!(!blobs.has_doubts());
     for (applied, is_kept) in [(4, true), (5, false)] {
         blobs.release_checkpoint(applied);
-        blobs.remove_garbage(BTreeSet::new, || 0).await.expect("collects");
+        blobs.remove_garbage(|_| BTreeSet::new(), || 0).await.expect("collects");
         assert_eq!(node.blobs.open(&checkpoint).is_ok(), is_kept);
     }
 }
@@ -619,13 +619,13 @@ async fn files_of_a_command_with_an_unknown_outcome_stay_only_until_it_is_known(
     let outcome: Result<Answered> = Err(unknown.into());
     blobs.end_leases(vec![lease], Some(5), &outcome).await;
     retired.release(&outcome);
-    blobs.remove_garbage(move || BTreeSet::from([old]), || 0).await.expect("collects");
+    blobs.remove_garbage(move |_| BTreeSet::from([old]), || 0).await.expect("collects");
     assert!([old, new].iter().all(|blob| node.blobs.open(blob).is_ok()));
 
     // The next leader has dropped both names.
     blobs.end_resolved_promises(&PlacedFiles::new(), 6);
     blobs.retire(vec![old]).await.expect("is noted").release(&Ok(()));
-    blobs.remove_garbage(BTreeSet::new, || 0).await.expect("collects");
+    blobs.remove_garbage(|_| BTreeSet::new(), || 0).await.expect("collects");
     assert!([old, new].iter().all(|blob| node.blobs.open(blob).is_err()));
 }
 
