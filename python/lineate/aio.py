@@ -282,6 +282,7 @@ class AsyncStore(_Async[Store]):
     withdraw = _awaited(Store.withdraw)
     register_model = _awaited(Store.register_model)
     remove = _awaited(Store.remove)
+    request_erasure = _awaited(Store.request_erasure)
     resume_source = _awaited(Store.resume_source)
     retire = _awaited(Store.retire)
     replay_source = _awaited(Store.replay_source)

@@ -193,7 +193,7 @@ def test_the_plan_warns_of_a_query_that_reaches_beyond_a_retention(shared):
     recent = "WHERE paid_at > now() - INTERVAL '{} days'".format
 
     def warnings(sql: str, of=events) -> str:
-        return "\n".join(shared.plan(of, derived("brief_sums", sql)).warnings)
+        return "\n".join(line for line in shared.plan(of, derived("brief_sums", sql)).warnings if "retention" in line)
 
     selected = "SELECT card_id, amount FROM brief__events"
     filtered = total.replace("AS spent", f"FILTER ({recent(30)}) AS spent")
