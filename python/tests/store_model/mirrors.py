@@ -136,6 +136,10 @@ def _take_comparison(session: Session) -> Iterator[str]:
         newest.history.held.append(replace(row, is_streamed=True))
         histories.append(newest.history)
         yield "held"
+    if not histories:
+        # A load without rows only records that a file has new bytes.
+        yield "wrote nothing"
+        return
     session.wrote("file", name, commit, record, list(dict.fromkeys(histories)))
     session.changed_at(commit)
 
