@@ -274,7 +274,8 @@ def test_an_operator_records_the_hash_that_an_earlier_release_left_out(place):
     customer = rows.filter(pc.field("__commit_time") == datetime.datetime.fromisoformat(since))["id"][0]
     place.json("erase", "--entity", f"shop/customer={customer}", "--order", "request", "--yes")
     place.json("dataset", "create", "shop/late_set", "--spine", "labels.csv", "--service", "shop/churn")
-    later = [line for line in certified(place, "shop/late_set", "late") if line.endswith(unverified)]
+    in_row_table = "the store once hashed them without comparing them with the hash from their arrival"
+    later = [line for line in certified(place, "shop/late_set", "late") if line.endswith(in_row_table)]
     assert len(later) == 1 and said.partition(",")[0] != later[0].partition(",")[0]
     assert "before the training set was made" in later[0]
     place.verified()
