@@ -49,6 +49,45 @@ def test_the_last_row_of_a_load_in_several_parts_meets_the_first(store, identity
         assert not notices
 
 
+@pytest.mark.parametrize("identity", [None, ["n"]])
+@pytest.mark.parametrize("rows", [40, 900])
+def test_the_count_of_losing_rows_equals_that_of_pandas(store, identity, rows):
+    define(store, {"n": "int64"}, created_time="known", identity=identity)
+    random = np.random.default_rng(0)
+
+    def versions(size: int) -> pd.DataFrame:
+        ts, known, n = random.integers(4, size=(3, size))
+        return pd.DataFrame({"id": random.integers(20, size=size), "ts": after(ts), "known": after(known + 9), "n": n})
+
+    earlier, pushed, loaded = versions(200), versions(200), versions(rows)
+    load(store, **earlier)
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")
+        store.push("pay", pushed)
+    event = ["id", "ts", *(identity or [])]
+    lead = pd.concat([earlier, pushed]).groupby(event).known.max() - loaded.groupby(event).known.max()
+    assert f"a later created time ({(lead > pd.Timedelta(0)).sum()} rows)" in load(store, **loaded)
+
+
+def test_a_row_without_a_created_time_loses_to_one_of_the_future(store):
+    define(store, {"n": "int64"}, created_time="known")
+    load(store, id=[1, 2, 3], ts=TIME, known=[pd.Timestamp.now("UTC") + DAY / 24, TIME, pd.NaT], n=0)
+    undated = pd.Series([pd.NaT] * 3, dtype="datetime64[us, UTC]")
+    assert "a later created time (1 row)" in load(store, id=[1, 2, 3], ts=TIME, known=undated, n=1)
+
+
+def test_a_load_says_that_it_could_not_read_the_stored_rows(tmp_path):
+    with lineate.open(tmp_path / "store") as store:
+        define(store, {"n": "int64"}, created_time="known")
+        load(store, id=[1], ts=TIME, known=TIME + DAY, n=0)
+    segments = [path for path in tmp_path.rglob("*") if path.is_file() and path.read_bytes().startswith(b"PAR1")]
+    assert segments
+    for path in segments:
+        path.unlink()
+    with lineate.open(tmp_path / "store") as store:
+        assert "could not be read" in load(store, id=[1], ts=TIME, known=TIME, n=1)
+
+
 @pytest.mark.long
 def test_single_rows_that_lose_are_found_among_many_stored_ones(store):
     define(store, {"n": "int64"}, created_time="known")

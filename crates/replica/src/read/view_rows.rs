@@ -333,16 +333,6 @@ impl ViewRows {
         runs.map(|(_, run)| run.clone()).collect()
     }
 
-    /// The runs whose rows were all created and committed up to a time.
-    pub(crate) fn runs_known_by(&self, time: TimestampUs) -> HistoryRuns {
-        let is_known = |info: &SegmentInfo| {
-            info.created_times.is_none_or(|times| times.max <= time)
-                && info.commit_times().is_some_and(|times| times.max <= time)
-        };
-        let runs = self.runs.iter().zip(&self.segments).filter(|(_, segment)| is_known(segment.info()));
-        runs.map(|(run, _)| run.clone()).collect()
-    }
-
     /// The runs that may have rows that were committed after a time.
     pub fn runs_after(&self, time: TimestampUs) -> HistoryRuns {
         let is_later = |segment: Option<&Arc<Segment>>| {

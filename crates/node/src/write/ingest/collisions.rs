@@ -36,11 +36,18 @@ impl Loading<'_> {
         .await?;
         self.cancellation.check()?;
         // A load must succeed even if stored rows cannot be read, since it may be their repair.
+        let unread = counted.is_err().then(|| {
+            notice(format!(
+                "the stored rows of `{}` could not be read, so loaded rows may lose to versions with a later created time without \
+                 being counted; run `lineate verify`",
+                view.name
+            ))
+        });
         let outranked = counted.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot compare a load with the stored rows");
             LoadCount::default()
         });
-        let notices = lost.into_iter().chain(notice_of_outranked(view, outranked.rows));
+        let notices = lost.into_iter().chain(unread).chain(notice_of_outranked(view, outranked.rows));
         Ok(notices.chain(notices_of_large_load(view, repeats?, outranked)).collect())
     }
 
@@ -81,12 +88,9 @@ fn notices_of_large_load(view: &ViewDefinition, repeats: LoadCount, outranked: L
              without being counted; `{name}__events` shows the versions that count"
         ));
     }
-    let notice = |message| Notice {
-        kind: NoticeKind::Replaced,
-        file: String::new(),
-        column: String::new(),
-        message,
-        rows: 0,
-    };
     messages.into_iter().map(notice).collect()
+}
+
+fn notice(message: String) -> Notice {
+    Notice { kind: NoticeKind::Replaced, file: String::new(), column: String::new(), message, rows: 0 }
 }

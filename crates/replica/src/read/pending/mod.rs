@@ -4,6 +4,7 @@ mod changed_values;
 mod copy_order;
 mod correction_dates;
 mod distant_repeats;
+mod load_step;
 mod outranked_rows;
 mod stored_versions;
 mod tied_rows;
@@ -24,9 +25,6 @@ pub use value_files::{MatchedValues, ValueFiles};
 
 use super::HistoryRuns;
 use crate::{Result, replica::Replica};
-
-/// Rows whose keys and times are compared at a time, roughly.
-const STEP_ROWS: u64 = 256 * 1024;
 
 /// A number of rows of a load. Internal.
 #[derive(Debug, Clone, Copy, Default)]
