@@ -141,6 +141,17 @@ def test_a_correction_of_a_held_row_counts_from_its_push(store):
     assert [then_and_now(store, "kept", user) for user in (1, 3)] == [[99, 20], [99, 20]]
 
 
+@pytest.mark.parametrize(("before", "after"), [("int32", "int64"), ("int64", "string"), ("string", "int64")])
+def test_a_held_row_is_corrected_after_its_identity_changed_type(store, before, after):
+    name = f"{before}_to_{after}"
+    for kind, amount, ids in [(before, 99, (1, 1)), (after, 20, (1, 2))]:
+        options = {"identity": ["n"], "rules": [ln.Rule("small", "amount < 50", "hold")]}
+        view = ln.View(name, USER, {"amount": "int64", "n": kind}, event_time="ts", created_time="ts + 1m", **options)
+        store.apply(view, ln.Service(f"of_{name}", [f"{name}.amount"]), yes=True, quiet=True)
+        store.push(name, [row(user, amount, n=str(n) if kind == "string" else n) for user, n in enumerate(ids, 1)])
+    assert [then_and_now(store, name, user) for user in (1, 2)] == [[None, 20], [20, 20]]
+
+
 def test_a_second_migration_keeps_the_new_column_of_a_correction(store):
     define(store, "twice")
     store.push("twice", row(1, 10, known_at=STATED))
@@ -170,6 +181,29 @@ def test_only_ad_hoc_queries_of_the_history_date_corrections(store):
     for rest, amounts in [("FROM most", [20, 20]), (known, [10, 10]), (f"{known} AND id = 1", [10])]:
         assert store.sql(f"SELECT amount {rest}").to_arrow()["amount"].to_pylist() == amounts
     assert store.sql("SELECT known_at FROM joined__history LIMIT 3").to_arrow().num_rows == 3
+
+
+@pytest.mark.parametrize("suffix", ["", "__events"])
+def test_ad_hoc_queries_of_current_rows_date_corrections(store, suffix):
+    name = f"current{len(suffix)}"
+    table = name + suffix
+    define(store, name, ("other", "amount"))
+    # With so many rows, scans read segments directly.
+    store.ingest(name, pd.DataFrame(row(range(20_000), 10, other=0)))
+    store.push(name, row(1, 20, other=0))
+
+    def values(statement):
+        return store.sql(statement).to_arrow().columns[0].to_pylist()
+
+    committed = values(f"SELECT max(__commit_time) FROM {name}__history")
+    for _ in range(2):
+        assert values(f"SELECT known_at FROM {table} WHERE id = 1") == committed
+        assert values(f"SELECT max(known_at) FROM {table}") == committed
+        assert values(f"SELECT id FROM {table} WHERE known_at > '{LABELLED.isoformat()}'") == [1]
+        labels = f"(SELECT unnest([1, 2]) AS id, TIMESTAMPTZ '{LABELLED.isoformat()}' AS asked) l"
+        assert values(f"SELECT l.id FROM {labels} JOIN {table} v ON v.id = l.id AND known_at <= asked") == [2]
+        # This seals the correction, and puts it into the hot table.
+        assert then_and_now(store, name) == [10, 20]
 
 
 def test_the_history_of_a_loaded_view_dates_its_first_correction(store):
@@ -350,14 +384,50 @@ def test_a_row_that_is_read_changed_and_pushed_back_leaves_earlier_labels_alone(
     name = f"edited{len(suffix)}"
     define(store, name)
     store.push(name, row(1, 10))
-    for amount in (20, 30):
+    for amount in (20, 30, 40):
         edited = store.sql(f"SELECT id, ts, known_at, amount FROM {name}{suffix}").to_pandas().assign(amount=amount)
+        before = pd.Timestamp.now("UTC")
         store.push(name, edited)
+        assert store.get(f"of_{name}", {"id": 1}, at=before, mode="known")[0][f"{name}__amount"] == amount - 10
         assert then_and_now(store, name) == [10, amount]
 
     # The notice names a load as the way to repair the past.
-    store.ingest(name, edited)
-    assert then_and_now(store, name) == [30, 30]
+    store.ingest(name, edited.drop(columns="known_at"))
+    assert then_and_now(store, name) == [40, 40]
+
+
+@pytest.mark.parametrize("name", ["via_rule", "via_file"])
+def test_an_edited_correction_that_is_held_or_sourced_counts_from_its_write(store, inbox, name):
+    def hold_from(limit):
+        source = {"connection": "inbox", "files": f"{name}/*.parquet"} if name == "via_file" else None
+        rules = [ln.Rule("small", f"amount < {limit}", "hold")]
+        define(store, name, ("amount", "n"), identity=["n"], rules=rules, source=source)
+
+    (inbox / name).mkdir()
+    hold_from(25 if name == "via_rule" else 50)
+    for amount in (10, 20):
+        store.push(name, row(1, amount, n=1))
+    edited = store.sql(f"SELECT * FROM {name}").to_pandas().assign(amount=30)
+    before = pd.Timestamp.now("UTC")
+    if name == "via_rule":
+        store.push(name, edited)
+        hold_from(50)
+        store.fill(name, from_view=f"{name}_held")
+    else:
+        edited.to_parquet(inbox / "written")
+        (inbox / "written").rename(inbox / name / "rows.parquet")
+        store.wait_for_source(name, timeout=60)
+    assert store.get(f"of_{name}", {"id": 1}, at=before, mode="known")[0][f"{name}__amount"] == 20
+    assert then_and_now(store, name) == [10, 30]
+
+
+def test_a_history_that_is_pushed_back_keeps_its_order(store):
+    define(store, "replayed")
+    for amount in (10, 20, 30):
+        store.push("replayed", row(1, amount))
+    corrections = "SELECT id, ts, known_at, amount FROM replayed__history WHERE amount > 10 ORDER BY amount DESC"
+    store.push("replayed", store.sql(corrections).to_arrow())
+    assert then_and_now(store, "replayed") == [10, 30]
 
 
 def test_a_training_set_verifies_after_its_first_version_is_withdrawn(store):

@@ -82,8 +82,11 @@ impl Files<'_> {
         let (mut notices, mut read_as) = (Vec::new(), Vec::with_capacity(files.len()));
         let (mut bytes_before, mut rows_before, mut of_file) = (0, 0, Counted::default());
         let (mut slicer, mut stopped) = (writer.slicer(), BooleanBufferBuilder::new(0));
-        let prepare = |batch: RecordBatch| -> Result<_> {
+        let prepare = |mut batch: RecordBatch| -> Result<_> {
             let read = batch.num_rows() as u64;
+            if let Some((dates, replica)) = dates {
+                batch = dates.without_shown_times(replica, dates.view(), &batch)?.unwrap_or(batch);
+            }
             let Screened { kept, held, breaches } = screen.next(batch, &mut stopped)?;
             let (mut rows, erased) = erased.leave_out(kept, schema)?;
             if let Some((dates, replica)) = dates {

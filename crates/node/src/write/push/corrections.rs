@@ -6,10 +6,14 @@ use arrow::array::RecordBatch;
 use bytes::Bytes;
 use lineate_intake::Intake;
 use lineate_replica::read::CorrectionDates;
+use lineate_segment::schema::ViewSchema;
 use lineate_state::{
-    LoadId, PreparedPart, PreparedWrite, codec,
+    LoadId, PreparedPart, PreparedWrite,
+    catalog::watches::holds_rows_of,
+    codec,
     command::{Command, Request, Write},
 };
+use lineate_types::ViewId;
 use tokio::{sync::RwLockReadGuard, task::spawn_blocking, time::Instant};
 
 use super::{Push, Pusher, part};
@@ -31,6 +35,7 @@ impl Pusher {
         command: &mut Bytes,
         write: &mut PreparedWrite,
     ) -> Result<CorrectionTurns<'_>> {
+        self.remove_shown_times(command, write).await?;
         for _ in 0..SEARCHES {
             let undated_command = command.clone();
             let undated_parts: Vec<PreparedPart> = write
@@ -58,6 +63,48 @@ impl Pusher {
     fn last_fills(&self) -> Vec<Option<LoadId>> {
         let meta = self.replica.meta();
         self.targets.iter().map(|target| meta.last_fill(target.view.history)).collect()
+    }
+
+    /// Gives the delay back to the rows that state the time which queries show for an earlier correction, even if they are held.
+    async fn remove_shown_times(&self, command: &mut Bytes, write: &mut PreparedWrite) -> Result<()> {
+        let commands = &self.replica.commands;
+        for (position, prepared) in write.parts.iter_mut().enumerate() {
+            let view = prepared.view;
+            let own = self.dates.iter().find(|dates| dates.view() == view);
+            let held_schema = if own.is_none() { self.schema_of_held(view) } else { None };
+            let Some(dates) = own.or(self.dates.first().filter(|_| held_schema.is_some())) else { continue };
+            if !dates.has_later_times(prepared.rows.batch()) {
+                continue;
+            }
+            // The search must find the corrections that an earlier leader has acknowledged.
+            let status = commands.status();
+            if status.leads && status.applied_term != status.term {
+                commands.propose(&self.principal, None, Command::Freeze(Vec::new())).await?;
+            }
+            if !dates.may_have_shown_times(&self.replica, prepared.rows.batch()) {
+                continue;
+            }
+            let search = dates.clone();
+            let replica = self.replica.clone();
+            let batch = prepared.rows.batch().clone();
+            let changed =
+                spawn_blocking(move || search.without_shown_times(&replica, view, &batch)).await??;
+            self.wait_while_paused(Instant::now()).await;
+            if let Some(rows) = changed {
+                let (encoded, restored) = part(view, rows, held_schema.as_ref().unwrap_or(dates.schema()))?;
+                *command = with_write(command, position, encoded)?;
+                *prepared = restored;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the columns of a view with held rows, if its times are in the same columns as those of the first version with a delay.
+    fn schema_of_held(&self, view: ViewId) -> Option<ViewSchema> {
+        let meta = self.replica.meta();
+        let held = meta.catalog().view_by_id(view).filter(|held| holds_rows_of(held).is_some())?;
+        let schema = ViewSchema::of(held);
+        (schema.created_time() == self.dates.first()?.schema().created_time()).then_some(schema)
     }
 
     /// Gives the current time to the rows that would lose, or that correct held ones.

@@ -7,7 +7,7 @@ use arrow::{
     datatypes::{Schema, SchemaRef},
 };
 use lineate_node::{ViewRows, WantedRows, WantedVersions, history_schema, sql::QueryInput};
-use lineate_segment::segment::TimeRange;
+use lineate_segment::{schema::ViewSchema, segment::TimeRange};
 use lineate_types::{EntityKey, Revision, TimestampUs, ViewDefinition};
 
 use super::{Shows, Source, Table, TableName, Take, inputs, versioned, view_source::ViewSource};
@@ -53,8 +53,7 @@ impl ViewTable {
             Some(derivation) => inputs::find(derivation, &name.of)?,
             None => session.catalog.view(&project, &name.of)?,
         };
-        let dates_corrections =
-            name.shows == Shows::History && session.is_ad_hoc() && ViewRows::are_dated_in_tables(view);
+        let dates_corrections = session.is_ad_hoc() && ViewRows::are_dated_in_tables(view);
         // Only a derived view of an earlier revision can read rows in the order of that revision.
         let of_query =
             session.derivation.as_ref().map_or(Revision::LATEST, |derivation| derivation.revision());
@@ -92,9 +91,14 @@ impl ViewTable {
     pub(crate) fn read_key(&self, key: EntityKey, columns: Vec<usize>, take: &mut Take<'_>) -> Result<()> {
         let Self { session, view, versions, up_to, .. } = self;
         let mut take = |batch: RecordBatch| if batch.num_rows() > 0 { take(batch) } else { Ok(()) };
-        // The hot table only has the rows that lookups return.
+        // The hot table only has the rows that lookups return, and their stored times.
         let is_latest = *versions == WantedVersions::LatestAt(session.corrections.time_of(*up_to));
-        if is_latest && let Some(row) = session.served.node.lookups().hot_row(view, &key, *up_to, &columns)? {
+        let is_dated = self.dates_corrections
+            && ViewSchema::of(view).created_time().is_some_and(|column| columns.contains(&column));
+        if is_latest
+            && !is_dated
+            && let Some(row) = session.served.node.lookups().hot_row(view, &key, *up_to, &columns)?
+        {
             session.scanned.add(row.num_rows());
             return Ok(take(row)?);
         }

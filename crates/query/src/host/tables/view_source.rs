@@ -63,7 +63,7 @@ impl ViewSource {
         Self { events_at, ..self }
     }
 
-    /// Says whether pushed corrections show the time from which they count. If so, all versions must be wanted.
+    /// Says whether pushed corrections show the time from which they count.
     pub(super) fn dating_corrections(mut self, dates_corrections: bool) -> Self {
         if dates_corrections {
             self.dated_column =
@@ -156,7 +156,7 @@ impl Source for ViewSource {
     }
 
     fn read_pieces(&self, part: &Part, _: Option<RecordBatch>, take: &mut TakePiece<'_>) -> Result<()> {
-        if self.wanted.keys.is_none() && part.limit.is_none() {
+        if self.wanted.keys.is_none() && part.limit.is_none() && !self.needs_dating()? {
             let (rows, current) = (self.open()?, &self.session.served.current_rows);
             if let Some(steps) = rows.mark_current(current, part.buckets(self.parts)) {
                 for step in steps {

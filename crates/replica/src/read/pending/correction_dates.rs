@@ -1,8 +1,10 @@
 //! Gives the current time to the pushed or sourced corrections that would lose with the created time of their view's delay, or whose
 //! first version is held (`docs/design/definitions.md#created-times-that-follow-from-event-times`).
 
+mod shown_times;
+
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::Arc,
 };
 
@@ -21,7 +23,7 @@ use lineate_segment::{
     versions::{has_late_changes, id_fields},
 };
 use lineate_state::{catalog::watches::holds_rows_of, meta::Meta};
-use lineate_types::{EntityKey, EventIdentity, Name, Revision, TimestampUs, ViewDefinition, ViewId};
+use lineate_types::{EntityKey, EventIdentity, Feature, Name, Revision, TimestampUs, ViewDefinition, ViewId};
 
 use super::{
     stored_versions::{event_ids, for_each_version, schema_of_ids},
@@ -179,7 +181,10 @@ impl CorrectionDates {
             })?;
             overdue.retain(|row| !repeated.contains(&row.row));
         }
-        self.with_created_times(rows, &overdue, now)
+        for row in &mut overdue {
+            row.created = now;
+        }
+        self.with_created_times(rows, &overdue)
     }
 
     /// Whether a row whose delay has passed is a further version of a stored event. Blocks.
@@ -197,19 +202,14 @@ impl CorrectionDates {
     }
 
     /// Returns a batch with other created times in some rows, or `None` if there are no such rows.
-    fn with_created_times(
-        &self,
-        rows: &RecordBatch,
-        changed: &[PastRow],
-        created: TimestampUs,
-    ) -> Result<Option<RecordBatch>> {
+    fn with_created_times(&self, rows: &RecordBatch, changed: &[PastRow]) -> Result<Option<RecordBatch>> {
         let Some(column) = self.schema.created_time() else { return Ok(None) };
         if changed.is_empty() {
             return Ok(None);
         }
         let mut times = rows.column(column).as_primitive::<TimestampMicrosecondType>().values().to_vec();
         for row in changed {
-            times[row.row] = created.0;
+            times[row.row] = row.created.0;
         }
         let mut columns = rows.columns().to_vec();
         columns[column] = Arc::new(TimestampMicrosecondArray::from(times).with_timezone("UTC"));
@@ -308,14 +308,56 @@ impl CorrectionDates {
         Ok(events)
     }
 
-    /// Returns a definition for each history that may hold rows in the period of some rows. Reads no run.
+    /// Returns the versions of the view with the held rows, newest first. They have no identity, so they get that of this view. Those
+    /// that lack a part of it are left out.
+    fn held_versions(&self, replica: &Replica) -> Vec<ViewDefinition> {
+        let meta = replica.meta();
+        let mut ids: Vec<&Feature> = self.own_ids();
+        let mut versions = Vec::new();
+        for held in meta.catalog().held_versions(&self.view).into_iter().rev() {
+            // Follow the features from version to version, because their names and columns can both change.
+            let mut columns: Vec<Name> = Vec::new();
+            for id in &mut ids {
+                let same_name = held.features.iter().find(|feature| feature.name == id.name);
+                let same_column = held.features.iter().find(|feature| feature.column == id.column);
+                // The view and its held rows can have different columns for a feature.
+                let same =
+                    if versions.is_empty() { same_name.or(same_column) } else { same_column.or(same_name) };
+                if let Some(feature) = same {
+                    columns.push(feature.column.clone());
+                    *id = feature;
+                }
+            }
+            if columns.len() == ids.len() {
+                versions
+                    .push(ViewDefinition { identity: Some(EventIdentity::Columns(columns)), ..held.clone() });
+            }
+        }
+        versions
+    }
+
+    fn own_ids(&self) -> Vec<&Feature> {
+        let names = self.view.id_features().into_iter().flatten();
+        names.filter_map(|name| Some(self.view.feature(name.as_str())?.1)).collect()
+    }
+
+    /// Gives the identity of one of [`Self::held_versions`] the types that it has in this view, so that their ids can be compared.
+    fn with_own_id_types(&self, mut held: ViewDefinition) -> ViewDefinition {
+        for (id, own) in id_fields(&held).into_iter().flatten().zip(self.own_ids()) {
+            if let Some(feature) =
+                held.features.iter_mut().find(|feature| id.name() == feature.column.as_str())
+            {
+                feature.data_type.clone_from(&own.data_type);
+            }
+        }
+        held
+    }
+
+    /// Returns a definition for each history and identity that may hold rows in the period of some rows. Reads no run.
     fn held_views(&self, replica: &Replica, rows: &[PastRow]) -> Vec<ViewDefinition> {
         let Some(period) = period_of(rows) else { return Vec::new() };
-        let meta = replica.meta();
-        let newest: BTreeMap<_, &ViewDefinition> =
-            meta.catalog().held_versions(&self.view).into_iter().map(|held| (held.history, held)).collect();
-        let mut views: Vec<ViewDefinition> = newest.into_values().cloned().collect();
-        drop(meta);
+        let mut views = self.held_versions(replica);
+        views.dedup_by(|older, newer| older.history == newer.history && older.identity == newer.identity);
         views.retain(|held| {
             let all_rows = replica.rows();
             let Some(history) = all_rows.history(held.history) else { return false };
@@ -339,17 +381,8 @@ impl CorrectionDates {
     ) -> Result<HashSet<Vec<u8>>> {
         let mut events = HashSet::new();
         for held in self.held_views(replica, rows) {
-            // Held rows have no identity, so they get that of the view. Its features may have been renamed since.
-            let held_column = |name: &Name| -> Option<Name> {
-                let (_, own) = self.view.feature(name.as_str())?;
-                let same_name = held.features.iter().find(|feature| feature.name == own.name);
-                let same_column = held.features.iter().find(|feature| feature.column == own.column);
-                Some(same_name.or(same_column)?.column.clone())
-            };
-            let ids: Vec<Name> =
-                self.view.id_features().into_iter().flatten().filter_map(held_column).collect();
-            let identified = Arc::new(ViewDefinition { identity: Some(EventIdentity::Columns(ids)), ..held });
-            let schema = schema_of_ids(&identified);
+            let schema = schema_of_ids(&held);
+            let identified = Arc::new(self.with_own_id_types(held));
             Self::search(replica, &identified, &schema, keys, rows, |event, _, batch, position| {
                 if !batch.column(schema.deleted()).as_boolean().value(position) {
                     events.insert(event);

@@ -3,7 +3,8 @@
 use std::{ops::Range, sync::Arc};
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch},
+    array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, new_null_array},
+    compute::cast,
     datatypes::{Field, Int64Type, TimestampMicrosecondType},
 };
 use lineate_segment::{
@@ -198,10 +199,14 @@ pub(super) fn created_time(rows: &RecordBatch, schema: &ViewSchema, row: usize) 
     times.is_valid(row).then(|| TimestampUs(times.value(row)))
 }
 
+/// Converts the ids to the types of `ids`, as the release of held rows does. A row has no id if that fails.
 pub(super) fn event_ids(rows: &RecordBatch, ids: &[Field]) -> Result<EventIds> {
     let mut columns: Vec<ArrayRef> = Vec::with_capacity(ids.len());
     for id in ids {
-        columns.push(rows.column(rows.schema_ref().index_of(id.name())?).clone());
+        let stored = rows.column(rows.schema_ref().index_of(id.name())?);
+        columns.push(
+            cast(stored, id.data_type()).unwrap_or_else(|_| new_null_array(id.data_type(), stored.len())),
+        );
     }
     Ok(EventIds::of(&columns)?)
 }
