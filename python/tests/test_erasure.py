@@ -348,7 +348,8 @@ def test_an_erasure_revives_no_replaced_version(place, identity, left):
 
     before = answer()
     assert place.json("erase", "--entity", "shop=8", "--plan")["rows"] == 2 - len(left)
-    assert warnings_about_shop(place, "count again") == []
+    warnings = warnings_about_shop(place, "count again")
+    assert ["pushed or loaded again" in one for one in warnings] == ([] if left else [True])
     assert shops_in(place, "pay__history") == left
     assert answer() == before
     place.json("verify")

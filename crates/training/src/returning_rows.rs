@@ -61,13 +61,14 @@ pub(crate) fn warnings(
             );
             found.push((Some(project.clone()), message));
         }
-        if node.erasures().row_eraser().erases_replaced_versions(view) {
-            continue;
-        }
+        let effect = if node.erasures().row_eraser().erases_replaced_versions(view) {
+            "can count again if it is pushed or loaded again; remove all versions of such events from your files, tables and topics"
+        } else {
+            "stays and can count again; delete such events if they must not count"
+        };
         for entity in changeable_second_keys(node, keys, view) {
             let message = format!(
-                "if an erased event of view {project}/{view} has a version with another {entity}, or none, that version stays and can \
-                 count again; delete such events if they must not count"
+                "if an erased event of view {project}/{view} has a version with another {entity}, or none, that version {effect}"
             );
             found.push((Some(project.clone()), message));
         }
