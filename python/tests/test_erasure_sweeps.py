@@ -47,6 +47,24 @@ def test_a_sweep_without_a_key_says_what_to_run(tmp_path):
 
 
 @pytest.mark.long
+def test_commands_without_a_server_report_an_overdue_request(tmp_path):
+    place = Lineate(tmp_path)
+    fill(place)
+    request(place, f"card={ADA}")
+    assert place.run("check").code == 0
+    assert request(place, f"user={ADA}", "3s")["erased"] is False
+    until(lambda: "overdue" in column(place, "state", "system.erasures"))
+    for checked in (place.run("check"), place.run("check", "--last")):
+        assert checked.code == 1
+        assert "system.erasures" in checked.stdout
+    assert "missed its deadline" in place.run("status").stderr
+    request(place, f"user={ADA}", "0s")
+    checked = place.run("check")
+    assert checked.code == 0
+    assert "deadline" not in checked.stderr
+
+
+@pytest.mark.long
 def test_a_server_sweeps_all_requests_after_a_crash(tmp_path):
     with serving(tmp_path) as server:
         fill(server.client)

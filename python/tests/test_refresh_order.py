@@ -290,6 +290,38 @@ def test_a_schedule_skips_the_periods_that_would_lack_removed_rows(shared):
     assert eventually(lambda: stored("cut_latest"), bool)[0] == 2
 
 
+@pytest.mark.long
+def test_skipped_periods_are_reported_after_a_restart(tmp_path):
+    today = (now() - day(0)).days
+    window = SPENT.format("cut").replace("GROUP", "WHERE paid_at > now() - INTERVAL '{} days' GROUP")
+    schedule = {"every": "4d", "since": day(today - 25)}
+    with serving(tmp_path) as server, lineate.connect(server.address) as store:
+        store.apply(payments("cut", ttl="1d"), quiet=True)
+        for age in (22, 2):
+            store.ingest("cut", [paid(1, today - age, age)])
+        store.apply(payments("cut", ttl="1d", retention="20d"), yes=True, quiet=True)
+        eventually(lambda: store._describe("view", "cut").view.removed_before_us, bool)
+        store.apply(derived("recovered", window.format(10), refresh=schedule), yes=True, quiet=True)
+        eventually(lambda: store.sql("SELECT spent FROM recovered").to_arrow().num_rows, bool)
+
+    place = Lineate(tmp_path)
+
+    def define(name: str, sql: str, refresh: str = "{every: 1d}") -> None:
+        view = f'{{name: {name}, entity: card, sql: "{sql}", refresh: {refresh}}}'
+        place.json("apply", "-", "--yes", stdin=f"project: main\nviews: [{view}]")
+
+    # A past gap and a period that is only due fail no check.
+    define("due", window.format(10))
+    assert place.run("check").code == 0
+    define("month", window.format(30), "null")
+    define("stuck", "SELECT card_id, spent FROM month")
+    checked = place.run("check")
+    assert checked.code == 1
+    assert "stuck@v1 is out of date" in checked.stdout
+    gap = rf"skipped periods from {day(today - 21):%Y-%m-%d}\S+ to {day(today - 13):%Y-%m-%d}"
+    assert re.search(gap, place.json("show", "view:recovered")["refresh_error"])
+
+
 def chain(store, name: str, sql: str = "2 * spent") -> None:
     """Payments, their sums, twice these, and a service with the name of the payments."""
     twice = derived(f"{name}_twice", f"SELECT card_id, {sql} AS twice FROM {name}_sums")

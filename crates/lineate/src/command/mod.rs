@@ -76,7 +76,7 @@ use crate::{
     connection,
     error::Error,
     output::{
-        Format, Output, progress,
+        Format, Output, failure, progress,
         silence::{Claim, Watch},
     },
     remote,
@@ -312,6 +312,12 @@ async fn run_in_session(
         }
         other => interrupts.run(perform(other, &session, output)).await,
     };
+    // Without a server, no alert is sent. This comes last, because the command may have run the sweep.
+    if let Some(store) = session.embedded() {
+        for warning in store.overdue_erasures() {
+            failure::warn(&warning, output.format());
+        }
+    }
     session.close().await?;
     outcome
 }

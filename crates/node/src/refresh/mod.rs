@@ -34,6 +34,7 @@ use tokio::task::spawn_blocking;
 use crate::{
     Error, Node, Result, WithdrawRequest,
     api::{Freshness, Notice, NoticeKind, OnProgress, Progress},
+    sql::SqlEngine,
 };
 use change::HistoryChange;
 #[doc(hidden)]
@@ -42,6 +43,8 @@ use load::StepOutcome;
 pub use load::{RefreshContext, Refreshed};
 pub use queries::{ONLY_KEPT_ROWS, plan_queries, plan_queries_revising};
 use skipped::SkippedPeriods;
+#[doc(hidden)]
+pub use skipped::period_at_risk;
 use steps::{KnownFrom, Step, StepCause, is_refreshed, next_period};
 
 /// How often a refresh is computed before giving up, if keys are erased or it is refreshed elsewhere in the meantime.
@@ -135,17 +138,39 @@ impl Refresher {
                 }
             }
         }
-        let Some(skipped) = refreshing.skipping.and_then(|history| self.skipped_periods(history)) else {
+        let Some(skipped) =
+            refreshing.skipping.and_then(|history| self.skipped.report(history, Instant::now()))
+        else {
             return Ok(refreshing.done);
         };
         let why = format!("{skipped} (other refreshes that were stored: {})", refreshing.done.len());
         Err(Error::Query { kind: ErrorKind::Invalid, why })
     }
 
-    /// Says which periods the schedule of a history has recently skipped on this node, and why. Internal.
+    /// Says which periods the schedule of a view has recently skipped, and why. Internal.
     #[doc(hidden)]
-    pub fn skipped_periods(&self, history: HistoryId) -> Option<String> {
-        self.skipped.report(history, Instant::now())
+    pub fn skipped_periods(&self, node: &Node, view: &ViewDefinition) -> Option<String> {
+        self.skipped.report(view.history, Instant::now()).or_else(|| skipped::stored_report(node, view))
+    }
+
+    /// Says why the schedule of a view skips its [`period_at_risk`]. `None` if it does not. Any node can tell. Internal.
+    ///
+    /// # Errors
+    /// A query cannot be started.
+    #[doc(hidden)]
+    pub async fn reason_to_skip(
+        &self,
+        node: &Node,
+        engine: &dyn SqlEngine,
+        view: &ViewDefinition,
+        period: TimestampUs,
+    ) -> Result<Option<String>> {
+        if self.skipped.last(view.history) == Some(period)
+            && let Some(report) = self.skipped.report(view.history, Instant::now())
+        {
+            return Ok(Some(report));
+        }
+        skipped::predict_refusal(node, engine, view, period).await
     }
 
     /// Computes the refreshes of a project again that a withdrawal or late rows have outdated, inputs first. With a view, only those of the

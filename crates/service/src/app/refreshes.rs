@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lineate_node::refresh::Refresher;
+use lineate_node::{Node, refresh::Refresher};
 use lineate_types::{ViewDefinition, ViewId};
 
 /// The pause after a scheduled refresh has failed. It doubles with each further failure.
@@ -31,8 +31,8 @@ struct Failure {
 
 impl Refreshes {
     /// Why the schedule of a view is held up, or else why it has recently skipped periods.
-    pub(crate) fn problem(&self, view: &ViewDefinition) -> Option<String> {
-        self.error(view.id).or_else(|| self.refresher.skipped_periods(view.history))
+    pub(crate) fn problem(&self, node: &Node, view: &ViewDefinition) -> Option<String> {
+        self.error(view.id).or_else(|| self.refresher.skipped_periods(node, view))
     }
 
     /// Why the last scheduled refresh of a view failed. `None` if it did not.

@@ -198,7 +198,7 @@ impl<'a> Describer<'a> {
             refresh_every_us: schedule.map(|schedule| schedule.every.0),
             refresh_since_us: schedule.and_then(|schedule| schedule.since).map(|since| since.0),
             refreshed_at_us: refreshed_at.map(|at| at.0),
-            refresh_error: self.app.refreshes().problem(view),
+            refresh_error: self.app.refreshes().problem(self.app.node(), view),
             column_sources: self.column_sources(view),
         }
     }

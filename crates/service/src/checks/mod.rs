@@ -3,6 +3,7 @@
 pub(crate) mod definitions;
 mod examples;
 pub mod gates;
+mod system;
 
 use lineate_node::api::{OnProgress, Progress};
 use lineate_proto::v1::{
@@ -22,9 +23,6 @@ use crate::{
     streams::{Events, work},
     trace,
 };
-
-const FULL_BUFFER: &str = "in the last hour, a node had more reads than it could record with their keys; give services the role \
-                           `serve`, and look up many entities as a batch";
 
 /// Runs checks. Streams progress, then the report.
 ///
@@ -76,7 +74,10 @@ async fn run_selected(app: &App, request: RunChecksRequest, progress: OnProgress
         results.push(gates::with_approvers(app, with_definition(message(result), defined), defined).await?);
     }
     if request.node.is_empty() && at.is_none() {
-        results.extend(full_buffers(app, &request.project).await?);
+        results.extend(system::failures(app, &request.project).await?);
+    } else if request.node.starts_with("view:") && at.is_none() {
+        let (_, project, view) = definitions::parse_name(app, &request.node)?;
+        results.extend(system::skipping_schedules(app, project.as_str(), Some(view)).await);
     }
     Ok(CheckReport { results })
 }
@@ -84,26 +85,6 @@ async fn run_selected(app: &App, request: RunChecksRequest, progress: OnProgress
 /// What the record of reads calls a watch.
 fn title(defined: &DefinedWatch) -> String {
     format!("check:{}/{}", defined.project, defined.watch.name())
-}
-
-/// A failed check for each governed project whose reads did not fit into the buffer of a node. An empty project means all that the caller
-/// may see.
-async fn full_buffers(app: &App, wanted: &str) -> Result<Vec<v1::CheckResult>> {
-    let (governed, mut results) = (app.node().access().governed(), Vec::new());
-    for project in governed.keys() {
-        let is_wanted = (wanted.is_empty() || project.as_str() == wanted) && app.may_use(project);
-        if is_wanted && app.node().read_recorder().was_recently_full(project).await? {
-            let (state, detail) = (State::Failed.as_str().to_owned(), FULL_BUFFER.to_owned());
-            results.push(v1::CheckResult {
-                project: project.to_string(),
-                check: "system.reads".to_owned(),
-                summary: Some(CheckFinding { state, detail, ..CheckFinding::default() }),
-                checked_at_us: Some(app.now().0),
-                ..v1::CheckResult::default()
-            });
-        }
-    }
-    Ok(results)
 }
 
 /// The watches with results of a project, or of all that the caller may see.
@@ -179,7 +160,7 @@ pub async fn list(app: &App, request: &ListChecksRequest) -> Result<CheckReport>
         }
         results.extend(last.into_iter().map(message));
     }
-    results.extend(full_buffers(app, &request.project).await?);
+    results.extend(system::failures(app, &request.project).await?);
     Ok(CheckReport { results })
 }
 

@@ -139,11 +139,11 @@ pub fn has_lost_rows_since(app: &App, view: &ViewDefinition, at: TimestampUs) ->
     withdrawn.spans().iter().any(|span| (app.time_of(span.first)..app.time_of(span.at)).contains(&at))
 }
 
-/// The derived views whose schedule is held up or has recently skipped periods, and why. Only the leader knows them.
+/// The derived views whose schedule is held up or has recently skipped periods, and why. Only the leader knows all of them.
 pub fn failed_refreshes(app: &App) -> Vec<(ViewDefinition, String)> {
     let catalog = app.catalog();
     let derived = catalog.views().filter(|view| view.derived().is_some() && app.may_use(&view.project));
-    derived.filter_map(|view| Some((view.clone(), app.refreshes().problem(view)?))).collect()
+    derived.filter_map(|view| Some((view.clone(), app.refreshes().problem(app.node(), view)?))).collect()
 }
 
 /// Some loads of a view, newest first, and the number of all.
