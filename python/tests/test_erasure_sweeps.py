@@ -57,7 +57,7 @@ def test_commands_without_a_server_report_an_overdue_request(tmp_path):
     for checked in (place.run("check"), place.run("check", "--last")):
         assert checked.code == 1
         assert "system.erasures" in checked.stdout
-    assert "missed its deadline" in place.run("status").stderr
+    assert "missed its deadline" in place.run("cluster", "status").stderr
     request(place, f"user={ADA}", "0s")
     checked = place.run("check")
     assert checked.code == 0

@@ -84,7 +84,8 @@ pub fn sweep(app: &App, request: &SweepRequest) -> Result<Events<EraseRowsEvent>
                 && sweeper.node().rows().read().erasures().requests().next_sweep().is_some();
             if has_left_some || erasures.is_sweep_due() || !erasures.row_eraser().unfinished().is_empty() {
                 left.push(
-                    "some erasures are not done; look at `system.erasures` and `lineate status`".to_owned(),
+                    "some erasures are not done; look at `system.erasures` and `lineate cluster status`"
+                        .to_owned(),
                 );
             }
             // The sweep had only the tags. A search for the keys also finds what it has missed.
