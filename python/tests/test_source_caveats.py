@@ -1,6 +1,8 @@
 """A passed check and a plan say what can go wrong unnoticed."""
 
+import pytest
 from test_source_changes import DEFINITIONS, erase_first_customer, row, topic  # noqa: F401
+from test_source_folders import folders  # noqa: F401
 
 
 def detail_of_passed_check(followed):
@@ -17,6 +19,7 @@ def test_a_condition_may_be_misspelt_until_its_value_comes(topic):  # noqa: F811
     topic.send(row(1, 5, second=2, type="canceled"), 2)
     detail = detail_of_passed_check(topic)
     assert "misspelt" not in detail and "earlier labels" in detail
+    assert "undo a pushed or loaded correction" in detail
 
 
 def test_the_check_names_the_settings_of_debezium_that_it_cannot_see(topic):  # noqa: F811
@@ -40,3 +43,17 @@ def test_a_plan_says_that_corrections_leak_until_the_fill(topic, capsys):  # noq
     topic.store.apply(delayed, quiet=True)
     topic.store.apply(delayed.replace("number, type: int64", "number, type: float64"), yes=True)
     assert "until then, corrections" in " ".join(capsys.readouterr().out.split())
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("changes", "risks"),
+    [("mirror", ["half-written", "become null", "outlive"]), ("append", ["undo corrections", "JSON", "count twice"])],
+)
+def test_the_check_of_a_folder_says_what_files_cannot_tell(folders, changes, risks):  # noqa: F811
+    folders.put(f"{changes}/a.csv", {1: 10})
+    with folders.follow(changes, changes, ttl="36500d") as view:
+        view.wait()
+        [result] = folders.store.check(f"source:{changes}").results
+        assert result.state == "passed"
+        assert [risk for risk in risks if risk not in result.detail] == []

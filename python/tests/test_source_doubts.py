@@ -1,12 +1,14 @@
 """Where a source cannot know what the other side has, it says so."""
 
 import datetime as dt
+import time
 
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from followed import Followed
 from lineate import LineateError
+from program import DEADLINE_S
 from source_servers import postgresql  # noqa: F401
 from test_source_changes import row, topic  # noqa: F401
 from test_source_delta import AT, FEED, N, day_of, lake, rows  # noqa: F401
@@ -293,3 +295,45 @@ def test_an_erased_event_that_moves_in_its_file_is_a_doubt(lake):  # noqa: F811
         assert not view.wait().doubt
         pq.write_table(rows({-71: 10, 2: 20}, at=[dt.datetime.now(dt.timezone.utc), AT]), path)
         assert "an erased key" in (view.wait().doubt or "")
+
+
+def release_and_expect_only_the_second_row(view):
+    view.view["rules"][0]["check"] = "n < 1000"
+    view.define(N)
+    view.wait()
+    assert view.store.fill(view.name, from_view=f"{view.name}_held") > 0
+    # Waiting for the source would itself start a comparison.
+    deadline = time.monotonic() + DEADLINE_S
+    while (served := view.store.get(view.name, {"id": [901, 902]}).to_dict()[f"{view.name}__n"]) != [None, 200]:
+        assert time.monotonic() < deadline, served
+        time.sleep(0.1)
+
+
+@pytest.mark.parametrize(
+    ("table", "how"), [("freed", {"changes": "mirror"}), ("let_in", {"cursor": "at", "settle": "1s", "compare": "1d"})]
+)
+def test_a_release_starts_a_comparison_of_postgresql(database, table, how):  # noqa: F811
+    database.run(f"CREATE TABLE {table} ({KEYS}, n int8); INSERT INTO {table} (id, n) VALUES (901, 100), (902, 200)")
+    source = {"connection": "crm", "table": f"public.{table}"} | how
+    rule = {"name": "small", "check": "n < 100", "else": "hold"}
+    with Followed(database.store, table, source, N, rules=[rule]) as view:
+        view.wait()
+        database.run(f"DELETE FROM {table} WHERE id = 901")
+        release_and_expect_only_the_second_row(view)
+
+
+@pytest.mark.parametrize(("origin", "path"), [("delta", "freed"), ("files", "freed.parquet")])
+def test_a_release_starts_a_comparison_of_a_lake(lake, origin, path):  # noqa: F811
+    def write(values):
+        if origin == "delta":
+            lake.write(path, rows(values), mode="overwrite")
+        else:
+            pq.write_table(rows(values), lake.directory / path)
+
+    write({901: 100, 902: 200})
+    source = {"connection": "lake", origin: path, "changes": "mirror"}
+    rule = {"name": "small", "check": "n < 100", "else": "hold"}
+    with Followed(lake.store, f"freed_{origin}", source, N, rules=[rule]) as view:
+        view.wait()
+        write({902: 200})
+        release_and_expect_only_the_second_row(view)

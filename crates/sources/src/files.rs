@@ -161,15 +161,16 @@ pub(crate) async fn follow(
         });
         (listed_at, unread) = (Some(now), left.into_iter().map(|one| (one.path, one.version)).collect());
 
-        wait_for_listing(task, writer, Duration::from_micros(source.every.0.unsigned_abs())).await?;
+        wait_for_listing(task, writer, Duration::from_micros(source.every.0.unsigned_abs()), None).await?;
     }
 }
 
-/// Pauses between two listings, but only briefly if a caller waits.
+/// Pauses between two listings, but only briefly if a caller waits, or if held rows were released after a mirror was `compared`.
 pub(crate) async fn wait_for_listing(
     task: &Task,
     writer: &mut SourceWriter<'_>,
     pause: Duration,
+    compared: Option<TimestampUs>,
 ) -> Result<(), Failure> {
     let since = Instant::now();
     let complete_until = task.complete_until().unwrap_or(TimestampUs(0));
@@ -177,6 +178,9 @@ pub(crate) async fn wait_for_listing(
         let period = if since.elapsed() < QUIET_AFTER { TICK } else { 5 * TICK };
         sleep(until_common_tick(period)).await;
         writer.check_current()?;
+        if compared.is_some() && writer.last_release() > compared {
+            break;
+        }
     }
     Ok(())
 }

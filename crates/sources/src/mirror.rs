@@ -129,7 +129,11 @@ pub(crate) async fn follow(
         let pause = if complete_until == Some(now) { every } else { every.min(SETTLING) };
         let renewal =
             renewal_us(writer).map_or(pause, |micros| Duration::from_micros(micros.unsigned_abs() / 2));
-        files::wait_for_listing(task, writer, pause.min(renewal.max(Duration::from_secs(1)))).await?;
+        // A release must not shorten the time in which changed files settle.
+        let compared =
+            (complete_until == Some(now) && !is_empty).then_some(TimestampUs(mirror.position.read_at));
+        files::wait_for_listing(task, writer, pause.min(renewal.max(Duration::from_secs(1))), compared)
+            .await?;
     }
 }
 

@@ -268,8 +268,31 @@ impl Sink {
                 self.alive()?;
                 beat = Instant::now();
             }
-            // Many quiet sources would otherwise keep the processor busy.
-            std::thread::sleep((since.elapsed() / 20).clamp(WAKE_PAUSE, 5 * WAKE_PAUSE));
+            std::thread::sleep(wake_pause(since));
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::sleep`], but also ends once held rows were released after the table was last `compared`, if it ever was. Internal.
+    #[doc(hidden)]
+    pub fn sleep_until_release(
+        &mut self,
+        duration: Duration,
+        compared: Option<TimestampUs>,
+    ) -> Result<(), Failure> {
+        if compared.is_none() {
+            return self.sleep(duration);
+        }
+        let since = Instant::now();
+        let mut asked = since;
+        while !is_sleep_over(since, duration, &self.wanted, self.complete_until) {
+            if self.events.is_closed() || asked.elapsed() >= LEAST_SLEEP {
+                if self.last_release()? > compared {
+                    break;
+                }
+                asked = Instant::now();
+            }
+            std::thread::sleep(wake_pause(since));
         }
         Ok(())
     }
@@ -287,6 +310,11 @@ impl Sink {
     fn send(&mut self, event: Event) -> Result<(), Failure> {
         self.events.blocking_send(event).map_err(|_| Failure::Closed)
     }
+}
+
+/// Grows during a sleep, since many quiet sources would otherwise keep the processor busy.
+fn wake_pause(since: Instant) -> Duration {
+    (since.elapsed() / 20).clamp(WAKE_PAUSE, 5 * WAKE_PAUSE)
 }
 
 pub(crate) fn is_sleep_over(

@@ -83,6 +83,10 @@ fn caveats(node: &Node, status: &SourceStatus) -> Vec<&'static str> {
         }
     }
     all.extend(changes_of_the_past(source, view));
+    all.extend(replaced_values(source, view));
+    if may_outlive_ttl(source, view) {
+        all.push("an older row that replaces a deleted one can outlive its `ttl` until the next comparison");
+    }
     if has_erasures {
         all.push("an erased person's old row can come back if it is sent with a later time");
     }
@@ -107,6 +111,37 @@ fn changes_of_the_past(source: &Source, view: &ViewDefinition) -> Option<&'stati
     )
 }
 
+/// How right values can be replaced unnoticed.
+fn replaced_values(source: &Source, view: &ViewDefinition) -> Option<&'static str> {
+    if view.identity == Some(EventIdentity::Row) {
+        return None;
+    }
+    match (&source.origin, source.changes) {
+        (Origin::Files { .. }, Some(Changes::Mirror)) => {
+            Some("a half-written folder can look complete, and features that a file lacks become null")
+        }
+        (Origin::Files { .. }, _) => {
+            Some("an overwritten file can undo corrections, and features that JSON lacks become null")
+        }
+        (Origin::Topic { .. }, None) if !is_timed_by_source(view) => {
+            Some("a message that is sent again can undo a pushed or loaded correction")
+        }
+        _ => None,
+    }
+}
+
+/// Whether a comparison can store a row that expires under a later event time than its own.
+fn may_outlive_ttl(source: &Source, view: &ViewDefinition) -> bool {
+    let is_filtered_delta =
+        matches!(source.origin, Origin::Delta { .. }) && source.filter.is_some() && source.changes.is_none();
+    // With a cursor, the time from the source is that of each row.
+    let has_own_times = !is_timed_by_source(view) || source.compare.is_some();
+    (source.deletes_vanished_rows() || is_filtered_delta)
+        && has_own_times
+        && view.identity.is_none()
+        && view.ttl.is_some()
+}
+
 /// The changes that a source of this kind can miss without noticing.
 fn unseen_changes(source: &Source) -> Option<&'static str> {
     match (&source.origin, source.changes) {
@@ -114,10 +149,12 @@ fn unseen_changes(source: &Source) -> Option<&'static str> {
             Some("without `compare`, it can miss deletions and late commits")
         }
         (Origin::Files { .. }, None) => Some("without `changes: mirror`, the rows of removed files stay"),
-        (Origin::Table { cursor: Some(_), .. }, Some(Changes::Append)) if source.compare.is_none() => {
-            Some("with `changes: append`, removed rows stay; without `compare`, it can miss late commits")
+        (Origin::Table { cursor: Some(_), .. }, Some(Changes::Append)) if source.compare.is_none() => Some(
+            "with `changes: append`, removed rows stay, and moved events can count twice; without `compare`, it can miss late commits",
+        ),
+        (_, Some(Changes::Append)) => {
+            Some("with `changes: append`, removed rows stay, and moved events can count twice")
         }
-        (_, Some(Changes::Append)) => Some("with `changes: append`, removed rows stay"),
         (Origin::Table { cursor: Some(_), .. }, None) => {
             Some("it can miss deletions and late commits until the next comparison")
         }

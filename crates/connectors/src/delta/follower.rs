@@ -80,7 +80,8 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
             ..round.progress(latest.version(), &position)
         })?;
         reached = Some(latest.clone());
-        sink.sleep(tables::period(request))?;
+        let last_comparison = position.compared.filter(|_| is_mirror(request)).map(TimestampUs);
+        sink.sleep_until_release(tables::period(request), last_comparison)?;
     }
 }
 

@@ -111,7 +111,9 @@ impl Cursor<'_> {
                 awaited = Some(sink.wanted());
             }
             let ends_wait = awaited.is_some_and(|time| time <= bound.in_store);
-            if ends_wait || self.until_comparison(&position, sink).is_zero() {
+            let has_released_rows = self.request.source.compare.is_some()
+                && sink.last_release()? > position.compared.map(TimestampUs);
+            if ends_wait || has_released_rows || self.until_comparison(&position, sink).is_zero() {
                 compared_until = compared_until.max(bound.in_store);
                 awaited = None;
                 compared = Some(self.send_whole_table(&opened, &mut position, sink)?);
@@ -128,8 +130,9 @@ impl Cursor<'_> {
                 ..progress
             })?;
             let pause = tables::period(self.request).min(self.until_comparison(&position, sink));
+            let last_comparison = self.request.source.compare.and(position.compared).map(TimestampUs);
             stored = Some(position);
-            sink.sleep(pause)?;
+            sink.sleep_until_release(pause, last_comparison)?;
         }
     }
 

@@ -24,7 +24,8 @@ pub(super) fn follow(request: &Request, name: &str, sink: &mut Sink) -> Result<I
         let (session, table) = open(request, name, sink)?;
         session.close();
         sink.progress(progress(request, &table, None))?;
-        sink.sleep(Duration::from_micros(left_us.unsigned_abs()).min(tables::period(request)))?;
+        let pause = Duration::from_micros(left_us.unsigned_abs()).min(tables::period(request));
+        sink.sleep_until_release(pause, last)?;
     }
     loop {
         let began = sink.now();
@@ -39,7 +40,7 @@ pub(super) fn follow(request: &Request, name: &str, sink: &mut Sink) -> Result<I
         })?;
         last = Some(time);
         sink.progress(progress(request, &table, Some(began)))?;
-        sink.sleep(tables::period(request))?;
+        sink.sleep_until_release(tables::period(request), last)?;
     }
 }
 

@@ -15,10 +15,12 @@ use lineate_intake::paths;
 use lineate_replica::read::WantedRows;
 use lineate_segment::{schema::ViewSchema, segment::TimeRange};
 use lineate_state::{
-    catalog::sources::{Origin, is_timed_by_source},
+    catalog::sources::{KEY, Origin, is_timed_by_source},
     command::{Offsets, SourceStep, StreamedFrom},
 };
-use lineate_types::{EntityKey, EventIdentity, KeyValue, Name, TimestampUs, ViewDefinition, limits};
+use lineate_types::{
+    DataType, EntityKey, EventIdentity, KeyValue, Name, TimestampUs, ViewDefinition, limits,
+};
 use serde_json::value::RawValue;
 
 use super::{
@@ -43,6 +45,9 @@ const SUPERSEDED_DELETION: &str = "it deletes a key that has got a row since, wh
                                    deleted, send the deletion again; then discard it here";
 /// How the error of a tombstone begins that a topic without `changes` has rejected.
 const TOMBSTONE_ERROR: &str = "the message has no value;";
+/// The error of a message whose key could be text or encoded.
+const LOST_KEY_SCHEMA: &str = "its key may be Avro or Protobuf, and it was rejected below level 15, which did not keep the header \
+                               `__key_schema_id`; push its row or replay the source, and discard it here";
 
 /// What a retry has done.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -191,6 +196,9 @@ impl SourceWriter<'_> {
     /// A rejected message as the source would read it now. `None` for a row of a table that `where` leaves out.
     fn select_again(&self, rejected: &Rejected) -> Result<Option<Messages>> {
         let source = &self.stored.source;
+        if may_lack_key_schema(rejected) && self.views().any(reads_key_as_text) {
+            return Ok(Some(unreadable(rejected, LOST_KEY_SCHEMA.to_owned())));
+        }
         // The conditions of a topic are part of its conversion.
         if matches!(source.origin, Origin::Topic { .. })
             || (source.filter.is_none() && source.deleted.is_none())
@@ -366,9 +374,38 @@ impl SourceWriter<'_> {
     }
 }
 
+/// Whether a message of Avro was rejected below level 15, and its key may have had the id of a schema in a header.
+fn may_lack_key_schema(rejected: &Rejected) -> bool {
+    let envelope = &rejected.envelope;
+    // Later levels keep the name of the schema with each decoded value.
+    let is_old = rejected.decoded.is_some() && envelope.schema.is_none();
+    let seems_plain = envelope.decoded_key.is_none() && envelope.key_schema_id.is_none();
+    is_old && seems_plain && envelope.key.as_deref().is_some_and(may_be_encoded)
+}
+
+/// Whether a key could be a small number of Avro, or begin with a string of Avro or a field of Protobuf.
+fn may_be_encoded(key: &[u8]) -> bool {
+    match key {
+        [] | [0 | 1, _, ..] => false,
+        // Avro doubles numbers and lengths.
+        [first, rest @ ..] => {
+            let fits = rest.is_empty() || usize::from(*first / 2) <= rest.len();
+            first.is_ascii_control() || (first.is_multiple_of(2) && fits)
+        }
+    }
+}
+
+fn reads_key_as_text(view: &ViewDefinition) -> bool {
+    view.sources.iter().flatten().any(|(name, from)| {
+        from == KEY && !matches!(view.stored_column(name.as_str()), Some((_, DataType::Bytes)))
+    })
+}
+
 /// A message that its conversion rejects with this error.
 fn unreadable(rejected: &Rejected, error: String) -> Messages {
-    Messages { envelopes: vec![rejected.envelope.clone()], content: Content::Unreadable(vec![(error, None)]) }
+    // Without bytes, a topic of changes would take it for a tombstone.
+    let content = Content::Unreadable(vec![(error, Some(Bytes::new()))]);
+    Messages { envelopes: vec![rejected.envelope.clone()], content }
 }
 
 /// Gives a tombstone the payload that stands for one, if it was rejected before its topic had `changes`.
@@ -407,4 +444,33 @@ fn identifying(view: &ViewDefinition, other: &ViewDefinition) -> Vec<(usize, usi
 /// The parts of a place, such that numbers are in order.
 fn numbered(place: &str) -> impl Iterator<Item = (usize, &str)> {
     place.split('/').map(|part| (part.len(), part))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::Envelope;
+
+    #[test]
+    fn only_an_old_message_with_an_ambiguous_key_may_lack_a_schema() {
+        for (key, is_ambiguous) in [
+            ("2", true),
+            ("0507f1f77bcf86cd799439011", true),
+            ("\x04eu\x04u1", true),
+            ("\x08\x07", true),
+            ("u1", false),
+            ("2048", false),
+        ] {
+            let mut message = Rejected {
+                envelope: Envelope { key: Some(key.into()), ..Envelope::default() },
+                error: String::new(),
+                payload: Some("{}".into()),
+                decoded: Some(Bytes::new()),
+                rejected_at: TimestampUs(0),
+            };
+            assert_eq!(may_lack_key_schema(&message), is_ambiguous, "{key:?}");
+            message.envelope.schema = Some("Paid".into());
+            assert!(!may_lack_key_schema(&message), "{key:?}");
+        }
+    }
 }
