@@ -15,16 +15,19 @@ from pathlib import Path
 
 import pytest
 from store_model import answers, claims, periods, runs
-from store_model.ageing import RemoveRows, RequestErasure, Sweep
+from store_model.ageing import OF_TIMERS, AwaitSweep, ExpireSets, RemoveRows, RequestErasure, Sweep
+from store_model.definitions import TOPIC_CHANGES
 from store_model.mirrors import OF_MIRRORS, DeleteFile, MirrorFile
 from store_model.model import Model
 from store_model.operations import OPERATIONS
 from store_model.replays import OF_REPLAYS, MapExtra, ReplaySource
+from store_model.topics import OF_TOPICS, SendChanges
 from store_model.watched_files import OF_SOURCES, CopyFile, Pause, Resume, RetryFiles, WriteFile
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
 SEEDS = (355, 473, 637)
+"""CI runs only the first one."""
 STEPS = 12
 SHRINK_S = 300
 COMMAND = "cargo xtask python -- -k equals_its_model"
@@ -39,11 +42,18 @@ def test_the_store_equals_its_model():
     elif minutes := os.environ.get("LINEATE_MODEL_MINUTES"):
         try_new_seeds(float(minutes))
     else:
-        done = [passed(seed) for seed in SEEDS]
-        reached = sum((run.effects for run in done), Counter())
-        wanted = effects_of(kind for kind in OPERATIONS.values() if kind not in OF_SOURCES + OF_MIRRORS + OF_REPLAYS)
-        assert [effect for effect in wanted if not reached[effect]] == [], "choose `SEEDS` that reach these effects"
-        assert {run.lacked_rows for run in done} == {False, True}, "choose `SEEDS` with a large and with a tiny cache"
+        passed(SEEDS[0])
+
+
+@pytest.mark.long
+def test_the_fixed_seeds_reach_every_effect():
+    done = [passed(seed) for seed in SEEDS]
+
+    reached = sum((run.effects for run in done), Counter())
+    of_sequences = OF_SOURCES + OF_MIRRORS + OF_REPLAYS + OF_TOPICS + OF_TIMERS
+    wanted = effects_of(kind for kind in OPERATIONS.values() if kind not in of_sequences)
+    assert [effect for effect in wanted if not reached[effect]] == [], "choose `SEEDS` that reach these effects"
+    assert {run.lacked_rows for run in done} == {False, True}, "choose `SEEDS` with a large and with a tiny cache"
 
 
 def test_a_planted_mistake_is_found_and_shrunk(monkeypatch):
@@ -310,6 +320,57 @@ def test_waiting_erasures_survive_crashes_and_restores():
     ]
 
     assert replayed(operations)["Sweep", "took later rows"] == 3
+
+
+@pytest.mark.long
+def test_sweeps_become_due_by_themselves():
+    operations = [
+        load_of_days("pay", -3, -2),
+        RequestErasure("card", 1),
+        RequestErasure("shop", 71),
+        load_of_days("limits", -2),
+        OPERATIONS["Join"](0, "event", "both"),
+        OPERATIONS["Backup"](),
+        AwaitSweep(kill=False),
+        RequestErasure("card", 2),
+        OPERATIONS["Restore"](),
+        AwaitSweep(kill=True),
+        load_of_days("pay", -1, "now10"),
+        OPERATIONS["Compare"](0, ["lookups", "tables", "earlier_training_set"]),
+        OPERATIONS["Verify"](),
+    ]
+
+    effects = replayed(operations)
+
+    assert [effects[effect] for effect in effects_of([AwaitSweep])] == [2, 1]
+
+
+@pytest.mark.long
+def test_old_training_sets_expire_unless_they_are_needed():
+    join, train = OPERATIONS["Join"], OPERATIONS["Train"]
+    operations = [
+        load_of_days("pay", -3),
+        join(0, "event", "both"),
+        train("registered", 0),
+        join(0, "event", "cards"),
+        train("read in a run", 0),
+        train("queried in a run", 0),
+        OPERATIONS["Promote"](2, True),
+        OPERATIONS["BeginParts"](1, "cards", "event"),
+        OPERATIONS["CommitParts"](),
+        OPERATIONS["Erase"]("card", 2),
+        ExpireSets(20, "bank/model4@v1"),
+        ExpireSets(1, "bank/model5@v1"),
+        OPERATIONS["Erase"]("card", 1),
+        OPERATIONS["Withdraw"](0, "pay"),
+        OPERATIONS["Promote"](2, True),
+        OPERATIONS["Verify"](),
+    ]
+
+    effects = replayed(operations)
+
+    wanted = [(name, "named a set without rows") for name in ("Erase", "Withdraw")] + [("Promote", "refused")]
+    assert [effect for effect in effects_of([ExpireSets]) + wanted if not effects[effect]] == []
 
 
 @pytest.mark.long
@@ -642,6 +703,52 @@ def test_replays_equal_the_model(identity):
     wanted = [("Promote", "passed the gate"), ("Promote", "refused")]
     assert [effect for effect in effects_of(OF_REPLAYS) + wanted if not run.effects[effect]] == []
     assert run.effects["Withdraw", "refused after a rewrite"] == (identity == "row")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("view", "changes"), TOPIC_CHANGES.items())
+def test_a_topic_of_changes_equals_the_model(view, changes):
+    shape = {"has_created": True, "has_extra": False}
+    setup = runs.Setup(shape, shape | {"identity": "id"}, "pay__events", "256MiB", {"view": view, "changes": changes})
+    compare = OPERATIONS["Compare"](0, ["tables", "lookups", "exports", "held_rows", "rejected_files"])
+
+    def paid(card, amount, **more):
+        return {"card": card, "shop": 71, "time": -1, "pid": "a", "amount": amount, "extra": 0.5} | more
+
+    operations = [
+        SendChanges([paid(card, 10 + card) for card in (1, 2, 3, 4)]),
+        OPERATIONS["Join"](0, "event", "both"),
+        OPERATIONS["Train"]("registered", 0),
+        OPERATIONS["Backup"](),
+        SendChanges([paid(1, 21, shop=72), paid(2, None, deleted=True), paid(3, 23, time=-2), paid(4, 80)]),
+        compare,
+        OPERATIONS["Recall"](4, view, "since"),
+        # Updates and deletions withdraw nothing.
+        OPERATIONS["Promote"](2, True),
+        OPERATIONS["Release"](view, 85),
+        OPERATIONS["Restart"](True),
+        Pause(),
+        SendChanges([paid(2, 32), paid(3, 33), paid(4, 34), paid(4, None, deleted=True)]),
+        OPERATIONS["Erase"]("card", 3),
+        OPERATIONS["ChangeSchema"](view, "added"),
+        Resume(),
+        compare,
+        OPERATIONS["Restore"](),
+        Resume(),
+        OPERATIONS["Join"](0, "known", "both"),
+        OPERATIONS["Certify"](0),
+        OPERATIONS["Withdraw"](0, view),
+        compare,
+        OPERATIONS["Verify"](),
+    ]
+
+    run = runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
+
+    assert run.error is None, f"{run.operations[-1:]}\n{run.error}"
+    assert any(name == "Certify" and effect.startswith("accepted") for name, effect in run.effects)
+    wanted = [("Promote", "passed the gate"), ("Release", "released"), ("Resume", "erased")]
+    wanted += [("SendChanges", "moved"), ("SendChanges", "moved to another shop")] * (view == "pay")
+    assert [effect for effect in effects_of(OF_TOPICS) + wanted if not run.effects[effect]] == []
 
 
 def effects_of(kinds) -> list[tuple[str, str]]:

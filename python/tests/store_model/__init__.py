@@ -9,6 +9,7 @@
 - `parts`: the operations that make a training set in parts. `backfills`: `fill` of events.
 - `migrations`: the fill that copies events to a new history.
 - `mirrors`: the operations on a mirrored folder. `replays`: those that read a source again.
+- `topics`: upserts, tombstones and the changes of Debezium.
 - `delays`: the created times of corrections. `corrections`: what follows each write for them.
 - `gates`: evaluations and promotions. `skew`: what a monitor measures. `upgrades`: stores of the last release.
 - `ageing`: sweeps, and training sets without rows. `periods`: the event times that readers and writes have.

@@ -1,5 +1,6 @@
 """What an old store needs: erasures that wait for a sweep, training sets without rows, and lineage that knows time."""
 
+import time
 from collections.abc import Iterator
 from random import Random
 
@@ -7,13 +8,16 @@ import lineate
 from lineate._times import to_us
 
 from . import comparisons, operations
-from .comparisons import Difference, expect
+from .comparisons import Difference, _query, expect, rows_of
 from .definitions import CARDS, DAY_US, SHOPS, WRITTEN
-from .model import ErasureRequest, SetInParts
+from .model import ErasureRequest, SetInParts, TrainingSet
 from .operations import _aged, _draw_rows, operation
+from .parts import _wait
 from .session import Session
 
 WITHIN_DAYS = 28
+SHORT_DEADLINE_S = 4
+SECOND_US = 1_000_000
 
 
 @operation(0, "requested")
@@ -63,12 +67,40 @@ class Sweep:
             if any(row.key(request.entity) == request.key for row in rows):
                 yield "took later rows"
         now = session.now()
-        _request(session, requests[-1].entity, requests[-1].key, "0s")
+        self.sweep(session, requests[-1])
         model.erase_together([(one.entity, one.key, now) for one in requests])
         comparisons.waiting_erasures(session)
         for stored in model.training_sets[-3:]:
             comparisons.stored_training_set(session, stored)
         yield "swept"
+
+    def sweep(self, session: Session, last: ErasureRequest) -> None:
+        _request(session, last.entity, last.key, "0s")
+
+
+@operation(0, "swept", "took later rows")
+class AwaitSweep(Sweep):
+    """Repeats the last request with a short deadline. The server must serve all of them unasked, also after a crash."""
+
+    kill: bool
+
+    @classmethod
+    def draw(cls, session: Session, random: Random) -> "AwaitSweep":
+        return cls(random.random() < 0.5)
+
+    def sweep(self, session: Session, last: ErasureRequest) -> None:
+        deadline = to_us(_request(session, last.entity, last.key, f"{SHORT_DEADLINE_S}s"))
+        if self.kill:
+            session.server.kill()
+            _restart(session)
+
+        def ends() -> dict[int, int | None]:
+            found = rows_of(_query(session, "SELECT deadline, done FROM system.erasures"))
+            return {row["deadline"]: row["done"] for row in found}
+
+        _wait("the sweep", lambda: ends()[deadline] is not None, pause_s=0.5)
+        due = deadline - SHORT_DEADLINE_S * SECOND_US // 4
+        expect("requests", "whether the sweep has waited until it was due", ends()[deadline] >= due, True)
 
 
 @operation(0, "removed")
@@ -84,7 +116,7 @@ class RemoveRows:
     def run(self, session: Session) -> Iterator[str]:
         if not (stored := _aged(session.model.training_sets, self.age)):
             return
-        kept = stored.sample if isinstance(stored, SetInParts) else stored
+        kept = _in_store(stored)
         try:
             session.store.remove(stored.node, rows_only=True, yes=True)
         except lineate.ConflictError:
@@ -99,7 +131,65 @@ class RemoveRows:
         yield "removed" if kept is stored else "removed a sample"
 
 
+@operation(0, "removed", "removed a sample", "spared a young set", "spared a live model", "spared a gate")
+class ExpireSets:
+    """Lets all training sets get older than `retention_s`, joins a young one, and sets `training_set_retention`.
+
+    Meanwhile, `live_model` has an alias. The setting is taken back, since the model does not know when it acts again.
+    """
+
+    retention_s: int
+    live_model: str | None
+
+    @classmethod
+    def draw(cls, session: Session, random: Random) -> "ExpireSets":
+        return cls(random.choice([1, 5]), random.choice([None, *cls.promotable(session)]))
+
+    @staticmethod
+    def promotable(session: Session) -> dict[str, TrainingSet]:
+        served = [one for one in session.model.training_sets if one.service.reference in session.model.services]
+        return {node.removeprefix("model:"): stored for stored in served for node in stored.models}
+
+    def run(self, session: Session) -> Iterator[str]:
+        model = session.model
+        live = self.promotable(session).get(self.live_model)
+        needed = live if live and f"model:{self.live_model}" not in live.querying_models else None
+        expired = [one for one in model.training_sets if one is not needed and not _in_store(one).is_removed]
+        if not (awaited := next((one for one in expired if one.has_stored_rows()), None)):
+            return
+        if live:
+            session.store.promote(self.live_model, "kept")
+        time.sleep(self.retention_s * 17 / 16)
+        young_until = session.now() + self.retention_s * SECOND_US
+        list(operations.Join(0, "event").run(session))
+        young = model.training_sets[-1]
+
+        _restart(session, LINEATE_TRAINING_SET_RETENTION=f"{self.retention_s}s")
+        _wait("the retention of training sets", lambda: session.store.dataset(awaited.name).rows_removed)
+        _restart(session)
+
+        if session.now() >= young_until:
+            young.is_removed = session.store.dataset(young.name).rows_removed
+        if not young.is_removed:
+            yield "spared a young set"
+        for stored in expired:
+            _in_store(stored).is_removed = True
+            yield "removed" if stored.is_removed else "removed a sample"
+        for stored in model.training_sets:
+            comparisons.stored_training_set(session, stored)
+        for name in model.test_sets_of_gates:
+            expect("removal", f"whether {name} has lost its rows", session.store.dataset(name).rows_removed, False)
+            yield "spared a gate"
+        if live:
+            # The service of a live model cannot be retired.
+            session.store.remove(f"model:{self.live_model.partition('@')[0]}@kept", yes=True)
+            if not _in_store(live).is_removed:
+                yield "spared a live model"
+
+
 OF_AGEING = (RequestErasure, Sweep, RemoveRows)
+OF_TIMERS = (AwaitSweep, ExpireSets)
+"""These wait for the clock."""
 
 
 def draw_single_days(session: Session, random: Random) -> Iterator[object]:
@@ -144,6 +234,15 @@ def draw_refused_certificate(session: Session) -> Iterator[object]:
         if stored.is_rewritten and stored.has_stored_rows() and not stored.is_repeatable():
             yield operations.Certify(age)
             return
+
+
+def _in_store(stored: TrainingSet) -> TrainingSet:
+    return stored.sample if isinstance(stored, SetInParts) else stored
+
+
+def _restart(session: Session, **variables: str) -> None:
+    session.stop()
+    session.start(**variables)
 
 
 def _request(session: Session, entity: str, key: int, within: str):

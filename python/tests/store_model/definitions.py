@@ -37,6 +37,9 @@ GOOD_RATING = 5
 IS_RATED_WELL = f"('{json.dumps(RATINGS)}' ->> pid) > {GOOD_RATING}"
 DELAY_DAYS = 1
 LATEST_REVISION = 6
+TOPIC = "changes"
+TOPIC_CHANGES = {"limits": "upsert", "pay": "debezium"}
+"""The setting `changes` of a view that follows the topic."""
 
 
 @dataclass(frozen=True)
@@ -98,6 +101,11 @@ def keys_of(service: str) -> list[str]:
     return ["card"] * (service != "shops") + ["shop"] * ("by_shop" in views) + ["paid"] * ("limits" in views)
 
 
+def is_topic(source: dict | None) -> bool:
+    """Whether the source of a `Setup` is the topic."""
+    return bool(source) and source.get("changes") in TOPIC_CHANGES.values()
+
+
 def queries(shapes: dict[str, Shape], profile_table: str) -> dict[str, str]:
     """The SQL of the derived views. Both leave out some keys, so that keys come and go between refreshes."""
     paid, limit = shapes["pay"].amount_name, shapes["limits"].amount_name
@@ -127,6 +135,8 @@ def document(
     if source:
         settings = {name: source[name] for name in ("known", "changes") if source.get(name)}
         watched = {"connection": "lake", "files": "x/*.parquet", "every": "1s"} | settings
+        if is_topic(source):
+            watched = {"connection": "broker", "topic": TOPIC} | settings
         views[WRITTEN.index(source["view"])]["source"] = watched
     views += [_windows(key, shapes["pay"].amount_name) for key in keys]
     views.append({"name": "habits", "entity": "card", "events": "pay", "aggregates": habits(shapes["pay"])})

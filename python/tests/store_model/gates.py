@@ -35,6 +35,7 @@ def promotion(session: Session, source: Source, node: str, alias: str) -> Iterat
     path = session.directory / "gate.yaml"
     path.write_text(json.dumps({"project": "bank", "monitors": [monitor]}))
     session.store.apply(path, yes=True, quiet=True)
+    session.model.test_sets_of_gates.append(test)
 
     is_redefined = claims.has_learned_another_grade(session, source, node)
     yield from claims.promotion(session, source, node, alias, has_gate=True, is_redefined=is_redefined)

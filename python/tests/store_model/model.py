@@ -179,6 +179,8 @@ class TrainingSet:
     label_times: periods.Period = periods.ALWAYS
     is_removed: bool = False
     """Whether the store has only its record. `rows` then has what its models have learned from."""
+    querying_models: list[str] = field(default_factory=list)
+    """Those of `models` whose run has only queried it. They do not keep it from expiring."""
 
     @property
     def node(self) -> str:
@@ -286,14 +288,25 @@ class WatchedFile:
     is_broken: bool
 
 
+@dataclass(frozen=True)
+class Change:
+    """What has happened to a row of the table behind a topic, and when."""
+
+    key: dict
+    made: int
+    before: Row | None
+    after: Row | None
+
+
 @dataclass(eq=False)
 class Watch:
-    """The source of a view, and what it knows about files."""
+    """The source of a view, and what it knows about its files or its topic."""
 
     view: str
     known: str | None = None
     changes: str | None = None
     is_paused: bool = False
+    changes_read: int = 0
     compared: View | None = None
     """The version that a mirror has last compared with its files."""
     unchanged_until: int = 0
@@ -328,6 +341,7 @@ class Model:
         self.taken: dict[tuple[str, int], set[str]] = {}
         """For each erased entity and key, the names of the views and the nodes of the training sets that had it."""
         self.training_sets: list[TrainingSet] = []
+        self.test_sets_of_gates: list[str] = []
         self.readings: list[Reading] = []
         self.predictions: list[Prediction] = []
         self.load_commits: dict[str, int] = {}

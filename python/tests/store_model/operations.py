@@ -32,7 +32,7 @@ NAMED = ("named a set with its model", "named the model of a query", "named the 
 
 
 def operation(weight: int, *effects: str):
-    """Registers an operation: how often it is drawn, and the effects that the seeds of CI must reach."""
+    """Registers an operation: how often it is drawn, and the effects that the fixed seeds or sequences must reach."""
 
     def register(kind: type) -> type:
         kind.weight, kind.effects = weight, effects
@@ -596,6 +596,8 @@ class Train:
                 return
             if not stored.is_removed:
                 stored.models.append(self.train(session.store, found, f"model{session.operation}").node)
+                if self.how == "queried in a run":
+                    stored.querying_models.append(stored.models[-1])
                 yield self.how
 
     def train(self, store, training_set, name):
@@ -787,6 +789,9 @@ def _draw_rows(session: Session, random: Random, name: str) -> list[dict]:
             "amount": random.randrange(-5, 100) if random.random() < 0.9 else None,
             "extra": random.choice([None, 0.5, 1.25, -3.0]),
         }
+        if session.setup.source == {"view": name, "changes": "upsert"}:
+            # The model does not know what a tombstone does to a row with a later time.
+            new["time"] = min(day, 0)
         if shape.identity:
             new |= {"pid": random.choice([None, *"aabbc"]), "shop": random.choice([None, *SHOPS, *SHOPS])}
         earlier = random.choice([[], written, held or written, [row for row in rows if "deleted" not in row]])

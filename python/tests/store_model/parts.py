@@ -248,8 +248,8 @@ def _refused(session: Session, error: lineate.LineateError) -> str:
     return f"refused after {named}"
 
 
-def _wait(what: str, is_done: Callable[[], bool]) -> None:
+def _wait(what: str, is_done: Callable[[], bool], pause_s: float = 0.05) -> None:
     deadline = time.monotonic() + DEADLINE_S
     while not is_done():
         expect("waiting", f"whether {what} is overdue", time.monotonic() > deadline, False)
-        time.sleep(0.05)
+        time.sleep(pause_s)

@@ -10,10 +10,10 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from random import Random
 
-from . import ageing, comparisons, mirrors
-from .ageing import OF_AGEING
+from . import ageing, comparisons, mirrors, topics
+from .ageing import OF_AGEING, OF_TIMERS
 from .backfills import FillEvents
-from .definitions import WRITTEN, Shape
+from .definitions import TOPIC_CHANGES, WRITTEN, Shape, is_topic
 from .migrations import MigrateEvents
 from .mirrors import OF_MIRRORS
 from .operations import (
@@ -36,6 +36,7 @@ from .predictions import OF_PREDICTIONS
 from .replays import OF_REPLAYS
 from .session import EARLIER_PROGRAM, Session, Setup
 from .skew import MeasureSkew
+from .topics import OF_TOPICS
 from .upgrades import Upgrade, UpgradeStore
 from .watched_files import OF_SOURCES, Pause, Resume
 
@@ -47,8 +48,8 @@ AFTER_COMPARING = (Join, Train, TrainOnView, Promote, Certify, Upgrade)
 AT_THE_END = (Diff,) * 4 + (Rehash,) * 2
 """Those that look back over a whole run."""
 SOURCES_FROM = 1000
-"""Half of the seeds from this one on have a source, and all end with a retention. Those of CI are below it, since each
-wait for a source is slow. They have the operations of `_draw_corrections` and `ageing` only at their end."""
+"""Most seeds from this one on have a source, and all end with a retention. The fixed seeds are below it, since each
+wait for a source or a timer is slow. They have `_draw_corrections` and `OF_AGEING` only at their end."""
 DELAYED_VIEWS = ((), ("pay",), (), ("limits",), (), WRITTEN, ())
 """The remainder of a seed chooses the views whose created time, if they have one, is a delay."""
 GOVERNED_EVERY = 5
@@ -105,6 +106,11 @@ def explore(seed: int, steps: int) -> Run:
         can_mirror = getattr(setup, view).get("identity") != "row" and not os.environ.get(EARLIER_PROGRAM)
         if can_mirror and of_source.random() < 0.5:
             setup.source["changes"] = "mirror"
+    elif seed >= SOURCES_FROM and not os.environ.get(EARLIER_PROGRAM) and of_source.random() < 0.7:
+        view = of_source.choice(WRITTEN)
+        shape = Shape(**getattr(setup, view))
+        if shape.has_created and not shape.has_delay and shape.identity in (None, "id"):
+            setup.source = {"view": view, "changes": TOPIC_CHANGES[view]}
     return _run(setup, lambda session: enumerate(_draw(session, seed, random, of_source, steps)))
 
 
@@ -172,12 +178,15 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
     is_ageing = seed >= SOURCES_FROM and not session.is_earlier_release
     apart = BEFORE_COMPARING + AFTER_COMPARING + AT_THE_END + OF_SOURCES + OF_PREDICTIONS + OF_PARTS + AFTER_PARTS
     apart += (Correct, FillEvents, MeasureSkew, MigrateEvents, UpgradeStore, *OF_MIRRORS, *OF_REPLAYS, *OF_AGEING)
+    apart += OF_TIMERS + OF_TOPICS
     kinds = [kind for kind in OPERATIONS.values() if kind not in apart]
     weights = [kind.weight * random.choice([1, 1, 3]) for kind in kinds]
     longest_step = random.choice([1, 3, 6, 6])
     has_mirror = any(map(session.model.is_mirrored, WRITTEN))
     source_kinds = (*OF_MIRRORS, Pause, Resume) if has_mirror else OF_SOURCES
-    if not session.is_earlier_release:
+    if is_topic(session.setup.source):
+        source_kinds = (*OF_TOPICS, Pause, Resume)
+    elif not session.is_earlier_release:
         source_kinds += OF_REPLAYS
     if has_mirror:
         yield mirrors.MirrorFile.draw(session, of_source)
@@ -189,7 +198,7 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
             yield drawn
             yield from filter(None, (kind.draw(session, of_parts) for kind in OF_PARTS))
             if is_ageing and of_ageing.random() < 0.2:
-                yield of_ageing.choices(OF_AGEING, [2, 1, 2])[0].draw(session, of_ageing)
+                yield of_ageing.choices(OF_AGEING + OF_TIMERS, [4, 1, 3, 1, 1])[0].draw(session, of_ageing)
             while session.model.watch and of_source.random() < 0.55:
                 (kind,) = of_source.choices(source_kinds, [kind.weight for kind in source_kinds])
                 yield from filter(None, [kind.draw(session, of_source)])
@@ -245,7 +254,7 @@ def _run(setup: Setup, operations: Callable[[Session], Iterable[Numbered]]) -> R
                 for number, operation in operations(session):
                     run.operations.append((number, operation))
                     session.operation = number
-                    effects = [*operation.run(session), *mirrors.follow(session)]
+                    effects = [*operation.run(session), *mirrors.follow(session), *topics.follow(session)]
                     run.effects.update((type(operation).__name__, effect) for effect in effects)
                     if not isinstance(operation, OF_PREDICTIONS + OF_PARTS + AFTER_PARTS):
                         session.settled = comparisons.present_lookups(session)

@@ -8,16 +8,19 @@ from dataclasses import dataclass
 from pathlib import Path
 from unittest import mock
 
+import confluent_kafka
 import lineate
 import pyarrow as pa
 from lineate._times import to_us
-from program import serving
+from program import DEADLINE_S, serving
 
 from . import periods
-from .definitions import DAY_US, EMBEDDING, LATEST_REVISION, Shape, document, embedding
-from .model import History, Model, Row, View, Watch, WatchedFile, Write
+from .definitions import DAY_US, EMBEDDING, LATEST_REVISION, TOPIC, Shape, document, embedding, is_topic
+from .model import Change, History, Model, Row, View, Watch, WatchedFile, Write
 
 TIMESTAMP = pa.timestamp("us", "UTC")
+MOCK_BROKER = {"test.mock.num.brokers": 1, "log_level": 0}
+"""A producer with these settings runs its own broker on loopback."""
 EARLIER_PROGRAM = "LINEATE_MODEL_FROM"
 """The variable that names the program of release 0.13."""
 Time = int | str
@@ -34,7 +37,7 @@ class Setup:
     profile_table: str
     cache_bytes: str
     source: dict | None = None
-    """The `view` that watches files, its `known` and its `changes`."""
+    """The `view` that watches files or follows a topic, its `known` and its `changes`."""
     is_governed: bool = False
 
 
@@ -50,6 +53,9 @@ class Session:
         self.lake = directory / "lake"
         self.files: dict[str, WatchedFile] = {}
         """What is in `lake`. A restore does not change that."""
+        self.changes: list[Change] = []
+        """What is in the topic. A restore does not change that either."""
+        self.producer = confluent_kafka.Producer(MOCK_BROKER) if is_topic(setup.source) else None
         self.making = None
         """The training set in parts that is being made."""
         self.settled = 0
@@ -62,15 +68,13 @@ class Session:
         self._origin = time.time_ns() // 1000 - DAY_US // 2
         self._running = contextlib.ExitStack()
 
-    def start(self) -> None:
+    def start(self, **variables: str) -> None:
         """Starts a server for `data_dir`, and connects to it."""
         if self.is_earlier_release:
             self._running.enter_context(mock.patch.dict(os.environ, LINEATE_BIN=os.environ[EARLIER_PROGRAM]))
-        variables = {"LINEATE_CACHE_BYTES": self.setup.cache_bytes}
+        variables["LINEATE_CACHE_BYTES"] = self.setup.cache_bytes
         if self.setup.source:
-            (self.lake / "x").mkdir(parents=True, exist_ok=True)
-            lake = {"name": "lake", "projects": ["bank"], "url": self.lake.as_uri()}
-            (self.directory / "server.yaml").write_text(json.dumps({"connections": [lake]}))
+            (self.directory / "server.yaml").write_text(json.dumps({"connections": [self._prepare_connection()]}))
             variables["LINEATE_CONFIG"] = "server.yaml"
         server = serving(self.directory, self.data_dir, **variables)
         self.server = self._running.enter_context(server)
@@ -83,6 +87,14 @@ class Session:
             return self.report
 
         connection.follow = follow_and_keep
+
+    def _prepare_connection(self) -> dict:
+        """Creates the folder or the topic of the source, if it is missing."""
+        if self.producer is None:
+            (self.lake / "x").mkdir(parents=True, exist_ok=True)
+            return {"name": "lake", "projects": ["bank"], "url": self.lake.as_uri()}
+        (broker,) = self.producer.list_topics(TOPIC, timeout=DEADLINE_S).brokers.values()
+        return {"name": "broker", "projects": ["bank"], "kafka": f"{broker.host}:{broker.port}", "allow": [TOPIC]}
 
     def stop(self) -> None:
         """Stops the server, which must not have panicked."""

@@ -163,7 +163,7 @@ def new_loads(session: Session) -> dict[int, str]:
 def _follow(session: Session):
     """Lets the source and the model read what has changed, unless they are paused. Yields the effects."""
     model, watch = session.model, session.model.watch
-    if watch.is_paused or watch.changes == "mirror":
+    if watch.is_paused or watch.changes == "mirror" or session.producer is not None:
         return
     session.store.wait_for_source(watch.view, timeout=WAIT_S)
     rows, paths = [], []
