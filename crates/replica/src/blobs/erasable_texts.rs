@@ -40,6 +40,8 @@ struct Inner {
     /// Held by the task that writes the texts of all waiting ones.
     writing: tokio::sync::Mutex<()>,
     read: Mutex<LruCache<Hash, Arc<Texts>>>,
+    /// How often some packs were searched lately.
+    searches: Mutex<LruCache<Hash, usize>>,
 }
 
 /// The texts of a blob, by their commitments.
@@ -50,6 +52,8 @@ const BLOBS_IN_MEMORY: NonZero<usize> = NonZero::new(16).expect("invariant: 16 i
 
 /// A blob with so many texts may be a pack, in which a search is cheaper than hashing all texts for the cache.
 const SEARCHED_TEXTS: usize = 64;
+/// So many searches cost about as much as caching the pack. An erasure asks for each path in it.
+const SEARCHES_BEFORE_CACHING: usize = 32;
 
 /// The texts of one command that wait for the next blob.
 struct Waiting {
@@ -100,6 +104,7 @@ impl ErasableTexts {
             waiting: Mutex::default(),
             writing: tokio::sync::Mutex::default(),
             read: Mutex::new(LruCache::new(BLOBS_IN_MEMORY)),
+            searches: Mutex::new(LruCache::new(BLOBS_IN_MEMORY)),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -174,7 +179,9 @@ impl ErasableTexts {
             None => {
                 self.inner.blobs.prefer_intact(blob);
                 let bytes = self.read_bytes(blob)?;
-                if let Some(text) = search_pack(&bytes, commitment) {
+                if let Some(text) = search_pack(&bytes, commitment)
+                    && self.count_search(blob) < SEARCHES_BEFORE_CACHING
+                {
                     return Ok(text);
                 }
                 let texts = Arc::new(self.decode_blob(blob, &bytes)?.into_iter().map(named).collect());
@@ -185,6 +192,16 @@ impl ErasableTexts {
             .get(&commitment.0)
             .cloned()
             .ok_or_else(|| Error::Corrupt(format!("sealed text {commitment} in blob {blob} is damaged")))
+    }
+
+    /// Returns the number of recent searches in a pack, with this one. It starts again once the pack is cached.
+    fn count_search(&self, pack: &Hash) -> usize {
+        let mut searches = self.inner.searches.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = searches.pop(pack).unwrap_or(0) + 1;
+        if count < SEARCHES_BEFORE_CACHING {
+            searches.put(*pack, count);
+        }
+        count
     }
 
     /// Reads a blob from the disk, ignoring the cache. Returns the commitments of its intact texts.
