@@ -70,8 +70,7 @@ impl SourcesHandle<'_> {
         // Before the state is read, so that what an observation calls complete is in it.
         let observations = self.node.observations().lock().clone();
         let up_to = rejected::read_point(self.node).await?;
-        let mut all = self.without_counts(project, &observations);
-        all.retain(|status| view.is_none_or(|view| *view == status.view));
+        let mut all = self.without_counts(project, view, &observations);
         for status in &mut all {
             status.rejected = rejected::count(self.node, &status.project, &status.view, up_to).await?;
             if status.doubt.is_none() {
@@ -87,7 +86,7 @@ impl SourcesHandle<'_> {
             return Vec::new();
         }
         let observations = self.node.observations().lock().clone();
-        self.without_counts(None, &observations)
+        self.without_counts(None, None, &observations)
     }
 
     /// What is stored about the source of a view.
@@ -154,11 +153,13 @@ impl SourcesHandle<'_> {
     fn without_counts(
         self,
         project: Option<&Name>,
+        view: Option<&Name>,
         observations: &BTreeMap<(Name, Name), Observation>,
     ) -> Vec<SourceStatus> {
         let (now, leads) = (self.node.time().now(), self.node.health().log().leads);
         let meta = self.node.meta().read();
         let wanted = meta.catalog().sources().filter(|(of, _)| project.is_none_or(|project| project == *of));
+        let wanted = wanted.filter(|(_, source)| view.is_none_or(|view| *view == source.view));
         let status = |(project, source): (&Name, &Source)| {
             let stored = meta.source(project, &source.view)?;
             let observed = observations.get(&(project.clone(), source.view.clone())).filter(|_| leads);
