@@ -11,7 +11,7 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     panic::resume_unwind,
-    sync::{Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{Condvar, LazyLock, Mutex, MutexGuard, PoisonError},
     thread::{self, Scope, ScopedJoinHandle},
 };
 
@@ -146,7 +146,10 @@ impl SegmentPool {
 
     /// The usual number of threads that sort and write at a time.
     pub fn threads() -> usize {
-        thread::available_parallelism().map_or(1, usize::from).min(limits::LOAD_THREADS)
+        // Linux answers from several files, which is slow beside a small load.
+        static CORES: LazyLock<usize> =
+            LazyLock::new(|| thread::available_parallelism().map_or(1, usize::from));
+        (*CORES).min(limits::LOAD_THREADS)
     }
 
     /// Queues a sorter. Blocks while the others take too much memory.
