@@ -1,4 +1,4 @@
-"""Measures what work costs in an old store. It exits with 1 if a goal is missed.
+"""Measures what work costs in an old store. It exits with 1 if a goal is missed or a part fails.
 
     PYTHONPATH=python:python/tests .venv/bin/python benches/ageing.py target/release/lineate
 
@@ -13,22 +13,24 @@ import os
 import statistics
 import sys
 import tempfile
+import time
+import traceback
 import warnings
 from dataclasses import dataclass
 from pathlib import Path
 
 import lineate
+import program  # type: ignore[import-not-found]
 from ageing_plot import plot_svg
 from ageing_ratios import (
     LOGGED_A_ROUND,
-    grow_loads,
     measure_erasures,
     measure_governed_log,
     measure_loads,
     measure_quiet_sources,
 )
-from ageing_server import median_cost
-from ageing_years import AgeingStore
+from ageing_server import PATIENCE_S, median_cost
+from ageing_years import AgeingStore, WeekReport
 
 # Sweeps and retentions repeat every three and four weeks, so a mean of twelve has whole cycles of both.
 MEAN_WEEKS = 12
@@ -102,10 +104,21 @@ def run_years(directory: Path, options: argparse.Namespace) -> bool:
     store = AgeingStore(directory, options.retention_days, options.loads_a_day)
     store.create()
     weeks = []
-    for _ in range(options.weeks):
-        weeks.append(store.pass_week())
-        if store.weeks % MEAN_WEEKS == 0:
-            print(f"{store.weeks} of {options.weeks} weeks", file=sys.stderr)
+    try:
+        for _ in range(options.weeks):
+            weeks.append(store.pass_week())
+            if store.weeks % MEAN_WEEKS == 0:
+                print(f"{store.weeks} of {options.weeks} weeks", file=sys.stderr)
+    finally:
+        if weeks:
+            report_weeks(weeks, options)
+    rows = [[name, shown(cost.processor_ms)] for name, cost in store.release_model().items()]
+    print_table([f"a new model on day {weeks[-1].age_days:,}", "ms"], rows)
+    return True
+
+
+def report_weeks(weeks: list[WeekReport], options: argparse.Namespace) -> None:
+    """Writes the plot, and prints the growth."""
     ages = [week.age_days for week in weeks]
     series = {f"{name}, ms": [week.costs[name].processor_ms for week in weeks] for name in weeks[0].costs}
     series |= {name: [week.sizes[name] for week in weeks] for name in weeks[0].sizes}
@@ -113,26 +126,33 @@ def run_years(directory: Path, options: argparse.Namespace) -> bool:
     options.plot.write_text(plot_svg(ages, series, options.retention_days))
     print(f"The plot is in {options.plot}.", file=sys.stderr)
     print_growth(ages, series, options.retention_days)
-    rows = [[name, shown(cost.processor_ms)] for name, cost in store.release_model().items()]
-    print_table([f"a new model on day {ages[-1]:,}", "ms"], rows)
-    return True
 
 
 def run_loads(directory: Path, options: argparse.Namespace) -> bool:
     """A thousand loads against very many."""
-    directory.mkdir()
-    measured = []
-    for age, loads in (("young", FEW_LOADS), ("old", options.loads)):
-        grown = (options.keep or directory) / f"{loads}-loads-in-{options.versions}-versions"
-        grow_loads(grown, loads, options.versions)
-        measured.append(measure_loads(grown, directory / age, options.versions))
-    young, old = measured
+    young = dict(measure_loads(directory / "young", FEW_LOADS, options.versions, PATIENCE_S))
+    grown = (options.keep or directory) / f"loads-in-{options.versions}-versions"
+    old: dict[str, float] = {}
+    try:
+        for name, value in measure_loads(grown, options.loads, options.versions, 60 * options.growth_minutes):
+            old[name] = value
+            print(f"{name}: {shown(young[name])}, then {shown(value)}", file=sys.stderr)
+    finally:
+        all_met = print_loads(young, old)
+    if old["loads"] < options.loads:
+        print(f"MISSED: the store did not reach {options.loads:,} loads; raise --growth-minutes.\n", flush=True)
+        return False
+    return all_met
+
+
+def print_loads(young: dict[str, float], old: dict[str, float]) -> bool:
+    """Compares the figures that the old store has. Returns whether they meet their goals."""
     ratios: dict[str, float] = dict.fromkeys(["load, ms", "refresh, ms", "check, ms", "view's page, ms"], 2)
     limits = dict.fromkeys(["incomplete traces", "incomplete plans", "refused evidence"], 0)
     limits["evidence, MB"] = 20
     limits["trace, lines"] = SCREEN_LINES
-    figures = [ComparedFigure(name, young[name], old[name], ratios.get(name), limits.get(name)) for name in young]
-    return print_comparison(f"{FEW_LOADS:,} loads", f"{options.loads:,} loads", figures)
+    figures = [ComparedFigure(name, young[name], old[name], ratios.get(name), limits.get(name)) for name in old]
+    return print_comparison("young store", "old store", figures)
 
 
 def run_erasures(directory: Path, options: argparse.Namespace) -> bool:
@@ -171,18 +191,35 @@ def run_log(directory: Path, options: argparse.Namespace) -> bool:
 PARTS = {"years": run_years, "loads": run_loads, "erasures": run_erasures, "sources": run_sources, "log": run_log}
 
 
+def run_part(part: str, options: argparse.Namespace) -> bool:
+    """Returns whether it has met its goals. After a failure, it shows the end of each server's log."""
+    began = time.monotonic()
+    with tempfile.TemporaryDirectory() as directory:
+        try:
+            return PARTS[part](Path(directory, part), options)
+        except Exception:
+            traceback.print_exc()
+            for log in Path(directory).rglob("server.log"):
+                print(*log.read_text().splitlines()[-SCREEN_LINES:], sep="\n", file=sys.stderr)
+            print(f"FAILED: the part {part} did not end.\n", flush=True)
+            return False
+        finally:
+            print(f"The part {part} took {time.monotonic() - began:.0f} s.", file=sys.stderr)
+
+
 def main() -> None:
     """Runs the chosen parts, each with stores of its own."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("lineate", type=Path, help="a release build")
     parser.add_argument("--only", nargs="+", choices=PARTS, default=["years"])
     parser.add_argument("--plot", type=Path, default=Path("target/ageing.svg"), help="years: the SVG file to write")
-    parser.add_argument("--keep", type=Path, help="loads: keep the stores in this directory, and use them again")
+    parser.add_argument("--keep", type=Path, help="loads: keep the old store in this directory, and continue with it")
     for flag, default, meaning in (
         ("--weeks", 157, "years: the final age"),
         ("--retention-days", 400, "years: how long rows, predictions and reads are kept"),
         ("--loads-a-day", 2, "years: the files of a day"),
         ("--loads", 1_000_000, "loads: how many the old store has"),
+        ("--growth-minutes", 120, "loads: when to measure the old store even if it has fewer"),
         ("--versions", 20, "loads: how many versions of the view share them; fewer take longer"),
         ("--erasures", 500, "erasures: how many"),
         ("--result-days", 400, "sources: the days of results, with 201,600 rows each"),
@@ -192,11 +229,10 @@ def main() -> None:
     options = parser.parse_args()
     os.environ["LINEATE_BIN"] = str(options.lineate.resolve())
     warnings.simplefilter("ignore", lineate.DataWarning)
-    all_met = True
-    for part in options.only:
-        with tempfile.TemporaryDirectory() as directory:
-            all_met &= PARTS[part](Path(directory, part), options)
-    sys.exit(0 if all_met else 1)
+    # In an old store, a command or the end of a server can take longer than a test allows.
+    program.DEADLINE_S = PATIENCE_S
+    are_met = [run_part(part, options) for part in options.only]
+    sys.exit(0 if all(are_met) else 1)
 
 
 if __name__ == "__main__":

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import contextlib
 import datetime
+import itertools
 import json
+import secrets
 import sys
 import time
 from collections import defaultdict
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-import grpc
 import lineate as ln
 import numpy as np
 import pyarrow as pa
@@ -29,15 +31,15 @@ from ageing_server import (
     user_view,
 )
 
-# The helpers of the tests have no types, and are not on the path of mypy.
-from program import copied  # type: ignore[import-not-found]
-
 NOW = datetime.datetime.now(datetime.timezone.utc).replace(microsecond=0)
 REPEATS = 9
 # Enough for their mean to include compactions, and the packing of texts.
-MEASURED_LOADS = 400
-FILES_A_ROUND = 2_000
-UPLOAD_ATTEMPTS = 4
+MEASURED_LOADS = 256
+# Their median leaves out the one in which the server may store the state of many thousand earlier loads.
+MEASURED_ROUNDS = 3
+FILES_A_ROUND = 1_000
+# Fewer than the heavy requests that a server admits, because its own checks can be among these.
+LOADING_CLIENTS = 5
 SOURCES = 70
 # A source looks at its folder once in this time, and is checked twice.
 SOURCE_PERIOD_S = 60
@@ -46,35 +48,31 @@ LOGGED_AT_ONCE = 200
 LOGGED_A_ROUND = 65_536
 
 
-def grow_loads(directory: Path, loads: int, versions: int) -> None:
-    """Brings the view `sales` to a number of loads. It continues with a store that is there.
+def grow_loads(server: MeasuredServer, loads: int, versions: int, most_s: float) -> int:
+    """Brings the view `sales` to a number of loads, unless that takes too long. Returns how many the store has.
 
     A million files with rows would take more than an hour. So these files are empty, and each is a load in every live
     version of the view. The ledger and the state get all loads, but each history only gets its share of them.
     """
-    is_new = not (directory / "store").exists()
-    with measured_server(directory) as server:
-        if is_new:
-            define_versions(server, versions)
 
-        def load_empty_file(number: int) -> None:
-            for attempts_left in reversed(range(UPLOAD_ATTEMPTS)):
-                try:
-                    # The further column keeps the server from recognising an earlier file.
-                    return server.load("sales", f"{number}.csv", f"id,ts,x,unused{number}\n".encode())
-                except grpc.RpcError as error:
-                    # The server can close a connection after some thousand uploads.
-                    if error.code() != grpc.StatusCode.UNAVAILABLE or not attempts_left:
-                        raise
+    def load_empty_files(numbers: range) -> None:
+        # The further column keeps the server from recognising an earlier file.
+        files = ((f"{number}.csv", f"id,ts,x,unused{secrets.token_hex(8)}\n".encode()) for number in numbers)
+        server.load_unchecked("sales", files)
 
-        stored = server.count("system.loads")
-        numbers = range(stored, loads, versions)
-        with ThreadPoolExecutor(8) as pool:
-            for first in range(0, len(numbers), FILES_A_ROUND):
-                print(f"{numbers[first]:,} of {loads:,} loads", file=sys.stderr)
-                list(pool.map(load_empty_file, numbers[first : first + FILES_A_ROUND]))
-        assert server.count("system.loads") >= loads
-        server.wait_until_idle(2)
+    began = time.monotonic()
+    stored = server.count("system.loads")
+    with ThreadPoolExecutor(LOADING_CLIENTS) as pool:
+        while stored < loads and time.monotonic() - began < most_s:
+            numbers = range(stored, loads, versions)[:FILES_A_ROUND]
+            before = server.records()
+            list(pool.map(load_empty_files, [numbers[client::LOADING_CLIENTS] for client in range(LOADING_CLIENTS)]))
+            # A load and its file have a record each.
+            added = (server.records() - before) // 2
+            assert added, "the server refuses the loads"
+            stored += added
+            print(f"{stored:,} of {loads:,} loads after {time.monotonic() - began:.0f} s", file=sys.stderr)
+    return server.count("system.loads")
 
 
 def define_versions(server: MeasuredServer, versions: int) -> None:
@@ -90,72 +88,80 @@ def define_versions(server: MeasuredServer, versions: int) -> None:
     server.load("rare", "prices.csv", csv_file(range(10), NOW - DAY))
 
 
-def measure_loads(grown: Path, scratch: Path, versions: int) -> dict[str, float]:
-    """Measures a copy of a store from `grow_loads`, with a live model that was made from all its loads."""
-    view = f"sales@v{versions}"
-    # The new rows must be within the window of the query, however long the store took to grow.
-    hour_ago = datetime.datetime.now(datetime.timezone.utc).replace(microsecond=0) - HOUR
-    with measured_server(copied(grown, scratch)) as server:
+def measure_loads(directory: Path, loads: int, versions: int, growth_s: float) -> Iterator[tuple[str, float]]:
+    """Grows a new or kept store, and yields its figures with a live model that was made from all its loads.
+
+    The server that has grown it is also measured, because a new one would first scrub all files for minutes.
+    """
+    is_new = not (directory / "store").exists()
+    with measured_server(directory) as server:
+        if is_new:
+            define_versions(server, versions)
+        yield "loads", grow_loads(server, loads, versions, growth_s)
         server.wait_for_scrubber()
-        figures = {
-            "ledger records": server.records(),
-            "files": files_and_bytes(scratch / "store")[0],
-            "memory, MB": server.memory_bytes() / 1e6,
-            "start, ms": server.start_ms,
-            "training set and model, ms": server.cost(
-                lambda: server.promote(server.train(range(10), NOW))
-            ).processor_ms,
-        }
+        yield "ledger records", server.records()
+        yield "files", files_and_bytes(directory / "store")[0]
+        yield "memory after loading, MB", server.memory_bytes() / 1e6
+        yield from measure_daily_work(server, f"sales@v{versions}")
+        yield from measure_lineage(server)
+    with measured_server(directory) as server:
+        yield "start, ms", server.start_ms
+        yield "memory after a start, MB", server.memory_bytes() / 1e6
 
-        def load_row(number: int) -> None:
-            at = hour_ago + datetime.timedelta(seconds=number)
+
+def measure_daily_work(server: MeasuredServer, view: str) -> Iterator[tuple[str, float]]:
+    """Puts a model into production, and measures the work that must not depend on the number of loads."""
+    # The labels must follow all loads, and the new rows must be within the window of the query.
+    now = datetime.datetime.now(datetime.timezone.utc)
+    yield "training set and model, ms", server.cost(lambda: server.promote(server.train(range(10), now))).processor_ms
+    server.wait_until_idle(1.5)
+    numbers = itertools.count()
+
+    def load_rows(loads: int, quiet_s: float) -> None:
+        for number in itertools.islice(numbers, loads):
+            at = now - HOUR + datetime.timedelta(seconds=number)
             server.load(view, f"row{number}.csv", csv_file([number % 10], at))
+        server.wait_until_idle(quiet_s)
 
-        def load_rows() -> None:
-            for number in range(MEASURED_LOADS):
-                load_row(number)
-            server.wait_until_idle(1.5)
-
-        figures["load, ms"] = server.cost(load_rows).processor_ms / MEASURED_LOADS
-        costs = defaultdict(list)
-        for repeat in range(REPEATS):
-            # After a new load, no answer can come from a cache.
-            load_row(MEASURED_LOADS + repeat)
-            server.wait_until_idle()
-            costs["refresh, ms"].append(server.cost(server.store.refresh, "peak"))
-            costs["check, ms"].append(server.cost(server.store.check, "view:sales"))
-            costs["view's page, ms"].append(server.cost(server.page, "/node?name=view:sales"))
-        figures |= {name: median_cost(each).processor_ms for name, each in costs.items()}
-        return figures | measure_lineage(server)
+    rounds = [server.cost(load_rows, MEASURED_LOADS, 1.5) for _ in range(MEASURED_ROUNDS)]
+    yield "load, ms", median_cost(rounds).processor_ms / MEASURED_LOADS
+    costs = defaultdict(list)
+    for _ in range(REPEATS):
+        # After a new load, no answer can come from a cache.
+        load_rows(1, 0.05)
+        costs["refresh, ms"].append(server.cost(server.store.refresh, "peak"))
+        costs["check, ms"].append(server.cost(server.store.check, "view:sales"))
+        costs["view's page, ms"].append(server.cost(server.page, "/node?name=view:sales"))
+    for name, each in costs.items():
+        yield name, median_cost(each).processor_ms
 
 
-def measure_lineage(server: MeasuredServer) -> dict[str, float]:
-    """Measures the answers about the model of `measure_loads`, and counts those that are refused or incomplete."""
-    figures: dict[str, float] = {}
-    answers: dict[str, str] = {}
+def measure_lineage(server: MeasuredServer) -> Iterator[tuple[str, float]]:
+    """Measures the answers about the live model, and counts those that are refused or incomplete."""
+    answers: list[str] = []
 
-    def ask(name: str, line: str) -> None:
+    def ask(line: str) -> None:
         run = server.server.client.run(*line.split())
         print(run.stderr, end="", file=sys.stderr)
-        if run.code == 0:
-            answers[name] = run.stdout
+        answers.append(run.stdout if run.code == 0 else "")
 
-    for name, line in {
-        "trace": "trace model:risk@v1",
-        "erase --plan": "erase --entity user=5 --plan --format json",
-        "evidence": "evidence model:risk@v1 --output risk.zip",
-    }.items():
-        figures[f"{name}, ms"] = server.cost(ask, name, line).processor_ms
-    trace = answers.get("trace", "")
-    plan = json.loads(answers.get("erase --plan", "{}"))
-    has_evidence = "evidence" in answers
-    return figures | {
-        "trace, lines": len(trace.splitlines()),
-        "incomplete traces": "not complete" in trace or "prices.csv" not in trace,
-        "incomplete plans": not plan.get("models") or bool(plan["incomplete"]),
-        "refused evidence": not has_evidence,
-        "evidence, MB": (server.directory / "risk.zip").stat().st_size / 1e6 if has_evidence else 0,
-    }
+    archive = server.directory / "risk.zip"
+    archive.unlink(missing_ok=True)
+    yield "evidence, ms", server.cost(ask, f"evidence model:risk@production --output {archive.name}").processor_ms
+    has_evidence = bool(answers.pop())
+    yield "refused evidence", not has_evidence
+    yield "evidence, MB", archive.stat().st_size / 1e6 if has_evidence else 0
+
+    yield "trace, ms", server.cost(ask, "trace model:risk@production").processor_ms
+    trace = answers.pop()
+    yield "trace, lines", len(trace.splitlines())
+    yield "incomplete traces", "not complete" in trace or "prices.csv" not in trace
+
+    # Only the first plan after a start searches all paths.
+    for name in ("first erase --plan, ms", "next erase --plan, ms"):
+        yield name, server.cost(ask, "erase --entity user=5 --plan --format json").processor_ms
+    plans = [json.loads(answer or "{}") for answer in answers]
+    yield "incomplete plans", sum(not plan.get("models") or bool(plan["incomplete"]) for plan in plans)
 
 
 @dataclass(frozen=True)
@@ -180,6 +186,8 @@ def measure_erasures(directory: Path, erasures: int, loads: int) -> list[Erasure
             before = server.records()
             cost = server.cost(server.command, f"erase --entity user={user} --order ticket --yes")
             reports.append(ErasureReport(cost, server.records() - before))
+            if len(reports) % 50 == 0:
+                print(f"erasure {len(reports)} of {erasures}: {cost.processor_ms:.0f} ms", file=sys.stderr)
         assert server.count("sales__history") == loads * (len(users) - erasures)
     return reports
 
@@ -195,26 +203,40 @@ def measure_quiet_sources(directory: Path, days: int) -> float:
     # Only without this protection may a caller write the results of the past.
     (directory / "server.yaml").write_text(json.dumps({"connections": [connection], "protect_records": False}))
     with measured_server(directory, LINEATE_CONFIG="server.yaml") as server:
+        # This defines the view of results. The sources come later, because their checks would read it after each push.
+        server.apply(user_view("checked", fresh="10d"))
+        push_results(server, names, days)
         views = [user_view(name, source={"connection": "lake", "files": f"{name}/*.csv"}) for name in names]
         server.apply(ln.Service("risk", views))
         for name in names:
             server.store.wait_for_source(name)
         server.promote(server.train([1], NOW))
-        rows = SOURCES * RESULTS_A_DAY
-        for days_ago in range(days, 0, -1):
-            times_us = int((NOW - days_ago * DAY).timestamp()) * 10**6 + np.arange(rows) * (86_400 * 10**6 // rows)
-            results = {
-                "check": [f"source:{name}" for name in names] * RESULTS_A_DAY,
-                "column": pa.repeat("", rows),
-                "state": pa.repeat("passed", rows),
-                "checked_at": pa.array(times_us, pa.timestamp("us", "UTC")),
-            }
-            server.store.push("check_results", pa.table(results), allow_absent=True)
+        # The first round of checks reads all results.
+        server.wait_for_scrubber()
+        time.sleep(SOURCE_PERIOD_S / 2)
         server.wait_until_idle(1)
-        # The first round of checks reads the new results, and the scrubber runs.
-        time.sleep(SOURCE_PERIOD_S * 3 / 4)
-        server.wait_until_idle(1)
-        return server.cost(time.sleep, SOURCE_PERIOD_S).processor_ms / (SOURCE_PERIOD_S * 1e3) * 100
+        began = datetime.datetime.now(datetime.timezone.utc)
+        cost = server.cost(time.sleep, SOURCE_PERIOD_S)
+        passed = server.count(f"check_results__history WHERE checked_at > '{began.isoformat()}' AND state = 'passed'")
+        assert passed >= SOURCES, f"only {passed} checks have passed meanwhile"
+        return cost.processor_ms / (SOURCE_PERIOD_S * 1e3) * 100
+
+
+def push_results(server: MeasuredServer, sources: list[str], days: int) -> None:
+    """Writes what the checks of some sources would have left in the past days."""
+    rows = len(sources) * RESULTS_A_DAY
+    results = {
+        "check": pa.array([f"source:{name}" for name in sources] * RESULTS_A_DAY),
+        "column": pa.repeat("", rows),
+        "state": pa.repeat("passed", rows),
+    }
+    for days_ago in range(days, 0, -1):
+        times_us = int((NOW - days_ago * DAY).timestamp()) * 10**6 + np.arange(rows) * (86_400 * 10**6 // rows)
+        results["checked_at"] = pa.array(times_us, pa.timestamp("us", "UTC"))
+        server.store.push("check_results", pa.table(results), allow_absent=True)
+        if days_ago % 50 == 0:
+            print(f"{days - days_ago} of {days} days of results", file=sys.stderr)
+    server.wait_until_idle(1)
 
 
 def measure_governed_log(directory: Path, rounds: int) -> list[OperationCost]:

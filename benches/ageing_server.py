@@ -6,6 +6,7 @@ import contextlib
 import datetime
 import http.client
 import os
+import re
 import statistics
 import subprocess
 import time
@@ -29,6 +30,7 @@ PATIENCE_S = 600
 IDLE_BYTES = 4_096
 # A server reads all its files once, from ten seconds after its start.
 SCRUBBER_START_S = 11
+SCRUBBED_BYTES_A_SECOND = 4 * 1024 * 1024
 # Without a further thread for each stream, the client leaves more of the machine to the server.
 CHANNEL_OPTIONS = [("grpc.enable_http_proxy", 0), ("SingleThreadedUnaryStream", 1)]
 
@@ -86,6 +88,8 @@ class MeasuredServer:
     directory: Path
     start_ms: float
     """The processor time until it listened."""
+    listening_since: float
+    """By `time.monotonic`."""
 
     def apply(self, *definitions: Any) -> None:
         """Applies definitions without a question."""
@@ -116,6 +120,23 @@ class MeasuredServer:
         request = _wire.IngestRequest(view=view)
         request.files.add(upload_id=upload.upload_id, name=name, hash=upload.hash)
         list(self.channel.unary_stream("/lineate.v1.Store/Ingest")(request.SerializeToString()))
+
+    def load_unchecked(self, view: str, files: Iterable[tuple[str, bytes]]) -> None:
+        """Like `load` for each name and content. It skips progress and results, so count the loads afterwards."""
+        with contextlib.closing(http.client.HTTPConnection(self.server.address, timeout=PATIENCE_S)) as connection:
+
+            def call(method: str, message: bytes) -> bytes:
+                # A message of gRPC follows a byte of flags, and four with its length.
+                body = len(message).to_bytes(5, "big") + message
+                connection.request("POST", f"/lineate.v1.Store/{method}", body, {"content-type": "application/grpc"})
+                return connection.getresponse().read()[5:]
+
+            for name, content in files:
+                chunk = _wire.UploadRequest(chunk=content, last=True).SerializeToString()
+                upload = _wire.UploadReply.FromString(call("Upload", chunk))
+                request = _wire.IngestRequest(view=view)
+                request.files.add(upload_id=upload.upload_id, name=name, hash=upload.hash)
+                call("Ingest", request.SerializeToString())
 
     def train(self, users: Iterable[int], at: datetime.datetime) -> ln.TrainingSet:
         """Makes the next version of the training set `labels` from the service `risk`."""
@@ -159,8 +180,14 @@ class MeasuredServer:
 
     def wait_for_scrubber(self) -> None:
         """Keeps the daily search for damaged files out of the measurements that follow."""
-        time.sleep(SCRUBBER_START_S)
-        self.wait_until_idle(1)
+        deadline = time.monotonic() + PATIENCE_S
+        while time.monotonic() < deadline:
+            self.wait_until_idle(1)
+            # It reads the log at once, and then sleeps for as long as its pace demands.
+            (scrubbed,) = re.findall(rb"^lineate_scrubbed_bytes_total\S* (\S+)", self.page("/metrics"), re.MULTILINE)
+            if time.monotonic() - self.listening_since > SCRUBBER_START_S + float(scrubbed) / SCRUBBED_BYTES_A_SECOND:
+                return
+        raise TimeoutError("the server's scrubber does not end")
 
     def _moved_bytes(self) -> int:
         return self._counter("io", "rchar") + self._counter("io", "wchar")
@@ -193,7 +220,7 @@ def measured_server(directory: Path, **variables: str) -> Iterator[MeasuredServe
         start_ms = processor_ms(server.process.pid)
         channel = grpc.insecure_channel(server.address, CHANNEL_OPTIONS)
         with channel, ln.connect(server.address) as store:
-            yield MeasuredServer(server, store, channel, directory, start_ms)
+            yield MeasuredServer(server, store, channel, directory, start_ms, time.monotonic())
 
 
 def server_at(directory: Path, now: datetime.datetime) -> contextlib.AbstractContextManager[MeasuredServer]:

@@ -17,6 +17,20 @@ def test_an_erasure_adds_few_records_for_many_loads(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
+def test_a_plan_to_erase_does_not_read_a_pack_again_for_each_path(tmp_path: Path) -> None:
+    ratios = module_of(ROOT / "benches/ageing_ratios.py")
+    with ratios.measured_server(tmp_path) as server:
+        server.apply(ratios.user_view("sales"))
+        # One after the other, so that each has a file of texts to pack.
+        server.load_unchecked("sales", ((f"{n}.csv", f"id,ts,x,unused{n}\n".encode()) for n in range(140)))
+        assert server.count("system.loads") == 140
+        server.wait_until_idle(1.5)
+        server.wait_for_scrubber()
+        # The pack has about 30 KB.
+        assert server.cost(server.command, "erase --entity user=5 --plan").read_bytes < 2_000_000
+
+
+@pytest.mark.long
 def test_a_governed_log_does_not_read_its_earlier_predictions(tmp_path: Path) -> None:
     new, *later = module_of(ROOT / "benches/ageing_ratios.py").measure_governed_log(tmp_path, rounds=4)
     assert all(cost.read_bytes <= new.read_bytes + NOISE_BYTES for cost in later), (new, later)
