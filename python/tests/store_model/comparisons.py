@@ -407,7 +407,8 @@ def table(session: Session, view: View, suffix: str, point: Point) -> None:
         dated = [delays.in_delta_table(view, row, point.snapshot) for row in answers.history(view, point.snapshot)]
         rows = shown(view, dated, as_history=True)
     else:
-        rows = shown(view, answers.events(view, point) if suffix else answers.current(view, point))
+        counting = answers.events(view, point) if suffix else answers.current(view, point)
+        rows = shown(view, [delays.in_delta_table(view, row, point.snapshot) for row in counting])
     statement = f'SELECT {columns} FROM "{view.reference}{suffix}"'
     if point.snapshot != answers.NEWEST:
         statement += f" FOR SYSTEM_TIME AS OF '{from_us(point.snapshot).isoformat()}'"
