@@ -49,6 +49,20 @@ def test_the_last_row_of_a_load_in_several_parts_meets_the_first(store, identity
         assert not notices
 
 
+@pytest.mark.long
+@pytest.mark.parametrize(("identity", "lost"), [(None, 7), (["n"], 4)])
+def test_the_repeats_of_several_bucket_ranges_add_up(store, identity, lost):
+    define(store, {"n": "int64", "text": "string"}, identity=identity)
+    # Each key is in a bucket range of its own, and its 80 MB do not fit into one segment.
+    random = np.random.default_rng(0)
+    texts = [random.bytes(5_000).hex() for _ in range(8_000)]
+    first = [pd.DataFrame({"id": key, "ts": after(range(8_000)), "n": 0, "text": texts}) for key in (1, 2, 3)]
+    last = {"id": [1, 2, 2, 3, 3, 3, 3], "ts": after(range(7)), "n": [0, 0, 1, 0, 0, 1, 1], "text": "again"}
+    notices = load(store, **pd.concat([*first, pd.DataFrame(last)], ignore_index=True))
+    assert f"{lost} rows have the same key and times as a later row of this load that was sorted separately" in notices
+    assert store.sql("SELECT count(*) AS n FROM pay__events").to_arrow().to_pylist() == [{"n": 24_007 - lost}]
+
+
 @pytest.mark.parametrize("identity", [None, ["n"]])
 @pytest.mark.parametrize("rows", [40, 900])
 def test_the_count_of_losing_rows_equals_that_of_pandas(store, identity, rows):
