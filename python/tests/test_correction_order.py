@@ -199,6 +199,7 @@ def test_ad_hoc_queries_of_current_rows_date_corrections(store, suffix):
     for _ in range(2):
         assert values(f"SELECT known_at FROM {table} WHERE id = 1") == committed
         assert values(f"SELECT max(known_at) FROM {table}") == committed
+        assert sorted(values(f"SELECT id, known_at FROM {table}")) == list(range(20_000))
         assert values(f"SELECT id FROM {table} WHERE known_at > '{LABELLED.isoformat()}'") == [1]
         labels = f"(SELECT unnest([1, 2]) AS id, TIMESTAMPTZ '{LABELLED.isoformat()}' AS asked) l"
         assert values(f"SELECT l.id FROM {labels} JOIN {table} v ON v.id = l.id AND known_at <= asked") == [2]
@@ -419,6 +420,16 @@ def test_an_edited_correction_that_is_held_or_sourced_counts_from_its_write(stor
         store.wait_for_source(name, timeout=60)
     assert store.get(f"of_{name}", {"id": 1}, at=before, mode="known")[0][f"{name}__amount"] == 20
     assert then_and_now(store, name) == [10, 30]
+
+
+def test_a_stated_time_between_two_commits_is_kept(store):
+    define(store, "between")
+    for amount in (10, 20, 30):
+        store.push("between", row(1, amount))
+    shown = store.sql("SELECT known_at FROM between__history WHERE amount = 20").to_pandas().known_at[0]
+    stated = shown + pd.Timedelta(microseconds=1)
+    store.push("between", row(1, 40, known_at=stated))
+    assert store.sql("SELECT known_at FROM between__events").to_pandas().known_at.tolist() == [stated]
 
 
 def test_a_history_that_is_pushed_back_keeps_its_order(store):

@@ -156,11 +156,24 @@ impl Source for ViewSource {
     }
 
     fn read_pieces(&self, part: &Part, _: Option<RecordBatch>, take: &mut TakePiece<'_>) -> Result<()> {
-        if self.wanted.keys.is_none() && part.limit.is_none() && !self.needs_dating()? {
+        if self.wanted.keys.is_none() && part.limit.is_none() {
             let (rows, current) = (self.open()?, &self.session.served.current_rows);
             if let Some(steps) = rows.mark_current(current, part.buckets(self.parts)) {
                 for step in steps {
-                    self.take_step(&rows, step?, part, take)?;
+                    let (buckets, mut marked) = step?;
+                    if self.needs_dating()? {
+                        rows.read_marked_late_changes(
+                            &buckets,
+                            &mut marked,
+                            &self.columns,
+                            BATCH_ROWS,
+                            &mut |batch| {
+                                self.session.scanned.add(batch.num_rows());
+                                take(Piece::Rows(batch))
+                            },
+                        )?;
+                    }
+                    self.take_step(&rows, marked, part, take)?;
                 }
                 return Ok(());
             }
@@ -169,11 +182,12 @@ impl Source for ViewSource {
     }
 
     fn segments(&self) -> Result<Option<(SchemaRef, Segments)>> {
-        if self.wanted.keys.is_some() || self.events_at.is_some() || self.needs_dating()? {
+        if self.wanted.keys.is_some() || self.events_at.is_some() {
             return Ok(None);
         }
         let (rows, are_whole) = (self.open()?, self.wanted.versions == WantedVersions::All);
         let found = match are_whole {
+            true if self.needs_dating()? => None,
             true => Some(rows.whole_segments(&self.columns)?),
             false => rows.marked_segments(&self.columns)?,
         };

@@ -16,6 +16,8 @@ use crate::Result;
 
 /// The stored form of some columns, and segments with their places.
 type StoredSegments = (SchemaRef, Vec<(usize, SegmentInfo)>);
+/// Some buckets, and their wanted rows in each run.
+type MarkedStep = (Range<u16>, Vec<MarkedRows>);
 
 impl ViewRows {
     /// Finds the wanted rows of a range of buckets, in steps. Each step has the rows of every run, for [`Self::read_marked`]. Returns
@@ -25,7 +27,7 @@ impl ViewRows {
         &'a self,
         current: &'a CurrentRows,
         buckets: Range<u16>,
-    ) -> Option<impl Iterator<Item = Result<Vec<MarkedRows>>> + 'a> {
+    ) -> Option<impl Iterator<Item = Result<MarkedStep>> + 'a> {
         let (at, width) = (self.marked_at()?, self.step_buckets());
         let steps = (0..limits::BUCKETS).step_by(usize::from(width));
         let steps = steps.map(move |start| start.max(buckets.start)..(start + width).min(buckets.end));
@@ -50,18 +52,31 @@ impl ViewRows {
     pub fn read_marked(
         &self,
         place: usize,
-        mut marked: MarkedRows,
+        marked: MarkedRows,
         columns: &[usize],
         batch_rows: usize,
         take: &mut dyn FnMut(RecordBatch) -> Result<()>,
     ) -> Result<()> {
         let columns = ShownColumns::new(&self.view, columns, self.visibility.corrections.clone())?;
-        let take = |batch: &RecordBatch| take(columns.show(batch)?);
+        self.read_marked_stored(place, marked, &columns.stored, batch_rows, |batch| {
+            take(columns.show(batch)?)
+        })
+    }
+
+    /// As [`Self::read_marked`], in columns as they are stored.
+    pub(super) fn read_marked_stored(
+        &self,
+        place: usize,
+        mut marked: MarkedRows,
+        stored: &SchemaRef,
+        batch_rows: usize,
+        take: impl FnMut(&RecordBatch) -> Result<()>,
+    ) -> Result<()> {
         match self.segments.get(place) {
-            Some(segment) => marked.read(segment, &columns.stored, batch_rows, take),
+            Some(segment) => marked.read(segment, stored, batch_rows, take),
             None => {
                 let run = self.runs.get(place).expect("invariant: there are marks for each run");
-                marked.gather(run.as_ref(), &columns.stored, batch_rows, take)
+                marked.gather(run.as_ref(), stored, batch_rows, take)
             }
         }
     }
@@ -83,15 +98,11 @@ impl ViewRows {
         1 << (STEP_ROWS / rows_per_bucket).clamp(1, u64::from(most)).ilog2()
     }
 
-    fn mark_step(
-        &self,
-        current: &CurrentRows,
-        buckets: Range<u16>,
-        at: TimestampUs,
-    ) -> Result<Vec<MarkedRows>> {
+    fn mark_step(&self, current: &CurrentRows, buckets: Range<u16>, at: TimestampUs) -> Result<MarkedStep> {
         let (order, visibility, event_times) = (RowOrder::of(&self.view), &self.visibility, self.event_times);
         let segments: Vec<&Segment> = self.segments.iter().map(|segment| &**segment).collect();
         let others: Vec<&dyn RowSource> = self.in_memory.iter().map(|run| &**run as &dyn RowSource).collect();
-        Ok(current.find(&Search { buckets, order, at, visibility, event_times }, &segments, &others)?)
+        let search = Search { buckets: buckets.clone(), order, at, visibility, event_times };
+        Ok((buckets, current.find(&search, &segments, &others)?))
     }
 }

@@ -4,11 +4,11 @@ use std::{ops::Range, sync::Arc};
 
 use arrow::{
     array::{ArrayRef, AsArray, RecordBatch, TimestampMicrosecondArray},
-    datatypes::TimestampMicrosecondType,
+    datatypes::{SchemaRef, TimestampMicrosecondType},
 };
 use lineate_segment::{
     late_changes::LateChanges,
-    merge::{Scan, ScannedKeys},
+    merge::{MarkedRows, Scan, ScannedKeys},
     run::RowSource,
     schema::ViewSchema,
     versions::has_late_changes,
@@ -21,6 +21,44 @@ use crate::{
     Result,
     read::{history::ShownColumns, pending::ranks_of},
 };
+
+/// Some columns of a Delta or SQL table.
+struct DatedColumns {
+    shown: ShownColumns,
+    /// The view with only the wanted features.
+    schema: ViewSchema,
+    /// What must be read: its columns and the ranks.
+    stored: SchemaRef,
+    /// The positions of the shown columns in `stored`.
+    positions: Vec<usize>,
+}
+
+impl DatedColumns {
+    fn new(rows: &ViewRows, columns: &[usize]) -> Result<Self> {
+        let shown = ShownColumns::new(&rows.view, columns, rows.visibility.corrections.clone())?;
+        let mut narrow = ViewDefinition::clone(&rows.view);
+        narrow.features.retain(|feature| shown.stored.column_with_name(feature.column.as_str()).is_some());
+        let schema = ViewSchema::of(&narrow);
+        let stored = schema.stored(true);
+        let mut positions = Vec::with_capacity(columns.len());
+        for field in shown.stored.fields() {
+            positions.push(stored.index_of(field.name())?);
+        }
+        Ok(Self { shown, schema, stored, positions })
+    }
+
+    fn show(&self, batch: &RecordBatch, late: &LateChanges) -> Result<RecordBatch> {
+        let mut dated = batch.columns().to_vec();
+        if let Some(created) = self.schema.created_time() {
+            let known: TimestampMicrosecondArray = ranks_of(batch, &self.schema)
+                .iter()
+                .map(|rank| late.time_in_table(rank).map(|time| time.0))
+                .collect();
+            dated[created] = Arc::new(known.with_timezone("UTC"));
+        }
+        self.shown.show(&RecordBatch::try_new(batch.schema(), dated)?.project(&self.positions)?)
+    }
+}
 
 impl ViewRows {
     /// Like [`Self::read`], but late changes have the created time from which they count. Internal.
@@ -83,18 +121,7 @@ impl ViewRows {
         mut limit: Option<usize>,
         take: &mut dyn FnMut(RecordBatch) -> Result<()>,
     ) -> Result<()> {
-        // Read the ranks, and only the wanted features.
-        let shown = ShownColumns::new(&self.view, columns, self.visibility.corrections.clone())?;
-        let mut narrow = ViewDefinition::clone(&self.view);
-        narrow.features.retain(|feature| shown.stored.column_with_name(feature.column.as_str()).is_some());
-        let schema = ViewSchema::of(&narrow);
-        let Some(created) = schema.created_time() else { return self.read(buckets, columns, limit, take) };
-        let stored = schema.stored(true);
-        let mut positions = Vec::with_capacity(columns.len());
-        for field in shown.stored.fields() {
-            positions.push(stored.index_of(field.name())?);
-        }
-
+        let columns = DatedColumns::new(self, columns)?;
         // Listed keys are read at once, whatever their buckets.
         let steps: Vec<Range<u16>> =
             if self.keys.is_some() { vec![buckets] } else { whole.steps(buckets, limit).collect() };
@@ -104,17 +131,42 @@ impl ViewRows {
             }
             let late = whole.late_changes_in(&step)?;
             let mut taken: usize = 0;
-            self.read_stored(step, &stored, limit, |batch| {
+            self.read_stored(step, &columns.stored, limit, |batch| {
                 taken += batch.num_rows();
-                let known: TimestampMicrosecondArray = ranks_of(batch, &schema)
-                    .iter()
-                    .map(|rank| late.time_in_table(rank).map(|time| time.0))
-                    .collect();
-                let mut dated = batch.columns().to_vec();
-                dated[created] = Arc::new(known.with_timezone("UTC"));
-                take(shown.show(&RecordBatch::try_new(batch.schema(), dated)?.project(&positions)?)?)
+                take(columns.show(batch, &late)?)
             })?;
             limit = limit.map(|rows| rows.saturating_sub(taken));
+        }
+        Ok(())
+    }
+
+    /// Takes a step of [`Self::mark_current`]. Reads the runs that may have late changes as [`Self::read_for_table`] does, and removes their
+    /// marks. The rows that stay marked have the right times as they are stored. Internal.
+    ///
+    /// # Errors
+    /// Those of [`Self::read`].
+    #[doc(hidden)]
+    pub fn read_marked_late_changes(
+        &self,
+        buckets: &Range<u16>,
+        step: &mut [MarkedRows],
+        columns: &[usize],
+        batch_rows: usize,
+        take: &mut dyn FnMut(RecordBatch) -> Result<()>,
+    ) -> Result<()> {
+        let late = self.late_changes_in(buckets)?;
+        let columns = DatedColumns::new(self, columns)?;
+        for (place, marked) in step.iter_mut().enumerate().filter(|(_, marked)| !marked.marks.is_empty()) {
+            let commits = self.segments.get(place).and_then(|segment| segment.info().commit_times());
+            if late
+                .ranks()
+                .any(|rank| commits.is_none_or(|times| (times.min..=times.max).contains(&rank.commit_time)))
+            {
+                let all = marked.split_to(usize::MAX);
+                self.read_marked_stored(place, all, &columns.stored, batch_rows, |batch| {
+                    take(columns.show(batch, &late)?)
+                })?;
+            }
         }
         Ok(())
     }

@@ -276,6 +276,21 @@ impl OpenRun {
         self.unsorted.last()
     }
 
+    /// Returns the last commit time of a row that is not after `up_to`. Takes logarithmic time. Internal.
+    #[doc(hidden)]
+    pub fn last_commit_up_to(&self, up_to: TimestampUs) -> Option<TimestampUs> {
+        let mut rows: Range<u32> = 0..self.rows() as u32;
+        while !rows.is_empty() {
+            let middle = rows.start.midpoint(rows.end);
+            if self.unsorted.rank(middle).commit_time <= up_to {
+                rows.start = middle + 1;
+            } else {
+                rows.end = middle;
+            }
+        }
+        Some(self.unsorted.rank(rows.start.checked_sub(1)?).commit_time)
+    }
+
     /// Checks that rows with this first commit time and ordinal can be appended.
     fn check_begins(&self, commit_time: TimestampUs, ordinal: u32) -> Result<()> {
         if let Some((last_time, last_ordinal)) = self.last()

@@ -85,31 +85,39 @@ impl CorrectionDates {
         self.with_created_times(rows, &restored)
     }
 
-    /// Returns the rows whose event time and stated time lie within the event times and commits of a run. Fresh events do not.
+    /// Returns the rows that state a commit of a run in memory, or whose times lie within the event times and commits of a segment.
     fn stated_within_commits(&self, replica: &Replica, rows: &RecordBatch) -> Vec<PastRow> {
         let mut stated: Vec<PastRow> = self
             .past_rows(rows, TimestampUs::MAX)
             .filter(|row| is_beyond(self.delay, row.event_time, row.created))
             .collect();
         let Some(period) = period_of(&stated) else { return stated };
-        let mut runs: Vec<(TimeRange, TimeRange)> = Vec::new();
+        let clock = replica.commands.clock_corrections();
+        let mut segments: Vec<(TimeRange, TimeRange)> = Vec::new();
+        let mut unsealed_commits: HashSet<TimestampUs> = HashSet::new();
         if let Some(history) = replica.rows().history(self.view.history) {
             for info in history.sealed.values().map(|run| &run.segment) {
-                runs.extend(info.commit_times().map(|commits| (info.event_times, commits)));
+                segments.extend(info.commit_times().map(|commits| (info.event_times, commits)));
             }
+            // The times that a stream states often lie between its recent commits, so only an exact match starts a search.
             for (_, run) in history.unsealed() {
-                let commits = TimeRange { min: run.summary.first_commit, max: run.summary.last_commit };
-                let times = run.rows.earliest_event_time().zip(run.rows.latest_event_time());
-                runs.extend(times.map(|(min, max)| (TimeRange { min, max }, commits)));
+                let commits =
+                    clock.time_of(run.summary.first_commit)..=clock.time_of(run.summary.last_commit);
+                for row in stated.iter().filter(|row| commits.contains(&row.created)) {
+                    let commit = run.rows.last_commit_up_to(clock.commit_time_at(row.created));
+                    if commit.is_some_and(|commit| clock.time_of(commit) == row.created) {
+                        unsealed_commits.insert(row.created);
+                    }
+                }
             }
         }
-        runs.retain(|(events, _)| events.min <= period.max && period.min <= events.max);
-        let clock = replica.commands.clock_corrections();
+        segments.retain(|(events, _)| events.min <= period.max && period.min <= events.max);
         stated.retain(|row| {
-            runs.iter().any(|(events, commits)| {
-                (events.min..=events.max).contains(&row.event_time)
-                    && (clock.time_of(commits.min)..=clock.time_of(commits.max)).contains(&row.created)
-            })
+            unsealed_commits.contains(&row.created)
+                || segments.iter().any(|(events, commits)| {
+                    (events.min..=events.max).contains(&row.event_time)
+                        && (clock.time_of(commits.min)..=clock.time_of(commits.max)).contains(&row.created)
+                })
         });
         stated
     }
