@@ -56,8 +56,8 @@ def test_the_repeats_of_several_bucket_ranges_add_up(store, identity, lost):
     # Each key is in a bucket range of its own, and its 80 MB do not fit into one segment.
     random = np.random.default_rng(0)
     texts = [random.bytes(5_000).hex() for _ in range(8_000)]
-    first = [pd.DataFrame({"id": key, "ts": after(range(8_000)), "n": 0, "text": texts}) for key in (1, 2, 3)]
-    last = {"id": [1, 2, 2, 3, 3, 3, 3], "ts": after(range(7)), "n": [0, 0, 1, 0, 0, 1, 1], "text": "again"}
+    first = [pd.DataFrame({"id": key, "ts": after(range(8_000)), "n": 0, "text": texts}) for key in (1, 2, 5)]
+    last = {"id": [1, 2, 2, 5, 5, 5, 5], "ts": after(range(7)), "n": [0, 0, 1, 0, 0, 1, 1], "text": "again"}
     notices = load(store, **pd.concat([*first, pd.DataFrame(last)], ignore_index=True))
     assert f"{lost} rows have the same key and times as a later row of this load that was sorted separately" in notices
     assert store.sql("SELECT count(*) AS n FROM pay__events").to_arrow().to_pylist() == [{"n": 24_007 - lost}]
