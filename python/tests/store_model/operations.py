@@ -789,9 +789,6 @@ def _draw_rows(session: Session, random: Random, name: str) -> list[dict]:
             "amount": random.randrange(-5, 100) if random.random() < 0.9 else None,
             "extra": random.choice([None, 0.5, 1.25, -3.0]),
         }
-        if session.setup.source == {"view": name, "changes": "upsert"}:
-            # The model does not know what a tombstone does to a row with a later time.
-            new["time"] = min(day, 0)
         if shape.identity:
             new |= {"pid": random.choice([None, *"aabbc"]), "shop": random.choice([None, *SHOPS, *SHOPS])}
         earlier = random.choice([[], written, held or written, [row for row in rows if "deleted" not in row]])

@@ -66,13 +66,21 @@ def follow(session: Session) -> Iterator[str]:
     commits = _new_commits(session)
     batches = defaultdict(list)
     for change in unread:
-        rows = _rows(model, change, [row for batch in batches.values() for row in batch])
+        # The source sees a held row only within its batch.
+        pending = [
+            row
+            for commit, batch in batches.items()
+            for row in batch
+            if commit == commits.get(change.made) or model.verdict(watch.view, row) != "held"
+        ]
+        rows = _rows(model, change, pending)
         expect("topic", f"whether it has stored {change}", change.made in commits, bool(rows))
         if rows:
             batches[commits.pop(change.made)] += rows
             session.changed_at(change.made)
         yield _effect(model, change, rows)
-    expect("topic", "the created times and commits of further rows", commits, {})
+    expected = {row.created for batch in batches.values() for row in batch}
+    expect("topic", "the created times of further rows", set(commits) - expected, set())
     for commit, rows in batches.items():
         # Like pushes, they have no record until they are sealed.
         session.wrote("push", watch.view, commit, "", model.write(watch.view, rows, commit))
@@ -94,7 +102,42 @@ def _rows(model: Model, change: Change, pending: list[Row]) -> list[Row]:
         if has_key or not model.is_erased(change.key, 0):
             values = dict.fromkeys(before.values)
             rows.append(replace(before, time=change.made, created=change.made, values=values, deleted=True))
+    earlier = answers.history(view) + pending
+    if view.shape.identity:
+        rows = [_without_erased_shop(model, row, earlier) for row in rows]
+    elif rows:
+        rows += _future_copies(rows[0], earlier)
     return [row for row in rows if model.verdict(view.name, row) != "erased"]
+
+
+def _without_erased_shop(model: Model, row: Row, earlier: list[Row]) -> Row:
+    """A version with an erased shop deletes its event, if that has an earlier version."""
+    shape = model.view(model.watch.view).shape
+    events = {answers.event_of(shape, one) for one in earlier if not one.deleted}
+    if model.is_erased(row.keys(), row.time) and answers.event_of(shape, row) in events:
+        return replace(row, values=dict.fromkeys(row.values) | {"pid": row.values["pid"]}, deleted=True)
+    return row
+
+
+def _future_copies(row: Row, earlier: list[Row]) -> list[Row]:
+    """A tombstone replaces the later rows of its key. An upsert replaces those deletions, up to the next other row."""
+    later = [one for one in earlier if one.card == row.card and one.time > row.time]
+    copies = []
+    for time in sorted({one.time for one in later}):
+        versions = [one for one in later if one.time == time]
+        # Pending rows have no commit yet. Within a commit, the source takes a tie for a row that is still there.
+        stored = [one for one in versions if one.commit]
+        pending = [one for one in versions if not one.commit]
+        last = pending[-1] if pending else max(stored, key=_stored_rank)
+        if not row.deleted and not any(one.deleted for one in versions):
+            break
+        if not (row.deleted and last.deleted):
+            copies.append(replace(row, time=time, created=max(row.created, last.created or 0)))
+    return copies
+
+
+def _stored_rank(row: Row) -> tuple:
+    return row.created or row.commit, row.commit, not row.deleted
 
 
 def _effect(model: Model, change: Change, rows: list[Row]) -> str:
@@ -102,7 +145,7 @@ def _effect(model: Model, change: Change, rows: list[Row]) -> str:
         return "erased"
     if model.verdict(model.watch.view, rows[-1]) == "held":
         return "held"
-    if len(rows) > 1:
+    if rows[0].deleted != rows[-1].deleted:
         return "moved"
     return "deleted" if rows[0].deleted else "updated" if change.before else "inserted"
 

@@ -73,9 +73,10 @@ impl SourceWriter<'_> {
         if stores_doubts && !is_retry && self.has_second_row(batch).await? {
             doubts.insert(LastingDoubt::SecondRow);
         }
-        self.skip_moved_erased_events(batch).await?;
+        let ended = self.screen_messages(batch).await?;
         self.date_repeated_times(batch).await?;
         let may_restore_erased = self.reconcile(batch, is_retry).await?;
+        self.skip_needless_deletions(batch, ended).await?;
         if stores_doubts && may_restore_erased {
             doubts.insert(LastingDoubt::ErasedEvent);
         }

@@ -2,12 +2,17 @@
 //!
 //! Every writer leaves out rows whose event time is before the erasure of their key. That misses old values that come with a new time:
 //! those of a snapshot, of an update, of a restored or repeated row, or of a deletion.
+//!
+//! A version of an event that is left out for its second key still replaces the stored one. So it becomes a deletion without values.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use arrow::{
     array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, new_null_array},
-    compute::{filter_record_batch, kernels::zip::zip},
+    compute::{filter_record_batch, kernels::zip::zip, or},
     datatypes::TimestampMicrosecondType,
 };
 use foldhash::HashSet;
@@ -21,18 +26,19 @@ use super::{
     SourceFile, SourceWriter,
     lingering_keys::LingeringKeys,
     rejected,
-    stored_values::{VersionTimes, version_groups},
+    stored_values::{VersionGroup, VersionTimes, version_groups},
 };
 use crate::{
     Error, Result,
     api::{Envelope, Messages, RowHistory},
-    write::{ChangeKind, Converted, Rejected, RevivalPeriods},
+    write::{ChangeKind, Converted, Rejected, RevivalPeriods, RowChange},
 };
 
 const ERASED_KEY: &str = "its key was erased, and the table was not seen without it since; delete the row from the table; if the \
                           person has come back, insert it again after `lineate source wait`";
 
 /// An erased key in a row, as its own key or as a second one.
+#[derive(Clone)]
 struct ErasedMention {
     row: usize,
     /// The row's own key.
@@ -230,60 +236,172 @@ impl SourceWriter<'_> {
         if fates.contains(&RowFate::Cleared) {
             let is_cleared: BooleanArray = fates.iter().map(|fate| Some(*fate == RowFate::Cleared)).collect();
             for (view, rows) in self.views().zip(&mut converted.rows) {
-                *rows = without_values(rows, view, &is_cleared)?;
+                // The features in the deletion of an event say which event it is.
+                if view.identity.is_none() {
+                    *rows = as_bare_deletions(rows, view, &is_cleared)?;
+                }
             }
         }
+        self.end_stored_events(converted, fitting).await?;
         Ok(fates.iter().map(|fate| *fate <= RowFate::Cleared).collect())
     }
 
-    /// Leaves out the changes in a topic that would bring back a row which was erased because of a second key.
-    pub(super) async fn skip_erased_second_keys(&self, batch: &mut Converted) -> Result<()> {
-        let view = &self.targets.newest;
-        let erased = self.node.replica().erased_keys().await?.of_view(self.node.replica(), view);
-        let Some(rows) = batch.rows.first() else { return Ok(()) };
-        let mut mentions = mentions_in(rows, view, &erased)?;
-        mentions.retain(|mention| !mention.is_own_key && !mention.is_covered);
-        if mentions.is_empty() {
+    /// Turns the rows of a table that the erasure of a second key covers into deletions, if the view has their events.
+    async fn end_stored_events(&self, batch: &mut Converted, mentions: &[ErasedMention]) -> Result<()> {
+        // A mirror deletes them when it compares.
+        if self.stored.source.changes == Some(Changes::Mirror) {
             return Ok(());
         }
+        let mut events = self.events_to_end(batch, mentions, &BTreeSet::new())?;
+        let stored = self.stored_events(events.values().cloned().collect()).await?;
+        events.retain(|_, event| stored.contains(&*event));
+        self.end_events(batch, &events)
+    }
+
+    /// Leaves out the messages that would bring back an erased key, or turns them into deletions. Returns the events of those deletions,
+    /// for [`Self::skip_needless_deletions`].
+    pub(super) async fn screen_messages(&self, batch: &mut Converted) -> Result<HashSet<VersionGroup>> {
+        let view = &self.targets.newest;
+        let is_topic = matches!(self.stored.source.origin, Origin::Topic { .. });
+        let shows_moves = is_topic && view.identity.is_some() && view.created_time.is_some();
+        let has_changes = batch.changes.iter().any(|change| change.kind != ChangeKind::Plain);
+        let erasures = self.node.replica().erased_keys().await?;
+        let is_needed =
+            erasures.erasures().begun() > 0 && (shows_moves || has_changes || self.can_end_events());
+        let Some(rows) = batch.rows.first().filter(|_| is_needed) else { return Ok(HashSet::default()) };
+        let mentions = mentions_in(rows, view, &erasures.of_view(self.node.replica(), view))?;
+        if mentions.is_empty() {
+            return Ok(HashSet::default());
+        }
+
+        // These events were known before the erasure, and have got a later event time.
+        let mut old: BTreeSet<usize> = mentions
+            .iter()
+            .filter(|mention| shows_moves && mention.was_known && !mention.is_covered)
+            .map(|mention| mention.row)
+            .collect();
+        if has_changes {
+            self.add_old_changes(&mut old, &mentions, &batch.changes).await?;
+        }
+        for row in &old {
+            // A rejection would keep the payload.
+            if let Some(change) = batch.changes.get_mut(*row) {
+                change.must_be_known = false;
+            }
+        }
+        let events = self.events_to_end(batch, &mentions, &old)?;
+        self.end_events(batch, &events)?;
+        let staying: Vec<usize> =
+            (0..batch.positions.len()).filter(|row| !old.contains(row) || events.contains_key(row)).collect();
+        batch.take_rows(&staying)?;
+        Ok(events.into_values().collect())
+    }
+
+    /// Adds the changes that would bring back a row which was erased because of a second key.
+    async fn add_old_changes(
+        &self,
+        old: &mut BTreeSet<usize>,
+        mentions: &[ErasedMention],
+        changes: &[RowChange],
+    ) -> Result<()> {
+        let view = &self.targets.newest;
+        let mut mentions = mentions.to_vec();
+        mentions.retain(|mention| !mention.is_own_key && !mention.is_covered && !old.contains(&mention.row));
         let mut returned = self.returned(&mentions).await?;
         let is_event = view.identity.is_some();
         let has_own_time = is_event && !is_timed_by_source(view);
-        let mut staying: BTreeSet<usize> = (0..rows.num_rows()).collect();
         for mention in &mentions {
-            let is_old = batch.changes.get(mention.row).is_some_and(|change| match change.kind {
+            let is_old = changes.get(mention.row).is_some_and(|change| match change.kind {
                 ChangeKind::Update => true,
                 ChangeKind::Read => !has_own_time,
                 kind => is_event && kind.deletes(),
             });
             if is_old && !returned.contains(&mention.name) {
-                staying.remove(&mention.row);
+                old.insert(mention.row);
             } else if !mention.is_deletion {
                 returned.insert(mention.name);
             }
         }
-        batch.take_rows(&Vec::from_iter(staying))
+        Ok(())
     }
 
-    /// Leaves out the events in a topic that were known before the erasure of a key, and have got a later event time.
-    pub(super) async fn skip_moved_erased_events(&self, batch: &mut Converted) -> Result<()> {
-        let view = &self.targets.newest;
-        let is_topic = matches!(self.stored.source.origin, Origin::Topic { .. });
-        if !is_topic || view.identity.is_none() || view.created_time.is_none() {
-            return Ok(());
-        }
-        let erased = self.node.replica().erased_keys().await?.of_view(self.node.replica(), view);
-        let Some(rows) = batch.rows.first() else { return Ok(()) };
-        let moved: BTreeSet<usize> = mentions_in(rows, view, &erased)?
+    /// Whether an event can change a second key, and its ids are enough to delete it in each version.
+    fn can_end_events(&self) -> bool {
+        let newest = &self.targets.newest;
+        self.views().all(|view| view.identity.is_none() || view.identity == newest.identity)
+            && self.node.replica().erases_replaced_versions(newest)
+    }
+
+    /// By row, the events that are left out only for a second key: its erasure covers them, or they are among the `old` rows.
+    fn events_to_end(
+        &self,
+        batch: &Converted,
+        mentions: &[ErasedMention],
+        old: &BTreeSet<usize>,
+    ) -> Result<BTreeMap<usize, VersionGroup>> {
+        let mut ending: BTreeSet<usize> = mentions
             .iter()
-            .filter(|mention| mention.was_known && !mention.is_covered)
+            .filter(|mention| !mention.is_own_key && (mention.is_covered || old.contains(&mention.row)))
             .map(|mention| mention.row)
             .collect();
-        if moved.is_empty() {
+        for mention in mentions {
+            if mention.is_own_key && (mention.is_covered || mention.was_known) {
+                ending.remove(&mention.row);
+            }
+        }
+        let Some(rows) = batch.rows.first().filter(|_| !ending.is_empty() && self.can_end_events()) else {
+            return Ok(BTreeMap::new());
+        };
+        let mut events = version_groups(rows, &self.targets.newest, VersionTimes::Same)?;
+        Ok(ending.into_iter().filter_map(|row| Some((row, events.get_mut(row)?.take()?))).collect())
+    }
+
+    /// Turns some rows into deletions. They keep their times, so they outrank the same versions.
+    fn end_events(&self, batch: &mut Converted, events: &BTreeMap<usize, VersionGroup>) -> Result<()> {
+        if events.is_empty() {
             return Ok(());
         }
-        let staying: Vec<usize> = (0..rows.num_rows()).filter(|row| !moved.contains(row)).collect();
+        for (view, rows) in self.views().zip(&mut batch.rows) {
+            let is_ended: BooleanArray =
+                (0..rows.num_rows()).map(|row| Some(events.contains_key(&row))).collect();
+            *rows = as_bare_deletions(rows, view, &is_ended)?;
+        }
+        Ok(())
+    }
+
+    /// Leaves out the deletions of those `ended` events that have no earlier version. They would show the ids of erased events.
+    pub(super) async fn skip_needless_deletions(
+        &self,
+        batch: &mut Converted,
+        mut ended: HashSet<VersionGroup>,
+    ) -> Result<()> {
+        let Some(rows) = batch.rows.first().filter(|_| !ended.is_empty()) else { return Ok(()) };
+        let view = &self.targets.newest;
+        let stored = self.stored_events(ended.clone()).await?;
+        ended.retain(|event| !stored.contains(event));
+        let deleted = rows.column(ViewSchema::of(view).deleted()).as_boolean();
+        let mut staying = Vec::with_capacity(rows.num_rows());
+        for (row, event) in version_groups(rows, view, VersionTimes::Same)?.into_iter().enumerate() {
+            if let Some(event) = event.filter(|event| ended.contains(event)) {
+                if deleted.value(row) {
+                    continue;
+                }
+                ended.remove(&event);
+            }
+            staying.push(row);
+        }
         batch.take_rows(&staying)
+    }
+
+    /// Those of some events of which the view has a version that is no deletion.
+    async fn stored_events(&self, events: HashSet<VersionGroup>) -> Result<HashSet<VersionGroup>> {
+        let view = ViewDefinition { ttl: None, ..self.targets.newest.clone() };
+        if self.node.rows().read().history(view.history).is_none() {
+            return Ok(HashSet::default());
+        }
+        let mut stored = self.stored_values(&view, events, VersionTimes::Same).await?;
+        stored.retain(|_, versions| versions.iter().any(|version| !version.is_deleted));
+        Ok(stored.into_keys().collect())
     }
 
     /// Whether a watched file has a new event of an erased key, which can be an old one at a later time. Internal.
@@ -528,20 +646,15 @@ pub(super) fn id_positions(view: &ViewDefinition) -> Vec<usize> {
     features.filter(|(_, feature)| ids.contains(&&feature.name)).map(|(position, _)| position).collect()
 }
 
-/// Sets the features of some deletions to null, unless they say which event is deleted.
-fn without_values(
-    rows: &RecordBatch,
-    view: &ViewDefinition,
-    is_cleared: &BooleanArray,
-) -> Result<RecordBatch> {
-    if view.identity.is_some() {
-        return Ok(rows.clone());
-    }
+/// Turns the marked rows into deletions that have only their keys, times and ids.
+fn as_bare_deletions(rows: &RecordBatch, view: &ViewDefinition, marks: &BooleanArray) -> Result<RecordBatch> {
     let schema = ViewSchema::of(view);
+    let ids = id_positions(view);
     let mut columns = rows.columns().to_vec();
-    for (column, field) in columns.iter_mut().skip(schema.features().start).zip(schema.feature_fields()) {
-        let nulls = new_null_array(field.data_type(), rows.num_rows());
-        *column = zip(is_cleared, &nulls, &*column)?;
+    for position in schema.features().filter(|position| !ids.contains(position)) {
+        let column = rows.column(position);
+        columns[position] = zip(marks, &new_null_array(column.data_type(), rows.num_rows()), column)?;
     }
+    columns[schema.deleted()] = Arc::new(or(rows.column(schema.deleted()).as_boolean(), marks)?);
     Ok(RecordBatch::try_new(rows.schema(), columns)?)
 }

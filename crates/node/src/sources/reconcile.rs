@@ -53,7 +53,6 @@ impl SourceWriter<'_> {
         if batch.changes.iter().all(|change| change.kind == ChangeKind::Plain) {
             return Ok(false);
         }
-        self.skip_erased_second_keys(batch).await?;
         let Some(rows) = batch.rows.first() else { return Ok(false) };
         let view = &self.targets.newest;
         let erased = self.node.replica().erased_keys().await?.of_entity(&view.project, &view.entity);
@@ -175,7 +174,7 @@ impl SourceWriter<'_> {
             } else if is_event {
                 versions.of_event(row, change, changes.is_some())
             } else {
-                Vec::from_iter(versions.of_state(row, change, must_count))
+                versions.of_state(row, change, now, must_count)
             };
             batch.filtered.skipped += u64::from(written.is_empty());
             for version in written {

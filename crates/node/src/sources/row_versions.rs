@@ -2,12 +2,16 @@
 //!
 //! A view ranks versions by their times, while a topic of changes means that the last one counts. These rules make the two agree.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Bound};
+
+use lineate_types::TimestampUs;
 
 use crate::write::{ChangeKind, RowChange};
 
 /// The most event times that are kept of one row. Earlier ones are forgotten.
 const MOST_TIMES: usize = 64;
+/// The same if they were in the future when they were written.
+const MOST_FUTURE_TIMES: usize = 1_024;
 /// The times of messages are whole milliseconds.
 const MILLISECOND: i64 = 1_000;
 
@@ -20,9 +24,14 @@ pub(super) struct RowVersion {
     pub(super) is_deleted: bool,
 }
 
-/// By event time, the version that counts of one entity's state, or of one event, with its commit time.
+/// The versions of one entity's state, or of one event.
 #[derive(Debug, Default)]
-pub(super) struct RowVersions(BTreeMap<i64, (RowVersion, i64)>);
+pub(super) struct RowVersions {
+    /// By event time, the version that counts, with its commit time.
+    counting: BTreeMap<i64, (RowVersion, i64)>,
+    /// By event time, the latest created time of a deletion, even if a row has replaced it.
+    deletions: BTreeMap<i64, Option<i64>>,
+}
 
 impl RowVersions {
     /// Adds a stored version. The order inside a commit is not known, so a tie is taken for a row that is still there.
@@ -30,25 +39,42 @@ impl RowVersions {
         let rank = |(version, commit): (RowVersion, i64)| {
             (version.created_time.unwrap_or(commit), commit, !version.is_deleted)
         };
-        let known = self.0.entry(version.event_time).or_insert((version, commit_time));
+        let known = self.counting.entry(version.event_time).or_insert((version, commit_time));
         if rank(*known) < rank((version, commit_time)) {
             *known = (version, commit_time);
         }
-        if self.0.len() > MOST_TIMES {
-            self.0.pop_first();
+        self.note_deletion(version);
+        if self.is_overfull()
+            && let Some((time, _)) = self.counting.pop_first()
+        {
+            self.deletions.remove(&time);
+        }
+    }
+
+    /// Whether to forget the first version. Future versions are needed, and so is the last one before them.
+    fn is_overfull(&self) -> bool {
+        let is_superseded = || self.counting.iter().nth(1).is_some_and(|(time, (_, commit))| time <= commit);
+        self.counting.len() > MOST_FUTURE_TIMES || (self.counting.len() > MOST_TIMES && is_superseded())
+    }
+
+    fn note_deletion(&mut self, version: RowVersion) {
+        if version.is_deleted {
+            let created = self.deletions.entry(version.event_time).or_default();
+            *created = version.created_time.max(*created);
         }
     }
 
     /// Adds a version that is about to be written.
     pub(super) fn add_new(&mut self, version: RowVersion) {
-        let known = self.0.entry(version.event_time).or_insert((version, i64::MAX));
+        self.note_deletion(version);
+        let known = self.counting.entry(version.event_time).or_insert((version, i64::MAX));
         if version.created_time.is_none() || known.0.created_time <= version.created_time {
             known.0 = version;
         }
     }
 
     pub(super) fn latest(&self) -> Option<RowVersion> {
-        self.0.last_key_value().map(|(_, (version, _))| *version)
+        self.counting.last_key_value().map(|(_, (version, _))| *version)
     }
 
     /// The versions that a change of an event writes. Unless `ids_are_unique`, an id can have other events at other times.
@@ -61,8 +87,10 @@ impl RowVersions {
         let is_there = self.at(row.event_time).is_some_and(|known| !known.is_deleted);
         let mut written = Vec::new();
         if change.may_have_moved && (ids_are_unique || !is_there) {
-            for (known, _) in
-                self.0.values().filter(|(known, _)| !known.is_deleted && known.event_time != row.event_time)
+            for (known, _) in self
+                .counting
+                .values()
+                .filter(|(known, _)| !known.is_deleted && known.event_time != row.event_time)
             {
                 let deletion = RowVersion { event_time: known.event_time, is_deleted: true, ..row };
                 written.push(outranking(deletion, Some(*known), change));
@@ -79,31 +107,65 @@ impl RowVersions {
         written
     }
 
-    /// The version that a change of a state writes. `must_count` says whether it has to win although its own time is earlier.
+    /// The versions that a change of a state writes. `must_count` says whether it has to win against one with a later time.
     pub(super) fn of_state(
         &self,
         mut row: RowVersion,
         change: RowChange,
-        must_count: impl FnOnce(RowVersion) -> bool,
-    ) -> Option<RowVersion> {
+        now: TimestampUs,
+        must_count: impl Fn(RowVersion) -> bool,
+    ) -> Vec<RowVersion> {
         if change.kind == ChangeKind::Leave && self.latest().is_none_or(|latest| latest.is_deleted) {
-            return None;
+            return Vec::new();
         }
-        if let Some(latest) = self.latest().filter(|latest| latest.event_time > row.event_time) {
-            let is_made_since = change.made_at.0 > latest.event_time.saturating_sub(MILLISECOND);
-            // A row can be dated ahead of its deletion. But a deletion that is stored already is only delivered again.
-            let is_new_deletion =
-                row.is_deleted && self.at(row.event_time).is_none_or(|known| !known.is_deleted);
-            if (is_made_since || is_new_deletion) && must_count(latest) {
-                row.event_time = latest.event_time.max(change.made_at.0);
-                row.created_time = row.created_time.max(latest.created_time);
+        let after_change = change.made_at.0.saturating_add(MILLISECOND);
+        // A deletion that is stored already is only delivered again.
+        let own_millisecond = row.event_time..row.event_time.saturating_add(MILLISECOND);
+        let is_new_deletion = row.is_deleted && self.deletions.range(own_millisecond).next().is_none();
+        let is_ahead = |known: RowVersion| {
+            known.event_time >= after_change
+                && (is_new_deletion || self.was_made_before(known, after_change, now))
+        };
+
+        // Replace the version that counts at the time of the change.
+        if let Some(present) = self.later_than(row.event_time).rfind(|known| !is_ahead(*known))
+            && present.event_time < after_change
+            && must_count(present)
+        {
+            row.event_time = present.event_time.max(change.made_at.0);
+            row.created_time = row.created_time.max(present.created_time);
+        }
+        let mut written = vec![outranking(row, self.at(row.event_time), change)];
+
+        // Replace the versions that are dated ahead, or they would undo the change when their time comes.
+        for known in self.later_than(row.event_time) {
+            // A row that has replaced such a deletion is only a copy, and yields like the deletion.
+            let is_deleted = self.deletions.contains_key(&known.event_time);
+            if !is_ahead(known) || !must_count(RowVersion { is_deleted, ..known }) {
+                break;
+            }
+            if !(row.is_deleted && known.is_deleted) {
+                let created_time = row.created_time.max(known.created_time);
+                let copy = RowVersion { event_time: known.event_time, created_time, ..row };
+                written.push(outranking(copy, Some(known), change));
             }
         }
-        Some(outranking(row, self.at(row.event_time), change))
+        written
+    }
+
+    /// Whether a version was made before a time, although its event time is later.
+    fn was_made_before(&self, known: RowVersion, time: i64, now: TimestampUs) -> bool {
+        let is_made_since = known.created_time.is_some_and(|created| (time..=now.0).contains(&created));
+        let deleted_at = self.deletions.get(&known.event_time).copied().flatten();
+        !is_made_since && (known.event_time > now.0 || deleted_at.is_some_and(|deleted| deleted < time))
+    }
+
+    fn later_than(&self, event_time: i64) -> impl DoubleEndedIterator<Item = RowVersion> {
+        self.counting.range((Bound::Excluded(event_time), Bound::Unbounded)).map(|(_, (version, _))| *version)
     }
 
     fn at(&self, event_time: i64) -> Option<RowVersion> {
-        self.0.get(&event_time).map(|(version, _)| *version)
+        self.counting.get(&event_time).map(|(version, _)| *version)
     }
 }
 
@@ -124,7 +186,6 @@ fn outranking(row: RowVersion, replaced: Option<RowVersion>, change: RowChange) 
 
 #[cfg(test)]
 mod tests {
-    use lineate_types::TimestampUs;
     use proptest::prelude::*;
 
     use super::*;
@@ -148,7 +209,7 @@ mod tests {
                 let new = if is_event {
                     versions.of_event(row, change, true)
                 } else {
-                    Vec::from_iter(versions.of_state(row, change, |_| true))
+                    versions.of_state(row, change, TimestampUs(now), |_| true)
                 };
                 for version in new {
                     let replaces = written.iter().any(|(old, _)| old.event_time == version.event_time);

@@ -1,0 +1,128 @@
+"""A stored row ends when its source replaces it, despite future rows and erased second keys."""
+
+import deltalake
+import pyarrow as pa
+import pytest
+from test_source_changes import DEFINITIONS, row, time, topic  # noqa: F401
+from test_source_replay import lake  # noqa: F401
+
+pytestmark = [pytest.mark.long, pytest.mark.filterwarnings("ignore::lineate.DataWarning")]
+
+FUTURE_S = 75 * 365 * 86_400
+SHOPS = """
+project: main
+entities: [{name: customer, keys: [{name: id, type: int64}]}, {name: shop, keys: [{name: shop, type: int64}]}]
+views:
+  - {name: v, entity: customer, event_time: made, created_time: known, identity: [number], SOURCE,
+     features: [{name: number, type: int64}, {name: shop, type: int64}, {name: amount, type: float64}]}
+  - {name: w, entity: shop, events: v, aggregates: [{name: n, count: "*", over: [1d]}]}
+"""
+
+
+def sender(feed, changes, waits):
+    """Returns a function that writes or deletes the only row of customer 1."""
+    rows = [None]
+
+    def send(second, after):
+        if changes == "debezium":
+            feed.change("d" if not after else "u" if rows[-1] else "c", second, rows[-1], after)
+        else:
+            feed.send(after, second, key="1")
+        rows.append(after)
+        if waits:
+            feed.wait()
+
+    return send
+
+
+@pytest.mark.parametrize("waits", [False, True], ids=["together", "apart"])
+@pytest.mark.parametrize("changes", ["upsert", "debezium"])
+def test_a_key_with_future_rows_is_deleted_and_comes_back(topic, changes, waits):  # noqa: F811
+    def served():
+        assert topic.wait().rejected == 0
+        labels = [{"id": 1, "event_timestamp": time(second)} for second in (9, FUTURE_S + 2, FUTURE_S + 3)]
+        trained = topic.store.training_set(labels, "s").to_arrow().sort_by("event_timestamp")
+        past, *future = trained["v__amount"].to_pylist()
+        assert past == 5
+        return {*topic.served(1), *future}
+
+    topic.follow(f"changes: {changes}")
+    send = sender(topic, changes, waits)
+    send(1, row(1, 5))
+    for second in (2, 3):
+        send(second, row(1, 6, second, made=time(FUTURE_S + second).isoformat()))
+    send(10, None)
+    assert served() == {None}
+    send(11, row(1, 7))
+    assert served() == {7}
+    send(12, row(1, 8, 12))
+    assert served() == {8}
+    send(13, None)
+    assert served() == {None}
+
+
+@pytest.mark.parametrize("waits", [False, True], ids=["together", "apart"])
+@pytest.mark.parametrize("moved_to", [0, FUTURE_S], ids=["same_time", "later_time"])
+@pytest.mark.parametrize("changes", ["upsert", "debezium"])
+def test_a_change_to_an_erased_second_key_ends_the_event(topic, changes, moved_to, waits):  # noqa: F811
+    keys = "from: {id: __key}, " * (changes == "upsert")
+    source = f"{keys}source: {{connection: c, topic: t, changes: {changes}}}"
+    topic.store.apply(SHOPS.replace("SOURCE", source), quiet=True)
+    topic.store.request_erasure("shop", [72], order="law", within="0s", yes=True)
+    sender(topic, changes, waits)(1, row(1, 5, number=2, shop=72))
+    send = sender(topic, changes, waits)
+    send(1, row(1, 5, shop=71))
+    send(2, row(1, 6, shop=72, made=time(moved_to).isoformat()))
+    assert topic.wait().rejected == 0
+    assert topic.rows("SELECT shop FROM v__events") == []
+    assert topic.rows("SELECT id FROM v__history WHERE shop = 72 OR amount = 6 OR number = 2") == []
+    send(3, row(1, 7, shop=73))
+    topic.wait()
+    assert topic.rows("SELECT shop FROM v__events") == [(73,)]
+
+
+def test_only_a_later_plain_version_with_an_erased_second_key_ends_it(topic):  # noqa: F811
+    topic.store.apply(SHOPS.replace("SOURCE", "source: {connection: c, topic: t}"), quiet=True)
+    topic.store.request_erasure("shop", [72], order="law", within="0s", yes=True)
+    for shop, known, expected in [(71, 2, [(71,)]), (72, 1, [(71,)]), (72, 3, [])]:
+        topic.send(row(1, 5, shop=shop, known=time(known).isoformat()), 5)
+        topic.wait()
+        assert topic.rows("SELECT shop FROM v__events") == expected
+
+
+@pytest.mark.parametrize(("options", "mode"), [("", "append"), ("", "overwrite"), (", changes: mirror", "overwrite")])
+def test_a_row_of_a_table_with_an_erased_second_key_ends_the_event(lake, options, mode):  # noqa: F811
+    def write(shop):
+        rows = pa.Table.from_pylist([row(1, 5.0, shop=shop, made=time(0), known=time(shop))])
+        feed = {"delta.enableChangeDataFeed": "true"}
+        deltalake.write_deltalake(lake.directory / "sales", rows, mode=mode, configuration=feed)
+
+    def shops():
+        assert lake.store.wait_for_source("v").rejected == 0
+        return lake.store.sql("SELECT shop FROM v__events").to_arrow()["shop"].to_pylist()
+
+    write(71)
+    source = f"source: {{connection: lake, delta: sales{options}}}"
+    lake.store.apply(SHOPS.replace("main", "shop").replace("SOURCE", source), quiet=True)
+    assert shops() == [71]
+    lake.store.request_erasure("shop", [72], order="law", within="0s", yes=True)
+    write(72)
+    assert shops() == []
+
+
+@pytest.mark.parametrize("options", ["", ", changes: mirror"])
+def test_a_table_deletes_a_key_that_was_updated_into_the_future(lake, options):  # noqa: F811
+    def write(key, amount, second):
+        rows = pa.Table.from_pylist([row(key, amount, made=time(second), known=time(0))])
+        feed = {"delta.enableChangeDataFeed": "true"}
+        deltalake.write_deltalake(lake.directory / "plans", rows, mode="overwrite", configuration=feed)
+
+    write(1, 5.0, 0)
+    definitions = DEFINITIONS.replace("main", "shop").replace("VIEW", "")
+    lake.store.apply(definitions.replace("c, topic: t, SOURCE", f"lake, delta: plans{options}"), quiet=True)
+    lake.store.wait_for_source("v")
+    for key, second in [(1, FUTURE_S), (2, 0)]:
+        write(key, 6.0, second)
+        lake.store.wait_for_source("v")
+    labels = [{"id": 1, "event_timestamp": time(FUTURE_S + second)} for second in (-1, 1)]
+    assert lake.store.training_set(labels, "s").to_arrow()["v__amount"].to_pylist() == [None, None]
