@@ -18,6 +18,8 @@ use lineate_types::FileOptions;
 
 use super::table::outage;
 
+pub(super) const DAY_US: i64 = 86_400_000_000;
+
 /// A hash of the keys, the event time and the id of a row. Its 128 bits do not collide in practice.
 pub(super) type RowIdentity = [u64; 2];
 
@@ -73,6 +75,18 @@ impl<'a> CreatedTimes<'a> {
     /// How the latest time of an identity compares with that among other rows, if both have one.
     pub(super) fn order(&self, other: &CreatedTimes<'_>, identity: &RowIdentity) -> Option<Ordering> {
         Some(self.latest.get(identity)?.cmp(other.latest.get(identity)?))
+    }
+
+    /// Whether the latest time of an identity is after a time in microseconds. Never if only the view knows its unit.
+    pub(super) fn is_after(&self, identity: &RowIdentity, time_us: i64) -> bool {
+        match (self.latest.get(identity), &self.data_type) {
+            (Some(StatedTime::Number(days)), DataType::Date32) => days.saturating_mul(DAY_US) > time_us,
+            (Some(StatedTime::Number(time)), DataType::Timestamp(TimeUnit::Microsecond, _)) => {
+                *time > time_us
+            }
+            (Some(StatedTime::Text(time, _)), data_type) => !data_type.is_numeric() && *time > time_us,
+            _ => false,
+        }
     }
 
     /// Gives each row the latest time of its identity. `selected` has only these rows.

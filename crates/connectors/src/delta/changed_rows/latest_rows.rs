@@ -8,6 +8,7 @@ use std::{cmp::Ordering, collections::HashSet, sync::Arc};
 use lineate_sources::reader::Failure;
 
 use super::{ChangedRows, ComparisonPass, CreatedTimes, Remains, RowIdentity, RowSender, Side, SoughtValues};
+use crate::delta::created_times::DAY_US;
 
 impl ChangedRows<'_> {
     /// Whether the version removes a row of a key of which the latest version has only earlier rows.
@@ -96,12 +97,16 @@ impl ComparisonPass<'_> {
             })?;
         }
 
-        // Take the latest old row of each key that has moved forward.
+        // Take the latest old row of each key that has moved forward. A future row does not take over, and deleting it later would
+        // leave the old one served. The margin allows for clocks and time zones.
+        let future_us = version.changes.time_ms.saturating_mul(1_000).saturating_add(DAY_US);
         version.read_side(Side::Old, names, &mut |batch| {
             let all = key_pass.rows_where(&batch, |_| true)?;
             let orders = old_times.compare(&batch, &all)?;
             for (row, identity) in self.rows_where(&batch, has_vanished)? {
-                if orders[row].is_eq() && new_times.order(&old_times, &all[row].1) == Some(Ordering::Greater)
+                if orders[row].is_eq()
+                    && new_times.order(&old_times, &all[row].1) == Some(Ordering::Greater)
+                    && !new_times.is_after(&all[row].1, future_us)
                 {
                     superseded.insert(identity);
                 }
