@@ -1,6 +1,7 @@
 """A stored row ends when its source replaces it, despite future rows and erased second keys."""
 
 import deltalake
+import lineate
 import pyarrow as pa
 import pytest
 from test_source_changes import DEFINITIONS, row, time, topic  # noqa: F401
@@ -126,3 +127,43 @@ def test_a_table_deletes_a_key_that_was_updated_into_the_future(lake, options): 
         lake.store.wait_for_source("v")
     labels = [{"id": 1, "event_timestamp": time(FUTURE_S + second)} for second in (-1, 1)]
     assert lake.store.training_set(labels, "s").to_arrow()["v__amount"].to_pylist() == [None, None]
+
+
+def test_the_check_fails_if_an_update_into_the_future_hides_earlier_rows(lake):  # noqa: F811
+    def write(*seconds):
+        rows = pa.Table.from_pylist([row(1, 5.0, made=time(second), known=time(0)) for second in seconds])
+        feed = {"delta.enableChangeDataFeed": "true"}
+        deltalake.write_deltalake(lake.directory / "plans", rows, mode="overwrite", configuration=feed)
+
+    write(0, 1)
+    definitions = DEFINITIONS.replace("main", "shop").replace("VIEW", "")
+    lake.store.apply(definitions.replace("c, topic: t, SOURCE", "lake, delta: plans"), quiet=True)
+    assert not lake.store.wait_for_source("v").doubt
+    write(0, FUTURE_S)
+    assert "earlier rows" in (lake.store.wait_for_source("v").doubt or "")
+    write(0, 2, FUTURE_S)
+    assert not lake.store.wait_for_source("v").doubt
+
+
+def test_one_read_with_both_versions_ends_the_event(lake):  # noqa: F811
+    def append(number, *shops):
+        rows = [row(1, 5.0, number=number, shop=shop, made=time(0), known=time(shop)) for shop in shops]
+        deltalake.write_deltalake(lake.directory / "sales", pa.Table.from_pylist(rows), mode="append")
+
+    append(1, 71)
+    source = "source: {connection: lake, delta: sales}"
+    lake.store.apply(SHOPS.replace("main", "shop").replace("SOURCE", source), quiet=True)
+    lake.store.wait_for_source("v")
+    lake.store.request_erasure("shop", [72], order="law", within="0s", yes=True)
+    append(2, 71, 72)
+    lake.store.wait_for_source("v")
+    assert lake.store.sql("SELECT number FROM v__events").to_arrow()["number"].to_pylist() == [1]
+
+
+@pytest.mark.parametrize("write", ["push", "ingest"])
+def test_a_write_with_an_erased_second_key_warns_of_the_earlier_version(lake, write):  # noqa: F811
+    lake.store.apply(SHOPS.replace("main", "shop").replace(" SOURCE,", ""), quiet=True)
+    lake.store.request_erasure("shop", [72], order="law", within="0s", yes=True)
+    rows = [row(1, 5.0, shop=shop, made=time(0), known=time(shop)) for shop in (71, 72)]
+    with pytest.warns(lineate.DataWarning, match="the earlier version still counts"):
+        getattr(lake.store, write)("v", pa.Table.from_pylist(rows))

@@ -87,8 +87,19 @@ fn caveats(node: &Node, status: &SourceStatus) -> Vec<&'static str> {
     if may_outlive_ttl(source, view) {
         all.push("an older row that replaces a deleted one can outlive its `ttl` until the next comparison");
     }
+    let is_unmirrored = source.changes != Some(Changes::Mirror);
+    let has_dated_states = view.identity.is_none() && !is_timed_by_source(view);
+    if is_unmirrored && has_dated_states && matches!(source.origin, Origin::Delta { .. }) {
+        all.push(
+            "if a row is updated to a future time and then deleted, its old values can count until that time",
+        );
+    }
     if has_erasures {
         all.push("an erased person's old row can come back if it is sent with a later time");
+        let has_ids = matches!(view.identity, Some(EventIdentity::Columns(_)));
+        if is_unmirrored && has_ids && !matches!(source.origin, Origin::Topic { .. }) {
+            all.push("if an event moves to an erased second key, its earlier version can still count");
+        }
     }
     if status.notices.iter().any(|notice| notice.starts_with(NEVER_MET)) {
         all.push("a condition may be misspelt, and `lineate source status` names what has never come");

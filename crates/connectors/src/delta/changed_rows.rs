@@ -87,6 +87,8 @@ struct ComparisonPass<'a> {
     remaining_times: CreatedTimes<'a>,
     /// The files with unchanged rows that must be sent again.
     with_duplicates: Vec<Part>,
+    /// If set, a row after this time does not take the place of an earlier one that was removed.
+    future_us: Option<i64>,
 }
 
 impl ChangedRows<'_> {
@@ -154,6 +156,7 @@ impl ChangedRows<'_> {
                 old_times: CreatedTimes::new(self.created_time, self.file_options),
                 remaining_times: CreatedTimes::new(self.created_time, self.file_options),
                 with_duplicates: Vec::new(),
+                future_us: None,
             })
             .collect()
     }
@@ -219,6 +222,7 @@ impl ComparisonPass<'_> {
             let rows = self.rows_where(&batch, |identity| {
                 changed.ranks_by_created_time || self.remains.contains_key(identity)
             })?;
+            let rows = self.old_times.without_later(&batch, rows, self.future_us)?;
             for (_, identity) in &rows {
                 let remains = self.remains.entry(*identity).or_insert(Remains::Addition);
                 if *remains == Remains::Nothing {
@@ -281,6 +285,7 @@ impl ComparisonPass<'_> {
             let outcome = projection.read(&part, &mut |batch| {
                 let mut rows = self.rows_where(&batch, |identity| self.is_sought(identity))?;
                 changed.retain_identified(&batch, &mut rows);
+                let rows = self.old_times.without_later(&batch, rows, self.future_us)?;
                 let orders = self.remaining_times.compare(&batch, &rows)?;
                 for ((_, identity), order) in rows.iter().zip(orders) {
                     let is_sent_again = match self.remains.get(identity) {

@@ -79,14 +79,26 @@ impl<'a> CreatedTimes<'a> {
 
     /// Whether the latest time of an identity is after a time in microseconds. Never if only the view knows its unit.
     pub(super) fn is_after(&self, identity: &RowIdentity, time_us: i64) -> bool {
-        match (self.latest.get(identity), &self.data_type) {
-            (Some(StatedTime::Number(days)), DataType::Date32) => days.saturating_mul(DAY_US) > time_us,
-            (Some(StatedTime::Number(time)), DataType::Timestamp(TimeUnit::Microsecond, _)) => {
-                *time > time_us
+        self.latest.get(identity).is_some_and(|time| time.is_after(&self.data_type, time_us))
+    }
+
+    /// Leaves out the rows that are after both a time in microseconds and the latest time of their identity.
+    pub(super) fn without_later(
+        &self,
+        batch: &RecordBatch,
+        rows: Vec<(usize, RowIdentity)>,
+        time_us: Option<i64>,
+    ) -> Result<Vec<(usize, RowIdentity)>, Failure> {
+        let column = self.column.and_then(|name| batch.column_by_name(name));
+        let Some((column, time_us)) = column.zip(time_us) else { return Ok(rows) };
+        let times = self.stated(batch, &rows)?;
+        let mut kept = Vec::with_capacity(rows.len());
+        for (row, time) in rows.into_iter().zip(times) {
+            if !time.is_after(column.data_type(), time_us) || Some(&time) <= self.latest.get(&row.1) {
+                kept.push(row);
             }
-            (Some(StatedTime::Text(time, _)), data_type) => !data_type.is_numeric() && *time > time_us,
-            _ => false,
         }
+        Ok(kept)
     }
 
     /// Gives each row the latest time of its identity. `selected` has only these rows.
@@ -156,6 +168,15 @@ fn has_numbers(data_type: &DataType) -> bool {
 }
 
 impl StatedTime {
+    fn is_after(&self, data_type: &DataType, time_us: i64) -> bool {
+        match (self, data_type) {
+            (Self::Number(days), DataType::Date32) => days.saturating_mul(DAY_US) > time_us,
+            (Self::Number(time), DataType::Timestamp(TimeUnit::Microsecond, _)) => *time > time_us,
+            (Self::Text(time, _), _) => !data_type.is_numeric() && *time > time_us,
+            _ => false,
+        }
+    }
+
     fn number(&self) -> Option<i64> {
         if let Self::Number(number) = self { Some(*number) } else { None }
     }

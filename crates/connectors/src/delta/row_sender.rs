@@ -60,6 +60,10 @@ impl<'a> RowSender<'a> {
         }
     }
 
+    pub(super) fn now(&self) -> TimestampUs {
+        self.sink.now()
+    }
+
     pub(super) fn alive(&mut self) -> Result<(), Failure> {
         self.sink.alive()
     }

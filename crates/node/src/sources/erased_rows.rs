@@ -169,9 +169,9 @@ impl SourceWriter<'_> {
         let fitting = mentions.len();
         let only_keys =
             ViewDefinition { features: Vec::new(), created_time: None, identity: None, ..view.clone() };
-        let erased = erasures.of_entity(&view.project, &view.entity);
+        let own_keys = erasures.of_entity(&view.project, &view.entity);
         for (position, key) in &converted.rejected_keys {
-            let of_row = mentions_in(key, &only_keys, &erased)?;
+            let of_row = mentions_in(key, &only_keys, &own_keys)?;
             mentions.extend(of_row.into_iter().map(|mention| ErasedMention { row: *position, ..mention }));
         }
         if mentions.is_empty() {
@@ -242,18 +242,35 @@ impl SourceWriter<'_> {
                 }
             }
         }
-        self.end_stored_events(converted, fitting).await?;
+        self.end_stored_events(converted, fitting, &erased).await?;
         Ok(fates.iter().map(|fate| *fate <= RowFate::Cleared).collect())
     }
 
-    /// Turns the rows of a table that the erasure of a second key covers into deletions, if the view has their events.
-    async fn end_stored_events(&self, batch: &mut Converted, mentions: &[ErasedMention]) -> Result<()> {
+    /// Turns the rows of a table that the erasure of a second key covers into deletions, if the view or the batch has their events.
+    async fn end_stored_events(
+        &self,
+        batch: &mut Converted,
+        mentions: &[ErasedMention],
+        erased: &ErasedEntities,
+    ) -> Result<()> {
         // A mirror deletes them when it compares.
         if self.stored.source.changes == Some(Changes::Mirror) {
             return Ok(());
         }
-        let mut events = self.events_to_end(batch, mentions, &BTreeSet::new())?;
-        let stored = self.stored_events(events.values().cloned().collect()).await?;
+        let mut events = self.events_to_end(batch, mentions, &BTreeSet::new(), erased)?;
+        let Some(rows) = batch.rows.first().filter(|_| !events.is_empty()) else { return Ok(()) };
+        let mut stored = self.stored_events(events.values().cloned().collect()).await?;
+        // A comparison, which `where` can start too, needs the erased version to leave out the others.
+        if self.stored.source.compare.is_none() && self.stored.source.filter.is_none() {
+            let view = &self.targets.newest;
+            let deleted = rows.column(ViewSchema::of(view).deleted()).as_boolean();
+            let mentioning: BTreeSet<usize> = mentions.iter().map(|mention| mention.row).collect();
+            for (row, event) in version_groups(rows, view, VersionTimes::Same)?.into_iter().enumerate() {
+                if !deleted.value(row) && !mentioning.contains(&row) {
+                    stored.extend(event);
+                }
+            }
+        }
         events.retain(|_, event| stored.contains(&*event));
         self.end_events(batch, &events)
     }
@@ -269,7 +286,8 @@ impl SourceWriter<'_> {
         let is_needed =
             erasures.erasures().begun() > 0 && (shows_moves || has_changes || self.can_end_events());
         let Some(rows) = batch.rows.first().filter(|_| is_needed) else { return Ok(HashSet::default()) };
-        let mentions = mentions_in(rows, view, &erasures.of_view(self.node.replica(), view))?;
+        let erased = erasures.of_view(self.node.replica(), view);
+        let mentions = mentions_in(rows, view, &erased)?;
         if mentions.is_empty() {
             return Ok(HashSet::default());
         }
@@ -289,7 +307,7 @@ impl SourceWriter<'_> {
                 change.must_be_known = false;
             }
         }
-        let events = self.events_to_end(batch, &mentions, &old)?;
+        let events = self.events_to_end(batch, &mentions, &old, &erased)?;
         self.end_events(batch, &events)?;
         let staying: Vec<usize> =
             (0..batch.positions.len()).filter(|row| !old.contains(row) || events.contains_key(row)).collect();
@@ -338,6 +356,7 @@ impl SourceWriter<'_> {
         batch: &Converted,
         mentions: &[ErasedMention],
         old: &BTreeSet<usize>,
+        erased: &ErasedEntities,
     ) -> Result<BTreeMap<usize, VersionGroup>> {
         let mut ending: BTreeSet<usize> = mentions
             .iter()
@@ -352,7 +371,15 @@ impl SourceWriter<'_> {
         let Some(rows) = batch.rows.first().filter(|_| !ending.is_empty() && self.can_end_events()) else {
             return Ok(BTreeMap::new());
         };
-        let mut events = version_groups(rows, &self.targets.newest, VersionTimes::Same)?;
+        // A deletion would store an erased key that is among its keys and ids. No other version of that event can lack the key.
+        let view = &self.targets.newest;
+        let bare = as_bare_deletions(rows, view, &BooleanArray::from(vec![true; rows.num_rows()]))?;
+        for mention in mentions_in(&bare, view, erased)? {
+            if !mention.is_own_key {
+                ending.remove(&mention.row);
+            }
+        }
+        let mut events = version_groups(rows, view, VersionTimes::Same)?;
         Ok(ending.into_iter().filter_map(|row| Some((row, events.get_mut(row)?.take()?))).collect())
     }
 

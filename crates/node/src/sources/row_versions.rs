@@ -2,7 +2,10 @@
 //!
 //! A view ranks versions by their times, while a topic of changes means that the last one counts. These rules make the two agree.
 
-use std::{collections::BTreeMap, ops::Bound};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
 
 use lineate_types::TimestampUs;
 
@@ -10,7 +13,7 @@ use crate::write::{ChangeKind, RowChange};
 
 /// The most event times that are kept of one row. Earlier ones are forgotten.
 const MOST_TIMES: usize = 64;
-/// The same if they were in the future when they were written.
+/// The same if they were in the future when they were written, and for those of deletions.
 const MOST_FUTURE_TIMES: usize = 1_024;
 /// The times of messages are whole milliseconds.
 const MILLISECOND: i64 = 1_000;
@@ -31,11 +34,14 @@ pub(super) struct RowVersions {
     counting: BTreeMap<i64, (RowVersion, i64)>,
     /// By event time, the latest created time of a deletion, even if a row has replaced it.
     deletions: BTreeMap<i64, Option<i64>>,
+    /// The event times that have both a row and a deletion, as when a row was deleted before its time.
+    cancelled: BTreeSet<i64>,
 }
 
 impl RowVersions {
     /// Adds a stored version. The order inside a commit is not known, so a tie is taken for a row that is still there.
     pub(super) fn add_stored(&mut self, version: RowVersion, commit_time: i64) {
+        self.note_deletion(version);
         let rank = |(version, commit): (RowVersion, i64)| {
             (version.created_time.unwrap_or(commit), commit, !version.is_deleted)
         };
@@ -43,11 +49,14 @@ impl RowVersions {
         if rank(*known) < rank((version, commit_time)) {
             *known = (version, commit_time);
         }
-        self.note_deletion(version);
         if self.is_overfull()
             && let Some((time, _)) = self.counting.pop_first()
         {
-            self.deletions.remove(&time);
+            self.cancelled.remove(&time);
+        }
+        // A deletion that is forgotten looks new when it is delivered again.
+        if self.deletions.len() > MOST_FUTURE_TIMES {
+            self.deletions.pop_first();
         }
     }
 
@@ -57,7 +66,11 @@ impl RowVersions {
         self.counting.len() > MOST_FUTURE_TIMES || (self.counting.len() > MOST_TIMES && is_superseded())
     }
 
+    /// Call this before the version is added.
     fn note_deletion(&mut self, version: RowVersion) {
+        if self.at(version.event_time).is_some_and(|known| known.is_deleted != version.is_deleted) {
+            self.cancelled.insert(version.event_time);
+        }
         if version.is_deleted {
             let created = self.deletions.entry(version.event_time).or_default();
             *created = version.created_time.max(*created);
@@ -122,9 +135,12 @@ impl RowVersions {
         // A deletion that is stored already is only delivered again.
         let own_millisecond = row.event_time..row.event_time.saturating_add(MILLISECOND);
         let is_new_deletion = row.is_deleted && self.deletions.range(own_millisecond).next().is_none();
+        let own_time = row.event_time;
         let is_ahead = |known: RowVersion| {
             known.event_time >= after_change
-                && (is_new_deletion || self.was_made_before(known, after_change, now))
+                && (is_new_deletion
+                    || self.was_made_before(known, after_change, now)
+                    || (self.cancelled.contains(&known.event_time) && self.is_new(own_time, change)))
         };
 
         // Replace the version that counts at the time of the change.
@@ -151,6 +167,19 @@ impl RowVersions {
             }
         }
         written
+    }
+
+    /// Whether a change cannot be stored yet. It would be at its event time, or at the time of the change if it follows a deletion.
+    fn is_new(&self, event_time: i64, change: RowChange) -> bool {
+        let made_at = change.made_at.0;
+        let follows_deletion =
+            self.deletions.range(event_time..).next().is_some_and(|(time, _)| *time < made_at);
+        let time = if follows_deletion { made_at } else { event_time };
+        let may_be_forgotten =
+            self.counting.len() >= MOST_TIMES && self.counting.range(..time).next().is_none();
+        let is_stored =
+            |start: i64| self.counting.range(start..start.saturating_add(MILLISECOND)).next().is_some();
+        !(may_be_forgotten || is_stored(time) || is_stored(made_at))
     }
 
     /// Whether a version was made before a time, although its event time is later.
@@ -189,6 +218,43 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    /// Stores a change without a created time long after it was made. Returns the event times that it writes. All are milliseconds.
+    fn read_late(versions: &mut RowVersions, kind: ChangeKind, time: i64, made_at: i64) -> Vec<i64> {
+        let row =
+            RowVersion { event_time: time * MILLISECOND, created_time: None, is_deleted: kind.deletes() };
+        let change = RowChange::new(kind, TimestampUs(made_at * MILLISECOND));
+        let now = TimestampUs((1_000 + made_at) * MILLISECOND);
+        let written = versions.of_state(row, change, now, |known| row.is_deleted || known.is_deleted);
+        for version in &written {
+            versions.add_stored(*version, now.0);
+        }
+        written.iter().map(|version| version.event_time / MILLISECOND).collect()
+    }
+
+    #[test]
+    fn a_key_that_comes_back_replaces_a_deletion_ahead_whose_time_has_passed() {
+        for time in [1, 4] {
+            let mut versions = RowVersions::default();
+            read_late(&mut versions, ChangeKind::Upsert, 1, 1);
+            read_late(&mut versions, ChangeKind::Upsert, 9, 2);
+            assert_eq!(read_late(&mut versions, ChangeKind::Delete, 3, 3), [3, 9]);
+            assert_eq!(read_late(&mut versions, ChangeKind::Upsert, 1, 1), [1]);
+            assert_eq!(read_late(&mut versions, ChangeKind::Upsert, time, 4), [4, 9]);
+            assert_eq!(read_late(&mut versions, ChangeKind::Upsert, 5, 5), [5, 9]);
+            assert_eq!(read_late(&mut versions, ChangeKind::Delete, 3, 3), [3]);
+        }
+    }
+
+    #[test]
+    fn a_deletion_that_is_delivered_again_spares_many_later_rows() {
+        let mut versions = RowVersions::default();
+        read_late(&mut versions, ChangeKind::Delete, 1, 1);
+        for time in 2..200 {
+            read_late(&mut versions, ChangeKind::Upsert, time, time);
+        }
+        assert_eq!(read_late(&mut versions, ChangeKind::Delete, 1, 1), [1]);
+    }
 
     proptest! {
         /// The oracle is the last change. Rows have any earlier times, and several changes are made in one millisecond.

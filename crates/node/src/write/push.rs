@@ -16,9 +16,7 @@ use bytes::Bytes;
 use futures::{FutureExt, future::Either};
 use lineate_bulk::{Screen, Screened};
 use lineate_intake::{Intake, Notice, Reading};
-use lineate_replica::{
-    ErasedEntities, Replica, RequestMemory, notice_of_erased, read::CorrectionDates, rules::Breaches,
-};
+use lineate_replica::{ErasedEntities, Replica, RequestMemory, read::CorrectionDates, rules::Breaches};
 use lineate_segment::{
     ipc::encode_rows,
     row_bytes::least_row_bytes,
@@ -525,7 +523,7 @@ impl Batch {
             let (rows, left_out) = erased.leave_out(kept, intake.schema())?;
             if parts.is_empty() {
                 notices = intake.notices().of_file("");
-                notices.extend(notice_of_erased("", left_out));
+                notices.extend(erased.notice(&target.view, "", left_out));
                 notices.extend(self.judged(&screen, breaches)?);
                 let held = held.zip(screen.held.as_ref());
                 of_held =

@@ -11,7 +11,7 @@ use super::{ChangedRows, ComparisonPass, CreatedTimes, Remains, RowIdentity, Row
 use crate::delta::created_times::DAY_US;
 
 impl ChangedRows<'_> {
-    /// Whether the version removes a row of a key of which the latest version has only earlier rows.
+    /// Whether the version removes a row of a key of which the latest version has only earlier rows, apart from future ones.
     pub(in crate::delta) fn hides_earlier_rows(&self, sender: &mut RowSender<'_>) -> Result<bool, Failure> {
         let Some(by_key) = self.by_key() else { return Ok(false) };
         if !self.may_have_earlier_rows(sender)? {
@@ -19,6 +19,7 @@ impl ChangedRows<'_> {
         }
         for mut pass in by_key.passes(self.count(Side::Old, sender)?) {
             // Find the keys for which the version has no row that is as late as the removed ones.
+            pass.future_us = Some(self.future_us().max(sender.now().0));
             pass.compare_sides(sender)?;
             pass.remains.retain(|key, _| {
                 pass.remaining_times.order(&pass.old_times, key).is_none_or(Ordering::is_lt)
@@ -38,6 +39,11 @@ impl ChangedRows<'_> {
             }
         }
         Ok(false)
+    }
+
+    /// The time after which a row of the version is in the future. The margin allows for clocks and time zones.
+    fn future_us(&self) -> i64 {
+        self.version.changes.time_ms.saturating_mul(1_000).saturating_add(DAY_US)
     }
 
     /// Spares the search if a table only drops its oldest rows.
@@ -98,8 +104,8 @@ impl ComparisonPass<'_> {
         }
 
         // Take the latest old row of each key that has moved forward. A future row does not take over, and deleting it later would
-        // leave the old one served. The margin allows for clocks and time zones.
-        let future_us = version.changes.time_ms.saturating_mul(1_000).saturating_add(DAY_US);
+        // leave the old one served.
+        let future_us = self.changed.future_us();
         version.read_side(Side::Old, names, &mut |batch| {
             let all = key_pass.rows_where(&batch, |_| true)?;
             let orders = old_times.compare(&batch, &all)?;

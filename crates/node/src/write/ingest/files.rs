@@ -8,9 +8,7 @@ use arrow::{
 };
 use lineate_bulk::{RangeWriter, Screen, Screened, TakeRows};
 use lineate_intake::{Intake, Notice, NoticeKind, Read, read_ahead};
-use lineate_replica::{
-    Cancellation, ErasedEntities, Replica, notice_of_erased, read::CorrectionDates, rules::Breaches,
-};
+use lineate_replica::{Cancellation, ErasedEntities, Replica, read::CorrectionDates, rules::Breaches};
 use lineate_segment::{logical_hash::TableHasher, schema::ViewSchema, versions::id_fields};
 use lineate_state::command::SourceDraft;
 use lineate_types::{EventIdentity, Hash, ViewDefinition};
@@ -122,7 +120,7 @@ impl Files<'_> {
                     notices.extend(of_intake);
                     read_as.push(SourceDraft::recorded_facts(facts, files.len()));
                     notices.extend(notice_of_untimed(schema, path, counted.untimed));
-                    notices.extend(notice_of_erased(path, counted.erased));
+                    notices.extend(erased.notice(view, path, counted.erased));
                     notices.extend(rules.iter().flat_map(|rules| rules.notices(&counted.breaches, path)));
                     bytes_before += upload.info.bytes;
                     source_rows.push(writer.rows() - replace(&mut rows_before, writer.rows()));

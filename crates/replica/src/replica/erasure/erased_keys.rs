@@ -236,6 +236,18 @@ impl ErasedEntities {
         }
     }
 
+    /// Like [`notice_of_erased`], and warns if the rows can be corrections of events that had other second keys. Internal.
+    #[doc(hidden)]
+    pub fn notice(&self, view: &ViewDefinition, file: &str, rows: u64) -> Option<Notice> {
+        let mut notice = notice_of_erased(file, rows)?;
+        if !self.foreign_keys.is_empty() && matches!(view.identity, Some(EventIdentity::Columns(_))) {
+            notice.message.push_str(
+                "; if one moves an event to an erased second key, the earlier version still counts, so delete that event",
+            );
+        }
+        Some(notice)
+    }
+
     /// Marks the canonical rows that may be written. Returns `None` if all may.
     ///
     /// # Errors
