@@ -63,6 +63,20 @@ def test_a_key_with_future_rows_is_deleted_and_comes_back(topic, changes, waits)
 
 
 @pytest.mark.parametrize("waits", [False, True], ids=["together", "apart"])
+@pytest.mark.parametrize("updated_at", [0, 11], ids=["constant_time", "lagging_time"])
+def test_a_key_that_came_back_with_an_old_time_gets_its_updates(topic, updated_at, waits):  # noqa: F811
+    topic.follow("changes: upsert")
+    send = sender(topic, "upsert", waits)
+    for second, after in [(1, row(1, 5)), (10, None), (13, row(1, 6)), (16, row(1, 7, updated_at))]:
+        send(second, after)
+    topic.wait()
+    assert list(topic.served(1)) == [7]
+    send(13, row(1, 6))
+    topic.wait()
+    assert list(topic.served(1)) == [7]
+
+
+@pytest.mark.parametrize("waits", [False, True], ids=["together", "apart"])
 @pytest.mark.parametrize("moved_to", [0, FUTURE_S], ids=["same_time", "later_time"])
 @pytest.mark.parametrize("changes", ["upsert", "debezium"])
 def test_a_change_to_an_erased_second_key_ends_the_event(topic, changes, moved_to, waits):  # noqa: F811

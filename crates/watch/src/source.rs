@@ -137,6 +137,11 @@ fn replaced_values(source: &Source, view: &ViewDefinition) -> Option<&'static st
         (Origin::Topic { .. }, None) if !is_timed_by_source(view) => {
             Some("a message that is sent again can undo a pushed or loaded correction")
         }
+        (Origin::Topic { .. }, Some(Changes::Upsert))
+            if view.identity.is_none() && !is_timed_by_source(view) =>
+        {
+            Some("an upsert can lose to a row with a later event time")
+        }
         _ => None,
     }
 }

@@ -30,6 +30,8 @@ use crate::{
 
 /// The keys that are looked up while the rows in memory are locked.
 const LOCKED_KEYS: usize = 1_024;
+/// How far before a late upsert its key is searched for a deletion, after which rows can have the times of their messages.
+const DELETION_MARGIN_US: i64 = 86_400_000_000;
 
 const UNKNOWN_ROW: &str = "it changes a row that the view does not have under these keys, and lacks the old values that would find it; \
                            if it is from Debezium, set `REPLICA IDENTITY FULL` on the table; push this change yourself, and discard it here";
@@ -251,6 +253,9 @@ impl SourceWriter<'_> {
         }
         if keys.is_empty() {
             return Ok(known);
+        }
+        if has_own_times && self.stored.source.changes == Some(Changes::Upsert) {
+            since = TimestampUs::MIN.max(TimestampUs(since.0.saturating_sub(DELETION_MARGIN_US)));
         }
         let wanted = WantedRows {
             keys: Some(keys.into_iter().collect()),

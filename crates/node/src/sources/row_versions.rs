@@ -143,10 +143,11 @@ impl RowVersions {
                     || (self.cancelled.contains(&known.event_time) && self.is_new(own_time, change)))
         };
 
-        // Replace the version that counts at the time of the change.
+        // Replace the version that counts at the time of the change. One that follows a deletion may have been moved to its time, as
+        // this one is about to be, so it yields like the deletion.
         if let Some(present) = self.later_than(row.event_time).rfind(|known| !is_ahead(*known))
             && present.event_time < after_change
-            && must_count(present)
+            && must_count(RowVersion { is_deleted: self.was_deleted_by(present.event_time), ..present })
         {
             row.event_time = present.event_time.max(change.made_at.0);
             row.created_time = row.created_time.max(present.created_time);
@@ -167,6 +168,10 @@ impl RowVersions {
             }
         }
         written
+    }
+
+    fn was_deleted_by(&self, event_time: i64) -> bool {
+        self.deletions.first_key_value().is_some_and(|(first, _)| *first <= event_time)
     }
 
     /// Whether a change cannot be stored yet. It would be at its event time, or at the time of the change if it follows a deletion.
