@@ -10,8 +10,8 @@ use lineate_node::{
 };
 use lineate_proto::v1::Progress;
 use lineate_service::{
-    App, Bounds, Result, access::Admission, erasure::sweeps, messages::progress_message,
-    settings::node_options, upkeep,
+    App, Bounds, Result, access::Admission, checks, messages::progress_message, settings::node_options,
+    upkeep,
 };
 use lineate_types::DurationUs;
 use tokio::io::DuplexStream;
@@ -88,7 +88,7 @@ impl Embedded {
     /// Warnings of requests to erase rows that have missed their deadlines. Internal.
     #[doc(hidden)]
     pub fn overdue_erasures(&self) -> Vec<String> {
-        sweeps::overdue_warnings(&self.app).into_values().collect()
+        checks::overdue_erasures(&self.app).into_values().collect()
     }
 
     /// Sets how long after a backup the log and dropped files are kept for the next one, if not for a day.

@@ -15,7 +15,10 @@ use lineate_types::{Name, NodeKind, NodeRef, TimestampUs};
 use lineate_watch::{CheckResult, Distributions, Finding, State, Store, views_read};
 
 #[doc(hidden)]
-pub use self::examples::{list_with_examples, name_examples};
+pub use self::{
+    examples::{list_with_examples, name_examples},
+    system::overdue_erasures,
+};
 use crate::{
     App, Error, Result, catalog,
     messages::parse,

@@ -9,7 +9,7 @@ use lineate_proto::v1::{CheckFinding, CheckResult};
 use lineate_types::{Name, TimestampUs, ViewDefinition};
 use lineate_watch::State;
 
-use crate::{App, Result, erasure::sweeps};
+use crate::{App, Result};
 
 const FULL_BUFFER: &str = "in the last hour, a node had more reads than it could record with their keys; give services the role \
                            `serve`, and look up many entities as a batch";
@@ -22,13 +22,32 @@ pub(super) async fn failures(app: &App, wanted: &str) -> Result<Vec<CheckResult>
             results.push(result(app, project, "system.reads", State::Failed, FULL_BUFFER.to_owned()));
         }
     }
-    for (project, detail) in sweeps::overdue_warnings(app) {
+    for (project, detail) in overdue_erasures(app) {
         if is_wanted(app, wanted, &project) {
             results.push(result(app, &project, "system.erasures", State::Failed, detail));
         }
     }
     results.extend(skipping_schedules(app, wanted, None).await);
     Ok(results)
+}
+
+/// A warning for each project with a request that has missed its deadline, whether or not the caller may see the project.
+pub fn overdue_erasures(app: &App) -> BTreeMap<Name, String> {
+    let advice = if app.is_embedded() {
+        "no server runs that could start the sweep, so run `lineate serve`, or repeat the request with `--within 0s`"
+    } else {
+        "see the table system.erasures"
+    };
+    let now = app.now();
+    let rows = app.node().rows().read();
+    let mut warnings = BTreeMap::new();
+    for request in rows.erasures().requests().overdue(now) {
+        let (project, deadline) = (&request.project, request.deadline);
+        warnings.entry(project.clone()).or_insert_with(|| {
+            format!("an erasure in project {project} has missed its deadline of {deadline}; {advice}")
+        });
+    }
+    warnings
 }
 
 /// A result for each project in which the schedule of any view, or of the one that is named, skips the present period.

@@ -1,7 +1,5 @@
 //! Erasures with a deadline, and the sweeps that serve them. Internal.
 
-use std::collections::BTreeMap;
-
 use lineate_node::{Node, api::Progress};
 use lineate_proto::v1::{
     EraseRowsEvent, RowErasure, ScheduleErasureRequest, ScheduledErasure, SweepRequest,
@@ -11,7 +9,7 @@ use lineate_training::{
     ErasureReport, Error as TrainingError, finish_row_erasures, places_that_sweeps_miss,
     plan_erasure_with_sql,
 };
-use lineate_types::{DurationUs, Name};
+use lineate_types::DurationUs;
 
 use super::rows::{engine, keys_of, message, wait_until_forgotten};
 use crate::{
@@ -103,25 +101,6 @@ pub fn sweep(app: &App, request: &SweepRequest) -> Result<Events<EraseRowsEvent>
         |progress| EraseRowsEvent { event: Some(Event::Progress(progress)) },
         |report| EraseRowsEvent { event: Some(Event::Report(report)) },
     )
-}
-
-/// A warning for each project with a request that has missed its deadline, whether or not the caller may see the project.
-pub fn overdue_warnings(app: &App) -> BTreeMap<Name, String> {
-    let advice = if app.is_embedded() {
-        "no server runs that could start the sweep, so run `lineate serve`, or repeat the request with `--within 0s`"
-    } else {
-        "see the table system.erasures"
-    };
-    let now = app.now();
-    let rows = app.node().rows().read();
-    let mut warnings = BTreeMap::new();
-    for request in rows.erasures().requests().overdue(now) {
-        let (project, deadline) = (&request.project, request.deadline);
-        warnings.entry(project.clone()).or_insert_with(|| {
-            format!("an erasure in project {project} has missed its deadline of {deadline}; {advice}")
-        });
-    }
-    warnings
 }
 
 /// Begins a sweep if one is due, and completes all erasures.
