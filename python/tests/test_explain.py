@@ -248,7 +248,9 @@ def test_the_ledger_commits_to_the_explanation_in_an_archive(world, tmp_path):
     archive = world.server.directory / "decision.zip"
     zipfile.ZipFile(archive).extractall(tmp_path)
     explanation = tmp_path / "explanation.json"
-    assert json.loads(explanation.read_text()) == world.client.json("explain", "p2")
+    document = json.loads(explanation.read_text())
+    assert document.pop("records") and not document.pop("lacks_records")
+    assert document == world.client.json("explain", "p2")
     assert (tmp_path / "evidence.cbor").read_bytes().count(b"explanation") == 1
 
     def verified(*words):
@@ -257,6 +259,7 @@ def test_the_ledger_commits_to_the_explanation_in_an_archive(world, tmp_path):
         )
 
     assert "about prediction 'p2' of credit/risk@v1" in verified(archive).stdout
+    (tmp_path / "index.html").unlink()
     explanation.write_text(explanation.read_text().replace("0.875", "0.125"))
     assert "is not the explanation that the ledger has" in verified().stderr
     explanation.unlink()

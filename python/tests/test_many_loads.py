@@ -74,6 +74,28 @@ def test_folded_archives_verify_and_earlier_clients_get_all_records(tmp_path: Pa
     assert unfolded.startswith(bytes.fromhex("a50001"))
 
 
+@pytest.mark.long
+def test_a_folded_archive_has_the_run_of_a_load_of_its_decision(tmp_path: Path) -> None:
+    with serving(tmp_path) as server, lineate.connect(server.address) as store:
+        store.apply(lineate.Service("reader", [BUSY]), yes=True, quiet=True)
+        for number in range(66):
+            with store.run("nightly"):
+                load(store, tmp_path, number, files=76)
+        labels = [{"id": 1, "ts": datetime.now(UTC)}]
+        store.register_model("risk", datasets=[store.training_set(labels, "reader", name="labelled", time="ts")])
+        log = store.log_predictions("risk@v1")
+        log.add(store.get("reader", {"id": 20 * 76}), 0.5, ids=["p1"])
+        log.close()
+        server.client.json("explain", "p1", "--output", "prediction.zip")
+    with zipfile.ZipFile(tmp_path / "prediction.zip") as archive:
+        evidence = archive.read("evidence.cbor")
+        archive.extractall(tmp_path)
+    assert len(cbor2.loads(evidence)[3]) < 200
+    assert b"zq-0020" in evidence
+    ended = verify(tmp_path / "verify.py")
+    assert "left out and not checked" in ended.stdout, ended.stderr
+
+
 def files_with(directory: Path, text: bytes) -> int:
     count = 0
     for file in directory.rglob("*"):

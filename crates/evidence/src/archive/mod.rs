@@ -41,7 +41,7 @@ pub const WINDOWS_SCRIPT: (&str, &str) = ("windows.py", include_str!("windows.py
 pub const SQL_SCRIPT: (&str, &str) = ("added_sql.py", include_str!("added_sql.py"));
 const PAGE: &str = include_str!("page/page.html");
 const STYLE: &str = include_str!("page/page.css");
-const SCRIPTS: [&str; 9] = [
+const SCRIPTS: [&str; 10] = [
     include_str!("page/hash.js"),
     include_str!("page/cbor.js"),
     include_str!("page/evidence.js"),
@@ -50,6 +50,7 @@ const SCRIPTS: [&str; 9] = [
     include_str!("page/definition.js"),
     include_str!("page/signature.js"),
     include_str!("page/graph.js"),
+    include_str!("page/decision.js"),
     include_str!("page/page.js"),
 ];
 
@@ -58,7 +59,7 @@ pub fn complete(files: Vec<File>) -> Vec<File> {
     let own = |name: &str, content: String| File { name: name.to_owned(), content: content.into_bytes() };
     let mut all = vec![own("README.txt", README.to_owned())];
     if let Some(evidence) = files.iter().find(|file| file.name == EVIDENCE) {
-        all.push(own("index.html", page(&evidence.content)));
+        all.push(own("index.html", page(&evidence.content, &files)));
         all.push(own("verify.py", VERIFIER.to_owned()));
     }
     all.extend(files);
@@ -73,10 +74,22 @@ pub fn write(files: &[File], output: &mut impl Write) -> io::Result<()> {
     zip::write(files.iter(), output)
 }
 
-/// The page with the evidence inside, so that it is complete as one file.
-fn page(evidence: &[u8]) -> String {
+/// The page with the evidence and any explanation inside, so that it is complete as one file.
+fn page(evidence: &[u8], files: &[File]) -> String {
+    let [explanation, salt] = [EXPLANATION, EXPLANATION_SALT].map(|name| {
+        files
+            .iter()
+            .find(|file| file.name == name)
+            .map_or_else(String::new, |file| STANDARD.encode(&file.content))
+    });
     let (encoded, script) = (STANDARD.encode(evidence), SCRIPTS.join("\n"));
-    let parts = [("{STYLE}", STYLE), ("{EVIDENCE}", encoded.as_str()), ("{SCRIPT}", script.as_str())];
+    let parts = [
+        ("{STYLE}", STYLE),
+        ("{EVIDENCE}", encoded.as_str()),
+        ("{EXPLANATION}", explanation.as_str()),
+        ("{SALT}", salt.as_str()),
+        ("{SCRIPT}", script.as_str()),
+    ];
     let (mut page, mut rest) = (String::with_capacity(evidence.len() * 4 / 3 + 65_536), PAGE);
     for (mark, part) in parts {
         let (before, after) =
@@ -94,7 +107,7 @@ mod tests {
 
     #[test]
     fn the_page_has_the_evidence_and_loads_nothing() {
-        let page = page(b"evidence");
+        let page = page(b"evidence", &[]);
         assert!(page.contains(">ZXZpZGVuY2U=</script>") && !page.contains("{SCRIPT}"));
         for link in ["src=", "http-equiv=\"refresh\"", "@import", "url(", "fetch(", "XMLHttpRequest"] {
             assert!(!page.contains(link), "{link}");

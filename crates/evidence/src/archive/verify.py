@@ -11,6 +11,7 @@ import datetime
 import hashlib
 import json
 import pathlib
+import re
 import sys
 import zipfile
 
@@ -121,11 +122,49 @@ def explained(subject: bytes, entries: list, items: list, explanation: bytes, sa
     document = json.loads(explanation)
     models = [f"{record[0]}/{record[1]}@v{record[2]}" for fields, record in records if fields[2] == "model" and fields[3] == subject]
     expect(models == [document["model"]], "explanation.json is about another model")
+    present = {f"b3:{fields[3].hex()}" for fields, _, _ in entries}
+    for record_id in document.get("records", []):
+        expect(record_id in present, f"record {record_id} is missing, which the explanation names")
     time = datetime.datetime(1970, 1, 1) + datetime.timedelta(microseconds=found[0][4])
     return [
         f"the store stated explanation.json about prediction {document['prediction_id']!r} of {models[0]} at {time:%Y-%m-%dT%H:%M:%S.%fZ}",
         "that does not prove what the model computed, or that its service logged the truth",
+        *warnings_of(document),
     ]
+
+
+def warnings_of(document: dict) -> list[str]:
+    """What an intact explanation says against its prediction, and what its archive lacks."""
+    features, lines = document["features"], []
+    for field, state, what in [
+        ("withdrawn", True, "came from rows that were withdrawn"),
+        ("withdrawn", None, "may have come from rows that were withdrawn"),
+        ("matches", False, "differed when the lookup was repeated"),
+        ("matches", None, "could not be compared with the stored rows"),
+    ]:
+        if names := [name for name, feature in features.items() if feature[field] is state]:
+            lines.append(f"{len(names)} of {len(features)} values {what}: {', '.join(names)}")
+    if document.get("model_warning"):
+        lines.append(document["model_warning"])
+    if document.get("log_withdrawn"):
+        lines.append("this prediction was withdrawn from its log")
+    if document.get("lacks_records", True):
+        lines.append("the archive may lack records of loads, files and withdrawals behind the values")
+    return lines
+
+
+def explanation_in(folder: pathlib.Path | zipfile.Path) -> list[bytes] | None:
+    """The contents of the files `EXPLANATION`, if anything in the archive is about a prediction. The page must have the same."""
+    page = (folder / "index.html").read_bytes() if (folder / "index.html").exists() else b""
+    copies = re.findall(rb'<script id="explanation\.(?:json|salt)"[^>]*>([^<]*)<', page)
+    if not any(copies) and not any((folder / name).exists() for name in EXPLANATION):
+        return None
+    for name in EXPLANATION:
+        expect((folder / name).exists(), f"{name} is missing")
+    contents = [(folder / name).read_bytes() for name in EXPLANATION]
+    # Pages of earlier releases have no copy.
+    expect(copies in ([], [base64.b64encode(one) for one in contents]), "index.html and explanation.json have different explanations")
+    return contents
 
 
 def keys_of(entries: list) -> list[dict]:
@@ -187,6 +226,8 @@ def check(data: bytes, trusted: str | None = None, explanation: list[bytes] | No
         # Only the archive of a prediction has the record of an explanation about its subject.
         said = [cbor2.loads(record)[2] for fields, _, record in entries if fields[2] == "assertion"]
         expect(not any(one[2] == "explanation" and one[1] == evidence[1] for one in said), "explanation.json is missing")
+        if any(fields[2] == "model" and fields[3] == evidence[1] for fields, _, _ in entries):
+            lines.append("this is the evidence of a model, and proves nothing about any prediction")
     return "\n".join(lines + accepted_gaps(entries, evidence[3]))
 
 
@@ -200,8 +241,7 @@ def main() -> int:
             data = (folder / "evidence.cbor").read_bytes()
         else:
             folder, data = path.parent, path.read_bytes()
-        explanation = [(folder / name).read_bytes() for name in EXPLANATION] if (folder / EXPLANATION[0]).exists() else None
-        print(check(data, sys.argv[2] if len(sys.argv) > 2 else None, explanation))
+        print(check(data, sys.argv[2] if len(sys.argv) > 2 else None, explanation_in(folder)))
     except (ValueError, LookupError, TypeError, EOFError, StopIteration, InvalidSignature, OSError, zipfile.BadZipFile) as error:
         print(f"not intact: {str(error) or 'a signature is wrong'}", file=sys.stderr)
         return 1

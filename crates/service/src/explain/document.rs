@@ -102,6 +102,14 @@ pub struct Origins {
     pub(super) may_be_withdrawn: bool,
     /// Why the lists may be incomplete.
     pub(super) doubts: BTreeSet<String>,
+    /// The sequence numbers of the seals, files and other sources. Several of them can have one path.
+    pub(super) records: BTreeSet<u64>,
+    /// Whether `records` was shortened.
+    pub(super) lacks_records: bool,
+    /// The titles of the withdrawn rows that have reached the loads, or may have.
+    pub(super) withdrawn_rows: BTreeSet<String>,
+    /// The commit times of the withdrawals of pushed rows that were used.
+    pub(super) withdrawal_times: BTreeSet<TimestampUs>,
 }
 
 impl Explanation {
@@ -188,6 +196,10 @@ impl Origins {
         self.withdrawn_in.extend(other.withdrawn_in.iter().cloned());
         self.may_be_withdrawn |= other.may_be_withdrawn;
         self.doubts.extend(other.doubts.iter().cloned());
+        self.records.extend(&other.records);
+        self.lacks_records |= other.lacks_records;
+        self.withdrawn_rows.extend(other.withdrawn_rows.iter().cloned());
+        self.withdrawal_times.extend(&other.withdrawal_times);
         self
     }
 
@@ -200,6 +212,9 @@ impl Origins {
         }
         while self.files.len() > most && self.files.pop_first().is_some() {
             self.left_out += 1;
+        }
+        while self.records.len() > most && self.records.pop_first().is_some() {
+            self.lacks_records = true;
         }
         while self.sources.len() > most && self.sources.pop_first().is_some() {
             self.left_out += 1;

@@ -49,7 +49,8 @@ struct UsedRows {
     /// The commit times of pushed rows whose seals are not looked up yet.
     pushes: BTreeMap<TimestampUs, u64>,
     has_pushes: bool,
-    has_withdrawn_pushes: bool,
+    /// When pushed rows among them were withdrawn.
+    withdrawal_times: BTreeSet<TimestampUs>,
 }
 
 impl<'a> OriginSearch<'a> {
@@ -62,7 +63,7 @@ impl<'a> OriginSearch<'a> {
             seals: BTreeSet::new(),
             pushes: BTreeMap::new(),
             has_pushes: false,
-            has_withdrawn_pushes: false,
+            withdrawal_times: BTreeSet::new(),
         };
         Self {
             app,
@@ -84,7 +85,7 @@ impl<'a> OriginSearch<'a> {
             return;
         }
         used.has_pushes = true;
-        used.has_withdrawn_pushes |= commits.withdrawn.has(commit_time);
+        used.withdrawal_times.extend(commits.withdrawn.at(commit_time));
         used.pushes.extend((commit_time < commits.unsealed).then_some((commit_time, 1)));
         if used.pushes.len() >= PUSHES_AT_ONCE {
             used.find_seals(self.app);
@@ -145,14 +146,19 @@ impl UsedRows {
                 load.verdict != Verdict::Affected && withdrawals.is_withdrawn(&load.node.id);
         }
         let seals = impact.of_kind(Kind::Seal).into_iter().filter(|seal| seal.verdict == Verdict::Affected);
+        origins.records.extend(seals.clone().map(|seal| seal.node.seq));
         let seals = seals.filter(|seal| !self.seals.contains(&seal.node.id));
         let view_of = |seal: Hash| app.records().neighbour(seal, Direction::Up, Role::SpecializationOf);
         let views: BTreeSet<Hash> = seals.filter_map(|seal| view_of(seal.node.id)).chain(pushed_to).collect();
         let views = views.into_iter().filter_map(|view| app.records().node(view));
         origins.pushes.extend(views.filter(|view| app.may_see(view)).map(|view| view.title()));
-        let behind = self.loads.keys().flat_map(|load| withdrawals.behind(load));
-        let verdict = behind.map(|input| input.verdict).max().unwrap_or(Verdict::NotAffected);
-        if self.has_withdrawn_pushes || verdict == Verdict::Affected {
+        let mut verdict = Verdict::NotAffected;
+        for input in self.loads.keys().flat_map(|load| withdrawals.behind(load)) {
+            verdict = verdict.max(input.verdict);
+            origins.withdrawn_rows.insert(input.title);
+        }
+        origins.withdrawal_times.clone_from(&self.withdrawal_times);
+        if !self.withdrawal_times.is_empty() || verdict == Verdict::Affected {
             origins.withdrawn_in.insert(self.view.to_string());
         } else if let Some(doubt) = verdict.doubt() {
             origins.may_be_withdrawn = true;
@@ -178,9 +184,10 @@ impl UsedRows {
             one.verdict == Verdict::Affected && (is_computed || !unused.contains(&one.node.id))
         });
         origins.left_out = sources.len().saturating_sub(NAMED_SOURCES);
-        for id in sources.into_iter().skip(origins.left_out).map(|source| source.node.id) {
+        for (id, seq) in sources.into_iter().skip(origins.left_out).map(|one| (one.node.id, one.node.seq)) {
             // The files behind a query are among the others.
             let Some(path) = lineage::note(app, id).filter(|path| !is_query(path)) else { continue };
+            origins.records.insert(seq);
             match app.records().record(&id)? {
                 Some(Record::Source(source)) if source.file.is_some() => _ = origins.files.insert(path, id),
                 _ => _ = origins.sources.insert(path),

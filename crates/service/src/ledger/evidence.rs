@@ -48,7 +48,8 @@ pub async fn collect(app: &App, request: CollectRequest) -> Result<Events<Eviden
     Ok(stream(app, permit, collection, with_progress, Vec::new()))
 }
 
-/// Streams the evidence of a model with the record of an explanation, and then further files. The caller has checked the role.
+/// Streams the evidence of a model with the record of an explanation and those behind its values, and then further files. The caller has
+/// checked the role.
 ///
 /// # Errors
 /// The head of the ledger cannot be signed.
@@ -57,11 +58,13 @@ pub(crate) async fn with_record(
     permit: impl Send + 'static,
     model: Entry,
     explanation: Entry,
+    origins: BTreeSet<u64>,
     may_fold: bool,
     files: Vec<File>,
 ) -> Result<Events<EvidencePart>> {
     let mut collection = Collection::new(app, model, false, Some(explanation.seq)).await?;
     collection.may_fold = may_fold;
+    collection.origins = origins;
     Ok(stream(app, permit, collection, true, files))
 }
 
@@ -121,6 +124,8 @@ struct Collection {
     with_hashes: Option<BTreeSet<Hash>>,
     /// The position of the only record of an explanation that it has. Those of other predictions say nothing about the model.
     explanation: Option<u64>,
+    /// The positions of the records behind the values of that explanation. They come without their ancestors.
+    origins: BTreeSet<u64>,
 }
 
 /// The tree of the ledger, locked for one node at a time. A long proof would otherwise delay commands.
@@ -143,6 +148,7 @@ impl Collection {
             may_fold: false,
             with_hashes: None,
             explanation,
+            origins: BTreeSet::new(),
         })
     }
 
@@ -150,7 +156,7 @@ impl Collection {
         let Self { app, subject, signed, .. } = self;
         let file = |name: &str, content: Vec<u8>| File { name: name.to_owned(), content };
         let (ancestors, is_folded) = self.ancestors(report)?;
-        let selected = self.select(ancestors)?;
+        let selected = self.select(ancestors, is_folded)?;
         let indices: Vec<u64> = selected.iter().copied().collect();
         let bundle = Bundle {
             subject: subject.record,
@@ -172,12 +178,40 @@ impl Collection {
         Ok(files)
     }
 
+    /// Adds the inputs that folded evidence must have, such as the run of a load. An origin can be an ancestor that was folded away. A
+    /// checker then reaches it from the subject, and asks for these inputs.
+    fn add_required_inputs(&self, selected: &mut BTreeSet<u64>) {
+        let (mut left, mut seen) = (vec![self.subject.seq], BTreeSet::new());
+        while let Some(seq) = left.pop() {
+            let meta = self.app.node().meta().read();
+            let ledger = meta.ledger();
+            let Some(entry) = ledger.entry_at(seq) else { continue };
+            for edge in ledger.graph().edges(entry.record, Direction::Up, At::Newest) {
+                let Some(input) = ledger.entry(&edge.target) else { continue };
+                let may_lack = match entry.kind {
+                    Kind::Collection => true,
+                    Kind::Load => edge.role == Role::WasDerivedFrom,
+                    Kind::Dataset => matches!(input.kind, Kind::Load | Kind::Seal | Kind::Collection),
+                    _ => matches!(edge.role, Role::Generated | Role::PartOf),
+                };
+                if (!may_lack || selected.contains(&input.seq)) && seen.insert(input.seq) {
+                    selected.insert(input.seq);
+                    left.push(input.seq);
+                }
+            }
+        }
+    }
+
     /// The sequence numbers of all records to include.
-    fn select(&self, ancestors: BTreeSet<u64>) -> Result<BTreeSet<u64>> {
+    fn select(&self, ancestors: BTreeSet<u64>, is_folded: bool) -> Result<BTreeSet<u64>> {
         let mut selected = ancestors;
         let descriptions: Vec<u64> = selected.iter().flat_map(|seq| self.descriptions(*seq)).collect();
         let gaps: Vec<u64> = selected.iter().flat_map(|seq| self.later_gaps(*seq, &selected)).collect();
         selected.extend(descriptions.into_iter().chain(gaps));
+        selected.extend(&self.origins);
+        if is_folded && !self.origins.is_empty() {
+            self.add_required_inputs(&mut selected);
+        }
         let size = self.signed.checkpoint.size;
         let of_kind = |kind: Kind| -> Vec<u64> {
             let meta = self.app.node().meta().read();

@@ -506,7 +506,7 @@ function explore(page, graph) {
   fit();
 }
 
-function showEvidence(evidence) {
+function showEvidence(evidence, explanation) {
   const page = new Page(evidence);
   const ancestry = ancestryOf(evidence);
   const summary = new Summary(page, ancestry);
@@ -516,6 +516,7 @@ function showEvidence(evidence) {
   fill('inputs', summary.inputs());
   fill('approvals', summary.approvals());
   fill('training', summary.training());
+  if (explanation) showDecision(page, explanation);
   find('wanted').addEventListener('input', (event) => list(page, event.target.value));
   list(page, '');
   const graph = graphOf(ancestry, evidence);
@@ -526,9 +527,12 @@ function showEvidence(evidence) {
 async function main() {
   const since = performance.now();
   let evidence;
+  let explanation;
   let took;
   try {
-    evidence = check(fromBase64(find('evidence').textContent.trim()));
+    const embedded = (id) => fromBase64(find(id)?.textContent.trim() ?? '');
+    evidence = check(embedded('evidence'));
+    explanation = checkExplanation(evidence, embedded('explanation.json'), embedded('explanation.salt'));
     took = performance.now() - since;
     showVerdict(await verdict(evidence, took));
   } catch (problem) {
@@ -537,7 +541,7 @@ async function main() {
   }
   // This makes the sections visible, which the graph needs to know its width.
   document.body.dataset.state = 'good';
-  showEvidence(evidence);
+  showEvidence(evidence, explanation);
   // Both in milliseconds: the checks, and everything since the page was opened.
   Object.assign(document.body.dataset, { took, ready: performance.now() });
 }
