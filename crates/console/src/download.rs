@@ -1,4 +1,4 @@
-//! Tables as CSV, for spreadsheets.
+//! Files to download, and tables as CSV for spreadsheets.
 
 use axum::{
     http::header::{CONTENT_DISPOSITION, CONTENT_TYPE},
@@ -34,10 +34,18 @@ impl Csv {
 
 impl IntoResponse for Csv {
     fn into_response(self) -> Response {
-        let headers = [
-            (CONTENT_TYPE, "text/csv; charset=utf-8".to_owned()),
-            (CONTENT_DISPOSITION, format!("attachment; filename=\"{}\"", self.name)),
-        ];
-        self.writer.into_inner().map(|bytes| (headers, bytes)).map_err(Failure::internal).into_response()
+        match self.writer.into_inner() {
+            Ok(content) => attachment(self.name, "text/csv; charset=utf-8", content),
+            Err(cause) => Failure::internal(cause).into_response(),
+        }
     }
+}
+
+/// A file that the browser saves. Its name is static, so that users' text never gets into a header.
+pub(crate) fn attachment(name: &'static str, content_type: &'static str, content: Vec<u8>) -> Response {
+    let headers = [
+        (CONTENT_TYPE, content_type.to_owned()),
+        (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),
+    ];
+    (headers, content).into_response()
 }

@@ -25,7 +25,8 @@ use axum::{
 use lineate_service::App;
 
 use pages::{
-    actions, checks, explain, feature, home, lineage, lookup, node, operations, profile, rows, search, sql,
+    actions, audit, checks, downloads, explain, feature, home, lineage, lookup, node, operations,
+    predictions, profile, rows, search, sql,
 };
 #[doc(hidden)]
 pub use sign_in::SignInPage;
@@ -42,6 +43,8 @@ pub fn routes() -> Router<App> {
         .route("/profile", get(handler(profile::page)))
         .route("/lookup", post(handler(lookup::page)))
         .route("/explain", get(handler(explain::page)).post(handler(explain::page)))
+        .route("/predictions", get(handler(predictions::page)).post(handler(predictions::page)))
+        .route("/audit", get(handler(audit::page)))
         .route("/rows", post(handler(rows::page)))
         .route("/lineage", get(handler(lineage::page)))
         .route("/lineage.csv", get(handler(lineage::csv)))
@@ -53,9 +56,11 @@ pub fn routes() -> Router<App> {
         .route("/assets/{name}", get(assets::file))
 }
 
-/// The routes of the forms that change the store, which the leader answers.
+/// The routes of the forms that the leader answers: changes, archives and reports.
 pub fn changes() -> Router<App> {
     Router::new()
         .route("/approve", post(handler(actions::approve)))
+        .route("/archive", post(handler(downloads::archive)))
+        .route("/report", post(handler(downloads::report)))
         .route("/promote", post(handler(actions::promote)))
 }

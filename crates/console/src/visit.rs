@@ -10,12 +10,12 @@ use axum::{
     response::{Html, IntoResponse, Redirect, Response},
 };
 use futures::{FutureExt, future::BoxFuture};
-use lineate_service::{App, Error};
+use lineate_service::{App, Error, audit::downloads::Zip};
 use lineate_types::{TimestampUs, limits};
 use tokio::time::timeout;
 
 use crate::{
-    download::Csv,
+    download::{Csv, attachment},
     failure::{Failure, Result, read_body},
     html::{Block, Notice, Page},
 };
@@ -46,6 +46,7 @@ pub(crate) enum Reply {
     /// A part of a page, which its script has asked for.
     Part(Vec<Block>),
     Csv(Csv),
+    Zip(Zip),
     /// The address of the page that shows a change.
     Changed(String),
 }
@@ -125,7 +126,7 @@ where
                         "This node cannot confirm that it has everything that the cluster has, so the page may be out of date.",
                     ))),
                     // A file cannot warn.
-                    Reply::Csv(_) if !is_current => {
+                    Reply::Csv(_) | Reply::Zip(_) if !is_current => {
                         let why = "this node cannot confirm that it has everything that the cluster has; try again";
                         return Err(Error::Busy(why.to_owned()).into());
                     }
@@ -158,6 +159,7 @@ async fn catch_up(app: &App) -> Result<bool> {
 fn respond(reply: Reply, caller: Option<String>, has_sql: bool) -> Response {
     let (status, html) = match reply {
         Reply::Csv(csv) => return csv.into_response(),
+        Reply::Zip(Zip { name, content }) => return attachment(name, "application/zip", content),
         Reply::Changed(address) => return Redirect::to(&address).into_response(),
         Reply::Part(blocks) => (StatusCode::OK, Ok(blocks.iter().map(ToString::to_string).collect())),
         Reply::Page(page) => (page.status, page.seen_by(caller).with_sql(has_sql).render()),

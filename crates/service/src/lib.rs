@@ -21,6 +21,8 @@
 pub mod access;
 pub mod admin;
 mod app;
+#[doc(hidden)]
+pub mod audit;
 mod blocking;
 #[doc(hidden)]
 pub mod bodies;

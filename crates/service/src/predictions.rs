@@ -4,6 +4,9 @@
 //! In a governed project, the log only gets that row, and its view with held rows gets the later ones (`writes::governed`).
 
 mod definition;
+#[doc(hidden)]
+pub mod list;
+mod position;
 mod requests;
 mod rows;
 
@@ -24,6 +27,8 @@ use crate::{
     views::key_rows::{self, CommittedRow},
 };
 
+#[doc(hidden)]
+pub use position::RowPosition;
 pub use requests::{log_receipt, log_rows};
 
 const TIME: &str = "as_of";
@@ -112,7 +117,7 @@ pub async fn find_with_rows(
     app.check_project(project)?;
     let mut candidates = Vec::new();
     for log in logs(app, project) {
-        candidates.extend(rows_in(app, &log, id, "").await?.map(|(first, rows)| (first, rows, log)));
+        candidates.extend(rows_in(app, &log, id, "", None).await?.map(|(first, rows)| (first, rows, log)));
     }
     // Otherwise a writer could define another log, and replace a prediction through it.
     candidates.sort_by_key(|(first, ..)| first.committed);
@@ -133,27 +138,35 @@ pub async fn find_with_rows(
 }
 
 /// Returns the row of an id that counts in a log, and all its rows. That is the first row of the model `version`, `name@vN`, even if it is
-/// held. If there is none, it is the first row of the log itself, or else the first held one. Tombstones never count.
+/// held. If there is none, it is the first row of the log itself, or else the first held one. Tombstones never count. If a row is `wanted`,
+/// no other one counts.
 pub(crate) async fn rows_in(
     app: &App,
     log: &ViewDefinition,
     id: &str,
     version: &str,
+    wanted: Option<&RowPosition>,
 ) -> Result<Option<(CommittedRow, LoggedRows)>> {
     let key = [id.to_owned()];
-    let (mut committed, mut left_out) = key_rows::as_committed(app, log, &key).await?;
+    let kept = wanted.map(|at| (at.committed, at.ordinal));
+    let (mut committed, mut left_out) = key_rows::as_committed(app, log, &key, kept).await?;
     let mut rows: Vec<LoggedRow> = committed.iter().map(|row| logged_row(log, row)).collect();
+    let mut exact = committed.iter().position(|row| is_at(wanted, log, row));
     let held = app.catalog().held_versions(log).pop().cloned();
     if let Some(held) = held {
-        let (held_rows, more) = key_rows::as_committed(app, &held, &key).await?;
+        let (held_rows, more) = key_rows::as_committed(app, &held, &key, kept).await?;
         for held_row in held_rows {
             let mut row = logged_row(&held, &held_row);
             row.values.remove(BROKEN_RULES);
             let is_released = rows.iter().any(|copy| {
                 !copy.is_held && !copy.is_deletion && copy.written > row.written && copy.values == row.values
             });
+            let is_wanted = is_at(wanted, &held, &held_row);
             // A tombstone there only ends the holding of a row.
-            if !row.is_deletion && !is_released {
+            if !row.is_deletion && (is_wanted || !is_released) {
+                if is_wanted {
+                    exact = Some(rows.len());
+                }
                 rows.push(row);
                 committed.push(held_row);
             }
@@ -164,13 +177,23 @@ pub(crate) async fn rows_in(
     let of_version =
         rows.iter().position(|row| !row.is_deletion && version.contains('@') && row.model.ends_with(&ending));
     // The held rows are at the end.
-    let position = of_version.or_else(|| rows.iter().position(|row| !row.is_deletion));
+    let position = match wanted {
+        Some(_) => exact.filter(|exact| rows.get(*exact).is_some_and(|row| !row.is_deletion)),
+        None => of_version.or_else(|| rows.iter().position(|row| !row.is_deletion)),
+    };
     let Some(position) = position else { return Ok(None) };
     let Some((row, chosen)) = rows.iter_mut().zip(committed).nth(position) else { return Ok(None) };
     row.counts = true;
     // Stable, so a row of the log stays before the held ones of its own batch.
     rows.sort_by_key(|row| row.written);
     Ok(Some((chosen, LoggedRows { rows, left_out })))
+}
+
+fn is_at(position: Option<&RowPosition>, view: &ViewDefinition, row: &CommittedRow) -> bool {
+    position.is_some_and(|at| {
+        at.view == view.name
+            && key_rows::commit_positions(&row.values).next() == Some((at.committed, at.ordinal))
+    })
 }
 
 fn logged_row(view: &ViewDefinition, row: &CommittedRow) -> LoggedRow {

@@ -54,6 +54,11 @@ impl Form {
         Self { method: "get", ..Self::post(action, button) }
     }
 
+    /// A form whose only button downloads a file.
+    pub(crate) fn download(action: &'static str, button: &'static str) -> Self {
+        Self::post(action, "").with_download(button)
+    }
+
     /// Makes it a button that fits into a table.
     pub(crate) fn small(self) -> Self {
         Self { class: "small", ..self }

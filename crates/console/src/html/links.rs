@@ -37,6 +37,11 @@ pub(crate) fn check(project: &str, name: &str) -> String {
     page("check", &[("project", project), ("name", name)])
 }
 
+/// The predictions of a model, `name` or `name@vN`. If that is empty, all of the project.
+pub(crate) fn predictions(project: &str, model: &str) -> String {
+    page("predictions", &[("project", project), ("model", model)])
+}
+
 pub(crate) fn lineage(name: &str) -> String {
     page("lineage", &[("name", name)])
 }

@@ -252,9 +252,16 @@ impl Page {
     }
 
     /// The links at the top of every page.
-    fn navigation(&self) -> [(&'static str, &'static str); 4] {
+    fn navigation(&self) -> [(&'static str, &'static str); 6] {
         let sql = if self.has_sql { "SQL" } else { "Add SQL" };
-        [("Catalog", "search"), ("Lineage", "lineage"), (sql, "sql"), ("Operations", "operations")]
+        [
+            ("Catalog", "search"),
+            ("Lineage", "lineage"),
+            ("Predictions", "predictions"),
+            (sql, "sql"),
+            ("Audit", "audit"),
+            ("Operations", "operations"),
+        ]
     }
 
     fn is_in(&self, place: &str) -> bool {

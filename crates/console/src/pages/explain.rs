@@ -15,7 +15,7 @@ use lineate_service::{
 use lineate_types::{Name, TimestampUs};
 use serde_json::{Map, Value};
 
-use super::logged_rows;
+use super::{downloads, logged_rows};
 use crate::{
     failure::{Failure, Result, blocking},
     html::{Block, Cell, Facts, Form, Notice, Page, Section, Table, Tone, links, words},
@@ -31,15 +31,17 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
     if !visit.field("load").is_empty() {
         return recalled(&visit).await.map(Reply::Page);
     }
-    let id = visit.field("prediction").trim();
+    let id = downloads::prediction_id(&visit)?;
     let Some(project) = visit.parsed::<Name>("project", "the name of a project")? else {
         let nothing = || Block::quiet("No project that you can read logs predictions.");
         let section =
-            Section::new("Find a prediction", form(&visit.app, id).map_or_else(nothing, Block::from));
+            Section::new("Find a prediction", form(&visit.app, &id).map_or_else(nothing, Block::from));
         return Ok(Reply::Page(Page::new("Explain a prediction").place("search").main(section)));
     };
-    let found = explain::prediction(&visit.app, &project, id, visit.field("near")).await?;
-    blocking(move || Ok(Reply::Page(explained(&found)))).await
+    let chosen = downloads::row(&visit)?;
+    let found =
+        explain::prediction_at(&visit.app, &project, &id, visit.field("near"), chosen.as_ref()).await?;
+    blocking(move || Ok(Reply::Page(explained(&visit, &found)))).await
 }
 
 /// The form for the id of a prediction in any project. None if no project of the caller logs any.
@@ -69,7 +71,17 @@ pub(super) fn of_rows(app: &App, project: &Name, node: &str) -> Option<Section> 
     (!predictions::logs(app, project).is_empty()).then(|| Section::new("Predictions", text).and(form))
 }
 
-fn explained(found: &Explanation) -> Page {
+/// Offers auditors the archive of the explained row.
+fn archive(visit: &Visit, found: &Explanation) -> Option<Section> {
+    let form = Form::download("archive", "Download the archive").hidden("row", visit.field("row"));
+    let form = downloads::of_prediction(form, &found.project, &found.model, &found.prediction_id);
+    let text = Block::quiet(
+        "This explanation with its evidence, to be checked offline. It has personal data. The ledger records its hash.",
+    );
+    visit.app.audits(&found.project).then(|| Section::new("Archive", text).and(form))
+}
+
+fn explained(visit: &Visit, found: &Explanation) -> Page {
     let pairs = |values: &Map<String, Value>| {
         Cell::joined(values.iter().map(|(name, value)| Cell::quiet(name).and(Cell::value(value))), ", ")
     };
@@ -113,19 +125,21 @@ fn explained(found: &Explanation) -> Page {
         ),
     };
     let command = format!("lineate explain --project {project}{option} -- {}", words::for_shell(id));
+    // The command explains the first row of a version, so it is not offered for a later one.
+    let first = found.rows.rows.iter().find(|row| !row.is_deletion && row.model == found.model);
+    let is_same = visit.field("row").is_empty() || first.is_some_and(|row| row.counts);
+    let python = format!("store.explain({}{argument})", words::for_python(id));
     Page::new(&words::cut(id, 80))
         .about(Cell::from("Prediction in").and(super::parts::project(project.as_str())))
-        .place("search")
+        .place("predictions")
         .notices(withdrawn)
         .notices(found.model_warning.as_ref().map(|why| Notice::warning(format!("The version {why}."))))
         .notices(logged_rows::notice(&found.rows))
         .wide(Section::new("What the model got", facts).and(table))
         .wide(logged_rows::section(&found.rows))
         .wide(others)
-        .elsewhere(Section::commands(
-            &command,
-            &format!("store.explain({}{argument})", words::for_python(id)),
-        ))
+        .wide(archive(visit, found))
+        .elsewhere(is_same.then(|| Section::commands(&command, &python)))
 }
 
 fn approval(approval: &RecordedApproval) -> Cell {

@@ -18,7 +18,7 @@ use lineate_client::{
         report_event::{Content, Event},
     },
 };
-use lineate_types::DurationUs;
+use lineate_server::report_document;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -132,7 +132,7 @@ impl Draft {
         if summary.reads == 0 {
             self.append(READS, &[])?;
         }
-        self.append(SUMMARY, format!("{}\n", json_text(&document(summary), true)).as_bytes())?;
+        self.append(SUMMARY, format!("{}\n", json_text(&report_document(summary), true)).as_bytes())?;
         self.open.take().map(|(_, file)| file.sync_all()).transpose()?;
         check_unused(target)?;
         lineate_os::rename_closed(&self.root, target)
@@ -170,45 +170,6 @@ fn place(root: &Path, path: &str) -> io::Result<PathBuf> {
     }
 }
 
-/// The content of `report.json`.
-fn document(summary: &PersonReport) -> Value {
-    let PersonReport {
-        entities,
-        created_us,
-        views,
-        datasets,
-        reads,
-        models,
-        queries,
-        not_searched,
-        incomplete,
-    } = summary;
-    let part = |part: &Part| json!({"name": part.name, "file": number::text_or_null(&part.path), "rows": part.rows, "withheld": part.withheld});
-    let view = |view: &Part| {
-        let mut shown = part(view);
-        if let Value::Object(members) = &mut shown {
-            members.insert(
-                "retention".to_owned(),
-                json!(view.retention_us.map(|kept| DurationUs(kept).to_string())),
-            );
-        }
-        shown
-    };
-    let entity = |key: &EntityKey| json!({"entity": key.entity, "key": key.values});
-    json!({
-        "entities": entities.iter().map(entity).collect::<Vec<_>>(),
-        "created": number::time(*created_us),
-        "rows": rows(views),
-        "views": views.iter().map(view).collect::<Vec<_>>(),
-        "datasets": datasets.iter().map(part).collect::<Vec<_>>(),
-        "reads": reads,
-        "models": models,
-        "queries": queries,
-        "not_searched": not_searched,
-        "incomplete": number::text_or_null(incomplete),
-    })
-}
-
 fn rows(parts: &[Part]) -> u64 {
     parts.iter().map(|part| part.rows).sum()
 }
@@ -241,7 +202,7 @@ impl Report for Written {
     }
 
     fn json(&self) -> Value {
-        let mut shown = document(&self.summary);
+        let mut shown = report_document(&self.summary);
         if let Value::Object(members) = &mut shown {
             members.insert("directory".to_owned(), json!(self.directory.display().to_string()));
         }

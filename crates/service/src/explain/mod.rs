@@ -32,6 +32,7 @@ use serde_json::Value;
 
 use crate::{App, Error, Result, blocking, lineage, lookup, messages::parse, predictions, reads::Action};
 pub use archive::archive;
+pub(crate) use archive::archive_of_row;
 pub use document::{ExplainedFeature, Explanation, Origins};
 use logged::{LoggedService, cell, text};
 use origins::OriginSearch;
@@ -120,6 +121,21 @@ async fn of_alias(
 /// No log has it, the caller lacks the role in the project of the log or of its service, or a segment is damaged.
 #[doc(hidden)]
 pub async fn prediction(app: &App, project: &Name, id: &str, near: &str) -> Result<Explanation> {
+    prediction_at(app, project, id, near, None).await
+}
+
+/// Like [`prediction`]. If one of the rows with the id is `wanted`, it explains that row and no other.
+///
+/// # Errors
+/// Those of [`prediction`].
+#[doc(hidden)]
+pub async fn prediction_at(
+    app: &App,
+    project: &Name,
+    id: &str,
+    near: &str,
+    wanted: Option<&predictions::RowPosition>,
+) -> Result<Explanation> {
     app.check_project(project)?;
     if id.is_empty() {
         return Err(Error::Invalid("the id of the prediction is missing".into()));
@@ -128,7 +144,7 @@ pub async fn prediction(app: &App, project: &Name, id: &str, near: &str) -> Resu
     lookup::time(app, None, Freshness::default()).await?;
     let mut candidates = Vec::new();
     for log in predictions::logs(app, project) {
-        let found = predictions::rows_in(app, &log, id, near).await?;
+        let found = predictions::rows_in(app, &log, id, near, wanted).await?;
         candidates
             .extend(found.map(|(first, rows)| (logged::model(&log, &first.values, 0), first, rows, log)));
     }

@@ -6,6 +6,7 @@
 //! - each counted row of a project that the caller audits is one line, and `others` decides which of its values are left out;
 //! - the summary is the last event, so a stream without it is incomplete.
 
+mod document;
 mod files;
 mod not_searched;
 mod others;
@@ -25,6 +26,7 @@ use lineate_proto::v1::{
 use lineate_training::{LocatedInDataset, LocatedRows, locate_rows};
 use lineate_types::{Name, TimestampUs};
 
+pub use self::document::report_document;
 use self::{
     files::{Lines, SendEvent},
     others::Others,

@@ -149,11 +149,12 @@ pub async fn read(
 }
 
 /// Reads the rows of a key in the order of their commits, with tombstones and withdrawn rows. Returns the first ones and the last one, and
-/// how many are between them.
+/// how many are between them. The row with the commit time and ordinal of `kept` is never left out.
 pub(crate) async fn as_committed(
     app: &App,
     view: &ViewDefinition,
     key: &[String],
+    kept: Option<(TimestampUs, i64)>,
 ) -> Result<(Vec<CommittedRow>, u64)> {
     app.check_project(&view.project)?;
     let permit = app.stream_permit()?;
@@ -176,9 +177,8 @@ pub(crate) async fn as_committed(
                     let values = values.map_err(lineate_segment::Error::from)?;
                     rows.insert((committed, ordinal), CommittedRow { values, committed, is_withdrawn: true });
                     if rows.len() > MOST_ROWS {
-                        let last = rows.pop_last();
-                        rows.pop_last();
-                        rows.extend(last);
+                        let dropped = rows.keys().rev().skip(1).copied().find(|at| Some(*at) != kept);
+                        rows.remove(&dropped.expect("invariant: there are more than two rows"));
                         left_out += 1;
                     }
                 }
@@ -199,7 +199,7 @@ pub(crate) async fn as_committed(
 }
 
 /// The commit time and the ordinal of each row, which are the last two columns.
-fn commit_positions(batch: &RecordBatch) -> impl Iterator<Item = (TimestampUs, i64)> {
+pub(crate) fn commit_positions(batch: &RecordBatch) -> impl Iterator<Item = (TimestampUs, i64)> {
     let times = batch.column(batch.num_columns() - 2).as_primitive::<TimestampMicrosecondType>().values();
     let ordinals = batch.column(batch.num_columns() - 1).as_primitive::<Int64Type>().values();
     times.iter().copied().map(TimestampUs).zip(ordinals.iter().copied())

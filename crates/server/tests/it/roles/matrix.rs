@@ -60,6 +60,8 @@ const AUDIT: &[&str] = &[
     "/lineate.v1.Lineage/EraseRows",
     "/lineate.v1.Explanations/Archive",
     "/lineate.v1.Reports/Report",
+    "/archive",
+    "/report",
 ];
 
 /// Requests about something in `shop`: the method, the texts of its first fields, and the number of its flag `plan`. Those that would change
@@ -124,13 +126,16 @@ const FEAST_LOOKUP: &str = r#"{"feature_service": "shelf", "entities": {"sku": [
 const PAGES_ABOUT_SHOP: &[(&str, &str, &str)] = &[
     ("/api/v1/jobs/*", "/api/v1/jobs/runs/none", ""),
     ("/approve", "/approve", "name=model:shop/none"),
+    ("/archive", "/archive", "project=shop&prediction=none"),
     ("/feast/*/get-online-features", "/feast/shop/get-online-features", FEAST_LOOKUP),
     ("/feast/*/push", "/feast/shop/push", r#"{"push_source_name": "none", "df": {"sku": ["a"]}}"#),
     ("/get-online-features", "/get-online-features", FEAST_LOOKUP),
     ("/lineage", "/lineage?name=view:shop/none", ""),
     ("/lineage.csv", "/lineage.csv?name=view:shop/none", ""),
     ("/node", "/node?name=view:shop/none", ""),
+    ("/predictions", "/predictions?project=shop&before=none", ""),
     ("/promote", "/promote", "name=shop/none@v1&alias=production"),
+    ("/report", "/report", "entity=shop/none&key=a"),
     ("/v1/lookup/*", "/v1/lookup/shop/shelf", r#"{"entities": [{"sku": "a"}]}"#),
     ("/v1/push/*", "/v1/push/shop/none", r#"{"sku": "a"}"#),
     ("/verify", "/verify", "name=view:shop/none"),
