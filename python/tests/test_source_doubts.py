@@ -337,3 +337,19 @@ def test_a_release_starts_a_comparison_of_a_lake(lake, origin, path):  # noqa: F
         view.wait()
         write({902: 200})
         release_and_expect_only_the_second_row(view)
+
+
+def test_released_rows_are_a_doubt_until_they_are_compared(lake) -> None:  # noqa: F811
+    lake.write("unchecked", rows({901: 100}))
+    source = {"connection": "lake", "delta": "unchecked", "changes": "mirror"}
+    rule = {"name": "small", "check": "n < 100", "else": "hold"}
+    with Followed(lake.store, "unchecked", source, N, rules=[rule]) as view:
+        view.wait()
+        view.view["rules"][0]["check"] = "n < 1000"
+        view.define(N)
+        view.wait()
+        lake.store.pause_source(view.name)
+        assert lake.store.fill(view.name, from_view=f"{view.name}_held") > 0
+        assert "were released" in (view.status().doubt or "")
+        lake.store.resume_source(view.name)
+        assert not view.wait().doubt

@@ -1,11 +1,13 @@
 """A stored row ends when its source replaces it, despite future rows and erased second keys."""
 
+import datetime
+
 import deltalake
 import lineate
 import pyarrow as pa
 import pytest
-from test_source_changes import DEFINITIONS, row, time, topic  # noqa: F401
-from test_source_replay import lake  # noqa: F401
+from test_source_changes import DEFINITIONS, Topic, row, time, topic  # noqa: F401
+from test_source_replay import Lake, lake  # noqa: F401
 
 pytestmark = [pytest.mark.long, pytest.mark.filterwarnings("ignore::lineate.DataWarning")]
 
@@ -181,3 +183,62 @@ def test_a_write_with_an_erased_second_key_warns_of_the_earlier_version(lake, wr
     rows = [row(1, 5.0, shop=shop, made=time(0), known=time(shop)) for shop in (71, 72)]
     with pytest.warns(lineate.DataWarning, match="the earlier version still counts"):
         getattr(lake.store, write)("v", pa.Table.from_pylist(rows))
+
+
+@pytest.mark.parametrize("is_number", [False, True], ids=["timestamp", "number"])
+def test_a_table_ends_a_state_that_was_dated_hours_ahead(lake: Lake, is_number: bool) -> None:  # noqa: F811
+    start = datetime.datetime.now(datetime.timezone.utc)
+
+    def write(*states: tuple[int, int]) -> None:
+        times = [(key, start + datetime.timedelta(hours=hours)) for key, hours in states]
+        rows = [row(key, 5.0, made=int(at.timestamp()) if is_number else at, known=time(0)) for key, at in times]
+        feed = {"delta.enableChangeDataFeed": "true"}
+        table = pa.Table.from_pylist(rows)
+        deltalake.write_deltalake(lake.directory / "plans", table, mode="overwrite", configuration=feed)
+
+    write((1, -2), (2, -2), (2, 3))
+    definitions = DEFINITIONS.replace("main", "shop").replace("VIEW", "")
+    lake.store.apply(definitions.replace("c, topic: t, SOURCE", "lake, delta: plans"), quiet=True)
+    lake.store.wait_for_source("v")
+    for hours in (1, 3):
+        write((1, hours), (2, -2), (2, 3))
+    write((2, -2))
+    assert lake.store.wait_for_source("v").rejected == 0
+    labels = [
+        {"id": key, "event_timestamp": start + datetime.timedelta(hours=hours)}
+        for key, hours in [(1, -1), (1, 0.5), (2, 1), (1, 2), (1, 4)]
+    ]
+    trained = lake.store.training_set(labels, "s").to_arrow().sort_by("event_timestamp")
+    assert trained["v__amount"].to_pylist() == [5, None, 5, None, None]
+
+
+def test_a_deletion_of_too_many_future_rows_is_rejected(topic: Topic) -> None:  # noqa: F811
+    topic.follow("changes: upsert")
+    for second in range(1_025):
+        topic.send(row(1, 5, made=time(FUTURE_S + second).isoformat()), 1, key="1")
+    topic.wait()
+    topic.send(None, 2, key="1")
+    assert topic.wait().rejected == 1
+    topic.store.retry_source("v")
+    assert "later event time" in (topic.wait().doubt or "")
+
+
+def test_an_upsert_that_loses_fails_the_check(topic: Topic) -> None:  # noqa: F811
+    topic.follow("changes: upsert")
+    for second in (1, 5, 1):
+        topic.send(row(1, second, second), second, key="1")
+    assert not topic.wait().doubt
+    topic.send(row(1, 7, 2), 6, key="1")
+    assert "later event time" in (topic.wait().doubt or "")
+    topic.store.resume_source("v", accept_gap=True)
+    assert not topic.wait().doubt
+
+
+@pytest.mark.parametrize("source", ["format: json", "changes: upsert"])
+def test_a_change_with_two_old_times_fails_the_check(topic: Topic, source: str) -> None:  # noqa: F811
+    topic.follow(source)
+    for amount, second in [(5, 1), (5, 1), (6, 2)]:
+        topic.send(row(1, amount, 1), second, key="1")
+        assert not topic.wait().doubt
+    topic.send(row(1, 7, 1), 1, key="1")
+    assert "earlier labels" in (topic.wait().doubt or "")

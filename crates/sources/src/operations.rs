@@ -19,7 +19,9 @@ use tokio::{sync::Notify, time::timeout};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
-    Connections, Connectors, files, following,
+    Connections, Connectors,
+    connection::System,
+    files, following,
     listing::FilePattern,
     reader::Failure,
     task::{Control, Task, WITHOUT_CONNECTORS},
@@ -192,8 +194,12 @@ impl Sources {
         // The task cannot commit meanwhile. It starts again afterwards.
         let turn = control.turn.lock().await;
         let mut writer = SourceWriter::open(node, project, view).await?;
+        let mut has_registry = false;
         if let Origin::Topic { format, .. } = writer.stored().source.origin {
             let task = self.task(node, project, view);
+            has_registry = task
+                .connection(&writer.stored().source)
+                .is_ok_and(|connection| matches!(connection.system, System::Kafka { registry: Some(_), .. }));
             if format != MessageFormat::Json {
                 let decode = following::decoder(&task, &writer, |connectors| connectors.decode);
                 writer.decode_rejected(decode).await?;
@@ -202,7 +208,7 @@ impl Sources {
             writer.decode_rejected_keys(decode_keys).await?;
         }
         if !matches!(writer.stored().source.origin, Origin::Files { .. }) {
-            let repaired = writer.retry().await?;
+            let repaired = writer.retry(has_registry).await?;
             return Ok(Retried { repaired, still_rejected: writer.count_rejected().await? });
         }
         check_running(node, project, view)?;

@@ -88,12 +88,6 @@ fn caveats(node: &Node, status: &SourceStatus) -> Vec<&'static str> {
         all.push("an older row that replaces a deleted one can outlive its `ttl` until the next comparison");
     }
     let is_unmirrored = source.changes != Some(Changes::Mirror);
-    let has_dated_states = view.identity.is_none() && !is_timed_by_source(view);
-    if is_unmirrored && has_dated_states && matches!(source.origin, Origin::Delta { .. }) {
-        all.push(
-            "if a row is updated to a future time and then deleted, its old values can count until that time",
-        );
-    }
     if has_erasures {
         all.push("an erased person's old row can come back if it is sent with a later time");
         let has_ids = matches!(view.identity, Some(EventIdentity::Columns(_)));
@@ -118,7 +112,7 @@ fn changes_of_the_past(source: &Source, view: &ViewDefinition) -> Option<&'stati
     let trusts_producer =
         matches!(source.origin, Origin::Topic { .. }) && source.changes != Some(Changes::Debezium);
     trusts_producer.then_some(
-        "a correction can reach earlier labels if both its created time and its message's timestamp are old",
+        "a correction with the times of its row can reach earlier labels if both are read together",
     )
 }
 
@@ -136,11 +130,6 @@ fn replaced_values(source: &Source, view: &ViewDefinition) -> Option<&'static st
         }
         (Origin::Topic { .. }, None) if !is_timed_by_source(view) => {
             Some("a message that is sent again can undo a pushed or loaded correction")
-        }
-        (Origin::Topic { .. }, Some(Changes::Upsert))
-            if view.identity.is_none() && !is_timed_by_source(view) =>
-        {
-            Some("an upsert can lose to a row with a later event time")
         }
         _ => None,
     }

@@ -53,6 +53,8 @@ pub(super) struct ChangedRows<'a> {
     pub(super) ranks_by_created_time: bool,
     /// Whether no earlier version has removed a row.
     pub(super) follows_appends: bool,
+    /// Whether a deletion must end the states that its row has superseded, since no comparison will.
+    pub(super) ends_earlier_states: bool,
 }
 
 /// What the position keeps of a version.
@@ -166,7 +168,7 @@ impl ChangedRows<'_> {
         if self.version.changes.restores {
             return self.change(RowHistory::Repeated);
         }
-        RowMark { is_inserted: true, history: RowHistory::Unknown, timing }
+        RowMark { is_inserted: true, ..RowMark::new(RowHistory::Unknown, timing) }
     }
 
     /// The mark of a row that must not count for labels from before its change.
@@ -336,6 +338,7 @@ impl ComparisonPass<'_> {
     fn send_deletions(&self, sender: &mut RowSender<'_>) -> Result<(), Failure> {
         let changed = self.changed;
         let superseded = self.superseded_rows(sender)?;
+        let first_rows = self.first_rows_ahead(&superseded, sender)?;
         for (side, history) in
             [(Side::Deleted, RowHistory::Removed), (Side::BeforeUpdate, RowHistory::Updated)]
         {
@@ -344,7 +347,10 @@ impl ComparisonPass<'_> {
                 let (deleted, replaced): (Vec<_>, Vec<_>) = rows
                     .into_iter()
                     .partition(|(_, identity)| self.remains.get(identity) == Some(&Remains::Nothing));
-                sender.send(&as_deletions(selected(&batch, &deleted)?)?, |_| changed.change(history))?;
+                sender.send(&as_deletions(selected(&batch, &deleted)?)?, |row| RowMark {
+                    ends_earlier_states: first_rows.contains(&deleted[row].1),
+                    ..changed.change(history)
+                })?;
                 if changed.identity != Identity::Event {
                     return Ok(());
                 }

@@ -19,6 +19,8 @@ use lineate_types::FileOptions;
 use super::table::outage;
 
 pub(super) const DAY_US: i64 = 86_400_000_000;
+/// Every stated time is after this one, whatever its unit is.
+pub(super) const START_OF_TIME: i64 = i64::MIN;
 
 /// A hash of the keys, the event time and the id of a row. Its 128 bits do not collide in practice.
 pub(super) type RowIdentity = [u64; 2];
@@ -80,6 +82,13 @@ impl<'a> CreatedTimes<'a> {
     /// Whether the latest time of an identity is after a time in microseconds. Never if only the view knows its unit.
     pub(super) fn is_after(&self, identity: &RowIdentity, time_us: i64) -> bool {
         self.latest.get(identity).is_some_and(|time| time.is_after(&self.data_type, time_us))
+    }
+
+    /// Whether that can be so, in any unit and zone that the view may read it in.
+    pub(super) fn may_be_after(&self, identity: &RowIdentity, time_us: i64) -> bool {
+        let has_zone = matches!(self.data_type, DataType::Timestamp(_, Some(_)));
+        let margin = if has_zone { 0 } else { DAY_US };
+        !self.data_type.is_temporal() || self.is_after(identity, time_us.saturating_sub(margin))
     }
 
     /// Leaves out the rows that are after both a time in microseconds and the latest time of their identity.
@@ -170,6 +179,7 @@ fn has_numbers(data_type: &DataType) -> bool {
 impl StatedTime {
     fn is_after(&self, data_type: &DataType, time_us: i64) -> bool {
         match (self, data_type) {
+            _ if time_us == START_OF_TIME => true,
             (Self::Number(days), DataType::Date32) => days.saturating_mul(DAY_US) > time_us,
             (Self::Number(time), DataType::Timestamp(TimeUnit::Microsecond, _)) => *time > time_us,
             (Self::Text(time, _), _) => !data_type.is_numeric() && *time > time_us,

@@ -8,6 +8,7 @@ use lineate_types::TimestampUs;
 
 use super::{
     changed_rows::ChangedRows,
+    created_times::DAY_US,
     gaps::{Pending, deletes_absent_rows, ignores_deletions, is_mirror, replacement},
     log::Changes,
     position::{TablePosition, conditions_checksum},
@@ -21,7 +22,6 @@ use crate::tables;
 
 /// A larger table is searched for erased keys only once an erasure is a day old, so that one read serves many erasures.
 const SMALL_TABLE_BYTES: u64 = 64 << 20;
-const DAY_US: i64 = 86_400_000_000;
 
 /// One look at the table.
 struct Round<'a> {
@@ -438,6 +438,7 @@ impl<'a> Round<'a> {
                 && !columns.is_timed_by_source
                 && columns.identity != Identity::Row,
             follows_appends: position.only_appends,
+            ends_earlier_states: !deletes_absent_rows(self.request) && !ignores_deletions(self.request),
         }
     }
 

@@ -17,6 +17,7 @@ const SMALL_BATCH: usize = 500;
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct RowMark {
     pub(super) is_inserted: bool,
+    pub(super) ends_earlier_states: bool,
     pub(super) history: RowHistory,
     pub(super) timing: RowTiming,
 }
@@ -36,7 +37,7 @@ pub(super) struct RowSender<'a> {
 
 impl RowMark {
     pub(super) fn new(history: RowHistory, timing: RowTiming) -> Self {
-        Self { is_inserted: false, history, timing }
+        Self { history, timing, ..Self::default() }
     }
 }
 
@@ -88,12 +89,13 @@ impl<'a> RowSender<'a> {
             self.waiting.push(batch.slice(offset, rows));
             self.bytes += rows * row_bytes;
             for row in offset..offset + rows {
-                let RowMark { is_inserted, history, timing } = mark_of(row);
+                let RowMark { is_inserted, ends_earlier_states, history, timing } = mark_of(row);
                 self.count += 1;
                 self.envelopes.push(Envelope {
                     place: format!("{}/{}", self.prefix, self.count),
                     time: Some(self.time),
                     is_inserted,
+                    ends_earlier_states,
                     history,
                     timing,
                     ..Envelope::default()

@@ -77,6 +77,9 @@ pub struct Envelope {
     pub schema: Option<Arc<str>>,
     /// Whether it is a row that a version of a Delta table adds, and that replaces none.
     pub is_inserted: bool,
+    /// Whether it deletes a state that may be dated ahead, and its Delta table has no earlier row of that key. Internal.
+    #[doc(hidden)]
+    pub ends_earlier_states: bool,
     /// What its table had of it before.
     pub history: RowHistory,
     /// Whether the created time that it states can be used.

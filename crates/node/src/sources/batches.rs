@@ -75,10 +75,13 @@ impl SourceWriter<'_> {
         }
         let ended = self.screen_messages(batch).await?;
         self.date_repeated_times(batch).await?;
-        let may_restore_erased = self.reconcile(batch, is_retry).await?;
+        let of_changes = self.reconcile(batch, is_retry).await?;
         self.skip_needless_deletions(batch, ended).await?;
-        if stores_doubts && may_restore_erased {
-            doubts.insert(LastingDoubt::ErasedEvent);
+        if stores_doubts {
+            doubts.extend(of_changes);
+            if self.has_backdated_row(batch).await? {
+                doubts.insert(LastingDoubt::BackdatedRow);
+            }
         }
         Ok(doubts)
     }

@@ -25,7 +25,7 @@ const DECODED_BYTES: usize = limits::ROW_BYTES / 2;
 /// The position of `payload_bytes` in that view.
 const PAYLOAD_BYTES_COLUMN: usize = 4;
 /// Only seen if a retry ends halfway.
-const DECODED: &str = "it is decoded now; `lineate source retry` converts it";
+pub(super) const DECODED: &str = "it is decoded now; `lineate source retry` converts it";
 const TOO_LARGE: &str = "it decodes now, but is too large to be retried; send its bytes to the topic again";
 
 /// What is decoded of a message.

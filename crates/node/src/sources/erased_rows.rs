@@ -116,6 +116,8 @@ impl SourceWriter<'_> {
         for rows in &mut converted.rows {
             *rows = filter_record_batch(rows, &stays)?;
         }
+        let staying: Vec<&Envelope> = stays.values().set_indices().map(|row| &envelopes[row]).collect();
+        self.end_earlier_states(&mut converted.rows, &staying).await?;
         Ok(converted)
     }
 

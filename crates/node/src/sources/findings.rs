@@ -20,7 +20,7 @@ use crate::Result;
 pub(super) enum LastingDoubt {
     ErasedEvent,
     HiddenRow,
-    /// The watcher of files sets this one.
+    /// The watcher of files sets this one, too.
     BackdatedRow,
     /// The reader of a topic sets this one.
     Truncation,
@@ -44,8 +44,15 @@ pub(super) struct PositionFindings {
 }
 
 impl LastingDoubt {
-    fn finding(self) -> &'static str {
+    fn finding(self, origin: &Origin) -> &'static str {
+        let is_topic = matches!(origin, Origin::Topic { .. });
         match self {
+            Self::BackdatedRow if is_topic => {
+                "a message changed a row, and both its created time and its timestamp are old, so earlier labels see the change"
+            }
+            Self::HiddenRow if is_topic => {
+                "a message has lost to an earlier row of its key that has a later event time"
+            }
             Self::ErasedEvent => {
                 "an erased key has a row after its erasure, which may be an old one whose time was changed"
             }
@@ -66,8 +73,15 @@ impl LastingDoubt {
         }
     }
 
-    fn remedy(self) -> &'static str {
+    fn remedy(self, origin: &Origin) -> &'static str {
+        let is_topic = matches!(origin, Origin::Topic { .. });
         match self {
+            Self::BackdatedRow if is_topic => {
+                "unless that was meant, train on later labels, and raise the created time with each change; then"
+            }
+            Self::HiddenRow if is_topic => {
+                "if the last message should count, take the event time from `__timestamp`; then"
+            }
             Self::ErasedEvent => {
                 "unless the person has come back, delete them from the table and erase them again; then"
             }
@@ -161,7 +175,7 @@ impl SourceWriter<'_> {
             findings.unfilled = Some(self.targets.newest.history.0);
             Some("the newest version starts without the rows of earlier ones")
         } else {
-            findings.doubts.pop_first().map(LastingDoubt::finding)
+            findings.doubts.pop_first().map(|doubt| doubt.finding(&self.stored.source.origin))
         };
         let Some((accepted, mut position)) = accepted.zip(self.stored.position.clone()) else {
             return self.accept_absent_fields(principal).await;
@@ -191,8 +205,8 @@ pub(super) fn doubt(stored: &StoredSource) -> Option<String> {
     let first = PositionFindings::at(stored.position.as_ref()).doubts.pop_first()?;
     Some(format!(
         "{}; {} run `lineate source resume {} --accept-gap` while the source is running",
-        first.finding(),
-        first.remedy(),
+        first.finding(&stored.source.origin),
+        first.remedy(&stored.source.origin),
         stored.source.view
     ))
 }

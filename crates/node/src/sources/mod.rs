@@ -24,6 +24,7 @@ mod row_versions;
 mod second_rows;
 mod spool;
 mod stored_values;
+mod superseded_states;
 mod writer;
 
 use std::{collections::BTreeMap, sync::atomic::Ordering};

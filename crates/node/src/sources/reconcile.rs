@@ -6,7 +6,7 @@ use arrow::{
     array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, TimestampMicrosecondArray},
     datatypes::TimestampMicrosecondType,
 };
-use foldhash::HashMap;
+use foldhash::{HashMap, HashSet};
 use lineate_intake::values;
 use lineate_replica::{ErasedEntities, read::WantedRows};
 use lineate_segment::{schema::ViewSchema, segment::TimeRange};
@@ -19,8 +19,9 @@ use lineate_types::{EntityKey, TimestampUs, ViewDefinition, limits};
 use super::{
     SourceWriter,
     erased_rows::entity_keys,
+    findings::LastingDoubt,
     rejected,
-    row_versions::{RowVersion, RowVersions},
+    row_versions::{DELETION_MARGIN_US, RowVersion, RowVersions},
 };
 use crate::{
     Error, Result,
@@ -30,8 +31,6 @@ use crate::{
 
 /// The keys that are looked up while the rows in memory are locked.
 const LOCKED_KEYS: usize = 1_024;
-/// How far before a late upsert its key is searched for a deletion, after which rows can have the times of their messages.
-const DELETION_MARGIN_US: i64 = 86_400_000_000;
 
 const UNKNOWN_ROW: &str = "it changes a row that the view does not have under these keys, and lacks the old values that would find it; \
                            if it is from Debezium, set `REPLICA IDENTITY FULL` on the table; push this change yourself, and discard it here";
@@ -43,6 +42,9 @@ const REPLACED_ROW: &str = "it deletes a row whose entity may have got a newer o
 const REFILLED_ROW: &str = "its key was erased, and the table was truncated since, so this may be the old row; delete it from the table; \
                             if the person has come back, insert it again in a later transaction";
 
+const TOO_MANY_ROWS: &str = "its key has too many rows with later event times to replace them all; unless this message was only sent \
+                             again, push its change for the present and for each of those times; then discard it here";
+
 /// The keys of a row, and the ids of its event.
 pub(super) type RowName = (EntityKey, Vec<serde_json::Value>);
 
@@ -50,12 +52,17 @@ impl SourceWriter<'_> {
     /// Gives changes the times at which they replace their rows. Leaves out or rejects those that have nothing to replace. All earlier
     /// batches must be committed. The messages of a retry are older than what the view has, so they are not made to win.
     ///
-    /// Returns whether an erased key gets a state that may be its old one.
-    pub(super) async fn reconcile(&self, batch: &mut Converted, is_retry: bool) -> Result<bool> {
+    /// Returns the doubts that the changes raise.
+    pub(super) async fn reconcile(
+        &self,
+        batch: &mut Converted,
+        is_retry: bool,
+    ) -> Result<BTreeSet<LastingDoubt>> {
+        let mut doubts = BTreeSet::new();
         if batch.changes.iter().all(|change| change.kind == ChangeKind::Plain) {
-            return Ok(false);
+            return Ok(doubts);
         }
-        let Some(rows) = batch.rows.first() else { return Ok(false) };
+        let Some(rows) = batch.rows.first() else { return Ok(doubts) };
         let view = &self.targets.newest;
         let erased = self.node.replica().erased_keys().await?.of_entity(&view.project, &view.entity);
         let rows = named_versions(&rows.project(&compared_columns(view))?, view)?;
@@ -80,15 +87,17 @@ impl SourceWriter<'_> {
         let has_rivals = batch.changes.iter().any(|change| change.may_be_replaced);
         let mut known = self.known_versions(&rows, &batch.changes, &erased).await?;
         if known.is_empty() {
-            return Ok(false);
+            return Ok(doubts);
         }
 
-        let may_move_states = changes.is_some() && !is_retry && !is_timed_by_source(view);
+        let has_dated_states = changes.is_some() && !is_event && !is_timed_by_source(view);
+        let may_move_states = has_dated_states && !is_retry;
         let now = self.node.time().now();
         let earlier_deletions =
             self.committed_fields().and_then(|fields| fields.erased_deletions).unwrap_or_default();
         let truncated_at = if is_debezium && !is_event { self.last_truncation() } else { None };
-        let mut may_restore_erased = false;
+        // The states whose last change does not count.
+        let mut hidden: HashSet<RowName> = HashSet::default();
         let mut order: Vec<usize> = Vec::with_capacity(rows.len());
         let mut edits: Vec<(RowVersion, RowVersion)> = Vec::with_capacity(rows.len());
         // The position of the message that has written the latest version of a row.
@@ -136,7 +145,9 @@ impl SourceWriter<'_> {
                     .any(|time| *time > erasure.until.0);
                 let may_be_old = change.kind == ChangeKind::Upsert || (is_debezium && was_in_table);
                 let is_stored = !erasure.covers_late(TimestampUs(row.event_time));
-                may_restore_erased |= may_be_old && is_stored && !is_event && !is_back;
+                if may_be_old && is_stored && !is_event && !is_back {
+                    doubts.insert(LastingDoubt::ErasedEvent);
+                }
             }
             if change.must_be_known && versions.latest().is_none() {
                 batch.rejected.push((position, batch.sent.reject(position, UNKNOWN_ROW.to_owned(), now)?));
@@ -178,6 +189,23 @@ impl SourceWriter<'_> {
             } else {
                 versions.of_state(row, change, now, must_count)
             };
+            if has_dated_states && let Some(last) = written.last() {
+                if written.len() > 1 && versions.lacks_versions_ahead(row.event_time, change.made_at) {
+                    batch
+                        .rejected
+                        .push((position, batch.sent.reject(position, TOO_MANY_ROWS.to_owned(), now)?));
+                    continue;
+                }
+                // Behind Debezium, an entity can have several rows, of which the latest one counts.
+                let is_whole_state = !is_debezium || (row.is_deleted && !change.may_be_replaced);
+                if is_whole_state && versions.hides(*last, change.made_at, now) {
+                    hidden.insert(name.clone());
+                } else if !hidden.is_empty()
+                    && versions.latest().is_none_or(|latest| latest.event_time <= last.event_time)
+                {
+                    hidden.remove(&name);
+                }
+            }
             batch.filtered.skipped += u64::from(written.is_empty());
             for version in written {
                 versions.add_new(version);
@@ -193,7 +221,10 @@ impl SourceWriter<'_> {
         for (view, rows) in self.views().zip(&mut batch.rows) {
             *rows = edited(rows, &ViewSchema::of(view), &edits)?;
         }
-        Ok(may_restore_erased)
+        if !hidden.is_empty() {
+            doubts.insert(LastingDoubt::HiddenRow);
+        }
+        Ok(doubts)
     }
 
     /// When the table of a topic was last truncated, by the committed position.
@@ -227,7 +258,10 @@ impl SourceWriter<'_> {
             if needs_all || has_own_times || may_tie || change.may_be_replaced {
                 let since = if needs_all { TimestampUs::MIN } else { TimestampUs(row.event_time) };
                 searches.push((&name.0, since));
-                known.entry(name.clone()).or_default();
+                let versions = known.entry(name.clone()).or_default();
+                if has_own_times && row.is_deleted {
+                    versions.expect_deletion(change.made_at);
+                }
             }
         }
         if known.is_empty() {
@@ -345,7 +379,7 @@ pub(super) fn values_of_row(rows: &RecordBatch, columns: Range<usize>, row: usiz
 }
 
 /// Changes the rows of one version of a view as those of the newest one were changed: from the first of each pair to the second.
-fn edited(
+pub(super) fn edited(
     rows: &RecordBatch,
     schema: &ViewSchema,
     edits: &[(RowVersion, RowVersion)],

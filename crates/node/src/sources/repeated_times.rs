@@ -1,4 +1,5 @@
 //! Gives the time of its message to a row of a topic without `changes` that changes an earlier version and repeats its created time.
+//! Notices when that time is as old, also in a topic of upserts.
 
 use std::{hash::BuildHasher, sync::Arc};
 
@@ -13,6 +14,7 @@ use lineate_segment::{
     schema::{EntityKeys, ViewSchema},
     segment::SegmentInfo,
 };
+use lineate_state::catalog::sources::{Changes, is_timed_by_source};
 use lineate_types::{EventIdentity, Hash, KeyType, TimestampUs, ViewDefinition};
 
 use super::{
@@ -34,6 +36,8 @@ const MILLISECOND: i64 = 1_000;
 const DATED_MARK: i64 = 7;
 /// So many rows of a key in memory are compared with an event time. If all are later, the row is sought like a sealed one.
 const COMPARED_ROWS: usize = 32;
+/// Two versions with the same times that are this fresh were probably made in one millisecond.
+const FRESH_US: i64 = 60_000_000;
 
 impl SourceWriter<'_> {
     /// Dates those rows of a batch that would otherwise alter labels from before their messages. All earlier batches must be committed.
@@ -52,6 +56,53 @@ impl SourceWriter<'_> {
             self.date_rows_of_version(&receiver.view, rows, &sent).await?;
         }
         Ok(())
+    }
+
+    /// Whether a completed batch changes a stored row under its old created time, because its message has no later one.
+    pub(super) async fn has_backdated_row(&self, batch: &Converted) -> Result<bool> {
+        let view = &self.targets.newest;
+        let schema = ViewSchema::of(view);
+        let Some((rows, column)) = batch.rows.first().zip(schema.created_time()) else { return Ok(false) };
+        if self.stored.source.changes == Some(Changes::Debezium)
+            || is_timed_by_source(view)
+            || view.known_after().is_some()
+            || view.identity == Some(EventIdentity::Row)
+        {
+            return Ok(false);
+        }
+        let fresh_since = self.node.time().now().0.saturating_sub(FRESH_US);
+        let created = rows.column(column).as_primitive::<TimestampMicrosecondType>();
+        let mut is_old: Vec<bool> = Vec::with_capacity(rows.num_rows());
+        for (row, time) in created.iter().enumerate() {
+            let of_message = batch.positions.get(row).and_then(|position| batch.message_times.get(*position));
+            let sent = batch.changes.get(row).map(|change| &change.made_at).or(of_message);
+            is_old.push(time.zip(sent).is_some_and(|(time, sent)| (sent.0..fresh_since).contains(&time)));
+        }
+        if !is_old.contains(&true) {
+            return Ok(false);
+        }
+        let in_view = self.mark_rivals(view, rows, created)?.in_view;
+        let is_sought: Vec<bool> =
+            is_old.into_iter().zip(in_view).map(|(old, stored)| old && stored).collect();
+        let sought = filter_record_batch(rows, &BooleanArray::from(is_sought))?;
+
+        // The last row of each group stands for it, since a change can begin with a deletion.
+        let groups = version_groups(&sought, view, VersionTimes::Same)?;
+        let last_rows: HashMap<VersionGroup, usize> =
+            groups.into_iter().enumerate().filter_map(|(row, group)| Some((group?, row))).collect();
+        let groups: HashSet<VersionGroup> = last_rows.keys().cloned().collect();
+        let known = self.stored_values(view, groups, VersionTimes::Same).await?;
+        let created = sought.column(column).as_primitive::<TimestampMicrosecondType>();
+        let deleted = sought.column(schema.deleted()).as_boolean();
+        Ok(last_rows.iter().any(|(group, &row)| {
+            let time = Some(TimestampUs(created.value(row)));
+            let replaced =
+                known.get(group).and_then(|all| all.iter().rfind(|one| one.rank.created_time == time));
+            replaced.is_some_and(|old| {
+                let stays_deleted = old.is_deleted && deleted.value(row);
+                !stays_deleted && old.values != hash_of_values(&sought, &schema, row)
+            })
+        }))
     }
 
     /// `sent` has the time of the message of each canonical row.

@@ -24,7 +24,8 @@ use lineate_types::{
 use serde_json::value::RawValue;
 
 use super::{
-    RejectedFile, SourceFile, SourceWriter, erased_rows::entity_keys, reconcile::values_of_row, rejected,
+    RejectedFile, SourceFile, SourceWriter, decoding::DECODED, erased_rows::entity_keys,
+    reconcile::values_of_row, rejected,
 };
 use crate::{
     Error, Result,
@@ -46,7 +47,7 @@ const SUPERSEDED_DELETION: &str = "it deletes a key that has got a row since, wh
 /// How the error of a tombstone begins that a topic without `changes` has rejected.
 const TOMBSTONE_ERROR: &str = "the message has no value;";
 /// The error of a message whose key could be text or encoded.
-const LOST_KEY_SCHEMA: &str = "its key may be Avro or Protobuf, and it was rejected below level 15, which did not keep the header \
+const LOST_KEY_SCHEMA: &str = "its key may be Avro or Protobuf, and messages that were rejected below level 15 lack the header \
                                `__key_schema_id`; push its row or replay the source, and discard it here";
 
 /// What a retry has done.
@@ -112,10 +113,11 @@ impl SourceWriter<'_> {
     }
 
     /// Converts the rejected messages again that have a payload of text, in the order in which they were read. Returns how many fit.
+    /// `has_registry` says whether the connection has a schema registry.
     ///
     /// # Errors
     /// Those of [`Self::write`]. Some may be repaired then.
-    pub async fn retry(&mut self) -> Result<u64> {
+    pub async fn retry(&mut self, has_registry: bool) -> Result<u64> {
         if !matches!(self.stored.source.origin, Origin::Topic { .. }) {
             // A column that a row of a table lacks was not read, so it is unknown, and not null.
             let mut targets = self.current_targets()?;
@@ -164,7 +166,7 @@ impl SourceWriter<'_> {
                 .filter_map(|one| found.remove(&one.place))
                 .map(|one| with_tombstone(one, has_changes))
                 .filter(|one| one.payload.is_some());
-            repaired += self.retry_some(messages.collect(), up_to).await?;
+            repaired += self.retry_some(messages.collect(), up_to, has_registry).await?;
         }
         Ok(repaired)
     }
@@ -194,9 +196,9 @@ impl SourceWriter<'_> {
     }
 
     /// A rejected message as the source would read it now. `None` for a row of a table that `where` leaves out.
-    fn select_again(&self, rejected: &Rejected) -> Result<Option<Messages>> {
+    fn select_again(&self, rejected: &Rejected, has_registry: bool) -> Result<Option<Messages>> {
         let source = &self.stored.source;
-        if may_lack_key_schema(rejected) && self.views().any(reads_key_as_text) {
+        if may_lack_key_schema(rejected, has_registry) && self.views().any(reads_key_as_text) {
             return Ok(Some(unreadable(rejected, LOST_KEY_SCHEMA.to_owned())));
         }
         // The conditions of a topic are part of its conversion.
@@ -220,12 +222,17 @@ impl SourceWriter<'_> {
         Ok((!selected.envelopes.is_empty()).then_some(selected))
     }
 
-    async fn retry_some(&mut self, old: Vec<Rejected>, up_to: TimestampUs) -> Result<u64> {
+    async fn retry_some(
+        &mut self,
+        old: Vec<Rejected>,
+        up_to: TimestampUs,
+        has_registry: bool,
+    ) -> Result<u64> {
         // A row that is left out keeps its position through a placeholder, whose error is dropped.
         let mut messages = Vec::with_capacity(old.len());
         let mut is_selected = Vec::with_capacity(old.len());
         for one in &old {
-            let selected = self.select_again(one)?;
+            let selected = self.select_again(one, has_registry)?;
             is_selected.push(selected.is_some());
             messages.push(selected.unwrap_or_else(|| unreadable(one, String::new())));
         }
@@ -374,13 +381,33 @@ impl SourceWriter<'_> {
     }
 }
 
-/// Whether a message of Avro was rejected below level 15, and its key may have had the id of a schema in a header.
-fn may_lack_key_schema(rejected: &Rejected) -> bool {
+/// Whether a message may have been rejected below level 15, and its key may have had the id of a schema in a header.
+fn may_lack_key_schema(rejected: &Rejected, has_registry: bool) -> bool {
     let envelope = &rejected.envelope;
-    // Later levels keep the name of the schema with each decoded value.
-    let is_old = rejected.decoded.is_some() && envelope.schema.is_none();
     let seems_plain = envelope.decoded_key.is_none() && envelope.key_schema_id.is_none();
-    is_old && seems_plain && envelope.key.as_deref().is_some_and(may_be_encoded)
+    let Some(key) = envelope.key.as_deref().filter(|key| seems_plain && may_be_encoded(key)) else {
+        return false;
+    };
+    // Later levels keep the name of the schema with each decoded value.
+    if rejected.decoded.is_some() && envelope.schema.is_none() {
+        return true;
+    }
+    // Nothing shows the level of JSON, or of a value that a retry has decoded. Most of those have plain keys, so it takes more.
+    let may_be_old =
+        envelope.schema.is_none() || [DECODED, LOST_KEY_SCHEMA].contains(&rejected.error.as_str());
+    may_be_old && (key.first().is_some_and(u8::is_ascii_control) || (has_registry && has_shape_of_avro(key)))
+}
+
+/// Whether a key consists of strings of Avro and at most one small number, or has a byte that text would not have.
+fn has_shape_of_avro(key: &[u8]) -> bool {
+    let mut rest = key;
+    while let [length, after @ ..] = rest
+        && length.is_multiple_of(2)
+        && let Some(next) = after.get(usize::from(*length / 2)..)
+    {
+        rest = next;
+    }
+    rest.len() <= 1 || key.iter().any(u8::is_ascii_control)
 }
 
 /// Whether a key could be a small number of Avro, or begin with a string of Avro or a field of Protobuf.
@@ -452,6 +479,34 @@ mod tests {
     use crate::api::Envelope;
 
     #[test]
+    fn a_message_of_unknown_level_is_refused_if_its_key_has_the_shape_of_an_encoded_one() {
+        for (key, expected) in [
+            ("2", [false, true]),
+            ("0507f1f77bcf86cd799439011", [false, true]),
+            ("\x04eu\x04u1", [true, true]),
+            ("\x08\x07", [true, true]),
+            ("0e8400aa-e29b-41d4-a716-446655440000", [false, false]),
+            ("2048", [false, false]),
+        ] {
+            for (schema, error) in [(None, ""), (Some("Paid"), DECODED), (Some("Paid"), LOST_KEY_SCHEMA)] {
+                let message = Rejected {
+                    envelope: Envelope {
+                        key: Some(key.into()),
+                        schema: schema.map(Arc::from),
+                        ..Envelope::default()
+                    },
+                    error: error.to_owned(),
+                    payload: Some("{}".into()),
+                    decoded: schema.map(|_| Bytes::new()),
+                    rejected_at: TimestampUs(0),
+                };
+                let found = [false, true].map(|has_registry| may_lack_key_schema(&message, has_registry));
+                assert_eq!(found, expected, "{key:?}");
+            }
+        }
+    }
+
+    #[test]
     fn only_an_old_message_with_an_ambiguous_key_may_lack_a_schema() {
         for (key, is_ambiguous) in [
             ("2", true),
@@ -468,9 +523,9 @@ mod tests {
                 decoded: Some(Bytes::new()),
                 rejected_at: TimestampUs(0),
             };
-            assert_eq!(may_lack_key_schema(&message), is_ambiguous, "{key:?}");
+            assert_eq!(may_lack_key_schema(&message, true), is_ambiguous, "{key:?}");
             message.envelope.schema = Some("Paid".into());
-            assert!(!may_lack_key_schema(&message), "{key:?}");
+            assert!(!may_lack_key_schema(&message, true), "{key:?}");
         }
     }
 }

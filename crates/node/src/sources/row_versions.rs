@@ -13,10 +13,12 @@ use crate::write::{ChangeKind, RowChange};
 
 /// The most event times that are kept of one row. Earlier ones are forgotten.
 const MOST_TIMES: usize = 64;
-/// The same if they were in the future when they were written, and for those of deletions.
+/// The same if they were in the future when they were written or deleted, and for those of deletions. A change that needs more is refused.
 const MOST_FUTURE_TIMES: usize = 1_024;
 /// The times of messages are whole milliseconds.
 const MILLISECOND: i64 = 1_000;
+/// How far before a late upsert its key is searched for a deletion, after which rows can have the times of their messages.
+pub(super) const DELETION_MARGIN_US: i64 = 86_400_000_000;
 
 /// The times of one version of a row, in microseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,9 +38,18 @@ pub(super) struct RowVersions {
     deletions: BTreeMap<i64, Option<i64>>,
     /// The event times that have both a row and a deletion, as when a row was deleted before its time.
     cancelled: BTreeSet<i64>,
+    /// The latest event time that was forgotten.
+    forgotten_until: Option<i64>,
+    /// When the first deletion was made that is about to be written.
+    deleted_at: Option<i64>,
 }
 
 impl RowVersions {
+    /// Keeps the versions that a deletion at this time may have to replace. Call this before any is added.
+    pub(super) fn expect_deletion(&mut self, made_at: TimestampUs) {
+        self.deleted_at = Some(self.deleted_at.map_or(made_at.0, |first| first.min(made_at.0)));
+    }
+
     /// Adds a stored version. The order inside a commit is not known, so a tie is taken for a row that is still there.
     pub(super) fn add_stored(&mut self, version: RowVersion, commit_time: i64) {
         self.note_deletion(version);
@@ -53,8 +64,9 @@ impl RowVersions {
             && let Some((time, _)) = self.counting.pop_first()
         {
             self.cancelled.remove(&time);
+            self.forgotten_until = self.forgotten_until.max(Some(time));
         }
-        // A deletion that is forgotten looks new when it is delivered again.
+        // A deletion that is forgotten looks new when it is delivered again, and is then refused.
         if self.deletions.len() > MOST_FUTURE_TIMES {
             self.deletions.pop_first();
         }
@@ -62,7 +74,11 @@ impl RowVersions {
 
     /// Whether to forget the first version. Future versions are needed, and so is the last one before them.
     fn is_overfull(&self) -> bool {
-        let is_superseded = || self.counting.iter().nth(1).is_some_and(|(time, (_, commit))| time <= commit);
+        let is_superseded = || {
+            self.counting.iter().nth(1).is_some_and(|(time, (_, commit))| {
+                time <= commit && self.deleted_at.is_none_or(|deleted| *time <= deleted)
+            })
+        };
         self.counting.len() > MOST_FUTURE_TIMES || (self.counting.len() > MOST_TIMES && is_superseded())
     }
 
@@ -88,6 +104,33 @@ impl RowVersions {
 
     pub(super) fn latest(&self) -> Option<RowVersion> {
         self.counting.last_key_value().map(|(_, (version, _))| *version)
+    }
+
+    /// Whether versions from an event time on were forgotten that count at or after the time of a change.
+    pub(super) fn lacks_versions_ahead(&self, event_time: i64, made_at: TimestampUs) -> bool {
+        self.forgotten_until >= Some(event_time) && self.counting.range(..=made_at.0).next().is_none()
+    }
+
+    /// Whether the last version that a change has written loses to one that was there before that change was made.
+    pub(super) fn hides(&self, written: RowVersion, made_at: TimestampUs, now: TimestampUs) -> bool {
+        let Some((_, &(latest, commit))) = self.counting.last_key_value() else { return false };
+        let after_change = made_at.0.saturating_add(MILLISECOND);
+        let known_since = latest.created_time.unwrap_or(commit).min(commit).min(latest.event_time);
+        latest.event_time > written.event_time
+            && !(latest.is_deleted && written.is_deleted)
+            && (known_since < after_change || self.was_made_before(latest, after_change, now))
+    }
+
+    /// The versions that keep a state deleted from the time of `deletion` until a later one.
+    pub(super) fn deletions_until(&self, deletion: RowVersion, end: i64) -> Vec<RowVersion> {
+        let start = deletion.event_time;
+        let present = self.counting.range(..=start).next_back().map(|(_, (version, _))| *version);
+        let ahead = self.later_than(start).take_while(|known| known.event_time < end);
+        // Of two versions with the same times, the later commit wins.
+        let ended = |known: RowVersion| {
+            if known.event_time < start { deletion } else { RowVersion { is_deleted: true, ..known } }
+        };
+        present.into_iter().chain(ahead).filter(|known| !known.is_deleted).map(ended).collect()
     }
 
     /// The versions that a change of an event writes. Unless `ids_are_unique`, an id can have other events at other times.
@@ -147,7 +190,10 @@ impl RowVersions {
         // this one is about to be, so it yields like the deletion.
         if let Some(present) = self.later_than(row.event_time).rfind(|known| !is_ahead(*known))
             && present.event_time < after_change
-            && must_count(RowVersion { is_deleted: self.was_deleted_by(present.event_time), ..present })
+            && must_count(RowVersion {
+                is_deleted: self.was_deleted_around(own_time, present.event_time),
+                ..present
+            })
         {
             row.event_time = present.event_time.max(change.made_at.0);
             row.created_time = row.created_time.max(present.created_time);
@@ -170,8 +216,10 @@ impl RowVersions {
         written
     }
 
-    fn was_deleted_by(&self, event_time: i64) -> bool {
-        self.deletions.first_key_value().is_some_and(|(first, _)| *first <= event_time)
+    /// Whether there is a deletion between two event times, or shortly before. Only some batches have read earlier ones.
+    fn was_deleted_around(&self, first: i64, last: i64) -> bool {
+        let since = first.saturating_sub(DELETION_MARGIN_US);
+        self.deletions.range(since..).next().is_some_and(|(time, _)| *time <= last)
     }
 
     /// Whether a change cannot be stored yet. It would be at its event time, or at the time of the change if it follows a deletion.
@@ -259,6 +307,27 @@ mod tests {
             read_late(&mut versions, ChangeKind::Upsert, time, time);
         }
         assert_eq!(read_late(&mut versions, ChangeKind::Delete, 1, 1), [1]);
+    }
+
+    #[test]
+    fn a_deletion_that_is_read_late_has_all_rows_ahead_or_knows_that_it_lacks_some() {
+        for (count, is_lacking) in [(1_024, false), (1_025, true)] {
+            let mut versions = RowVersions::default();
+            versions.expect_deletion(TimestampUs(0));
+            for event_time in 1..=count {
+                versions.add_stored(RowVersion { event_time, created_time: None, is_deleted: false }, count);
+            }
+            assert_eq!(versions.lacks_versions_ahead(0, TimestampUs(0)), is_lacking);
+        }
+    }
+
+    #[test]
+    fn a_deletion_long_ago_does_not_make_a_late_upsert_win() {
+        let later = 2 * DELETION_MARGIN_US / MILLISECOND;
+        let mut versions = RowVersions::default();
+        read_late(&mut versions, ChangeKind::Delete, 1, 1);
+        read_late(&mut versions, ChangeKind::Upsert, later + 1, later + 1);
+        assert_eq!(read_late(&mut versions, ChangeKind::Upsert, later, later + 2), [later]);
     }
 
     proptest! {

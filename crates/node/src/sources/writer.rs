@@ -13,7 +13,7 @@ use lineate_segment::{row_bytes::least_row_bytes, run::batch_bytes, schema::View
 use lineate_state::{catalog::sources::Origin, command::SourceStep, level::Level, meta::StoredSource};
 use lineate_types::{ErrorKind, HasKind, Name, TimestampUs, VersionedName, ViewDefinition, limits};
 
-use super::{SourceFile, advice, empty_rows, rejected, spool::Spool, stored_in};
+use super::{SourceFile, advice, empty_rows, held_rows, rejected, spool::Spool, stored_in};
 use crate::{
     Error, Node, Result,
     api::{Content, Envelope, Messages, OnProgress},
@@ -162,11 +162,7 @@ impl<'a> SourceWriter<'a> {
     /// held, so a mirror must be compared again. Internal.
     #[doc(hidden)]
     pub fn last_release(&self) -> Option<TimestampUs> {
-        let newest = &self.targets.newest;
-        let meta = self.node.meta().read();
-        let load = meta.load(meta.last_fill(newest.history)?)?;
-        let from = meta.catalog().view_by_id(load.filled_from?.view)?;
-        (from.name != newest.name).then(|| meta.clock_corrections().time_of(load.commit_time))
+        held_rows::last_release(&self.node.meta().read(), &self.targets.newest)
     }
 
     /// Checks that a table has the columns of all versions, in types that can fit.

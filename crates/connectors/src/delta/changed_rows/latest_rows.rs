@@ -3,12 +3,16 @@
 //! In such a view, a deletion also hides the earlier rows of its key. The passes here take a key for the identity of a row, and rank its
 //! rows by their event times.
 
-use std::{cmp::Ordering, collections::HashSet, sync::Arc};
+use std::{
+    cmp::Ordering,
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use lineate_sources::reader::Failure;
 
 use super::{ChangedRows, ComparisonPass, CreatedTimes, Remains, RowIdentity, RowSender, Side, SoughtValues};
-use crate::delta::created_times::DAY_US;
+use crate::delta::created_times::{DAY_US, START_OF_TIME};
 
 impl ChangedRows<'_> {
     /// Whether the version removes a row of a key of which the latest version has only earlier rows, apart from future ones.
@@ -103,8 +107,7 @@ impl ComparisonPass<'_> {
             })?;
         }
 
-        // Take the latest old row of each key that has moved forward. A future row does not take over, and deleting it later would
-        // leave the old one served.
+        // Take the latest old row of each key that has moved forward. A future row does not take over.
         let future_us = self.changed.future_us();
         version.read_side(Side::Old, names, &mut |batch| {
             let all = key_pass.rows_where(&batch, |_| true)?;
@@ -120,5 +123,45 @@ impl ComparisonPass<'_> {
             sender.alive()
         })?;
         Ok(superseded)
+    }
+
+    /// The deleted rows that may be dated after their version, and before which the table has no row of their key.
+    pub(super) fn first_rows_ahead(
+        &self,
+        superseded: &HashSet<RowIdentity>,
+        sender: &mut RowSender<'_>,
+    ) -> Result<HashSet<RowIdentity>, Failure> {
+        let ChangedRows { version, number, latest, keys: names, ends_earlier_states, .. } = *self.changed;
+        let is_deleted = |identity: &RowIdentity| {
+            self.remains.get(identity) == Some(&Remains::Nothing) && !superseded.contains(identity)
+        };
+        let is_needed = ends_earlier_states && self.remains.keys().any(is_deleted);
+        let Some(by_key) = self.changed.by_key().filter(|_| is_needed) else { return Ok(HashSet::new()) };
+        let Some(mut key_pass) = by_key.passes(1).pop() else { return Ok(HashSet::new()) };
+
+        let mut keys: HashMap<RowIdentity, RowIdentity> = HashMap::new();
+        version.read_side(Side::Old, names, &mut |batch| {
+            let all = key_pass.rows_where(&batch, |_| true)?;
+            let mut deleted = Vec::new();
+            for (row, identity) in self.rows_where(&batch, is_deleted)? {
+                keys.insert(identity, all[row].1);
+                deleted.push(all[row]);
+            }
+            key_pass.old_times.note(&batch, &deleted)?;
+            sender.alive()
+        })?;
+        let made_at = version.changes.time_ms.saturating_mul(1_000);
+        keys.retain(|_, key| key_pass.old_times.may_be_after(key, made_at));
+
+        if !keys.is_empty() && (latest.version() != number || self.changed.may_have_earlier_rows(sender)?) {
+            key_pass.remains = keys.values().map(|key| (*key, Remains::Nothing)).collect();
+            key_pass.future_us = Some(START_OF_TIME);
+            let snapshot = version.table.first_of(&[number], latest)?;
+            if !key_pass.find_duplicates(&snapshot, &[], sender)? {
+                key_pass.search_latest_version(sender)?;
+            }
+            keys.retain(|_, key| key_pass.remains.get(&*key) == Some(&Remains::Nothing));
+        }
+        Ok(keys.into_keys().collect())
     }
 }
