@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import socket
 import statistics
@@ -17,11 +18,13 @@ from pathlib import Path
 import pyarrow.parquet as pq
 
 import lineate
+from lineate._program import _address
 
-from .running import FEAST, Section, Spread, environment, history
+from .running import FEAST, Section, Spread, environment, history, program
 
 VIEWS, FEATURES = 5, 10
 SECONDS = 2
+TIMED_LOOKUPS = 2_000
 PEERS = {"lineate": "**Lineate**, `Store.get`", "redis": "redis-py", "feast": "Feast with Redis"}
 
 
@@ -68,7 +71,51 @@ def run(scratch: Path, scale: float, runs: int) -> Section:
         if count > 1:
             of_redis = p99s["lineate"].over(p99s["redis"])
             section.at_most(1, "x", f"p99 of `Store.get` for {of_whom}, times redis-py", of_redis)
+    compare_tls(section, scratch, files, runs)
     return section
+
+
+def compare_tls(section: Section, scratch: Path, files: list[Path], runs: int) -> None:
+    """Adds the processor time of the client for a lookup over TCP, with and without TLS."""
+    keys = scratch / "certificates"
+    program("cluster", "certificates", "--output", keys)
+    identity: list[str | Path] = ["--tls-cert", keys / "node-1.pem", "--tls-key", keys / "node-1.key"]
+    with (
+        lineate_server(scratch / "plain") as plain_address,
+        lineate_server(scratch / "tls", *identity) as tls_address,
+        lineate.connect(plain_address) as plain,
+        lineate.connect(tls_address, tls_ca=keys / "authority.pem") as secured,
+    ):
+        for store in (plain, secured):
+            fill(store, files)
+        rounds = [(processor_us(plain), processor_us(secured)) for _ in range(runs)]
+    without, with_tls = (Spread.of(costs) for costs in zip(*rounds, strict=True))
+    rows = [["plain text", str(without)], ["TLS", str(with_tls)]]
+    section.table("Processor time of the client for one entity", ["connection", "µs"], rows)
+    section.at_most(1.3, "x", "processor time of `Store.get` with TLS, times plain text", with_tls.over(without))
+
+
+def processor_us(store: lineate.Store) -> float:
+    """The mean of a lookup on an open connection, in all threads of this process."""
+    store.get("model", {"id": 0})
+    began_s = time.process_time()
+    for number in range(TIMED_LOOKUPS):
+        store.get("model", {"id": number % 200})[0]
+    return (time.process_time() - began_s) / TIMED_LOOKUPS * 1e6
+
+
+@contextmanager
+def lineate_server(directory: Path, *options: str | Path) -> Iterator[str]:
+    """The address of a server on a loopback port."""
+    command = [os.environ["LINEATE_BIN"], "serve", "--listen", "127.0.0.1:0", "--format", "json", "--data-dir"]
+    quiet = {**os.environ, "LINEATE_LOG": "warn"}
+    with subprocess.Popen([*command, directory, *options], stdout=subprocess.PIPE, env=quiet) as process:
+        try:
+            address = _address(process.stdout) if process.stdout else None
+            assert address, "the server ended"
+            yield address
+        finally:
+            process.terminate()
 
 
 def fill(store: lineate.Store, files: list[Path]) -> None:

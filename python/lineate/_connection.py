@@ -32,7 +32,7 @@ from ._local import local_path
 from ._progress import Progress, shown
 from ._silence import EMPTY, KEEP_ALIVE, SilenceWatch, non_empty
 from ._spread import Holders, Spread
-from ._tls import TlsFiles, handshake_problem
+from ._tls import Handshakes, TlsFiles, handshake_problem
 from ._token import Headers
 from .errors import InvalidError, LineateError, TimedOutError, UnavailableError, closed, from_rpc, lost_connection
 
@@ -122,14 +122,15 @@ class Access:
         """The content of one of its files."""
         return _read(path)
 
-    def lookups(self, address: str, headers: list[tuple[str, str]], *, of_cluster: bool) -> HttpLookups | None:
-        """The faster way for lookups; None if the address needs TLS."""
-        if self.tls_ca and not address.startswith(_UNIX):
-            return None
+    def lookups(
+        self, address: str, headers: list[tuple[str, str]], *, of_cluster: bool, files: TlsFiles
+    ) -> HttpLookups:
+        """The faster way for lookups."""
+        tls = Handshakes(files, self.tls_ca, self.tls_cert, self.tls_key) if self.tls_ca else None
         # A server that hangs is given up after the same time as over gRPC.
         keepalive = dict(_KEEPALIVE_OF_CLUSTER if of_cluster else _KEEPALIVE)
         silence_ms = keepalive["grpc.keepalive_time_ms"] + keepalive["grpc.keepalive_timeout_ms"]
-        return HttpLookups(address, headers, silence_ms / 1000, _MESSAGE_BYTES)
+        return HttpLookups(address, headers, silence_ms / 1000, _MESSAGE_BYTES, tls)
 
 
 class Retry:
@@ -276,10 +277,12 @@ class _Transport:
     """The connections to one address. They close when the last reference is dropped, so each request holds one."""
 
     channel: grpc.Channel
-    lookups: HttpLookups | None
+    lookups: HttpLookups
     kept_until_s: float
     """Failures before this time are ignored."""
     has_failed: bool = False
+    staleness_us: int = 0
+    """The greatest staleness of a lookup on the channel. A node that is not ready keeps the channel for so long."""
     methods: dict[tuple[str, bool], Any] = field(default_factory=dict)
 
 
@@ -340,7 +343,7 @@ class Connection:
     def _connect(self, address: str, kept_s: float = 0.0) -> _Transport:
         of_cluster = len(self.addresses) > 1
         channel = self._access.channel(address, of_cluster=of_cluster, files=self._tls_files)
-        lookups = self._access.lookups(address, self._headers, of_cluster=of_cluster)
+        lookups = self._access.lookups(address, self._headers, of_cluster=of_cluster, files=self._tls_files)
         return _Transport(channel, lookups, time.monotonic() + kept_s)
 
     def _transport(self, node: int | None) -> _Transport:
@@ -407,8 +410,7 @@ class Connection:
             transports = [*self._transports, *self._replaced]
         for transport in transports:
             transport.channel.close()
-            if transport.lookups:
-                transport.lookups.close()
+            transport.lookups.close()
 
     def call(
         self,
@@ -425,12 +427,15 @@ class Connection:
         """
         node = self.current if node is None else node
         transport = self._transport(node)
-        is_stale = method == LOOKUP and request.max_staleness_us
-        if is_stale:
+        staleness_us = request.max_staleness_us if method == LOOKUP else 0
+        if staleness_us:
             # Without a majority, a balancer takes no new connections, but the old ones still answer these lookups.
             transport = self._for_stale_lookups.setdefault(node, transport)
         try:
-            if method == LOOKUP and timeout_s is not None and transport.lookups:
+            if staleness_us > transport.staleness_us:
+                # This one uses the channel, since the connections of HTTP/1.1 do not outlast a pause.
+                transport.staleness_us = staleness_us
+            elif method == LOOKUP and timeout_s is not None:
                 deadline_s = time.monotonic() + timeout_s
                 if (reply := transport.lookups.look_up(request, timeout_s, self._headers)) is not None:
                     return reply
@@ -442,7 +447,7 @@ class Connection:
                 raise self._failure(error, method) from None
         except UnavailableError as error:
             self._note_failure(transport, error)
-            if is_stale and error._retry_after_s is None:
+            if staleness_us and error._retry_after_s is None:
                 self._for_stale_lookups.pop(node, None)
             raise
 

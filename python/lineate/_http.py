@@ -28,6 +28,7 @@ from typing import Any
 from google.protobuf.message import DecodeError
 
 from . import _wire
+from ._tls import Handshakes
 from .errors import LineateError, from_status, lost_connection, timed_out
 
 LOOKUP = "Online.GetFeatures"
@@ -59,11 +60,19 @@ _Idle = tuple[socket.socket | None, float]
 
 
 class HttpLookups:
-    """Sends lookups to one server, without TLS. Safe to use from several threads, but not from a fork."""
+    """Sends lookups to one server. Safe to use from several threads, but not from a fork."""
 
-    def __init__(self, address: str, headers: Sequence[tuple[str, str]], silence_s: float, reply_bytes: int) -> None:
+    def __init__(
+        self,
+        address: str,
+        headers: Sequence[tuple[str, str]],
+        silence_s: float,
+        reply_bytes: int,
+        tls: Handshakes | None = None,
+    ) -> None:
         """`silence_s` is how long the server may send nothing before it counts as lost, and `reply_bytes` the limit on
-        the size of a reply."""
+        the size of a reply. A Unix socket never uses `tls`."""
+        self._tls = tls
         self._path = address.removeprefix("unix:") if address.startswith("unix:") else None
         self._address = address
         self._silence_s = silence_s
@@ -143,7 +152,7 @@ class HttpLookups:
             host, _, port = self._address.rpartition(":")
             opened = socket.create_connection((host.strip("[]"), int(port)), timeout_s)
             opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            return opened
+            return self._tls.secure(opened, host.strip("[]")) if self._tls else opened
         opened = socket.socket(socket.AF_UNIX)
         try:
             opened.settimeout(timeout_s)

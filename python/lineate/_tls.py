@@ -1,4 +1,4 @@
-"""The TLS files of a connection, and the reason why a handshake fails."""
+"""The TLS files of a connection, TLS for lookups over HTTP/1.1, and the reason why a handshake fails."""
 
 from __future__ import annotations
 
@@ -6,14 +6,19 @@ import contextlib
 import os
 import socket
 from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING
 
 from .errors import InvalidError
+
+if TYPE_CHECKING:
+    import ssl
 
 _PROBE_TIMEOUT_S = 2.0
 
 
 class TlsFiles:
-    """Reads the files again for each new channel."""
+    """Reads the files again for each new connection."""
 
     def __init__(self, read: Callable[[str], bytes]) -> None:
         self._read = read
@@ -33,6 +38,59 @@ class TlsFiles:
                 content = self._read(absolute) or content
         self._last[path] = (absolute, content)
         return content
+
+    def on_disk(self, path: str) -> str:
+        """The absolute path of a file that was read.
+
+        Raises:
+            ValueError: The file does not have that content.
+        """
+        absolute, content = self._last[path]
+        if not os.path.isfile(absolute) or Path(absolute).read_bytes() != content:
+            raise ValueError(f"{path} cannot be read again")
+        return absolute
+
+
+class Handshakes:
+    """Secures sockets with the files that gRPC uses. It trusts no authority of the system."""
+
+    def __init__(self, files: TlsFiles, authority: str, certificate: str | None, key: str | None) -> None:
+        self._files = files
+        self._authority = authority
+        self._identity = [path for path in (certificate, key) if path]
+        self._last: tuple[list[bytes], ssl.SSLContext] | None = None
+        """The contents of the files, and their context. Threads replace both at once."""
+
+    def secure(self, plain: socket.socket, host: str) -> socket.socket:
+        """Takes over a socket, and verifies that the server has a certificate for `host`.
+
+        Raises:
+            OSError: The handshake failed.
+            ValueError: The files cannot be used in this way.
+        """
+        with plain:
+            contents = [self._files.pem(path) for path in (self._authority, *self._identity)]
+            last = self._last
+            if last is None or last[0] != contents:
+                last = self._last = (contents, self._context(contents[0]))
+            return last[1].wrap_socket(plain, server_hostname=host)
+
+    def _context(self, authority: bytes) -> ssl.SSLContext:
+        try:
+            import ssl
+        except ImportError:
+            raise ValueError("Python was built without TLS") from None
+
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        # gRPC accepts a common name in fewer cases than OpenSSL, so such certificates are left to gRPC.
+        context.hostname_checks_common_name = False
+        context.set_alpn_protocols(["http/1.1"])
+        context.load_verify_locations(cadata=authority.decode("ascii", "ignore"))
+        if self._identity:
+            # `ssl` only reads keys from files. A key that is only in memory is never written to one.
+            certificate, key = map(self._files.on_disk, self._identity)
+            context.load_cert_chain(certificate, key, password="")
+        return context
 
 
 def handshake_problem(address: str, authority: bytes | None, certificate: str | None, key: str | None) -> str | None:

@@ -53,3 +53,14 @@ def test_only_a_stream_that_stays_open_is_reset(server, method):
         connection.sendall(call(7, method))
         read_until(incoming, HEADERS, END_STREAM, 7)
         read_until(incoming, RESET, 0, 7)
+
+
+def test_a_connection_outlives_many_frames_that_follow_a_reset(server):
+    host, port = server.address.rsplit(":", 1)
+    with socket.create_connection((host, int(port)), DEADLINE_S) as connection, connection.makefile("rb") as incoming:
+        connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0))
+        for stream in range(1, 50, 2):
+            connection.sendall(call(stream, "Store/Upload"))
+            read_until(incoming, HEADERS, END_STREAM, stream)
+            connection.sendall(frame(RESET, 0, stream, bytes(4)) + frame(DATA, END_STREAM, stream))
+            read_until(incoming, RESET, 0, stream)

@@ -13,7 +13,7 @@ import pyarrow as pa
 import pytest
 import stock
 from lineate import _wire
-from lineate._connection import Access, Connection
+from lineate._connection import Connection
 from lineate._http import LOOKUP, HttpLookups
 from lineate._one_row import OneRowReader
 from losing import losing
@@ -95,8 +95,7 @@ def test_lookups_have_the_token(place, monkeypatch):
                     renewed.get("s", {"k": 1})
 
 
-def test_no_token_is_sent_without_tls_or_as_several_headers():
-    assert Access(tls_ca="authority.pem").lookups("host:7401", [], of_cluster=False) is None
+def test_no_token_is_sent_as_several_headers():
     with socket.create_server(("127.0.0.1", 0)) as listener:
         lookups = HttpLookups(f"127.0.0.1:{listener.getsockname()[1]}", [("authorization", "a\r\nb: c")], 1, 100)
         assert lookups.look_up(REQUEST, 1) is None

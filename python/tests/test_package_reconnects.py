@@ -12,8 +12,10 @@ from typing import Any
 import lineate
 import pytest
 from lineate import _upload, _wire
-from lineate._connection import Retry
+from lineate._connection import Access, Retry
+from lineate._tls import TlsFiles
 from program import DEADLINE_S, Lineate, Server, free_port, serving
+from test_package_lookups import REQUEST, forbid_grpc
 
 VIEW = lineate.View("v", lineate.Entity("user", {"k": "int64"}), {"x": "int64"})
 ROW = {"k": 1, "event_timestamp": "2024-01-01T00:00:00Z", "x": 7}
@@ -159,6 +161,64 @@ def test_changed_tls_files_are_read_again(keys: Path, tmp_path: Path, monkeypatc
     shutil.copytree(keys / "new", "client", dirs_exist_ok=True)
     with serving(tmp_path, listen=address, LINEATE_CONFIG=str(keys / "new.yaml")), store:
         assert store.views() == []
+
+
+@pytest.fixture
+def patient_handshakes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("lineate._http._CONNECT_TIMEOUT_S", DEADLINE_S)
+
+
+def is_answered_fast(address: str, *files: Path) -> bool:
+    access = Access(None, *map(str, files))
+    with contextlib.closing(access.lookups(address, [], of_cluster=False, files=TlsFiles(access.pem))) as lookups:
+        try:
+            return lookups.look_up(REQUEST, DEADLINE_S) is not None
+        except lineate.NotFoundError:
+            return True
+
+
+@pytest.mark.usefixtures("patient_handshakes")
+def test_fast_lookups_verify_both_ends(
+    secured: Server, plain: Server, keys: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    authority = keys / "old/authority.pem"
+    monkeypatch.setenv("SSL_CERT_FILE", str(authority))
+    assert is_answered_fast(secured.address, authority)
+    assert not is_answered_fast(secured.address, keys / "new/authority.pem")
+    assert not is_answered_fast(secured.address.replace("127.0.0.1", "[::ffff:127.0.0.1]"), authority)
+    assert not is_answered_fast(secured.address, authority, keys / "new/node-2.pem", keys / "new/node-2.key")
+    assert not is_answered_fast(secured.address, authority, keys / "old/node-2.pem")
+    assert not is_answered_fast(plain.address, authority)
+
+
+@pytest.mark.usefixtures("patient_handshakes")
+def test_fast_lookups_show_the_current_certificate(keys: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    place, address = Lineate(tmp_path), f"127.0.0.1:{free_port()}"
+    place.json("init")
+    place.json("access", "grant", "admin", "--role", "operate")
+    forbid_grpc(monkeypatch)
+    monkeypatch.setattr("lineate._http._IDLE_S", -1)
+    monkeypatch.chdir(shutil.copytree(keys / "old", tmp_path / "client"))
+    with contextlib.ExitStack() as stack:
+        store = None
+        for name in ("old", "new"):
+            shutil.copytree(keys / name, ".", dirs_exist_ok=True)
+            with serving(tmp_path, listen=address, LINEATE_CONFIG=str(keys / f"{name}.yaml")) as server:
+                files: dict[str, Any] = {"tls_ca": "authority.pem", "tls_cert": "node-2.pem", "tls_key": "node-2.key"}
+                store = store or stack.enter_context(lineate.connect(address, **files))
+                with pytest.raises(lineate.PermissionDeniedError, match="`node-2` has a certificate"):
+                    store._client.connection.look_up(REQUEST)
+                server.kill()
+
+
+def test_a_lookup_works_after_its_key_was_removed(secured: Server, keys: Path, tmp_path: Path) -> None:
+    old, key = keys / "old", Path(shutil.copy(keys / "old/node-2.key", tmp_path))
+    with lineate.connect(
+        secured.address, tls_ca=old / "authority.pem", tls_cert=old / "node-2.pem", tls_key=key
+    ) as store:
+        key.unlink()
+        with pytest.raises(lineate.NotFoundError):
+            store._client.connection.look_up(REQUEST)
 
 
 def test_a_removed_tls_file_keeps_its_content(secured: Server, keys: Path, tmp_path: Path) -> None:

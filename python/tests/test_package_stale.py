@@ -38,15 +38,22 @@ def addresses(directory) -> Iterator[list[str]]:
 def transport(request, monkeypatch) -> None:
     """Lets lookups use only one of their two transports."""
     if request.param == "grpc":
-        monkeypatch.setattr(Access, "lookups", lambda *_, **__: None)
+        monkeypatch.setattr("lineate._http.HttpLookups.look_up", lambda *_, **__: None)
         return
-    method = Connection._method
+    method, connect = Connection._method, Connection._connect
+
+    def after_a_stale_lookup(*arguments):
+        """The first one would use gRPC."""
+        made = connect(*arguments)
+        made.staleness_us = 2**64
+        return made
 
     def other(self, name, position=None, **named):
         assert name != "Online.GetFeatures", "a lookup went over gRPC"
         return method(self, name, position, **named)
 
     monkeypatch.setattr(Connection, "_method", other)
+    monkeypatch.setattr(Connection, "_connect", after_a_stale_lookup)
 
 
 def push(store: lineate.Store, key: int) -> None:

@@ -38,6 +38,7 @@ mod parts;
 mod pieces;
 mod predictions;
 mod preview;
+mod probe;
 mod project;
 mod push;
 mod report;

@@ -14,7 +14,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Train and monitor models", &["dataset", "model", "run", "check"]),
     ("Follow lineage", &["trace", "diff", "explain", "recall", "link"]),
     ("Audit and erase", &["verify", "approve", "evidence", "ledger", "report", "erase", "rehash"]),
-    ("Operate a store", &["cluster", "access", "backup", "restore", "upgrade", "accept-clock"]),
+    ("Operate a store", &["cluster", "health", "access", "backup", "restore", "upgrade", "accept-clock"]),
     ("Get help in editors and shells", &["schema", "completions"]),
 ];
 

@@ -22,7 +22,10 @@ use lineate_types::DurationUs;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    cluster::{ClusterOptions, Forwarder, Network, PeerServer, TaskPlugin, wait_for_cluster},
+    cluster::{
+        ClusterOptions, Forwarder, Network, NodesFile, PeerServer, ReadNodes, TaskPlugin, follow_nodes,
+        wait_for_cluster,
+    },
     listener::{Connections, Listener},
     middleware::{AllowedHost, HostCheck},
     resp::{self, Sessions},
@@ -87,6 +90,7 @@ pub struct Server {
     alerts: Vec<Webhook>,
     sources: Sources,
     providers: Option<Arc<Providers>>,
+    nodes_file: Option<NodesFile>,
 }
 
 /// The sockets of a server.
@@ -178,6 +182,7 @@ impl Server {
             alerts: Vec::new(),
             sources: Sources::default(),
             providers: None,
+            nodes_file: None,
         })
     }
 
@@ -236,6 +241,13 @@ impl Server {
         Self { providers: providers.map(Arc::new), ..self }
     }
 
+    /// Sets the file from which a node of a cluster reads the addresses of the nodes again while it runs. Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_nodes_file(self, path: Option<PathBuf>, read: ReadNodes) -> Self {
+        Self { nodes_file: path.map(|path| NodesFile { path, read }), ..self }
+    }
+
     /// The address it listens on.
     pub fn local_address(&self) -> &ListenAddress {
         self.listeners.main.address()
@@ -266,6 +278,7 @@ impl Server {
             alerts,
             sources,
             providers,
+            nodes_file,
         } = self;
         let configure = |node: &Node| {
             if let Some(limit) = keep_for_backups {
@@ -296,6 +309,7 @@ impl Server {
         let hosts = HostCheck::of(address, &allowed_hosts, Some(&network.options().nodes));
         tokio::select! {
             () = wait_for_cluster(&network, &listeners.main, hosts.clone(), insecure) => {}
+            () = follow_nodes(nodes_file.as_ref(), &network, None) => {}
             () = resp::reject(listeners.resp.as_ref()) => {}
             () = &mut stop => return Ok(()),
         }
@@ -317,7 +331,15 @@ impl Server {
             // The requests that other nodes pass on have limits of their own.
             let (router, _) = services(&app, forwarder.clone());
             peers.open(node.clone(), router, app.running_queries().clone());
-            let served = serve(app, node, forwarder, &listeners, hosts.clone(), &mut stop).await;
+            let (followed, stop, file, network) = (node.clone(), &mut stop, nodes_file.as_ref(), &network);
+            // It owns its handle of the store, which is therefore dropped before the store is closed.
+            let stopped = async move {
+                tokio::select! {
+                    () = stop => {}
+                    () = follow_nodes(file, network, Some(&followed)) => {}
+                }
+            };
+            let served = serve(app, node, forwarder, &listeners, hosts.clone(), stopped).await;
             peers.close_node();
             match served {
                 Ok(Ended::ToBeReopened) => {}
@@ -398,6 +420,7 @@ async fn serve(
     tracing::info!("serving");
     let failure = tokio::select! {
         () = accept() => None,
+        () = connections.close_while_cut_off(&app) => None,
         () = stop => None,
         failure = node.failed() => Some(failure),
     };

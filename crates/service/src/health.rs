@@ -3,6 +3,14 @@
 //! `/health` is the liveness probe. It fails only if the store has failed. `/health/ready` is the readiness probe. A
 //! read-only store counts as ready, because removing it from the load balancer would only hurt readers.
 
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
 use futures::FutureExt;
 use lineate_node::{Node, api::ClockFault};
 use lineate_types::HasKind;
@@ -35,6 +43,27 @@ pub struct Health {
     pub(crate) hot: bool,
     /// Whether all of them are there now. A server that is too small still gets requests, because the others are no larger.
     pub(crate) has_all_rows: bool,
+}
+
+/// The greatest staleness that the lookups of one connection have allowed. Clones share it. Internal.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default)]
+pub struct StaleLookups {
+    greatest_ms: Arc<AtomicU64>,
+}
+
+impl StaleLookups {
+    /// Zero if there was no stale lookup.
+    pub fn greatest(&self) -> Duration {
+        Duration::from_millis(self.greatest_ms.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn note(&self, max_staleness: Duration) {
+        if max_staleness > self.greatest() {
+            let staleness_ms = u64::try_from(max_staleness.as_millis()).unwrap_or(u64::MAX);
+            self.greatest_ms.fetch_max(staleness_ms, Ordering::Relaxed);
+        }
+    }
 }
 
 impl State {

@@ -176,6 +176,7 @@ impl Unfinished {
             | Command::Ui(_)
             | Command::Tutorial(_)
             | Command::Cluster(cluster::Command::Up(_) | cluster::Command::Certificates(_))
+            | Command::Health(_)
             | Command::Schema(_)
             | Command::Completions(_)
             | Command::Ledger(ledger::Command::NewKey(_)) => always(UNCHANGED),

@@ -23,6 +23,7 @@ mod fill;
 mod foreign_metadata;
 mod get;
 mod get_batch;
+mod health;
 mod infer;
 mod ingest;
 mod init;
@@ -181,6 +182,8 @@ pub(crate) enum Command {
     /// Run a cluster, and show the status of a store
     #[command(subcommand)]
     Cluster(cluster::Command),
+    /// Check that a server is ready for requests
+    Health(health::Arguments),
     /// Manage who may use the store, and for what
     #[command(subcommand)]
     Access(access::Command),
@@ -258,6 +261,7 @@ async fn run_interruptibly(command: Command, global: Global, output: &mut Output
         Command::Infer(arguments) => {
             interrupts.run(infer::run(arguments, project(global.project)?, output)).await
         }
+        Command::Health(health::Arguments {}) => interrupts.run(health::run(&global, output)).await,
         Command::Transfer(command) => interrupts.run(transfer::run(command, output)).await,
         Command::Backup(arguments) if arguments.is_local() => {
             interrupts.run(backup::run_locally(arguments, output)).await
@@ -387,6 +391,7 @@ async fn perform(command: Command, session: &Session, output: &mut Output) -> Re
         | Command::Init(_)
         | Command::Serve(_)
         | Command::Ui(_)
+        | Command::Health(_)
         | Command::Infer(_)
         | Command::Schema(_)
         | Command::Completions(_)

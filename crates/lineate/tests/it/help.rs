@@ -4,7 +4,7 @@ use std::{path::Path, process::Command};
 
 use crate::program::{run_command, run_in};
 
-const COMMANDS: [&str; 86] = [
+const COMMANDS: [&str; 87] = [
     "demo",
     "tutorial",
     "init",
@@ -85,6 +85,7 @@ const COMMANDS: [&str; 86] = [
     "cluster recover",
     "cluster compare",
     "cluster status",
+    "health",
     "access",
     "access grant",
     "access list",

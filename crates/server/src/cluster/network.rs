@@ -69,6 +69,7 @@ pub(crate) struct Network {
 }
 
 pub(super) struct Shared {
+    /// As they were at the start. [`Network::nodes`] has the current addresses.
     pub(super) options: ClusterOptions,
     /// None if the nodes connect in plain text.
     pub(super) tls: Option<NodeTls>,
@@ -77,10 +78,10 @@ pub(super) struct Shared {
     pub(super) data_dir: PathBuf,
     /// The identity of this node. Changes once, when it becomes a member of a cluster.
     pub(super) member: Arc<watch::Sender<Member>>,
-    /// The links to the other nodes, by their numbers.
-    links: BTreeMap<u16, Link>,
-    /// A thread for each link, so that a large message to one node does not delay heartbeats to the others.
-    _link_threads: Vec<PeerRuntime>,
+    nodes: RwLock<BTreeMap<u16, String>>,
+    /// The links to the other nodes, by their numbers. Each has a thread, so that a large message to one node does not delay heartbeats
+    /// to the others.
+    links: RwLock<BTreeMap<u16, (Arc<Link>, PeerRuntime)>>,
     /// Set when the node is open.
     pub(super) inbox: RwLock<Option<Inbox>>,
     pub(super) runtime: PeerRuntime,
@@ -105,39 +106,56 @@ impl Network {
     ) -> Result<Self> {
         options.check()?;
         let member = identify(&options, &data_dir)?;
-        let no_threads = |cause: std::io::Error| Error::Invalid(format!("cannot start threads: {cause}"));
         let runtime = PeerRuntime::start().map_err(no_threads)?;
-        let _within = runtime.handle().enter();
-        let mut links = BTreeMap::new();
-        let mut link_threads = Vec::new();
         let member = Arc::new(watch::Sender::new(member));
-        for (node, address) in options.nodes.iter().filter(|(node, _)| **node != options.node) {
-            let wrong =
-                |_| Error::Invalid(format!("`{address}` of node {node} is not an address; write HOST:PORT"));
-            let of_node = tls.as_ref().map(|tls| (tls.connector.clone(), node_name(*node)));
-            let (link, queue) = Link::new(address, of_node).map_err(wrong)?;
-            links.insert(*node, link);
-            let member = member.clone();
-            let thread = PeerRuntime::start_for_link().map_err(no_threads)?;
-            thread.handle().spawn(queue.run(move |to| envelope(&member.borrow(), to)));
-            link_threads.push(thread);
-        }
-        drop(_within);
         let shared = Shared {
             options,
             tls,
             tasks,
             data_dir,
             member,
-            links,
-            _link_threads: link_threads,
+            nodes: RwLock::default(),
+            links: RwLock::default(),
             inbox: RwLock::default(),
             runtime,
             refused: Counter::default(),
             has_no_successor: AtomicBool::new(false),
             election_timeout: RwLock::default(),
         };
-        Ok(Self { shared: Arc::new(shared) })
+        let network = Self { shared: Arc::new(shared) };
+        network.set_nodes(network.options().nodes.clone())?;
+        Ok(network)
+    }
+
+    /// Where each node listens for the others.
+    pub(super) fn nodes(&self) -> BTreeMap<u16, String> {
+        self.shared.nodes.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Replaces the addresses. The link to a node that is left out stays, since that node may have yet to learn of its removal.
+    ///
+    /// # Errors
+    /// An address is wrong, or a thread cannot be started. Nothing has changed then.
+    pub(super) fn set_nodes(&self, nodes: BTreeMap<u16, String>) -> Result<()> {
+        let shared = &self.shared;
+        let _within = shared.runtime.handle().enter();
+        let mut links = Vec::new();
+        for (node, address) in &nodes {
+            if *node == self.node() || shared.link(*node).is_some_and(|link| link.address == *address) {
+                continue;
+            }
+            let wrong =
+                |_| Error::Invalid(format!("`{address}` of node {node} is not an address; write HOST:PORT"));
+            let of_node = shared.tls.as_ref().map(|tls| (tls.connector.clone(), node_name(*node)));
+            let (link, queue) = Link::new(address, of_node).map_err(wrong)?;
+            let member = shared.member.clone();
+            let thread = PeerRuntime::start_for_link().map_err(no_threads)?;
+            thread.handle().spawn(queue.run(move |to| envelope(&member.borrow(), to)));
+            links.push((*node, (Arc::new(link), thread)));
+        }
+        shared.links.write().unwrap_or_else(PoisonError::into_inner).extend(links);
+        *shared.nodes.write().unwrap_or_else(PoisonError::into_inner) = nodes;
+        Ok(())
     }
 
     /// Sets the election timeout for the next time that the store is opened.
@@ -183,7 +201,7 @@ impl Network {
     /// A connection to a peer for other services than that of the nodes, and the envelope for their requests.
     pub(super) fn channel_to(&self, peer: PeerId) -> std::result::Result<(Channel, Envelope), Status> {
         let (_, envelope) = self.shared.reach(peer)?;
-        let link = self.shared.links.get(&peer.node());
+        let link = self.shared.link(peer.node());
         let link =
             link.ok_or_else(|| Status::not_found(format!("the address of node {} is unknown", peer.node())))?;
         Ok((link.channel(), envelope))
@@ -206,7 +224,8 @@ impl Network {
                 (node, address, Some(report))
             }
         };
-        futures::future::join_all(self.shared.options.nodes.iter().map(ask)).await
+        let nodes = self.nodes();
+        futures::future::join_all(nodes.iter().map(ask)).await
     }
 
     /// Cancels a query of a caller on the other nodes. Returns false if none of those that can be reached answers it.
@@ -238,11 +257,19 @@ impl Network {
     }
 }
 
+fn no_threads(cause: std::io::Error) -> Error {
+    Error::Invalid(format!("cannot start threads: {cause}"))
+}
+
 impl Shared {
+    fn link(&self, node: u16) -> Option<Arc<Link>> {
+        self.links.read().unwrap_or_else(PoisonError::into_inner).get(&node).map(|(link, _)| link.clone())
+    }
+
     /// A client of another node's services, not knowing which peer it is.
     pub(super) fn client(&self, node: u16) -> std::result::Result<PeersClient<Channel>, Status> {
-        let link = self.links.get(&node);
-        link.map(Link::client).ok_or_else(|| Status::unavailable(format!("the cluster has no node {node}")))
+        let client = self.link(node).map(|link| link.client());
+        client.ok_or_else(|| Status::unavailable(format!("the cluster has no node {node}")))
     }
 
     /// A client of another peer, and the envelope for it.
@@ -316,7 +343,7 @@ struct Frames(Network);
 impl Outbox for Frames {
     fn send(&mut self, peer: u64, frame: Bytes) {
         let peer = PeerId(peer);
-        if let Some(link) = self.0.shared.links.get(&peer.node()) {
+        if let Some(link) = self.0.shared.link(peer.node()) {
             link.send(peer, frame);
         }
     }

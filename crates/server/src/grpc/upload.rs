@@ -3,7 +3,10 @@
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use lineate_proto::{UPLOAD_HOLD, v1::UploadRequest};
-use lineate_service::{Error, Result, streams::unavailable};
+use lineate_service::{
+    Error, Result,
+    streams::{unavailable, wait_for_end},
+};
 use lineate_types::limits;
 use tonic::{Code, Streaming, metadata::MetadataMap};
 
@@ -22,6 +25,9 @@ pub(super) fn chunks(requests: Streaming<UploadRequest>) -> impl Stream<Item = R
                 chunk.len(),
                 limits::CHUNK_BYTES
             )));
+        }
+        if last {
+            wait_for_end(&mut requests).await;
         }
         Ok(Some((chunk, (!last).then_some(requests))))
     })

@@ -7,10 +7,12 @@ mod ledger;
 mod sign_in;
 mod sites;
 
+use std::time::Duration;
+
 use axum::{
     Extension, Json, Router,
     body::Body,
-    extract::{Request, State},
+    extract::{Query, Request, State},
     http::{Method, StatusCode, header::CONTENT_TYPE},
     middleware::{self, Next},
     response::{IntoResponse, Response},
@@ -18,7 +20,9 @@ use axum::{
 };
 use lineate_compat::feast;
 use lineate_console::api;
-use lineate_service::{App, health::Health, http::HttpError};
+use lineate_service::{App, Error, health::Health, http::HttpError};
+use lineate_types::DurationUs;
+use serde::Deserialize;
 
 use crate::{
     cluster::Forwarder,
@@ -86,10 +90,23 @@ async fn alive(State(app): State<App>) -> Result<Response, HttpError> {
     Ok(tell(health.alive(), &health))
 }
 
-/// Readiness probe: 200 while reads are answered, and lookups from memory.
-async fn ready(State(app): State<App>) -> Result<Response, HttpError> {
+#[derive(Deserialize)]
+struct ReadyQuery {
+    stale: Option<String>,
+}
+
+/// Readiness probe: 200 while reads are answered, and lookups from memory. With `?stale=10m`, lookups of that staleness are enough.
+async fn ready(State(app): State<App>, Query(query): Query<ReadyQuery>) -> Result<Response, HttpError> {
+    let stale = query.stale.as_deref().map(str::parse::<DurationUs>).transpose();
+    let stale = stale.map_err(|cause| Error::Invalid(format!("`stale`: {cause}")))?;
     let health = app.readiness().await?;
-    Ok(tell(health.ready(), &health))
+    let is_ready = match stale {
+        Some(DurationUs(micros @ 1..)) => {
+            app.is_ready_for_stale(&health, Duration::from_micros(micros.unsigned_abs())).await?
+        }
+        _ => health.ready(),
+    };
+    Ok(tell(is_ready, &health))
 }
 
 fn tell(well: bool, health: &Health) -> Response {

@@ -4,6 +4,7 @@
 //! tonic's own server disables most limits. This module sets every limit that an attacker could exploit.
 
 mod cork;
+mod cut_off;
 
 use std::{
     convert::Infallible,
@@ -51,6 +52,7 @@ use crate::{
     transport::{Stream, origin::Origin, unix_socket::OwnSocket},
 };
 use cork::cork;
+use cut_off::CutOff;
 
 /// How long a new connection may take to send its first byte.
 const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -71,6 +73,9 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const REQUESTS_PER_WAITING: u32 = 64;
 /// How many streams may be reset before they are accepted. Limits the HTTP/2 rapid reset attack.
 const PENDING_RESETS: usize = 20;
+/// How many streams may be reset for an error, such as a frame after their end. This count never falls while a connection lives, and
+/// correct clients add to it now and then. The value is the default of `h2`.
+const ERROR_RESETS: usize = 1024;
 
 /// An address that is listened on.
 pub(crate) struct Listener {
@@ -181,6 +186,7 @@ struct Served {
     refused: Counter,
     /// None if requests are answered whatever their host is.
     hosts: Option<HostCheck>,
+    cut_off: CutOff,
 }
 
 impl Connections {
@@ -206,8 +212,19 @@ impl Connections {
         let permits = Arc::new(Semaphore::new(bounds.connections));
         let (lookups, server, abort) = (None, None, CancellationToken::new());
         let (refused, hosts) = (Counter::default(), None);
-        let served =
-            Served { router, lookups, server, bounds, stop, abort, streams, open: 0, refused, hosts };
+        let served = Served {
+            router,
+            lookups,
+            server,
+            bounds,
+            stop,
+            abort,
+            streams,
+            open: 0,
+            refused,
+            hosts,
+            cut_off: CutOff::default(),
+        };
         Self { served, threads: None, permits, tracker: TaskTracker::new() }
     }
 
@@ -221,6 +238,11 @@ impl Connections {
     pub(crate) fn checking_hosts(mut self, hosts: Option<HostCheck>) -> Self {
         self.served.hosts = hosts;
         self
+    }
+
+    /// Asks clients to connect anew whenever the node stays cut off from its cluster, until the future is dropped.
+    pub(crate) async fn close_while_cut_off(&self, app: &App) {
+        self.served.cut_off.watch(app).await;
     }
 
     /// Limits the number of connections. Those of other protocols count too.
@@ -328,7 +350,8 @@ async fn serve_over_tls(stream: TcpStream, tls: &Acceptor, origin: Origin, serve
 }
 
 async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, origin: Origin, served: Served) {
-    let Served { router, lookups, server, bounds, stop, abort, streams, open, refused, hosts } = served;
+    let Served { router, lookups, server, bounds, stop, abort, streams, open, refused, hosts, cut_off } =
+        served;
     // Each connection polls tokens of its own, because those of all connections would be contended.
     let (stop, abort) = (stop.child_token(), abort.child_token());
     let (activity, executor) = (Activity::new(), RequestExecutor::new(server));
@@ -354,6 +377,7 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, ori
     let mut ending = std::pin::pin!(async {
         tokio::select! {
             () = stop.cancelled() => sleep(LINGER).await,
+            () = cut_off.outlasts(activity.stale_lookups()) => {}
             () = activity.idle_for(bounds.idle_timeout) => idle.store(true, Ordering::Relaxed),
         }
     });
@@ -453,7 +477,7 @@ fn builder(streams: u32, unread: u32, executor: RequestExecutor) -> auto::Builde
         .max_concurrent_streams(streams)
         .max_header_list_size(limits::HEADER_BYTES)
         .max_pending_accept_reset_streams(PENDING_RESETS)
-        .max_local_error_reset_streams(PENDING_RESETS)
+        .max_local_error_reset_streams(ERROR_RESETS)
         .keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT);
     builder

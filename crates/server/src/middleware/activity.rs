@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use lineate_service::health::StaleLookups;
 use tokio::time::sleep;
 
 /// Counts the requests of a connection. Clones share the count.
@@ -20,6 +21,7 @@ struct Requests {
     opened: Instant,
     /// When the last request ended, in microseconds after `opened`.
     ended_us: AtomicU64,
+    stale_lookups: StaleLookups,
 }
 
 /// A request in flight; counted until it is dropped.
@@ -29,7 +31,17 @@ pub(crate) struct Busy(Activity);
 impl Activity {
     pub(crate) fn new() -> Self {
         let (in_flight, ended_us) = (AtomicUsize::new(0), AtomicU64::new(0));
-        Self(Arc::new(Requests { in_flight, opened: Instant::now(), ended_us }))
+        Self(Arc::new(Requests {
+            in_flight,
+            opened: Instant::now(),
+            ended_us,
+            stale_lookups: StaleLookups::default(),
+        }))
+    }
+
+    /// How stale the lookups of the connection may be.
+    pub(crate) fn stale_lookups(&self) -> StaleLookups {
+        self.0.stale_lookups.clone()
     }
 
     /// Counts a new request.
@@ -52,7 +64,7 @@ impl Activity {
 
     /// How long there was no request in flight. None if there is one.
     fn idle(&self) -> Option<Duration> {
-        let Requests { in_flight, opened, ended_us } = &*self.0;
+        let Requests { in_flight, opened, ended_us, .. } = &*self.0;
         // Acquire: the time of the last end was stored before.
         let is_idle = in_flight.load(Ordering::Acquire) == 0;
         is_idle
@@ -62,7 +74,7 @@ impl Activity {
 
 impl Drop for Busy {
     fn drop(&mut self) {
-        let Requests { in_flight, opened, ended_us } = &*self.0.0;
+        let Requests { in_flight, opened, ended_us, .. } = &*self.0.0;
         let now_us = u64::try_from(opened.elapsed().as_micros()).unwrap_or(u64::MAX);
         ended_us.fetch_max(now_us, Ordering::Relaxed);
         in_flight.fetch_sub(1, Ordering::Release);

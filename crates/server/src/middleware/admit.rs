@@ -10,6 +10,7 @@ use axum::{
 };
 use lineate_service::{App, Error, Result, http::HttpError, routes};
 
+use super::activity::Activity;
 use crate::transport::origin::sender_of;
 
 /// With this query, a browser is asked for a token instead of being sent to a provider, which may be down. It belongs on the home page,
@@ -24,7 +25,8 @@ pub(crate) async fn admit(app: &App, request: &mut Request, is_grpc: bool) -> Re
     let (route, sender) = (routes::of(request.uri().path(), is_grpc), sender_of(request));
     let headers = request.headers();
     if let Some(admitted) = app.admit_route(route, headers, sender).await? {
-        request.extensions_mut().insert(admitted);
+        let stale_lookups = request.extensions().get::<Activity>().map(Activity::stale_lookups);
+        request.extensions_mut().insert(admitted.with_stale_lookups(stale_lookups));
     }
     Ok(())
 }

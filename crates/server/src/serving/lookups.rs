@@ -69,16 +69,16 @@ impl Lookups {
             if let Some(deadline) = deadline.filter(|deadline| *deadline <= running.began()) {
                 return too_late(true, deadline - arrived);
             }
-            let looking_up = pin!(self.look_up(request, sender));
+            let looking_up = pin!(self.look_up(request, sender, activity));
             running.run(looking_up).await
         });
         self.gate.pass(head, Some(activity), answering).await
     }
 
-    async fn look_up(&self, request: Request, sender: Sender) -> Response {
+    async fn look_up(&self, request: Request, sender: Sender, activity: &Activity) -> Response {
         let headers = request.headers();
         match self.app.admit_lookup(headers, sender).await {
-            Ok(app) => grpc::look_up(app, request).await,
+            Ok(app) => grpc::look_up(app.with_stale_lookups(Some(activity.stale_lookups())), request).await,
             Err(refusal) => refuse(true, &refusal),
         }
     }

@@ -226,7 +226,13 @@ impl App {
 
     /// The same for a request of a caller on a route. It has not been [admitted](Self::check_route) yet.
     pub(super) fn called_by(&self, caller: Arc<Caller>, route: &'static Route) -> Self {
-        Self { shared: self.shared.clone(), caller, need: need_of(route.rule).unwrap_or(self.need), route }
+        Self {
+            shared: self.shared.clone(),
+            caller,
+            need: need_of(route.rule).unwrap_or(self.need),
+            route,
+            stale_lookups: self.stale_lookups.clone(),
+        }
     }
 
     /// Compares the caller with the route of its request. If only `serve` or `audit` admits it, the request still needs the role of the

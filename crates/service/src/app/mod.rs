@@ -5,6 +5,7 @@ pub(crate) mod catalog_cache;
 mod checks;
 mod login;
 mod queries;
+mod readiness;
 mod refreshes;
 mod refusals;
 mod roles;
@@ -35,7 +36,7 @@ use crate::{
     Bounds, Result,
     access::{Admission, Caller, CatchUp, KnownCallers, Need, principal},
     blocking, certificates,
-    health::{Health, State},
+    health::{Health, StaleLookups, State},
     metrics::{CommitTimes, Metrics, MetricsSnapshot},
     network::ClusterNetwork,
     routes::{self, Route},
@@ -61,6 +62,8 @@ pub struct App {
     need: Need,
     /// The route on which it was admitted.
     route: &'static Route,
+    /// Those of the connection on which it arrived, if that keeps track.
+    stale_lookups: Option<StaleLookups>,
 }
 
 /// An app that does not keep the node open.
@@ -100,6 +103,8 @@ struct Shared {
     differing_nodes: AtomicU64,
     /// Whether this node of a cluster was ready since the store was opened.
     was_ready: AtomicBool,
+    /// Whether its last attempt to catch up for a readiness probe failed.
+    was_behind: AtomicBool,
     /// The setting `protect_records`.
     protects_records: AtomicBool,
     /// Not set if clients connect in plain text.
@@ -127,7 +132,13 @@ impl WeakApp {
     /// The app, unless it was dropped.
     pub fn upgrade(&self) -> Option<App> {
         let shared = self.shared.upgrade()?;
-        Some(App { shared, caller: self.caller.clone(), need: self.need, route: self.route })
+        Some(App {
+            shared,
+            caller: self.caller.clone(),
+            need: self.need,
+            route: self.route,
+            stale_lookups: None,
+        })
     }
 }
 
@@ -172,11 +183,18 @@ impl App {
             commit_times: CommitTimes::default(),
             differing_nodes: AtomicU64::new(0),
             was_ready: AtomicBool::new(false),
+            was_behind: AtomicBool::new(false),
             protects_records: AtomicBool::new(true),
             tls: OnceLock::new(),
         });
         let caller = Arc::new(Caller::without_roles(anonymous));
-        let app = Self { shared, caller, need: Need::Role(AccessRole::Operate), route: &routes::UNKNOWN };
+        let app = Self {
+            shared,
+            caller,
+            need: Need::Role(AccessRole::Operate),
+            route: &routes::UNKNOWN,
+            stale_lookups: None,
+        };
         let exported = app.downgrade();
         app.metrics().export(move || exported.upgrade().map(|app| app.shared.metrics_snapshot()));
         app
@@ -237,7 +255,7 @@ impl App {
 
     /// The same, without keeping the node open.
     pub fn downgrade(&self) -> WeakApp {
-        let Self { shared, caller, need, route } = self;
+        let Self { shared, caller, need, route, .. } = self;
         WeakApp { shared: Arc::downgrade(shared), caller: caller.clone(), need: *need, route }
     }
 
@@ -348,7 +366,9 @@ impl App {
         if self.network().is_none() || !health.reads() {
             return Ok(health);
         }
-        let why = match timeout(CATCH_UP_TIMEOUT, self.node().cluster().include_acknowledged()).await {
+        let caught_up = timeout(CATCH_UP_TIMEOUT, self.node().cluster().include_acknowledged()).await;
+        self.shared.was_behind.store(!matches!(caught_up, Ok(Ok(()))), Ordering::Relaxed);
+        let why = match caught_up {
             Ok(Ok(())) => return Ok(Health { hot: health.hot && self.has_full_tables(), ..health }),
             Ok(Err(error)) => error.to_string(),
             Err(_) => "this node has not caught up with the cluster yet".to_owned(),

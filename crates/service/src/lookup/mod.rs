@@ -51,6 +51,7 @@ pub fn is_hot(app: &App) -> bool {
 /// # Errors
 /// The cluster has no leader, `at` is in the future, or the caller has lost its access.
 pub async fn time(app: &App, at: Option<PastTime>, freshness: Freshness) -> Result<Moment> {
+    app.note_staleness(freshness.max_staleness);
     let time = app.node().lookups().lookup_time(at, freshness).await?;
     app.check_access()?;
     Ok(time)

@@ -1,15 +1,27 @@
 //! Receives a request that can be larger than one message.
 
-use std::pin::pin;
+use std::{pin::pin, time::Duration};
 
 use bytes::BytesMut;
-use futures::{Stream, TryStreamExt};
+use futures::{Stream, StreamExt, TryStreamExt};
 use lineate_proto::v1::Piece;
 use prost::Name;
+use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::unavailable;
 use crate::{Error, Result};
+
+/// How long a caller may take to end its stream after the last message.
+const END_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Waits briefly for the end of a stream whose last message has arrived. Internal.
+///
+/// A client that gets its answer first resets the stream. If its last frame follows the reset, HTTP/2 counts an error for the connection.
+#[doc(hidden)]
+pub async fn wait_for_end(requests: &mut (impl Stream + Unpin)) {
+    drop(timeout(END_TIMEOUT, requests.next()).await);
+}
 
 /// Joins the pieces of a request, and decodes it. Returns `None` as soon as they have more than `most_bytes`.
 pub(crate) async fn receive<Request: Name + Default>(
@@ -26,6 +38,7 @@ pub(crate) async fn receive<Request: Name + Default>(
         }
         request.extend_from_slice(&data);
         if is_last {
+            wait_for_end(&mut pieces).await;
             lineate_proto::codec::check(Request::full_name, &request).map_err(Error::Invalid)?;
             let decoded = Request::decode(request.freeze()).map(Some);
             return decoded.map_err(|cause| Error::Invalid(format!("the pieces are not a request: {cause}")));

@@ -18,6 +18,7 @@ use crate::{App, Error, Result, access::CLOSED_MEANWHILE};
 
 pub use incoming::{Incoming, IncomingBatch};
 pub(crate) use large_request::receive;
+pub use large_request::wait_for_end;
 #[doc(hidden)]
 pub use paced::paced;
 pub(crate) use read_ahead::read_ahead;

@@ -141,6 +141,9 @@ async fn serve(
     let server = progress::patiently(OPENING, binding).await?.with_allowed_hosts(settings.allowed_hosts);
     let server = server
         .with_election_timeout(settings.election_timeout)
+        .with_nodes_file(settings.nodes_file, |path| {
+            file::read(path).map(|file| file.cluster.nodes).map_err(|error| error.to_string())
+        })
         .with_alerts(settings.alerts)
         .with_providers(settings.providers)
         .with_sources(Sources::new(settings.connections, this_build::CONNECTORS))

@@ -28,6 +28,8 @@ use crate::{
 pub(super) struct Settings {
     pub(super) serve: ServeOptions,
     pub(super) allowed_hosts: Vec<AllowedHost>,
+    /// The file that `cluster.nodes` comes from, if it can be read again.
+    pub(super) nodes_file: Option<PathBuf>,
     pub(super) election_timeout: Option<Duration>,
     pub(super) keep_for_backups: Option<DurationUs>,
     pub(super) training_set_retention: Option<DurationUs>,
@@ -54,6 +56,7 @@ pub(super) fn resolve(
 ) -> Result<Settings, Error> {
     let variable = |name: &str| environment(name).filter(|value| !value.is_empty());
     let path = arguments.config.clone().or_else(|| variable("LINEATE_CONFIG").map(PathBuf::from));
+    let nodes_file = path.clone().filter(|path| arguments.nodes.is_empty() && path.is_file());
     let File {
         data_dir,
         listen,
@@ -141,6 +144,7 @@ pub(super) fn resolve(
             tasks: crate::this_build::TASKS,
             objects: objects::open(objects)?,
         },
+        nodes_file,
         allowed_hosts: hosts(arguments, variable("LINEATE_ALLOWED_HOSTS"), allowed_hosts)?,
         alerts: alerts.into_iter().zip(1..).map(webhook).collect::<Result<_, _>>()?,
         connections: super::connections::resolve(connections)?,

@@ -34,7 +34,7 @@ impl Network {
     pub(crate) async fn found_cluster(&self) -> Result<(Founding, bool)> {
         let mut peers = BTreeMap::new();
         let mut known: Option<Founding> = None;
-        for node in self.shared.options.nodes.keys().copied() {
+        for node in self.nodes().into_keys() {
             let Member { peer, cluster } = self.identify(node).await?;
             if let (Some(cluster), Some(known)) = (&cluster, &known)
                 && cluster.store_id != known.store_id

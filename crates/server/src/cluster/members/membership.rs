@@ -36,10 +36,10 @@ impl Network {
     /// the others cannot be reached.
     pub(crate) async fn replace(&self, node: &Node, wanted: u16, vote: Vote) -> Result<bool> {
         let founding = self.founding().ok_or_else(|| Error::Invalid("there is no cluster yet".to_owned()))?;
-        if !self.shared.options.nodes.contains_key(&wanted) {
+        if !self.nodes().contains_key(&wanted) {
             return Err(Error::Invalid(format!(
-                "node {wanted} is not in the settings of node {}; add its address to `nodes` on all nodes, and restart them one \
-                 after the other",
+                "node {wanted} is not in the settings of node {}; add its address to `nodes` on all nodes, and try again. A \
+                 node that was started with --nodes needs a restart",
                 self.node()
             )));
         }

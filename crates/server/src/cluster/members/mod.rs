@@ -3,4 +3,5 @@
 pub(super) mod founding;
 pub(super) mod full_disk;
 pub(super) mod membership;
+pub(super) mod nodes_file;
 pub(super) mod waiting;
