@@ -2,7 +2,7 @@
 #
 #   scrape_configs:
 #     - job_name: lineate
-#       static_configs: [{targets: ["10.0.0.1:7401", "10.0.0.2:7401", "10.0.0.3:7401"]}]
+#       static_configs: [{targets: ["10.0.0.1:7401", "10.0.0.2:7401", "10.0.0.3:7401"], labels: {cluster: production}}]
 #       authorization: {credentials_file: lineate.token}
 #       scheme: https
 #       tls_config: {ca_file: authority.pem}
@@ -10,12 +10,17 @@
 # `lineate access grant prometheus --role read` prints the token. Without it, scrapes fail once a store has a grant, and LineateStopped fires.
 # Leave out `authorization` for a store without grants, and the last two lines for one without TLS.
 #
+# If one Prometheus scrapes several clusters, their targets must differ in the label `cluster` or `namespace`.
+#
 # docs/runbook.md has a section for each alert. The limits suit most stores; those about views and values depend on your data.
 groups:
   - name: lineate-cluster
     rules:
       - alert: LineateStopped
-        expr: sum by (job) (lineate_leads) < 1 or absent(lineate_leads)
+        # A cluster of which no node answers is only known by `up`.
+        expr: >-
+          (sum by (job, cluster, namespace) (lineate_leads) or 0 * count by (job, cluster, namespace) (up{job="lineate"})) < 1
+          or (absent(lineate_leads) unless on () up{job="lineate"})
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -58,7 +63,7 @@ groups:
           summary: "{{ $labels.instance }} still lacks {{ $value }} files"
           runbook_url: docs/runbook.md#lineatefilesmissing
       - alert: LineateManyElections
-        expr: sum by (job) (increase(lineate_elections_won_total[1h])) > 5
+        expr: sum by (job, cluster, namespace) (increase(lineate_elections_won_total[1h])) > 5
         labels: {severity: warning}
         annotations:
           summary: "Another node became the leader {{ $value | humanize }} times in an hour"
@@ -69,6 +74,14 @@ groups:
         annotations:
           summary: The nodes have different data
           runbook_url: docs/runbook.md#lineatestatesdiffer
+      - alert: LineateBackupOld
+        # For hourly backups. The time is 0 before the first one, and a node that was away has an earlier time than the others.
+        expr: time() - max by (job, cluster, namespace) (lineate_last_backup_timestamp_seconds) > 2 * 3600
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: There is no complete backup of the last three hours
+          runbook_url: docs/runbook.md#lineatebackupold
 
   - name: lineate-node
     rules:
@@ -114,7 +127,7 @@ groups:
           summary: "The {{ $labels.of }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           runbook_url: docs/runbook.md#lineatecertificateexpires
       - alert: LineateRequestsFail
-        expr: sum by (instance) (rate(lineate_requests_total{code=~"Internal|DataLoss|Unknown|500"}[5m])) > 0
+        expr: sum by (job, cluster, namespace, instance) (rate(lineate_requests_total{code=~"Internal|DataLoss|Unknown|500"}[5m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -123,7 +136,8 @@ groups:
       - alert: LineateLookupsSlow
         # The slowest protocol counts, so that a busy and fast one cannot hide it.
         expr: >-
-          max(histogram_quantile(0.99, sum by (le, method) (rate(lineate_request_duration_seconds_bucket{
+          max by (job, cluster, namespace) (histogram_quantile(0.99,
+          sum by (job, cluster, namespace, le, method) (rate(lineate_request_duration_seconds_bucket{
           method=~"/lineate.v1.Online/GetFeatures|/v1/lookup/|/get-online-features|resp"}[5m]))) > 0.1)
         for: 10m
         labels: {severity: warning}
@@ -135,7 +149,7 @@ groups:
     rules:
       - alert: LineateViewStale
         # A node that is cut off does not have the newest rows. Change the limit for views that get rows less often than daily.
-        expr: min by (job, view) (lineate_newest_row_age_seconds) > 26 * 3600
+        expr: min by (job, cluster, namespace, view) (lineate_newest_row_age_seconds) > 26 * 3600
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -143,21 +157,21 @@ groups:
           runbook_url: docs/runbook.md#lineateviewstale
       - alert: LineateSourceLags
         # The lag of files and tables rises to their `every`, or twice that. Change the limit if that is an hour or more.
-        expr: max by (job, project, view) (lineate_source_lag_seconds) > 2 * 3600
+        expr: max by (job, cluster, namespace, project, view) (lineate_source_lag_seconds) > 2 * 3600
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The source of {{ $labels.project }}/{{ $labels.view }} is {{ $value | humanizeDuration }} behind"
           runbook_url: docs/runbook.md#lineatesourcelags
       - alert: LineateErasureOverdue
-        expr: max by (job) (lineate_erasures_overdue) > 0
+        expr: max by (job, cluster, namespace) (lineate_erasures_overdue) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} requests to erase rows have missed their deadlines"
           runbook_url: docs/runbook.md#lineateerasureoverdue
       - alert: LineateChecksFailing
-        expr: max by (job) (lineate_checks_failing) > 0
+        expr: max by (job, cluster, namespace) (lineate_checks_failing) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -165,8 +179,8 @@ groups:
           runbook_url: docs/runbook.md#lineatechecksfailing
       - alert: LineateValuesExpired
         expr: >-
-          sum by (service) (rate(lineate_values_looked_up_total{status="expired"}[15m]))
-          / sum by (service) (rate(lineate_values_looked_up_total[15m])) > 0.05
+          sum by (job, cluster, namespace, service) (rate(lineate_values_looked_up_total{status="expired"}[15m]))
+          / sum by (job, cluster, namespace, service) (rate(lineate_values_looked_up_total[15m])) > 0.05
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -174,8 +188,8 @@ groups:
           runbook_url: docs/runbook.md#lineatevaluesexpired
       - alert: LineateValuesMissing
         expr: >-
-          sum by (service) (rate(lineate_values_looked_up_total{status=~"null|absent"}[15m]))
-          / sum by (service) (rate(lineate_values_looked_up_total[15m])) > 0.2
+          sum by (job, cluster, namespace, service) (rate(lineate_values_looked_up_total{status=~"null|absent"}[15m]))
+          / sum by (job, cluster, namespace, service) (rate(lineate_values_looked_up_total[15m])) > 0.2
         for: 15m
         labels: {severity: warning}
         annotations:

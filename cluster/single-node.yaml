@@ -7,7 +7,7 @@ listen: 127.0.0.1:7401        # an address that other machines can reach also ne
 insecure: false
 allowed_hosts: []             # names by which clients reach it before the first grant, besides addresses and localhost
 # tls: {certificate: server.pem, key: server.key}   # files in PEM; with them, the port takes only TLS
-cache_bytes: 256MiB           # memory from which lookups are answered
+# cache_bytes: 256MiB         # memory from which lookups are answered; by default a quarter of the memory limit, if there is one
 log_bytes: 256MiB             # size of the Raft log at which it is truncated
 keep_for_backups: 1d          # how long the log and merged files are kept for the next backup
 # training_set_retention: 90d # older training sets lose their rows; see docs/removing-data.md

@@ -125,3 +125,25 @@ tests:
         eval_time: 5m
         exp_samples:
           - {labels: 'ALERTS{alertname="LineateStopped", alertstate="firing", severity="critical"}', value: 1}
+
+  - name: a healthy cluster hides nothing of the others
+    interval: 1m
+    input_series:
+      - {series: 'up{job="lineate", cluster="fine", instance="a"}', values: 1x240}
+      - {series: 'lineate_leads{job="lineate", cluster="fine", instance="a"}', values: 1x240}
+      - {series: 'lineate_last_backup_timestamp_seconds{job="lineate", cluster="fine", instance="a"}', values: 0+60x240}
+      - {series: 'lineate_last_backup_timestamp_seconds{job="lineate", cluster="fine", instance="new"}', values: 0x240}
+      - {series: 'lineate_newest_row_age_seconds{job="lineate", cluster="fine", instance="a", view="p/v"}', values: 1x240}
+      - {series: 'lineate_leads{job="lineate", cluster="split", instance="b"}', values: 0x240}
+      - {series: 'lineate_last_backup_timestamp_seconds{job="lineate", cluster="split", instance="b"}', values: 0x240}
+      - {series: 'lineate_newest_row_age_seconds{job="lineate", cluster="split", instance="b", view="p/v"}', values: 1e6x240}
+      - {series: 'up{job="lineate", namespace="down", instance="c"}', values: 0x240}
+    promql_expr_test:
+      - expr: count by (alertname, cluster, namespace) (ALERTS{alertstate="firing"})
+        eval_time: 4h
+        exp_samples:
+          - {labels: '{alertname="LineateBackupOld", cluster="split"}', value: 1}
+          - {labels: '{alertname="LineateStopped", cluster="split"}', value: 1}
+          - {labels: '{alertname="LineateViewStale", cluster="split"}', value: 1}
+          - {labels: '{alertname="LineateNodeDown", namespace="down"}', value: 1}
+          - {labels: '{alertname="LineateStopped", namespace="down"}', value: 1}

@@ -36,11 +36,11 @@ def test_compose_takes_its_file():
 def test_systemd_takes_the_service(tmp_path):
     if not shutil.which("systemd-analyze"):
         pytest.skip("skip[no-systemd]: needs systemd-analyze to check the service")
-    text = (CLUSTER / "lineate.service").read_text()
-    service = tmp_path / "lineate.service"
-    # The program must exist, and is not installed here.
-    service.write_text(text.replace("/usr/local/bin/lineate", "/bin/true"))
-    command = ["systemd-analyze", "verify", "--man=no", service]
+    units = [tmp_path / name for name in ("lineate.service", "lineate-backup.service", "lineate-backup.timer")]
+    for unit in units:
+        # The program must exist, and is not installed here.
+        unit.write_text((CLUSTER / unit.name).read_text().replace("/usr/local/bin/lineate", "/bin/true"))
+    command = ["systemd-analyze", "verify", "--man=no", *units]
     run = subprocess.run(command, capture_output=True, text=True, check=False)
     # It also succeeds if it ignores a setting that it does not know.
     assert (run.returncode, run.stdout + run.stderr) == (0, "")

@@ -14,7 +14,7 @@ use lineate_storage::{
 use lineate_types::{Hash, TimestampUs, limits};
 use uuid::Uuid;
 
-use crate::{BackupDirectory, Erased, Error, Manifest, Result, Signature, Trust, contents::Contents};
+use crate::{BackupDirectory, Erased, Error, Found, Manifest, Result, Signature, Trust, contents::Contents};
 
 /// A store from which a copy is made: a server, or a node in this process.
 pub trait Source {
@@ -82,6 +82,15 @@ pub struct NewBackup {
     pub copied_bytes: u64,
     /// The files that it lacks, and why.
     pub missing: BTreeMap<Hash, String>,
+}
+
+impl NewBackup {
+    /// The last log index of the backup before this one, if it is among those that were found in the directory. Internal.
+    #[doc(hidden)]
+    pub fn previous_end(&self, found: &[Found]) -> Option<u64> {
+        let name = self.manifest.previous.as_ref()?;
+        Some(found.iter().find(|found| found.name == *name)?.manifest.as_ref().ok()?.end)
+    }
 }
 
 /// Adds a backup to the directory `path`. `erased` is what was ever erased from the store.

@@ -6,8 +6,8 @@
 //! Batches are split into small slices. After each slice, sorters that have enough rows for a segment are passed to the pool, and
 //! the largest ones if all together hold too much. So memory is limited even if rows are long.
 //!
-//! The segments depend only on the rows and their order, not on the number of threads. So loading the same files always
-//! produces the same segments.
+//! The segments depend only on the rows, their order and the [`MemoryLimit`], not on the number of threads. So loading the same files
+//! on the same server always produces the same segments.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -25,7 +25,7 @@ use super::{
     segment_pool::{POOL_BYTES, SegmentPool, Written},
     slicer::{Slice, Slicer, Slices},
 };
-use lineate_replica::Result;
+use lineate_replica::{MemoryLimit, Result};
 
 /// Sorts the canonical rows of a load, and passes sorted parts to a pool.
 pub struct RangeWriter<'a> {
@@ -63,12 +63,13 @@ pub(crate) struct WriterBounds {
 
 impl Default for WriterBounds {
     fn default() -> Self {
+        let memory = MemoryLimit::get();
         Self {
             buffer_bytes: 8 * 1024 * 1024,
             // The rest is for the pool.
-            sorter_bytes: limits::SORT_BYTES - POOL_BYTES,
-            segment_bytes: POOL_BYTES / 3,
-            slice_bytes: limits::SORT_BYTES / 32,
+            sorter_bytes: memory.scale(limits::SORT_BYTES - POOL_BYTES),
+            segment_bytes: memory.scale(POOL_BYTES / 3),
+            slice_bytes: memory.scale(limits::SORT_BYTES / 32),
         }
     }
 }

@@ -24,7 +24,7 @@ use lineate_segment::{
 use lineate_storage::blob::BlobStore;
 use lineate_types::{HistoryId, TimestampUs, limits};
 
-use lineate_replica::{Error, Result};
+use lineate_replica::{Error, MemoryLimit, Result};
 
 use crate::collapsed_events::count_collapsed;
 
@@ -158,8 +158,9 @@ impl SegmentPool {
     /// Returns an error if a segment could not be written.
     pub(crate) fn write(&self, sorter: RunSorter) -> Result<()> {
         let bytes = sorter.sorting_bytes();
+        let most_bytes = MemoryLimit::get().scale(POOL_BYTES) / self.shares;
         let mut state = self.lock();
-        while state.failure.is_none() && state.bytes > 0 && state.bytes + bytes > POOL_BYTES / self.shares {
+        while state.failure.is_none() && state.bytes > 0 && state.bytes + bytes > most_bytes {
             state = self.wait(state);
         }
         state.check()?;

@@ -182,6 +182,17 @@ impl StoreCopy {
         Ok(())
     }
 
+    /// Like [`StoreCopy::finish`], but the server keeps what other targets need. `previous_end` is the last log index of the backup before
+    /// this one in the same target, or 0. Internal.
+    #[doc(hidden)]
+    pub async fn finish_after(mut self, previous_end: u64) -> Result<()> {
+        if self.start.keeps_for_next {
+            let wanted = Some(Wanted::Finished(true));
+            self.send(CopyRequest { wanted, previous_end_index: Some(previous_end) }).await?;
+        }
+        Ok(())
+    }
+
     /// Returns the next bytes of the part that was asked for, or `None` at its end.
     ///
     /// # Errors
@@ -200,8 +211,12 @@ impl StoreCopy {
     }
 
     async fn ask(&mut self, wanted: Wanted) -> Result<CopiedPart> {
+        self.send(CopyRequest { wanted: Some(wanted), previous_end_index: None }).await
+    }
+
+    async fn send(&mut self, request: CopyRequest) -> Result<CopiedPart> {
         // If the stream broke, its response contains the reason.
-        drop(self.requests.send(CopyRequest { wanted: Some(wanted) }).await);
+        drop(self.requests.send(request).await);
         match reply(&mut self.replies).await? {
             Reply::Part(part) => {
                 self.left = part.bytes;

@@ -25,6 +25,7 @@ pub mod expressions;
 pub mod fair_queue;
 mod foreign_keys;
 mod key_lists;
+mod memory_limit;
 pub mod peers;
 pub mod read;
 mod replica;
@@ -37,6 +38,8 @@ pub use error::{Error, Result};
 pub use foreign_keys::{
     ERASED_MESSAGE, ForeignKey, LogLayout, PLACEHOLDER_MESSAGE, PredictionLog, SecondKey,
 };
+#[doc(hidden)]
+pub use memory_limit::MemoryLimit;
 pub use replica::{
     CommandTexts, CurrentCallers, ErasedEntities, ErasedKeys, HostClock, LogSpace, LongReads, Membership,
     Observers, OpenedReplica, Recovery, Replica, ReplicaOptions, Shared, StoreClock, StoreCopy, StoredFiles,

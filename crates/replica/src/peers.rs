@@ -111,6 +111,10 @@ pub enum BackupStep {
     Finished {
         /// The index of its last log entry.
         end: u64,
+        /// The `end` of the backup before it in the same target, or 0 if there is none. `None` if the client does not say.
+        previous_end: Option<u64>,
+        /// The time up to which it restores. `None` if it lacks files, or the sender does not say.
+        as_of_us: Option<i64>,
     },
 }
 

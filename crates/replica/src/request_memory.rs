@@ -1,7 +1,8 @@
 //! One budget for the memory of all large requests of a process (`docs/design/apis.md#the-memory-of-requests`).
 //!
 //! A request reserves memory before it allocates it. One request at a time is exempt from the budget, and bound only by the limits of a
-//! single request. It never waits, so requests that wait while they hold memory cannot deadlock, and a request that is alone always fits.
+//! single request. It never waits, so requests that wait while they hold memory cannot deadlock, and a request that is alone fits
+//! unless it needs more than the whole process has.
 //! A message that is arriving neither waits nor becomes exempt, because its sender decides how long it takes.
 
 use std::{
@@ -16,13 +17,11 @@ use lineate_types::{ErrorKind, limits};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::{Error, Result};
+use crate::{Error, Result, memory_limit::MemoryLimit};
 
 /// The budget is the memory of the process divided by this. The exempt request, the rows and the allocator need the rest.
-const SHARE: u64 = 6;
+const SHARE: usize = 6;
 const LEAST_BUDGET_BYTES: usize = 256 * 1024 * 1024;
-/// The memory of a process on a system that does not report it.
-const ASSUMED_BYTES: u64 = 8 * 1024 * 1024 * 1024;
 /// Messages above this size leave a part of the budget to smaller ones, such as the chunks of uploads.
 const LARGE_MESSAGE_BYTES: usize = 2 * limits::CHUNK_BYTES;
 /// That part is the budget divided by this.
@@ -82,16 +81,18 @@ impl RequestMemory {
     /// Reserves more bytes at once.
     ///
     /// # Errors
-    /// Other requests have the memory. The caller may retry.
+    /// Other requests have the memory. The caller may retry, unless the request needs more than the process has.
     pub fn try_reserve(&self, bytes: usize) -> Result<()> {
+        self.0.check_fits(bytes)?;
         if self.0.resize(|before| before.saturating_add(bytes), false) { Ok(()) } else { Err(busy()) }
     }
 
     /// Reserves more bytes, and waits for them if necessary.
     ///
     /// # Errors
-    /// Other requests keep the memory for too long. The caller may retry.
+    /// Other requests keep the memory for too long. The caller may retry, unless the request needs more than the process has.
     pub async fn reserve(&self, bytes: usize) -> Result<()> {
+        self.0.check_fits(bytes)?;
         let mut since = None;
         while !self.0.resize(|before| before.saturating_add(bytes), true) {
             if since.get_or_insert_with(Instant::now).elapsed() > WAIT_TIMEOUT {
@@ -139,6 +140,20 @@ impl RequestMemory {
 }
 
 impl Reservation {
+    fn check_fits(&self, more_bytes: usize) -> Result<()> {
+        let (bytes, limit) =
+            (self.reserved.lock().bytes.saturating_add(more_bytes), MemoryLimit::get().bytes());
+        if bytes <= limit {
+            return Ok(());
+        }
+        let why = format!(
+            "this request may need {} MiB of memory, but the server has {} MiB; send less at a time, or give the server more memory",
+            bytes >> 20,
+            limit >> 20
+        );
+        Err(Error::Query { kind: ErrorKind::Invalid, why })
+    }
+
     fn resize(&self, resized: impl FnOnce(usize) -> usize, can_wait: bool) -> bool {
         let mut reserved = self.reserved.lock();
         let bytes = resized(reserved.bytes);
@@ -172,9 +187,7 @@ impl Reserved {
 
 impl Budget {
     fn of_process() -> Self {
-        let of_machine = lineate_os::memory().map_or(ASSUMED_BYTES, |memory| memory.limit_bytes);
-        let of_process = of_machine.min(lineate_os::memory_ulimit_bytes().unwrap_or(u64::MAX));
-        let share = usize::try_from(of_process / SHARE).unwrap_or(usize::MAX);
+        let share = MemoryLimit::read().bytes() / SHARE;
         Self { limit_bytes: share.max(LEAST_BUDGET_BYTES), used_bytes: 0, has_exempt: false }
     }
 
@@ -214,6 +227,12 @@ fn busy() -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_request_that_needs_more_than_the_process_has_is_refused() {
+        let refusal = RequestMemory::default().try_reserve(usize::MAX).expect_err("does not fit");
+        assert!(refusal.to_string().contains("give the server more memory"), "{refusal}");
+    }
 
     #[test]
     fn only_one_request_exceeds_the_budget() {

@@ -73,7 +73,7 @@ fn any_time_between_two_backups_is_restored_until_something_is_erased() {
     let (after, before) = (&listed["backups"][1]["until"], &listed["backups"][2]["from"]);
     assert_eq!(listed["gaps"], json!([{"after": after, "before": before}]));
     let times = [after, before].map(|time| time.as_str().expect("a time")).join(" and ");
-    assert!(warning.contains(&times) && warning.contains("another target"), "{warning}");
+    assert!(warning.contains(&times) && warning.contains("an erasure"), "{warning}");
     assert!(!back_up().contains("a gap"), "only the backup that leaves a gap warns");
     assert!(
         after.as_str() < before_erasure.as_str() && before_erasure.as_str() < before.as_str(),

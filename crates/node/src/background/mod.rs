@@ -15,7 +15,7 @@ mod seal;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use lineate_replica::{LogSpace, Replica, StoredFiles};
+use lineate_replica::{LogSpace, MemoryLimit, Replica, StoredFiles};
 use lineate_types::{Hash, limits};
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -205,14 +205,15 @@ impl Background {
             let outcome = self.replica.remove_garbage().await;
             return outcome.and(self.log_space.bound(&self.replica).await);
         }
-        let mut outcome = self.sealer.bound_open_runs(limits::OPEN_RUNS_BYTES).await;
+        let open_bytes = MemoryLimit::get().scale(limits::OPEN_RUNS_BYTES);
+        let mut outcome = self.sealer.bound_open_runs(open_bytes).await;
         for run in self.sealer.frozen() {
             if stop.is_cancelled() {
                 return Ok(());
             }
             outcome = outcome.and(self.sealer.seal_if_frozen(run).await);
             // More rows may have arrived while this run was sealed.
-            outcome = outcome.and(self.sealer.bound_open_runs(limits::OPEN_RUNS_BYTES).await);
+            outcome = outcome.and(self.sealer.bound_open_runs(open_bytes).await);
         }
         // Remove garbage first, because writing a checkpoint needs disk space.
         outcome = outcome.and(self.replica.remove_garbage().await);

@@ -10,7 +10,7 @@ use arrow::{
     compute::{concat_batches, take, take_record_batch},
     datatypes::{FieldRef, Int64Type, SchemaRef, TimestampMicrosecondType},
 };
-use lineate_replica::Cancellation;
+use lineate_replica::{Cancellation, MemoryLimit};
 use lineate_segment::{
     Rank,
     run::{EncodedKeys, KeyRef, batch_bytes},
@@ -129,7 +129,9 @@ impl<'a> CopyWriter<'a> {
     /// The range whose rows should become a segment now, if there is one.
     fn due(&self) -> Option<BucketRange> {
         let (range, largest) = self.waiting.iter().max_by_key(|(_, rows)| rows.bytes)?;
-        (largest.bytes > SEGMENT_BYTES || self.waiting_bytes() > WAITING_BYTES).then_some(*range)
+        let memory = MemoryLimit::get();
+        (largest.bytes > memory.scale(SEGMENT_BYTES) || self.waiting_bytes() > memory.scale(WAITING_BYTES))
+            .then_some(*range)
     }
 
     /// Sorts rows by key and rank, and writes them as one segment.

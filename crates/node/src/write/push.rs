@@ -16,7 +16,9 @@ use bytes::Bytes;
 use futures::{FutureExt, future::Either};
 use lineate_bulk::{Screen, Screened};
 use lineate_intake::{Intake, Notice, Reading};
-use lineate_replica::{ErasedEntities, Replica, RequestMemory, read::CorrectionDates, rules::Breaches};
+use lineate_replica::{
+    ErasedEntities, MemoryLimit, Replica, RequestMemory, read::CorrectionDates, rules::Breaches,
+};
 use lineate_segment::{
     ipc::encode_rows,
     row_bytes::least_row_bytes,
@@ -555,7 +557,9 @@ fn part(view: ViewId, rows: RecordBatch, schema: &ViewSchema) -> Result<Part> {
 
 /// Whether a view may write more rows, given the unsealed bytes of all views and its own. A few busy views do not block the others.
 fn is_room(of_all: usize, own: impl FnOnce() -> usize) -> bool {
-    of_all < limits::UNSEALED_BYTES || (of_all < MAX_UNSEALED_BYTES && own() < VIEW_UNSEALED_BYTES)
+    let memory = MemoryLimit::get();
+    of_all < memory.scale(limits::UNSEALED_BYTES)
+        || (of_all < memory.scale(MAX_UNSEALED_BYTES) && own() < VIEW_UNSEALED_BYTES)
 }
 
 impl InputRows {
@@ -617,7 +621,7 @@ mod tests {
     #[test]
     fn busy_views_wait_for_sealing_before_the_others() {
         let may_write = |of_all, own| is_room(of_all, || own);
-        let busy = limits::UNSEALED_BYTES;
+        let busy = MemoryLimit::get().scale(limits::UNSEALED_BYTES);
         assert!(may_write(busy - 1, busy - 1), "one view may have almost all");
         assert!(!may_write(busy, VIEW_UNSEALED_BYTES));
         assert!(may_write(busy, VIEW_UNSEALED_BYTES - 1), "another view writes on");

@@ -48,7 +48,16 @@ async fn make(path: &Path) -> (Node, Arc<Left>) {
 /// Begins a backup, and returns its last step.
 async fn begin(node: &Node) -> BackupStep {
     node.exports().announce_backup(BackupStep::Begun).await;
-    BackupStep::Finished { end: node.exports().copy_store().await.expect("begins").end() }
+    let end = node.exports().copy_store().await.expect("begins").end();
+    BackupStep::Finished { end, previous_end: None, as_of_us: None }
+}
+
+/// Backs up to the target whose last backup ends at an index, and returns the new end.
+async fn back_up_after(node: &Node, previous_end: u64) -> u64 {
+    let BackupStep::Finished { end, as_of_us, .. } = begin(node).await else { unreachable!() };
+    let finished = BackupStep::Finished { end, previous_end: Some(previous_end), as_of_us };
+    node.exports().announce_backup(finished).await;
+    end
 }
 
 async fn back_up(node: &Node) {
@@ -108,7 +117,7 @@ async fn dropped_files_stay_until_a_backup_has_them_also_across_a_restart() {
     let (request, before) = (load_request(&node, line("c", 1)).await, blobs(&node));
     node.writes().plan_ingest(&tester(), request, Arc::new(|_| ())).await.expect("plans");
     eventually("the removal of what was planned", || blobs(&node) == before).await;
-    assert_eq!(fs::read_dir(node.data_dir().kept_dir()).expect("lists").count(), 1);
+    assert_eq!(fs::read_dir(node.data_dir().kept_dir()).expect("lists").count(), 2, "MARK, TARGETS");
 
     let before_backup = merge(&node, 2).await;
     node.shutdown().await.expect("stops");
@@ -166,7 +175,7 @@ async fn the_log_is_truncated_only_up_to_the_end_of_a_complete_backup() {
     fill_log(&node, 1).await;
     // This one is never finished.
     begin(&node).await;
-    let finished @ BackupStep::Finished { end } = begin(&node).await else { unreachable!() };
+    let finished @ BackupStep::Finished { end, .. } = begin(&node).await else { unreachable!() };
     fill_log(&node, 2).await;
     assert_eq!(node.health().log().checkpoint, None);
     node.exports().announce_backup(finished).await;
@@ -212,4 +221,17 @@ async fn every_node_can_copy_the_files_that_others_have_kept() {
     back_up(&all[1]).await;
     assert_eq!(copied(&all[2], &dropped).await, 0);
     cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dropped_files_are_kept_until_every_target_has_them() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (node, _) = make(directory.path()).await;
+    let (near, far) = (back_up_after(&node, 0).await, back_up_after(&node, 0).await);
+    let dropped = merge(&node, 1).await;
+    back_up_after(&node, near).await;
+    assert_eq!(copied(&node, &dropped).await, dropped.len());
+    back_up_after(&node, far).await;
+    assert_eq!(copied(&node, &dropped).await, 0);
+    node.shutdown().await.expect("stops");
 }

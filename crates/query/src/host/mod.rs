@@ -16,7 +16,7 @@ use std::{io, num::NonZeroUsize, process::Command, sync::Arc, thread};
 
 use engine::Engine;
 use lineate_node::{
-    Node,
+    MemoryLimit, Node,
     sql::{SqlEngine, SqlTimeouts},
 };
 use lineate_types::limits;
@@ -37,7 +37,7 @@ pub struct Resources {
     pub executor: fn() -> io::Result<Command>,
 }
 
-/// [`limits::SQL_MEMORY_BYTES`] for operators, half of the machine for executors, and one thread per core, up to
+/// Up to [`limits::SQL_MEMORY_BYTES`] for operators, half of the machine for executors, and one thread per core, up to
 /// [`limits::SQL_THREADS`]. Executors are this program.
 impl Default for Resources {
     fn default() -> Self {
@@ -45,7 +45,8 @@ impl Default for Resources {
         let threads = NonZeroUsize::new(cores.min(limits::SQL_THREADS)).unwrap_or(NonZeroUsize::MIN);
         let half_bytes = lineate_os::memory().map_or(0, |memory| memory.limit_bytes / 2);
         let process_bytes = half_bytes.max(2 * limits::SQL_MEMORY_BYTES as u64);
-        Self { memory_bytes: limits::SQL_MEMORY_BYTES, process_bytes, threads, executor: this_program }
+        let memory_bytes = MemoryLimit::get().scale(limits::SQL_MEMORY_BYTES);
+        Self { memory_bytes, process_bytes, threads, executor: this_program }
     }
 }
 

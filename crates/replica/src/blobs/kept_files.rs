@@ -30,6 +30,10 @@ use tokio::sync::Notify;
 const DEFAULT_LIMIT: DurationUs = DurationUs(24 * 3600 * 1_000_000);
 /// The name of the file with the mark.
 const MARK: &str = "MARK";
+/// The name of the file with the last backup of each target.
+const TARGETS: &str = "TARGETS";
+/// Beyond this number of targets, those that have waited longest are forgotten.
+const MOST_TARGETS: usize = 1_024;
 const MAGIC: &str = "lineate kept";
 
 /// The files that only the next backup needs.
@@ -70,6 +74,13 @@ struct Mark {
     limit: DurationUs,
     /// The number of erasures until then.
     erasures: u64,
+}
+
+/// The last backup in one directory or bucket.
+struct Target {
+    /// The index of its last log entry.
+    end: u64,
+    at: TimestampUs,
 }
 
 /// What decides whether a mark still holds.
@@ -204,6 +215,33 @@ impl KeptFiles {
         }
     }
 
+    /// Notes that a target has the log up to `end`, and returns the index up to which all targets have it.
+    ///
+    /// A target is known by the end of its last backup, because a path can mean several places, and a place can have several paths. It
+    /// is forgotten when that backup is older than the limit, or the mark ends. Without `previous_end`, all others are forgotten.
+    ///
+    /// # Errors
+    /// The directory cannot be written.
+    pub(crate) fn advance_target(&self, previous_end: Option<u64>, end: u64) -> StorageResult<u64> {
+        let state = self.state.lock();
+        let Some(Kept { mark, .. }) = &state.kept else { return Ok(end) };
+        let (path, unfinished) =
+            (self.directory.join(TARGETS), self.directory.join(format!("{TARGETS}.tmp")));
+        let stored = previous_end.and_then(|_| fs::read_to_string(&path).ok()).unwrap_or_default();
+        let mut targets: Vec<Target> = stored.lines().filter_map(Target::decode).collect();
+        // Only one of them, since two targets can end at the same index.
+        if let Some(place) = targets.iter().rposition(|target| Some(target.end) == previous_end) {
+            targets.remove(place);
+        }
+        targets.retain(|target| mark.at.0.abs_diff(target.at.0) < mark.limit.0.unsigned_abs());
+        targets.insert(0, Target { end, at: mark.at });
+        targets.truncate(MOST_TARGETS);
+        let text: String = targets.iter().map(Target::encode).collect();
+        let written = fs::write(&unfinished, text).and_then(|()| fs::rename(&unfinished, &path));
+        written.map_err(|source| StorageError::io("write", &path, source))?;
+        Ok(targets.iter().map(|target| target.end).fold(end, u64::min))
+    }
+
     /// Removes the files that a backup of the log up to an index has copied.
     ///
     /// # Errors
@@ -247,6 +285,17 @@ impl KeptFiles {
 
 fn unless_gone(removed: io::Result<()>) -> io::Result<()> {
     removed.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+impl Target {
+    fn encode(&self) -> String {
+        format!("{} {}\n", self.end, self.at.0)
+    }
+
+    fn decode(line: &str) -> Option<Self> {
+        let (end, at) = line.split_once(' ')?;
+        Some(Self { end: end.parse().ok()?, at: TimestampUs(at.parse().ok()?) })
+    }
 }
 
 impl Mark {

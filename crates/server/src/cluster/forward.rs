@@ -28,7 +28,7 @@ use tonic::{Status, Streaming, metadata::MetadataMap};
 use tower::{Service, ServiceExt};
 
 use super::{Network, connection::link::reason};
-use crate::transport::origin::{Forwarded, Origin, sender_of, write_sender};
+use crate::transport::origin::{Forwarded, Origin, address_of, sender_of, write_address, write_sender};
 
 /// How long a request waits for a leader: longer than an election takes.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -129,6 +129,7 @@ impl Forwarder {
         let mut headers = metadata.into_headers();
         // The leader checks what the sender may do.
         write_sender(extensions.get::<Origin>().map(Origin::sender).unwrap_or_default(), &mut headers);
+        write_address(extensions.get::<Origin>().and_then(|origin| origin.address), &mut headers);
         let (channel, envelope) = self.network.channel_to(leader)?;
         let mut request = tonic::Request::new(messages);
         *request.metadata_mut() = MetadataMap::from_headers(headers);
@@ -142,6 +143,7 @@ impl Forwarder {
     async fn send(&self, leader: PeerId, mut request: Request) -> Result<Response, Status> {
         // The leader checks what the sender may do.
         write_sender(sender_of(&request), request.headers_mut());
+        write_address(address_of(&request), request.headers_mut());
         let lost = |why: String| {
             Status::unavailable(format!("node {} leads and cannot be reached: {why}", leader.node()))
         };

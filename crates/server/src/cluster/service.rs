@@ -385,8 +385,10 @@ impl Served {
         self.check(request.metadata())?;
         let starting = || Status::unavailable("this node is starting; retry");
         let Open { node, runtime, .. } = self.open().ok_or_else(starting)?;
+        let NoteBackupRequest { end_index, previous_end_index: previous_end, as_of_us } =
+            request.into_inner();
         let step =
-            request.into_inner().end_index.map_or(BackupStep::Begun, |end| BackupStep::Finished { end });
+            end_index.map_or(BackupStep::Begun, |end| BackupStep::Finished { end, previous_end, as_of_us });
         // It goes on if the sender stops waiting.
         let noting = runtime.spawn(async move { node.exports().note_backup(step).await });
         noting.await.map_err(|_| Status::unavailable("this node is stopping"))?;

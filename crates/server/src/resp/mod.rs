@@ -121,7 +121,7 @@ impl Sessions {
 
 /// The state of a connection whose client has said nothing yet.
 fn session(app: &App, origin: &Origin, id: i64) -> Session {
-    Session::new(app.clone(), Login::new(app.clone(), origin.sender()), id)
+    Session::new(app.clone(), Login::new(app.clone(), origin.sender()).with_address(origin.address), id)
 }
 
 /// Serves a connection after its TLS handshake.

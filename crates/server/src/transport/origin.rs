@@ -1,6 +1,9 @@
 //! Where a request comes from.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 
 use axum::{
     extract::Request,
@@ -16,6 +19,7 @@ use super::Stream;
 /// What a node reports about the original sender when it forwards a request.
 const CALLER: &str = "lineate-caller";
 const LOCAL: &str = "lineate-local";
+const ADDRESS: &str = "lineate-client-address";
 
 /// What is known of the connection of a request. Part of the request's extensions.
 #[derive(Debug, Clone, Default)]
@@ -24,6 +28,8 @@ pub(crate) struct Origin {
     pub(crate) is_local: bool,
     /// The names in its certificate, if it presented one.
     pub(crate) names: Option<Arc<Names>>,
+    /// Its address, if the connection uses TCP.
+    pub(crate) address: Option<IpAddr>,
 }
 
 impl Origin {
@@ -38,7 +44,7 @@ impl Origin {
                 peer.is_loopback() || is_own()
             }),
         };
-        Self { is_local, names: None }
+        Self { is_local, names: None, address: peer.map(|peer| peer.ip().to_canonical()) }
     }
 
     /// The client at this end.
@@ -62,6 +68,22 @@ pub(crate) fn sender_of(request: &Request) -> Sender {
         return Sender { is_local: headers.contains_key(LOCAL), name };
     }
     extensions.get::<Origin>().map(Origin::sender).unwrap_or_default()
+}
+
+/// The address of the client of a request, also if another node passed it on. It is only for the log.
+pub(crate) fn address_of(request: &Request) -> Option<IpAddr> {
+    match request.extensions().get::<Forwarded>() {
+        Some(_) => request.headers().get(ADDRESS)?.to_str().ok()?.parse().ok(),
+        None => request.extensions().get::<Origin>()?.address,
+    }
+}
+
+/// Writes the address of a client into the headers for the next node, replacing anything that the client claimed.
+pub(crate) fn write_address(address: Option<IpAddr>, headers: &mut HeaderMap) {
+    headers.remove(ADDRESS);
+    if let Some(address) = address.and_then(|address| HeaderValue::try_from(address.to_string()).ok()) {
+        headers.insert(ADDRESS, address);
+    }
 }
 
 /// Writes a sender into the headers for the next node, replacing anything that the client claimed.
@@ -91,7 +113,7 @@ mod tests {
     #[test]
     fn only_another_node_can_speak_for_a_sender() {
         let mut request = Request::new(Body::empty());
-        request.extensions_mut().insert(Origin { is_local: true, names: None });
+        request.extensions_mut().insert(Origin { is_local: true, ..Origin::default() });
         request.headers_mut().insert(CALLER, HeaderValue::from_static("ann"));
         let sender = sender_of(&request);
         assert_eq!(sender, Sender { is_local: true, name: None });

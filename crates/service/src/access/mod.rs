@@ -19,6 +19,7 @@ mod catch_up;
 mod known;
 mod need;
 pub(crate) mod principal;
+pub(crate) mod refused_tokens;
 mod sender;
 pub(crate) mod token;
 
@@ -26,6 +27,8 @@ pub use caller::Caller;
 pub(crate) use catch_up::CatchUp;
 pub(crate) use known::{Index, KnownCallers};
 pub(crate) use need::Need;
+#[doc(hidden)]
+pub use refused_tokens::log_refused_token;
 pub use sender::{Admission, Sender, is_node_name, node_name};
 
 /// The refusal of a caller that was admitted before the first grant, or with a role that it has lost.

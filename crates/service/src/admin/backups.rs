@@ -42,14 +42,22 @@ pub async fn copy(app: &App, mut requests: Streaming<CopyRequest>) -> Result<Eve
     Ok(read_ahead(app, permit, move |send| {
         let mut send = |reply| send(CopyReply { reply: Some(reply) });
         send(Reply::Start(start))?;
-        while let Some(wanted) = runtime.block_on(next(&reader, &mut requests))? {
+        let mut lacks_files = false;
+        while let Some((wanted, previous_end)) = runtime.block_on(next(&reader, &mut requests))? {
             if wanted == Wanted::Finished(true) {
-                let finished = BackupStep::Finished { end: copy.end() };
+                let as_of_us = (!lacks_files).then_some(copy.as_of().0);
+                let finished = BackupStep::Finished { end: copy.end(), previous_end, as_of_us };
                 drop(copy);
                 runtime.block_on(reader.node().exports().announce_backup(finished));
                 return Ok(send(Reply::Part(CopiedPart::default()))?);
             }
-            answer(&reader, &copy, verifier.as_ref(), wanted, &mut send)?;
+            // The client leaves out a file that has a problem.
+            let asks_for_problem = matches!(wanted, Wanted::ProblemOf(_));
+            answer(&reader, &copy, verifier.as_ref(), wanted, &mut |reply: Reply| {
+                lacks_files |=
+                    asks_for_problem && matches!(&reply, Reply::Part(part) if !part.problem.is_empty());
+                send(reply)
+            })?;
         }
         Ok(())
     }))
@@ -72,8 +80,8 @@ fn start(app: &App, copy: &StoreCopy, verifier: Option<&Verifier>) -> CopyStart 
     }
 }
 
-/// Returns the next request, or `None` if the client has everything or is gone.
-async fn next(app: &App, requests: &mut Streaming<CopyRequest>) -> Result<Option<Wanted>> {
+/// Returns the next request with its `previous_end_index`, or `None` if the client has everything or is gone.
+async fn next(app: &App, requests: &mut Streaming<CopyRequest>) -> Result<Option<(Wanted, Option<u64>)>> {
     let request = tokio::select! {
         request = requests.message() => request,
         () = app.stop().cancelled() => return Err(Error::Stopping),
@@ -83,8 +91,10 @@ async fn next(app: &App, requests: &mut Streaming<CopyRequest>) -> Result<Option
         }
     };
     match request {
-        Ok(Some(CopyRequest { wanted: Some(wanted) })) => Ok(Some(wanted)),
-        Ok(Some(CopyRequest { wanted: None })) => {
+        Ok(Some(CopyRequest { wanted: Some(wanted), previous_end_index })) => {
+            Ok(Some((wanted, previous_end_index)))
+        }
+        Ok(Some(CopyRequest { wanted: None, .. })) => {
             Err(Error::Invalid("a request must say which part of the copy it wants".into()))
         }
         Ok(None) | Err(_) => Ok(None),

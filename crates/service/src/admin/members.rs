@@ -60,6 +60,7 @@ pub async fn report(node: &Node) -> Result<ReportReply> {
             refuses_writes,
             certificate_warnings: Vec::new(),
             memory_warning: node.lookups().memory_warning().unwrap_or_default(),
+            last_backup_us: node.exports().last_backup().map_or(0, |time| time.0),
         })
     })
     .await
@@ -172,6 +173,7 @@ pub(crate) async fn members(app: &App) -> Result<Vec<Member>> {
                     cached_bytes: report.cached_bytes,
                     certificate_warnings: report.certificate_warnings,
                     memory_warning: report.memory_warning,
+                    last_backup_us: report.last_backup_us,
                     ..member
                 }
             }

@@ -25,6 +25,11 @@ pub async fn status(app: &App) -> Result<StatusReply> {
     let status = app.status().await?;
     let level = app.node().meta().read().level().0;
     let objects = app.node().health().object_status();
+    let (node, members) = (app.node().clone(), members::members(app).await?);
+    let known_here =
+        crate::blocking(move || Ok(node.exports().last_backup().map_or(0, |time| time.0))).await?;
+    // A node that was away has missed the backups of that time.
+    let last_backup_us = members.iter().map(|member| member.last_backup_us).fold(known_here, i64::max);
     Ok(StatusReply {
         version: program_version::get().to_owned(),
         store_id: status.store,
@@ -54,7 +59,8 @@ pub async fn status(app: &App) -> Result<StatusReply> {
             system_us: status.clock.system.0,
             fault: status.clock.fault.map(|fault| fault.to_string()),
         }),
-        members: members::members(app).await?,
+        members,
+        last_backup_us: Some(last_backup_us),
         level,
         moved_files: objects.files,
         moved_bytes: objects.bytes,

@@ -1,12 +1,12 @@
 //! The caller of a connection whose protocol has no place for a token in each request, such as that of a Redis client.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use lineate_state::access::Callers;
 
 use crate::{
     App, Error, Result,
-    access::{Sender, token::Token},
+    access::{Sender, refused_tokens, token::Token},
     routes,
 };
 
@@ -16,6 +16,7 @@ pub struct Login {
     /// The app of the server, whose caller may do nothing.
     server: App,
     sender: Sender,
+    address: Option<IpAddr>,
     /// Its token, if it sent one.
     token: Option<Token<'static>>,
     admitted: Option<Admitted>,
@@ -31,7 +32,14 @@ struct Admitted {
 impl Login {
     /// A client that has not sent a token.
     pub fn new(server: App, sender: Sender) -> Self {
-        Self { server, sender, token: None, admitted: None }
+        Self { server, sender, address: None, token: None, admitted: None }
+    }
+
+    /// The same client, with the address that is logged if its token is refused. Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_address(self, address: Option<IpAddr>) -> Self {
+        Self { address, ..self }
     }
 
     /// Authenticates the connection with a token. If the token is refused, nothing changes.
@@ -45,9 +53,9 @@ impl Login {
                 return Err(Error::Unauthenticated(refusal.to_owned()));
             }
         }
-        let mut next = Self::new(self.server.clone(), self.sender.clone());
+        let mut next = Self::new(self.server.clone(), self.sender.clone()).with_address(self.address);
         next.token = Some(Token::of_password(token));
-        next.app().await?;
+        next.app().await.inspect_err(|refusal| refused_tokens::log(self.address, refusal))?;
         *self = next;
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! The slots for heavy work and for long reads, which projects share ([`Slots`](lineate_node::Slots)).
 
-use lineate_node::Slot;
+use lineate_node::{MemoryLimit, Slot};
 use lineate_types::{AccessRole, Name, limits};
 
 use crate::{App, Error, Result, access::Need};
@@ -17,9 +17,10 @@ impl App {
     /// There is none for this project.
     pub(crate) fn heavy_permit_for(&self, project: Option<Name>) -> Result<Slot> {
         self.shared.heavy.try_acquire(self.slot_owner(project)).ok_or_else(|| {
+            let limit = MemoryLimit::get().heavy_requests();
+            let advice = if limit < limits::HEAVY_REQUESTS { ", or give the server more memory" } else { "" };
             Error::Busy(format!(
-                "too many loads, joins or verifications (limit {}); retry later",
-                limits::HEAVY_REQUESTS
+                "too many loads, joins or verifications (limit {limit}); retry later{advice}"
             ))
         })
     }

@@ -19,9 +19,13 @@ enum Measure {
     Bytes,
     /// A counter.
     Count,
+    /// A gauge in whole seconds.
+    Seconds,
+    /// A counter that is read in milliseconds, and exported in seconds.
+    Time,
 }
 
-/// A metric. Its name is `lineate_NAME` (with `_bytes` or `_total`) in Prometheus, and `lineate.NAME` in OTLP.
+/// A metric. Its name is `lineate_NAME` (with `_bytes`, `_seconds` or `_total`) in Prometheus, and `lineate.NAME` in OTLP.
 pub(super) struct Figure {
     name: &'static str,
     help: &'static str,
@@ -33,6 +37,7 @@ pub(super) struct Figure {
 pub(super) enum Shown {
     Gauge(Gauge<u64, AtomicU64>),
     Counter(Counter<u64, AtomicU64>),
+    Time(Counter<f64, AtomicU64>),
 }
 
 macro_rules! figures {
@@ -89,6 +94,10 @@ pub(super) const FIGURES: &[Figure] = figures![
     Count "follower_reads" "Reads answered while another node of the cluster led" |reading| reading.log.follower_reads;
     Count "read_confirmations" "Times that this node asked others to confirm reads" |reading| reading.read_confirmations;
     Count "refused_messages" "Messages of other nodes rejected" |reading| reading.log.refused_messages + reading.refused_by_network;
+    Seconds "last_backup_timestamp" "Unix time of the last complete backup that this node knows of, or 0" |reading| reading.last_backup_seconds;
+    Bytes "process_memory" "Resident memory of the server, without cached files" |reading| reading.resident_bytes;
+    Bytes "process_memory_limit" "Memory that the server may use" |_| lineate_node::MemoryLimit::get().bytes() as u64;
+    Time "process_cpu" "Processor time of the server" |reading| reading.processor_ms;
 ];
 
 fn disk(reading: &MetricsSnapshot) -> lineate_node::api::DiskUsage {
@@ -104,11 +113,14 @@ impl Figure {
     /// Registers the metric with Prometheus.
     pub(super) fn register(&self, registry: &mut Registry) -> Shown {
         match self.measure {
-            Measure::Number | Measure::Bytes => {
+            Measure::Number | Measure::Bytes | Measure::Seconds => {
                 let gauge = Gauge::<u64, AtomicU64>::default();
                 match self.measure {
                     Measure::Bytes => {
                         registry.register_with_unit(self.name, self.help, Unit::Bytes, gauge.clone());
+                    }
+                    Measure::Seconds => {
+                        registry.register_with_unit(self.name, self.help, Unit::Seconds, gauge.clone());
                     }
                     _ => registry.register(self.name, self.help, gauge.clone()),
                 }
@@ -118,6 +130,11 @@ impl Figure {
                 let counter = Counter::<u64, AtomicU64>::default();
                 registry.register(self.name, self.help, counter.clone());
                 Shown::Counter(counter)
+            }
+            Measure::Time => {
+                let counter = Counter::<f64, AtomicU64>::default();
+                registry.register_with_unit(self.name, self.help, Unit::Seconds, counter.clone());
+                Shown::Time(counter)
             }
         }
     }
@@ -132,15 +149,27 @@ impl Figure {
         let of = self.of;
         let value = move || reading().map(|reading| of(&reading));
         match self.measure {
+            Measure::Time => {
+                let counter = meter.f64_observable_counter(name).with_description(self.help).with_unit("s");
+                counter
+                    .with_callback(move |seen| {
+                        value().into_iter().for_each(|ms| seen.observe(ms as f64 / 1e3, &[]))
+                    })
+                    .build();
+            }
             Measure::Count => {
                 let counter = meter.u64_observable_counter(name).with_description(self.help);
                 counter
                     .with_callback(move |seen| value().into_iter().for_each(|value| seen.observe(value, &[])))
                     .build();
             }
-            Measure::Number | Measure::Bytes => {
+            Measure::Number | Measure::Bytes | Measure::Seconds => {
                 let gauge = meter.u64_observable_gauge(name).with_description(self.help);
-                let unit = if self.measure == Measure::Bytes { "By" } else { "" };
+                let unit = match self.measure {
+                    Measure::Bytes => "By",
+                    Measure::Seconds => "s",
+                    _ => "",
+                };
                 gauge
                     .with_unit(unit)
                     .with_callback(move |seen| value().into_iter().for_each(|value| seen.observe(value, &[])))
@@ -157,6 +186,7 @@ impl Figure {
                 gauge.set(value);
             }
             Shown::Counter(counter) => counter.inner().store(value, Ordering::Relaxed),
+            Shown::Time(counter) => counter.inner().store((value as f64 / 1e3).to_bits(), Ordering::Relaxed),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use lineate_node::api::{SourceState, SourceStatus};
+use lineate_types::program_version;
 use opentelemetry::{KeyValue, metrics::Meter};
 use prometheus_client::{
     metrics::{counter::Counter, family::Family, gauge::Gauge},
@@ -40,6 +41,11 @@ pub(super) enum ShownFamily {
 
 /// All metrics with labels.
 pub(super) const LABELLED_FIGURES: &[LabelledFigure] = &[
+    LabelledFigure {
+        name: "build_info",
+        help: "1, with the version of the server as a label",
+        of: Values::Number(|_| vec![(vec![("version", program_version::get().to_owned())], 1.0)]),
+    },
     LabelledFigure {
         name: "follower_reached",
         help: "Whether this leader hears another node",

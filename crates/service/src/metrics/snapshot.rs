@@ -1,6 +1,6 @@
 //! What the metrics about the state of a server are computed from.
 
-use std::{collections::BTreeMap, time::Instant};
+use std::{collections::BTreeMap, fs, time::Instant};
 
 use lineate_node::api::SourceStatus;
 use lineate_node::{
@@ -51,6 +51,12 @@ pub(crate) struct MetricsSnapshot {
     pub(super) lookups: Vec<(String, Status, u64)>,
     /// The seconds until the certificates of the server expire.
     pub(super) certificates: Vec<(&'static str, f64)>,
+    /// The Unix time of the last complete backup, or 0.
+    pub(super) last_backup_seconds: u64,
+    /// The memory of this process; 0 on other systems than Linux.
+    pub(super) resident_bytes: u64,
+    /// Its processor time; 0 on other systems than Linux.
+    pub(super) processor_ms: u64,
 }
 
 /// How far another node is behind this leader.
@@ -95,8 +101,22 @@ impl MetricsSnapshot {
             sources: node.sources().of_leader(),
             lookups: lookups.all(),
             certificates: certificates::seconds_left(tls),
+            last_backup_seconds: node
+                .exports()
+                .last_backup()
+                .map_or(0, |time| time.0.max(0).unsigned_abs() / 1_000_000),
+            resident_bytes: lineate_os::memory().map_or(0, |memory| memory.resident_bytes),
+            processor_ms: processor_ms().unwrap_or(0),
         }
     }
+}
+
+/// The sum of `utime` and `stime` in `proc_pid_stat(5)`, which count hundredths of a second.
+fn processor_ms() -> Option<u64> {
+    let stat = fs::read_to_string("/proc/self/stat").ok()?;
+    // The name of the program comes before them, and can contain spaces.
+    let times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
+    times.map(|ticks| ticks.parse::<u64>().ok()?.checked_mul(10)).sum()
 }
 
 fn followers(node: &Node, commit_times: &CommitTimes) -> Vec<FollowerLag> {

@@ -6,7 +6,7 @@ mod bounds;
 use std::{path::PathBuf, sync::Arc};
 
 use lineate_node::{
-    SystemClock, SystemDisk,
+    MemoryLimit, SystemClock, SystemDisk,
     api::{ObjectOptions, Options},
     sql::SqlPlugin,
 };
@@ -16,7 +16,7 @@ pub use address::ListenAddress;
 pub use bounds::Bounds;
 
 /// The options of a node. With `create`, the store is created if it does not exist, and names the signing key. Without `sql`, on-demand
-/// features are refused.
+/// features are refused. Logs a warning if the memory of the process is too small for them.
 pub fn node_options(
     data_dir: PathBuf,
     create: bool,
@@ -26,10 +26,15 @@ pub fn node_options(
     objects: Option<ObjectOptions>,
     signing_key: Option<[u8; 32]>,
 ) -> Options {
+    let memory = MemoryLimit::get();
+    let cache_bytes = cache_bytes.unwrap_or(memory.cache_bytes());
+    for problem in memory.warnings(cache_bytes) {
+        tracing::warn!(%problem, "memory may run out");
+    }
     Options {
         data_dir,
         create,
-        cache_bytes: cache_bytes.unwrap_or(limits::CACHE_BYTES),
+        cache_bytes,
         log_bytes: log_bytes.unwrap_or(limits::LOG_BYTES),
         clock: Arc::new(SystemClock),
         disk: Arc::new(SystemDisk),

@@ -10,7 +10,7 @@ use std::{
 };
 
 use arrow::datatypes::Schema;
-use lineate_node::{OnDemandPlan, ServicePlan, ViewPlan};
+use lineate_node::{MemoryLimit, OnDemandPlan, ServicePlan, ViewPlan};
 use lineate_segment::{
     row_bytes::{is_varying, least_row_bytes},
     run::RowSource,
@@ -133,7 +133,7 @@ pub(super) struct Room {
 impl Room {
     /// The budget for a window with this many labels. A single label always fits.
     pub(super) fn of(labels: usize) -> Self {
-        Self::up_to(if labels > 1 { EARLY_BYTES } else { usize::MAX })
+        Self::up_to(if labels > 1 { MemoryLimit::get().scale(EARLY_BYTES) } else { usize::MAX })
     }
 
     /// An unlimited budget for features of a fixed size, because the size of the window already bounds them.
@@ -188,12 +188,12 @@ mod tests {
     #[test]
     fn only_a_single_label_may_take_any_room() {
         let room = Room::of(2);
-        room.take(EARLY_BYTES).expect("fits");
+        room.take(MemoryLimit::get().scale(EARLY_BYTES)).expect("fits");
         room.release(1);
         room.take(1).expect("fits again");
         assert!(!room.is_exceeded());
         assert!(room.take(1).is_err());
-        room.release(EARLY_BYTES);
+        room.release(MemoryLimit::get().scale(EARLY_BYTES));
         assert!(room.is_exceeded(), "although there is room now");
         assert!(Room::of(1).take(EARLY_BYTES + 1).is_ok());
     }

@@ -46,13 +46,14 @@ Examples:
 
 The store keeps working meanwhile. Only what the directory lacks is copied, so back up often. Keys are never copied: keep them elsewhere.
 
-After a backup, the store keeps what the next one needs to be restored to any time in between, for at most a day \
-(`keep_for_backups` of `lineate serve`). An erasure, a nearly full disk, a very long log or a backup to another target ends that. Then the \
+After a backup, the store keeps what the next one to the same target needs to be restored to any time in between, for at most a day \
+(`keep_for_backups` of `lineate serve`). An erasure, a nearly full disk or a very long log ends that. Then the \
 next backup warns, and `list` shows the gap.";
 
 /// Why a store may lack what a backup needs for the times since the one before.
-const GAP_CAUSES: &str = "a gap is left by a backup to another target in between, an erasure, a nearly full disk, a pause longer than \
-`keep_for_backups`, a log of 32 times `log_bytes`, or files that were dropped from an object store";
+const GAP_CAUSES: &str = "a gap is left by an erasure, a nearly full disk, a pause longer than \
+`keep_for_backups`, a log of 32 times `log_bytes` (16 with several targets), files that were dropped from an object store, a node \
+that missed the last backup, or a backup to another target that used an earlier release or ran during the first one to this target";
 
 /// How many missing files are listed.
 const LISTED: usize = 20;
@@ -173,39 +174,34 @@ pub(crate) async fn run(
     };
     drop(bar);
     progress::advance_to(v1::Progress { phase: CHECKING_FOR_GAP.to_owned(), ..v1::Progress::default() });
-    if let Err(error) = copy.finish().await {
+    let listed = progress::blocking(move |_| BackupDirectory::list_at(&place)).await?;
+    let found = listed.unwrap_or_else(|error| {
+        failure::warn(&format!("the backup was made, but not checked for a gap: {error}"), output.format());
+        Vec::new()
+    });
+    if let Err(error) = copy.finish_after(made.previous_end(&found).unwrap_or(0)).await {
         let text = format!("the store was not told of this backup, so the next one may have a gap: {error}");
         failure::warn(&text, output.format());
     }
     if let Some(problem) = signing_problem {
         failure::warn(&format!("the backup is not signed: {problem}"), output.format());
     }
-    warn_of_gap(place, made.manifest.from, output.format()).await?;
+    warn_of_gap(found, made.manifest.from, output.format());
     let outcome = if made.missing.is_empty() { Outcome::Done } else { Outcome::NotVerified };
     output.report(&Made { directory, made, elapsed: started.elapsed() })?;
     Ok(outcome)
 }
 
-/// Warns if the earlier backups in a place end before `from`, the first time of a new one.
-async fn warn_of_gap(place: Place, from: TimestampUs, format: Format) -> Result<(), Error> {
-    match progress::blocking(move |_| BackupDirectory::list_at(&place)).await? {
-        Ok(found) => {
-            // Backups can begin at the same time. Only the first of them has left the gap.
-            let manifests = found.iter().filter_map(|found| found.manifest.as_ref().ok());
-            let is_first = manifests.filter(|manifest| manifest.from == from).count() == 1;
-            let gaps = Listing { found }.gaps();
-            if is_first && let Some((after, _)) = gaps.into_iter().find(|(_, before)| *before == from) {
-                let text = format!(
-                    "no backup in this target has the times between {after} and {from}; {GAP_CAUSES}"
-                );
-                failure::warn(&text, format);
-            }
-        }
-        Err(error) => {
-            failure::warn(&format!("the backup was made, but not checked for a gap: {error}"), format)
-        }
+/// Warns if the earlier backups of a target end before `from`, the first time of a new one.
+fn warn_of_gap(found: Vec<Found>, from: TimestampUs, format: Format) {
+    // Backups can begin at the same time. Only the first of them has left the gap.
+    let manifests = found.iter().filter_map(|found| found.manifest.as_ref().ok());
+    let is_first = manifests.filter(|manifest| manifest.from == from).count() == 1;
+    let gaps = Listing { found }.gaps();
+    if is_first && let Some((after, _)) = gaps.into_iter().find(|(_, before)| *before == from) {
+        let text = format!("no backup in this target has the times between {after} and {from}; {GAP_CAUSES}");
+        failure::warn(&text, format);
     }
-    Ok(())
 }
 
 /// Lists, checks or removes backups.

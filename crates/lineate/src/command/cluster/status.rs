@@ -42,6 +42,7 @@ impl Report for StatusReply {
             ("ledger", number::counted(self.ledger_entries, "record")),
             ("disk", self.disk.as_ref().map_or_else(String::new, disk)),
             ("moved", moved(self)),
+            ("backup", self.last_backup_us.map_or_else(String::new, last_backup)),
             ("log", self.log.as_ref().map_or_else(String::new, log)),
             ("clock", self.clock.as_ref().map_or_else(String::new, clock)),
             ("level", self.level.to_string()),
@@ -68,6 +69,7 @@ impl Report for StatusReply {
             "moved_bytes": self.moved_bytes,
             "ledger_entries": self.ledger_entries,
             "level": self.level,
+            "last_backup": self.last_backup_us.filter(|time| *time != 0).map(number::time),
             "certificate_warnings": self.certificate_warnings,
             "memory_warning": number::text_or_null(&self.memory_warning),
             // For scripts of format 2, as in `init`.
@@ -283,6 +285,10 @@ fn moved(status: &StatusReply) -> String {
         0 => String::new(),
         files => format!("{} · {}", number::counted(files, "file"), number::bytes(status.moved_bytes)),
     }
+}
+
+fn last_backup(time_us: i64) -> String {
+    if time_us == 0 { "none is known".to_owned() } else { number::time(time_us) }
 }
 
 fn clock(clock: &Clock) -> String {

@@ -71,7 +71,8 @@ pub(super) struct File {
     /// Certificates.
     pub(super) tls: Tls,
     /// Memory for the rows from which lookups are answered: about 550 bytes for an entity with 50 numbers, and the process takes more. If
-    /// it is too small, lookups read from disk, which is slower. Default: `256MiB`.
+    /// it is too small, lookups read from disk, which is slower. Default: a quarter of the memory limit of the container, or
+    /// `256MiB` without a limit.
     pub(super) cache_bytes: Option<ByteSize>,
     /// Size of the Raft log at which the state is written as a checkpoint and the log is truncated; at least `512KiB`. If the state
     /// itself is larger, the log may grow to that size. While another node of a cluster is far behind and catches up, it may grow to

@@ -19,7 +19,7 @@ use lineate_ledger::{
     record::Erasure,
     row_table::{HashOrigin, RowTableEntry},
 };
-use lineate_replica::{Cancellation, Replica};
+use lineate_replica::{Cancellation, MemoryLimit, Replica};
 use lineate_segment::{Rank, Segment, run::RowSource, schema::ViewSchema};
 use lineate_state::{
     command::{Command, RemainingRows, RowErasureStep, TextBlob},
@@ -393,7 +393,7 @@ impl Opened {
             is_loaded: &|rank| self.is_loaded(rank),
             stays: &|key, rank| erased.is_some_and(|erased| !erased.contains(key, rank)),
             proceed,
-            bytes: limits::SORT_BYTES / 2,
+            bytes: MemoryLimit::get().scale(limits::SORT_BYTES / 2),
         };
         let commits: Vec<_> = records.iter().map(|recorded| recorded.commits.clone()).collect();
         match unless_damaged(if is_loaded { hasher.loads(&commits) } else { hasher.seals(&commits) })? {

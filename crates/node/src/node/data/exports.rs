@@ -1,10 +1,15 @@
 //! What leaves the store: copies for backups, and Delta tables whose files are the segments.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use lineate_replica::{StoreCopy, peers::BackupStep};
 use lineate_state::level::Level;
 use lineate_types::{DurationUs, TimestampUs, ViewDefinition};
+use parking_lot::Mutex;
 use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::{
@@ -16,6 +21,8 @@ use crate::{
 /// How often a backup asks whether anything is left of the last erasure or removal, and the pause in between.
 const FORGETTING_CHECKS: usize = 40;
 const FORGETTING_PAUSE: Duration = Duration::from_millis(50);
+/// The file in the data directory with the time of the last complete backup (`docs/formats/data-dir.md`).
+const LAST_BACKUP: &str = "LAST_BACKUP";
 
 /// What leaves the store: copies for backups, and Delta tables whose files are the segments. Returned by [`Node::exports`].
 #[derive(Clone, Copy)]
@@ -56,7 +63,20 @@ impl ExportsHandle<'_> {
         }
     }
 
+    /// The time up to which the last complete backup restores, if this node was told of one. Reads a file. Internal.
+    #[doc(hidden)]
+    pub fn last_backup(self) -> Option<TimestampUs> {
+        let text = fs::read_to_string(self.node.data_dir().path().join(LAST_BACKUP)).ok()?;
+        text.strip_suffix('\n')?.parse().ok().map(TimestampUs)
+    }
+
     async fn follow(self, step: BackupStep) -> Result<()> {
+        if let BackupStep::Finished { as_of_us: Some(as_of_us), .. } = step {
+            let file = self.node.data_dir().path().join(LAST_BACKUP);
+            if let Err(error) = spawn_blocking(move || write_last_backup(&file, as_of_us)).await? {
+                tracing::warn!(%error, "failed to record the time of a backup");
+            }
+        }
         let Inner { replica, background, .. } = self.node.inner.as_ref();
         let erasures = replica.erasure_count();
         let was_keeping = replica.keeps_for_backup().await?;
@@ -68,7 +88,9 @@ impl ExportsHandle<'_> {
         match step {
             BackupStep::Begun if was_keeping => background.log_space.prepare_for_backup(replica).await,
             BackupStep::Begun => Ok(()),
-            BackupStep::Finished { end } => background.log_space.release_backed_up(replica, end).await,
+            BackupStep::Finished { end, previous_end, .. } => {
+                background.log_space.release_for_target(replica, previous_end, end).await
+            }
         }
     }
 
@@ -122,4 +144,13 @@ impl ExportsHandle<'_> {
             .change(|_| async move { spawn_blocking(move || tables.unlink_versions(&view)).await? })
             .await
     }
+}
+
+/// The file is not synced. If it is lost, the last backup only looks older than it is.
+fn write_last_backup(file: &Path, as_of_us: i64) -> io::Result<()> {
+    static WRITING: Mutex<()> = Mutex::new(());
+    let _writing = WRITING.lock();
+    let unfinished = file.with_extension("tmp");
+    fs::write(&unfinished, format!("{as_of_us}\n"))?;
+    fs::rename(&unfinished, file)
 }

@@ -5,7 +5,7 @@
 //! tags of principals that the state has deleted.
 //!
 //! While the next backup is expected, the log keeps all entries after the end of the last one. A checkpoint can only be written of the
-//! present state. So it is written when a backup begins, and the log is truncated up to it when that backup is complete.
+//! present state. So it is written when a backup begins, and the log is truncated up to it when all targets have a backup that far.
 
 use std::sync::{
     Arc,
@@ -37,7 +37,7 @@ pub struct LogSpace {
     rewritten: Arc<AtomicU64>,
     /// An index at or after the checkpoint that waits for a backup, if there is one. Locked while the log is truncated.
     prepared: Arc<Mutex<Option<u64>>>,
-    /// The index of the last entry in a complete backup.
+    /// The index of the last entry that no backup needs any more.
     backed_up: Arc<AtomicU64>,
 }
 
@@ -103,10 +103,29 @@ impl LogSpace {
     /// # Errors
     /// A file cannot be removed.
     pub async fn release_backed_up(&self, replica: &Replica, end: u64) -> Result<()> {
-        self.backed_up.fetch_max(end, Ordering::Relaxed);
+        self.release_for_target(replica, None, end).await
+    }
+
+    /// Like [`Self::release_backed_up`], but keeps what other targets need. The target had the log up to `previous_end`. Internal.
+    ///
+    /// # Errors
+    /// A file cannot be written or removed.
+    #[doc(hidden)]
+    pub async fn release_for_target(
+        &self,
+        replica: &Replica,
+        previous_end: Option<u64>,
+        end: u64,
+    ) -> Result<()> {
+        let kept = replica.kept.clone();
+        let in_all = tokio::task::spawn_blocking(move || kept.advance_target(previous_end, end)).await??;
+        // A target that is not used again must not drive the log to its limit, which would leave a gap in all targets.
+        let usual_bytes = self.limit.max(state_bytes(&replica.commands.status()));
+        let is_long = self.log.bytes_on_disk() >= usual_bytes.saturating_mul(KEPT_LIMITS / 2);
+        self.backed_up.fetch_max(if is_long { end } else { in_all }, Ordering::Relaxed);
         replica.changed.notify_one();
         let kept = replica.kept.clone();
-        Ok(tokio::task::spawn_blocking(move || kept.release(end)).await??)
+        Ok(tokio::task::spawn_blocking(move || kept.release(in_all)).await??)
     }
 
     /// Truncates the log up to the checkpoint of [`Self::prepare_for_backup`], if a backup has everything before it.
