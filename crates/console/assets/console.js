@@ -1,6 +1,8 @@
 // What the pages do better with a script. Each of them also works without it.
 
 const TYPING_PAUSE_MS = 120;
+/** In a table that is too wide, only cells with such a word are broken within words. */
+const LONG_WORD = /\S{21}/;
 
 /** Returns the part of a page that the server renders for an address. It throws the message of an error page. */
 async function part(address, signal) {
@@ -70,6 +72,18 @@ function searchWhileTyping(form) {
   });
 }
 
+/** Wraps long names, times and headings if a table then fits its card. A table with too many columns for that is scrolled. */
+function fitTable(table) {
+  const overflows = () => table.scrollWidth > table.clientWidth;
+  table.classList.remove("tight");
+  if (!overflows()) return;
+  for (const cell of table.querySelectorAll("td")) {
+    cell.classList.toggle("long", [...cell.childNodes].some((node) => LONG_WORD.test(node.textContent)));
+  }
+  table.classList.add("tight");
+  if (overflows()) table.classList.remove("tight");
+}
+
 /** Replaces the link to a slow part of the page with that part. */
 async function load(place) {
   const message = Object.assign(document.createElement("p"), { className: "text quiet", textContent: "Reading the rows…" });
@@ -78,6 +92,7 @@ async function load(place) {
   place.setAttribute("aria-busy", "true");
   try {
     place.replaceChildren(...(await part(place.dataset.load)));
+    place.querySelectorAll(".table").forEach(fitTable);
   } catch (error) {
     message.textContent = error.message;
     place.append(...link);
@@ -112,11 +127,23 @@ function followBoxes(graph) {
   for (const kind of ["pointerleave", "focusout"]) graph.addEventListener(kind, () => follow(null));
 }
 
-/** Begins with the node that the picture is about in view, and lets the mouse drag a picture that does not fit. */
+/** Offers a shrunk picture at its actual size, with the node that it is about in view. */
+function addZoomButton(graph) {
+  const picture = graph.querySelector("svg");
+  const button = Object.assign(document.createElement("button"), { type: "button", className: "zoom", textContent: "Actual size" });
+  button.addEventListener("click", () => {
+    button.textContent = graph.classList.toggle("enlarged") ? "Fit" : "Actual size";
+    const [frame, start] = [graph, graph.querySelector(".start")].map((element) => element.getBoundingClientRect());
+    graph.scrollBy(start.x + start.width / 2 - frame.x - frame.width / 2, start.y + start.height / 2 - frame.y - frame.height / 2);
+  });
+  new ResizeObserver(() => {
+    button.hidden = !graph.classList.contains("enlarged") && picture.getScreenCTM().a > 0.99;
+  }).observe(graph);
+  graph.closest(".card").querySelector("h2").after(button);
+}
+
+/** Lets the mouse drag a picture that does not fit. */
 function pan(graph) {
-  const [frame, start] = [graph, graph.querySelector(".start")].map((element) => element.getBoundingClientRect());
-  graph.scrollBy(start.x + start.width / 2 - frame.x - frame.width / 2, start.y + start.height / 2 - frame.y - frame.height / 2);
-  graph.classList.toggle("movable", graph.scrollWidth > graph.clientWidth || graph.scrollHeight > graph.clientHeight);
   const picture = graph.querySelector("svg");
   picture.addEventListener("pointerdown", (event) => {
     if (event.pointerType === "mouse" && !event.target.closest("a")) picture.setPointerCapture(event.pointerId);
@@ -157,6 +184,9 @@ searchWhileTyping(document.querySelector("form.search"));
 document.querySelectorAll("[data-load]").forEach(load);
 document.querySelectorAll(".graph").forEach(followBoxes);
 document.querySelectorAll(".graph").forEach(pan);
+document.querySelectorAll(".graph").forEach(addZoomButton);
+document.querySelectorAll(".table").forEach(fitTable);
+window.addEventListener("resize", () => document.querySelectorAll(".table").forEach(fitTable));
 document.querySelectorAll("form[method=post]").forEach(sendOnce);
 // Browsers only have it for `localhost` and with TLS.
 if (navigator.clipboard) document.querySelectorAll(".snippet").forEach(addCopyButton);

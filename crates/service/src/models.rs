@@ -12,8 +12,8 @@ use lineate_node::{
     api::{ModelRequest, Promoted, PromotionRequest, Versioned},
 };
 use lineate_proto::v1::{
-    ListModelsRequest, Model, ModelFile, ModelListing, PromoteModelRequest, Promotion, RegisterModelRequest,
-    ShowModelRequest,
+    Evaluation, ListModelsRequest, Model, ModelFile, ModelListing, PromoteModelRequest, Promotion,
+    RegisterModelRequest, ShowModelRequest,
 };
 use lineate_state::meta::{ModelState, RunFacts};
 use lineate_types::{Hash, Name, Requester, TimestampUs};
@@ -92,6 +92,21 @@ pub fn summaries(app: &App, is_wanted: impl Fn(&ModelState) -> bool) -> Result<V
 pub fn metrics(app: &App, model: &Summary) -> Result<BTreeMap<String, String>> {
     let state = state(app, &model.project, &model.name, model.version)?;
     Ok(app.node().meta().read().metrics_of(&state)?)
+}
+
+/// The evaluations of a version: first those by others than its authors, and among equals the newest. Internal.
+#[doc(hidden)]
+pub fn evaluations_by_independence(app: &App, model: &Summary) -> Vec<Evaluation> {
+    let mut evaluations = gates::evaluations(app, &model.record);
+    if evaluations.len() > 1 {
+        let meta = app.node().meta().read();
+        let authors = meta.authors(&model.record);
+        evaluations.reverse();
+        evaluations.sort_by_cached_key(|one| {
+            one.record.parse::<Hash>().is_ok_and(|record| !meta.authors(&record).is_disjoint(&authors))
+        });
+    }
+    evaluations
 }
 
 /// The models of a project, or of all that the caller may see.

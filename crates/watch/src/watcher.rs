@@ -246,7 +246,7 @@ impl Watcher {
     }
 
     /// The last results of a project's checks, and of its alerts. A check that has not run with its present definition has none, and
-    /// one that has passed long ago is unknown.
+    /// one that has passed long ago is unknown. So is a monitor whose alias has moved.
     ///
     /// # Errors
     /// The cluster has no leader, or a segment is damaged.
@@ -258,6 +258,9 @@ impl Watcher {
             let Some(defined) = meta.catalog().watch(project, &result.check) else {
                 return schedule.addresses.contains(&result.check).then_some(result);
             };
+            if let Watch::Monitor(watch) = &defined.watch {
+                monitor::discard_if_moved(&meta, watch, &mut result);
+            }
             let counts_for = period(&defined.watch).0.saturating_mul(2).saturating_add(GRACE_US);
             if result.summary.state == State::Passed
                 && present.now.0.saturating_sub(result.checked_at.0) > counts_for

@@ -18,8 +18,6 @@ const HEIGHT: f64 = 58.0;
 /// The characters that fit into a box.
 const NAME_CHARACTERS: usize = 20;
 const DETAIL_CHARACTERS: usize = 26;
-/// A wider picture is scrolled instead of shrunk.
-const SHRUNK_WIDTH: f64 = 1_500.0;
 
 /// A node to draw.
 pub(crate) struct GraphNode {
@@ -51,8 +49,10 @@ impl Graph {
     pub(crate) fn draw(mut nodes: Vec<GraphNode>, edges: &BTreeSet<(usize, usize)>) -> Option<Self> {
         let (all, mut count) = (nodes.len(), nodes.len().min(MOST_BOXES));
         let edges = loop {
-            let among =
-                without_shortcuts(edges.iter().copied().filter(|(from, to)| *from.max(to) < count).collect());
+            let among = without_shortcuts(
+                &nodes,
+                edges.iter().copied().filter(|(from, to)| *from.max(to) < count).collect(),
+            );
             if among.len() <= MOST_LINES {
                 break among;
             }
@@ -77,14 +77,6 @@ impl Graph {
             lines: lines.into_iter().map(|(from, to, points)| (from, to, path(&points))).collect(),
             left_out: all - count,
         })
-    }
-
-    fn size_class(&self) -> &'static str {
-        match self.width {
-            width if width > SHRUNK_WIDTH => "large",
-            width if width > 900.0 => "medium",
-            _ => "compact",
-        }
     }
 }
 
@@ -141,8 +133,13 @@ fn path(points: &[Point]) -> String {
 }
 
 /// Leaves out each edge whose ends stay connected without it, such as that from a view to a training set beside its service.
-fn without_shortcuts(mut edges: BTreeSet<(usize, usize)>) -> BTreeSet<(usize, usize)> {
+/// The other readers of a view keep their edges, because a service can read both a view and one that is derived from it.
+fn without_shortcuts(nodes: &[GraphNode], mut edges: BTreeSet<(usize, usize)>) -> BTreeSet<(usize, usize)> {
+    let is = |node: usize, class: &str| nodes.get(node).is_some_and(|node| node.class == class);
     for (from, to) in edges.clone() {
+        if is(from, "view") && !is(to, "dataset") {
+            continue;
+        }
         edges.remove(&(from, to));
         let (mut unvisited, mut seen) = (vec![from], BTreeSet::new());
         while let Some(node) = unvisited.pop() {
@@ -162,7 +159,7 @@ mod tests {
 
     fn drawn(nodes: usize, edges: impl IntoIterator<Item = (usize, usize)>) -> Graph {
         let node = |number: usize| GraphNode {
-            class: "view",
+            class: if number == 0 { "dataset" } else { "view" },
             kind: String::new(),
             name: number.to_string(),
             detail: String::new(),
@@ -171,6 +168,11 @@ mod tests {
             is_marked: false,
         };
         Graph::draw((0..nodes).map(node).collect(), &edges.into_iter().collect()).expect("is drawn")
+    }
+
+    #[test]
+    fn reader_of_a_view_keeps_its_edge_beside_a_longer_way() {
+        assert_eq!(drawn(4, [(3, 2), (2, 1), (3, 1), (1, 0)]).lines.len(), 4);
     }
 
     #[test]

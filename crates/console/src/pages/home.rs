@@ -7,7 +7,7 @@ use lineate_ledger::{
 use lineate_proto::v1::{CheckResult, HealthReply, SearchRequest};
 use lineate_service::{
     App, admin,
-    catalog::{self, search::search},
+    catalog::{self, search::without_internal_views},
     models::{self, Summary},
     views::activity,
 };
@@ -41,8 +41,11 @@ fn overview(app: &App, health: &HealthReply, checked: &[CheckResult]) -> Result<
     if projects.is_empty() {
         return Ok(first_steps());
     }
-    let counts =
-        search(app, &SearchRequest { kind: "model".into(), limit: 1, ..SearchRequest::default() })?.counts;
+    let counts = without_internal_views(
+        app,
+        &SearchRequest { kind: "model".into(), limit: 1, ..SearchRequest::default() },
+    )?
+    .counts;
     let count =
         |kind: &str| Cell::number(counts.get(kind).copied().unwrap_or(0).into()).to(links::search("", kind));
     let live = models::summaries(app, |model| !model.aliases.is_empty())?;

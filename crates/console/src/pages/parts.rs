@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use lineate_ledger::graph;
-use lineate_proto::v1::{Annotations, Service, View, definition::Definition};
+use lineate_proto::v1::{Annotations, Evaluation, Service, View, definition::Definition};
 use lineate_service::{
     App, catalog, lineage,
     models::{self, Summary},
@@ -22,6 +22,8 @@ const LISTED: usize = 20;
 const LISTED_OLD_MODELS: usize = 3;
 /// The metrics of a model in a list.
 const LISTED_METRICS: usize = 3;
+/// Describes metrics that the server did not compute.
+pub(super) const REPORTED: &str = "reported by the trainer";
 
 /// A version of a view, service, training set or model.
 #[derive(Clone)]
@@ -137,12 +139,38 @@ pub(super) fn aliases(aliases: &[Name]) -> Cell {
     Cell::joined(aliases.iter().map(|alias| Cell::badge(alias.as_str(), Tone::Accent)), " ")
 }
 
-/// The first metrics of a model, on one line. Reads from disk, so it must run on a blocking thread.
+/// The first metrics of a model on one line, and where they are from. Reads from disk, so it must run on a blocking thread.
 pub(super) fn metrics(app: &App, model: &Summary) -> Cell {
-    let Ok(metrics) = models::metrics(app, model) else { return Cell::quiet("unknown") };
-    let metric = |(name, value): (&String, &String)| Cell::quiet(&words::cut(name, 40)).and(number(value));
+    let Ok(reported) = models::metrics(app, model) else { return Cell::quiet("unknown") };
+    let evaluations = models::evaluations_by_independence(app, model);
+    let metrics = headline(&reported, evaluations.first());
+    let metric = |(name, value): &(String, String)| Cell::quiet(&words::cut(name, 40)).and(number(value));
     let more = (metrics.len() > LISTED_METRICS).then(|| Cell::quiet("…"));
-    Cell::joined(metrics.iter().take(LISTED_METRICS).map(metric).chain(more), " · ")
+    let line = Cell::joined(metrics.iter().take(LISTED_METRICS).map(metric).chain(more), " · ");
+    match evaluations.first() {
+        Some(evaluation) => line.below(&evaluated_on(evaluation)),
+        None if metrics.is_empty() => line,
+        None => line.below(REPORTED),
+    }
+}
+
+/// The metrics of an evaluation, first those that the trainer reported, too. Without an evaluation, the trainer's own.
+pub(super) fn headline(
+    reported: &BTreeMap<String, String>,
+    evaluation: Option<&Evaluation>,
+) -> Vec<(String, String)> {
+    let Some(evaluation) = evaluation else { return reported.clone().into_iter().collect() };
+    let mut metrics: Vec<(String, String)> =
+        evaluation.metrics.iter().map(|(name, value)| (name.clone(), value.to_string())).collect();
+    metrics.sort_by_key(|(name, _)| !reported.contains_key(name));
+    metrics
+}
+
+pub(super) fn evaluated_on(Evaluation { test, split, .. }: &Evaluation) -> String {
+    match split.as_str() {
+        "" => format!("evaluated on {test}"),
+        part => format!("evaluated on part {part} of {test}"),
+    }
 }
 
 /// The value of a metric: as it was given, unless that has many digits.

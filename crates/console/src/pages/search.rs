@@ -1,7 +1,10 @@
 //! The catalog: what some words find, or everything.
 
 use lineate_proto::v1::{SearchReply, SearchRequest, search_reply::Hit};
-use lineate_service::catalog::{self, search::search};
+use lineate_service::catalog::{
+    self,
+    search::{search, without_internal_views},
+};
 
 use super::{explain, parts};
 use crate::{
@@ -32,13 +35,34 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
         offset: ((visit.page_number()? - 1) * size) as u32,
     };
     blocking(move || {
-        let found = search(&visit.app, &request)?;
+        let (found, switch) = find(&visit, &request)?;
         match visit.wants_part() {
             true => Ok(Reply::Part(suggestions(&request, &found))),
-            false => results(&visit, &request, &found).map(Reply::Page),
+            false => results(&visit, &request, &found, switch).map(Reply::Page),
         }
     })
     .await
+}
+
+/// The results, and a line that shows or hides those of internal views. They are not hidden if the words find nothing else.
+fn find(visit: &Visit, request: &SearchRequest) -> Result<(SearchReply, Option<Block>)> {
+    let SearchRequest { text, project, kind, .. } = request;
+    let (all, own) = (search(&visit.app, request)?, without_internal_views(&visit.app, request)?);
+    if count(&own, "") == 0 && !text.trim().is_empty() {
+        return Ok((all, None));
+    }
+    let internal = count(&all, kind).saturating_sub(count(&own, kind));
+    let (found, state, action, next) = match visit.field("internal") {
+        "" => (own, "Hidden", "Show them", "1"),
+        _ => (all, "Included", "Hide them", ""),
+    };
+    let address =
+        links::page("search", &[("q", text), ("project", project), ("kind", kind), ("internal", next)]);
+    let what = format!(
+        "{state}: {} from prediction logs, held rows, rejected messages and check results.",
+        words::counted(internal, "result")
+    );
+    Ok((found, (internal > 0).then(|| Block::text(Cell::quiet(&what).and(Cell::link(action, address))))))
 }
 
 fn count(found: &SearchReply, kind: &str) -> u64 {
@@ -59,10 +83,19 @@ fn suggestions(request: &SearchRequest, found: &SearchReply) -> Vec<Block> {
     table.into_iter().chain([last]).collect()
 }
 
-fn results(visit: &Visit, request: &SearchRequest, found: &SearchReply) -> Result<Page> {
+fn results(
+    visit: &Visit,
+    request: &SearchRequest,
+    found: &SearchReply,
+    switch: Option<Block>,
+) -> Result<Page> {
     let SearchRequest { text, project, kind, .. } = request;
+    let internal = visit.field("internal");
     let address = |kind: &str, page: &str| {
-        links::page("search", &[("q", text), ("project", project), ("kind", kind), ("page", page)])
+        links::page(
+            "search",
+            &[("q", text), ("project", project), ("kind", kind), ("internal", internal), ("page", page)],
+        )
     };
     let row = |hit: &Hit| {
         let description = words::cut(hit.description.lines().next().unwrap_or_default(), 160);
@@ -96,11 +129,8 @@ fn results(visit: &Visit, request: &SearchRequest, found: &SearchReply) -> Resul
     let projects = (projects.len() > 1).then(|| {
         let all = [(String::new(), "All projects".to_owned())].into_iter();
         let options = all.chain(projects.iter().map(|name| (name.to_string(), name.to_string())));
-        Block::from(Form::get("search", "Filter").hidden("q", text).hidden("kind", kind).choice(
-            ("project", "Project"),
-            project,
-            options,
-        ))
+        let form = Form::get("search", "Filter").hidden("q", text).hidden("kind", kind);
+        Block::from(form.hidden("internal", internal).choice(("project", "Project"), project, options))
     });
     let section =
         Section::of(label, projects.into_iter().collect()).beside(Cell::joined(KINDS.map(tab), " "));
@@ -114,7 +144,7 @@ fn results(visit: &Visit, request: &SearchRequest, found: &SearchReply) -> Resul
     Ok(Page::new(&title)
         .place("search")
         .searched(text)
-        .wide(section.and(table).and_all(pager))
+        .wide(section.and_all(switch).and(table).and_all(pager))
         .wide(prediction.map(|form| Section::new("Is it the id of a prediction?", form)))
         .elsewhere(commands(request, visit.app.has_sql())))
 }

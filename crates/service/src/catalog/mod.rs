@@ -33,8 +33,8 @@ use crate::{App, Error, Result, messages::parse};
 pub use apply::{apply, apply_definitions, apply_with_progress, plan_with_progress};
 pub use first_project::ensure_project;
 pub use resolve::{
-    has_project, has_service, has_source, newest_views, project, projects, snapshot, tags_of_view, versions,
-    view, view_named,
+    has_project, has_service, has_source, is_governed_log, newest_views, project, projects, snapshot,
+    tags_of_view, versions, view, view_named,
 };
 pub use yaml::project_of_file;
 

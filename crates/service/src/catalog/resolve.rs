@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use lineate_state::catalog::Catalog;
 use lineate_types::{Name, NodeKind, VersionedName, ViewDefinition};
 
+use super::governed::log_named;
 use crate::{App, Result, messages::parse};
 
 /// Resolves a reference to a view version.
@@ -77,6 +78,13 @@ pub fn has_service(app: &App, view: &ViewDefinition) -> bool {
 /// Whether the store itself reads the rows of a view from a source.
 pub fn has_source(app: &App, view: &ViewDefinition) -> bool {
     app.node().meta().read().catalog().source(&view.project, &view.name).is_some()
+}
+
+/// Whether a view is a log of predictions in a governed project, which takes no loads or fills. Internal.
+#[doc(hidden)]
+pub fn is_governed_log(app: &App, view: &ViewDefinition) -> bool {
+    app.node().access().governed().contains_key(&view.project)
+        && log_named(&app.catalog(), &view.project, &view.name).is_some()
 }
 
 /// The tags of a view. Reads from disk, so it must run on a blocking thread.

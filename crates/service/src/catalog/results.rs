@@ -43,9 +43,12 @@ pub(super) fn check_definitions(app: &App, file: &Definitions) -> Result<()> {
     }
 }
 
-/// A project without checks can have a view of its own with this name. It has another entity.
 fn is_protected(app: &App, project: &Name, view: &Name, entity: &Name) -> bool {
-    app.protects_records()
-        && view.as_str() == RESULTS
+    app.protects_records() && has_results(project, view, entity)
+}
+
+/// A project without checks can have a view of its own with this name. It has another entity.
+pub(super) fn has_results(project: &Name, view: &Name, entity: &Name) -> bool {
+    view.as_str() == RESULTS
         && Definitions::of_results(project.clone()).entities.iter().any(|own| own.name == *entity)
 }

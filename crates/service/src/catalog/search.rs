@@ -7,8 +7,10 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use lineate_ledger::graph::counted;
 use lineate_proto::v1::{SearchReply, SearchRequest, search_reply::Hit};
+use lineate_state::catalog::{Catalog, sources::rejects_of, watches::holds_rows_of};
 use lineate_types::{Name, NodeKind};
 
+use super::{governed::log_named, results::has_results};
 use crate::{
     App, Error, Result,
     app::catalog_cache::{DefinitionName, Indexed, IndexedFeature},
@@ -48,6 +50,34 @@ struct Words(Vec<String>);
 /// # Errors
 /// The text is too long, or the kind is unknown.
 pub fn search(app: &App, request: &SearchRequest) -> Result<SearchReply> {
+    search_among(app, request, |_| true)
+}
+
+/// Like [`search`], without logs of predictions, held rows, rejected messages and results of checks. Internal.
+///
+/// # Errors
+/// The text is too long, or the kind is unknown.
+#[doc(hidden)]
+pub fn without_internal_views(app: &App, request: &SearchRequest) -> Result<SearchReply> {
+    let catalog = app.catalog();
+    search_among(app, request, |(project, kind, name)| {
+        *kind != NodeKind::View || !is_internal(&catalog, project, name)
+    })
+}
+
+fn is_internal(catalog: &Catalog, project: &Name, name: &Name) -> bool {
+    let Some(view) = catalog.view_versions(project, name).pop() else { return false };
+    holds_rows_of(view).is_some()
+        || rejects_of(view).is_some()
+        || has_results(project, name, &view.entity)
+        || log_named(catalog, project, name).is_some()
+}
+
+fn search_among(
+    app: &App,
+    request: &SearchRequest,
+    is_listed: impl Fn(&DefinitionName) -> bool,
+) -> Result<SearchReply> {
     let SearchRequest { text, project, kind, limit, offset } = request;
     if !kind.is_empty() && !KINDS.contains(&kind.as_str()) {
         return Err(Error::Invalid(format!("`{kind}` is no kind of result; there are {}", KINDS.join(", "))));
@@ -56,7 +86,8 @@ pub fn search(app: &App, request: &SearchRequest) -> Result<SearchReply> {
     let is_wanted = |of: &Name| (project.is_empty() || of.as_str() == project) && app.may_use(of);
     let (index, trained) = (app.catalog_cache().index(app.node()), trained(app, &words));
     let mut found: Vec<(u32, Candidate<'_>)> = Vec::new();
-    for (name, indexed) in index.definitions.iter().filter(|((project, ..), _)| is_wanted(project)) {
+    for (name, indexed) in index.definitions.iter().filter(|(name, _)| is_wanted(&name.0) && is_listed(name))
+    {
         let own = words.scores(name.2.as_str(), &indexed.text);
         found.extend(total(own.iter().copied()).map(|score| (score, Candidate::Definition(name, indexed))));
         for feature in &indexed.features {

@@ -40,6 +40,7 @@ use crate::{CheckResult, Finding, LogPosition, Present, Result, State, Store, bl
 
 /// How many columns a detail names.
 const NAMED: usize = 10;
+const NO_VERSION: &str = "no version has the alias";
 const DAY_US: f64 = 86_400e6;
 
 /// A column in the training set and in a window of predictions. It has values of rows, so it is never recorded. Internal.
@@ -85,9 +86,7 @@ pub(crate) async fn run(
         let Monitor { model, alias, .. } = monitor;
         let why = match at < present.now {
             true => format!("no version had the alias at {at}"),
-            false => format!(
-                "no version has the alias; `lineate model promote {model}@vN {alias}` gives it to one"
-            ),
+            false => format!("{NO_VERSION}; `lineate model promote {model}@vN {alias}` gives it to one"),
         };
         result.summary = Finding::new("", State::Unknown, why);
         return Ok(());
@@ -142,6 +141,27 @@ pub(crate) async fn run(
         detail.extend(skew.remarks.iter().chain(&caveats).map(|caveat| format!("; {caveat}")));
     }
     Ok(())
+}
+
+/// Makes a recorded result unknown if the alias has moved since, because it says nothing about the version that has the alias now.
+pub(crate) fn discard_if_moved(meta: &Meta, monitor: &Monitor, result: &mut CheckResult) {
+    let versions = meta.model_versions(&result.project, &monitor.model);
+    let live = versions.iter().find(|model| model.aliases.contains(&monitor.alias)).map(models::title);
+    let found_none = result.summary.detail.as_deref().is_some_and(|detail| detail.starts_with(NO_VERSION));
+    // A result that could not be computed names no version either.
+    if result.models.first() == live.as_ref() || (result.models.is_empty() && !found_none) {
+        return;
+    }
+    let why = match &live {
+        Some(title) => {
+            format!("{title} has not been checked since it got the alias; `lineate check` does it now")
+        }
+        None => NO_VERSION.to_owned(),
+    };
+    result.summary = Finding::new("", State::Unknown, why);
+    result.since = None;
+    result.findings.clear();
+    result.models = Vec::from_iter(live);
 }
 
 /// Counts a column as [`run`] does. Returns `None` if there is nothing to compare.

@@ -62,6 +62,13 @@ impl Detail {
         }
     }
 
+    /// The caller who made a related record, which is given by its id.
+    pub(super) fn principal_of(&self, id: &str) -> String {
+        let principal =
+            self.related.iter().find(|(node, _)| node.id == id).and_then(|(_, record)| record.principal());
+        principal.map_or_else(|| "(not shown)".to_owned(), |principal| self.words(principal))
+    }
+
     /// Says that it was withdrawn, or made from withdrawn rows.
     pub(super) fn withdrawal(&self) -> Option<Notice> {
         let mark = &self.shown.withdrawal;

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_proto::v1::{
-    self, DiffRequest, Model, ModelFile, ShowModelRequest, diff_reply::Difference, node_detail::Move,
+    self, DiffRequest, Evaluation, Model, ModelFile, ShowModelRequest, diff_reply::Difference,
+    node_detail::Move,
 };
 use lineate_service::{
     App,
@@ -42,7 +43,7 @@ pub(super) fn page(visit: &Visit, subject: &Subject, detail: &Detail, watched: &
     let other = compared(visit, subject, &versions)?;
     let (model, other_model) = (show(app, own)?, other.map(|other| show(app, other)).transpose()?);
     let newest = versions.last().map_or(subject.version, |newest| newest.version);
-    let mut page = subject
+    let page = subject
         .page(newest, parts::aliases(&own.aliases).and(parts::standing(own)))
         .action("Lineage", links::lineage(&subject.title))
         .notices(detail.withdrawal())
@@ -50,24 +51,22 @@ pub(super) fn page(visit: &Visit, subject: &Subject, detail: &Detail, watched: &
             Notice::warning("This version records no inputs, so withdrawn rows cannot be ruled out.")
         }))
         .notices(watched.notices());
-    for (name, value) in model.metrics.iter().take(FIGURES) {
-        let before = other_model.as_ref().and_then(|other| Some((other.version, other.metrics.get(name)?)));
-        let change = before.map(|(version, before)| format!("{} against v{version}", change(before, value)));
-        page = page.figure(name, parts::number(value).below(&change.unwrap_or_default()));
-    }
     let commands = Section::commands(
         &format!("lineate show {}\nlineate evidence {} --output evidence.zip", subject.title, subject.title),
         &format!("store.model(\"{reference}\")\nstore.trace(\"{}\")", subject.title),
     );
     let writes = may_write(app, &subject.node);
-    Ok(page
+    Ok(with_headline(page, app, detail, (own, &model), other.zip(other_model.as_ref()))
         .figure("Training rows", training_rows(app, &model))
         .figure("Approvals", Cell::number(own.approvals as u64))
         .figure("Trained", Cell::age(own.created, app.now()).below(&words::time(own.created)))
         .wide(lineage::around(app, &subject.node, u32::MAX, 1)?)
+        .wide(quality::evaluations(&model, detail))
         .each(Page::wide, watched.monitors(&model, app.now()))
-        .main(values("Metrics", &model, other_model.as_ref(), |model| &model.metrics))
-        .main(quality::evaluations(&model))
+        .main(
+            values("Metrics", &model, other_model.as_ref(), |model| &model.metrics)
+                .beside(parts::REPORTED.into()),
+        )
         .each(Page::main, quality::gates(&model))
         .main(values("Parameters", &model, other_model.as_ref(), |model| &model.parameters))
         .main(other.map(|other| differences(subject, other, &versions)))
@@ -81,6 +80,46 @@ pub(super) fn page(visit: &Visit, subject: &Subject, detail: &Detail, watched: &
             "Repeats the joins of its training sets, and hashes every record and file behind it.",
         ))
         .elsewhere(commands))
+}
+
+/// Adds the metrics of the most independent evaluation, or else the trainer's. They are only compared with metrics of the same test.
+fn with_headline(
+    mut page: Page,
+    app: &App,
+    detail: &Detail,
+    (own, model): (&Summary, &Model),
+    other: Option<(&Summary, &Model)>,
+) -> Page {
+    let evaluations = models::evaluations_by_independence(app, own);
+    let shown = evaluations.first();
+    let baseline = other.and_then(|(summary, other)| {
+        let of_other = models::evaluations_by_independence(app, summary);
+        let comparable = match shown {
+            Some(shown) => Some(of_other.iter().find(|one| is_same_test(one, shown))?),
+            None => None,
+        };
+        Some((other.version, parts::headline(&other.metrics, comparable)))
+    });
+    for (name, value) in parts::headline(&model.metrics, shown).iter().take(FIGURES) {
+        let against = baseline.as_ref().and_then(|(version, metrics)| {
+            let (_, before) = metrics.iter().find(|(of, _)| of == name)?;
+            Some(format!("{} against v{version}", change(before, value)))
+        });
+        page = page.figure(name, parts::number(value).below(&against.unwrap_or_default()));
+    }
+    let origin = match shown {
+        Some(shown) => format!("{} by {}", parts::evaluated_on(shown), detail.principal_of(&shown.record)),
+        None if model.metrics.is_empty() => return page,
+        None => parts::REPORTED.to_owned(),
+    };
+    page.lead(&format!("Metrics as {origin}."))
+}
+
+fn is_same_test(left: &Evaluation, right: &Evaluation) -> bool {
+    left.test == right.test
+        && left.split == right.split
+        && left.label == right.label
+        && left.group == right.group
 }
 
 /// What differs in all that two versions were made from. It can compare labels, so the page of a model defers it.

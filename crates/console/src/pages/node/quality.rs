@@ -1,11 +1,10 @@
 //! What the server has found out about a version of a model: its monitors, its evaluations and the reports of its gates.
 
-use std::collections::BTreeSet;
-
 use lineate_proto::v1::{CheckResult, Evaluation, Model};
 use lineate_service::App;
 use lineate_types::TimestampUs;
 
+use super::detail::Detail;
 use crate::{
     failure::Result,
     html::{Block, Cell, Facts, Notice, Section, Table, Tone, links, words},
@@ -74,21 +73,20 @@ impl Watched {
 }
 
 /// None if it was not evaluated.
-pub(super) fn evaluations(model: &Model) -> Option<Section> {
-    let metrics: BTreeSet<&str> =
-        model.evaluations.iter().flat_map(|one| one.metrics.keys()).map(String::as_str).collect();
+pub(super) fn evaluations(model: &Model, detail: &Detail) -> Option<Section> {
     let row = |one: &Evaluation| {
         let part = if one.split.is_empty() { String::new() } else { format!("part {}: ", one.split) };
         let ranked = if one.group.is_empty() { String::new() } else { format!(" within each {}", one.group) };
         let test = Cell::node(&format!("dataset:{}", one.test))
             .below(&format!("{part}predicts {}{ranked}", one.label));
-        let value =
-            |name: &&str| one.metrics.get(*name).map(|value| words::rounded(*value)).unwrap_or_default();
+        // A column for each metric would not fit a screen.
+        let metric =
+            |(name, value): (&String, &f64)| Cell::quiet(name).then("\u{a0}").then(words::rounded(*value));
+        let metrics = Cell::joined(one.metrics.iter().map(metric), " · ");
         let time = Cell::time(TimestampUs(one.commit_time_us)).to(links::node(&one.record));
-        [test].into_iter().chain(metrics.iter().map(value).map(Cell::from)).chain([time]).collect()
+        vec![test, metrics, detail.principal_of(&one.record).into(), time]
     };
-    let titles: Vec<&str> = ["Test set"].into_iter().chain(metrics.iter().copied()).chain(["When"]).collect();
-    let table = Table::new(&titles).numbers(1..=metrics.len()).at_most(LISTED_EVALUATIONS);
+    let table = Table::new(&["Test set", "Metrics", "By", "When"]).at_most(LISTED_EVALUATIONS);
     let section = Section::new("Evaluations", table.rows(model.evaluations.iter().rev().map(row)));
     (!model.evaluations.is_empty()).then(|| section.beside("computed by the server".into()))
 }

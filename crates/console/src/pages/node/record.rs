@@ -2,7 +2,7 @@
 
 use lineate_ledger::{
     Commitment, Record, graph,
-    record::Kind,
+    record::{Assertion, Kind},
     render::{self, RecordContext},
 };
 use lineate_proto::v1;
@@ -31,6 +31,7 @@ pub(super) fn page(app: &App, node: &graph::Node, detail: &Detail) -> Result<Pag
     let text = detail.shown.node.as_ref().and_then(|node| node.note.as_deref());
     let name = match (node.kind, text) {
         (Some(Kind::Source) | None, Some(text)) => words::cut_middle(text, 120),
+        (Some(Kind::Assertion), _) => plain_title(node),
         _ => title
             .split_once('/')
             .filter(|_| node.name.is_some())
@@ -85,7 +86,11 @@ fn fields(app: &App, detail: &Detail) -> Facts {
     };
     let text = |commitment: Commitment| detail.text(&commitment.to_string());
     let node = |id: Hash| json!({LINK: id.to_string()});
-    let fields = render::record(&record, RecordContext { text: &text, node: &node });
+    let mut fields = render::record(&record, RecordContext { text: &text, node: &node });
+    // The record of a run has the state in which it began. Later events change that.
+    if matches!(record, Record::Run(_)) && !detail.shown.run_state.is_empty() {
+        fields.insert("state".to_owned(), detail.shown.run_state.as_str().into());
+    }
     let mut facts = Facts::default();
     for (name, value) in &fields {
         facts = match value {
@@ -122,18 +127,29 @@ fn cell(app: &App, value: &Value) -> Cell {
     }
 }
 
+/// The title of a record. An assertion is named by what it says.
+fn plain_title(node: &graph::Node) -> String {
+    match node.detail.as_deref().filter(|_| node.kind == Some(Kind::Assertion)) {
+        Some(Assertion::REMAINING_ROWS) => "Hash of the rows left after an erasure".to_owned(),
+        Some(Assertion::UNVERIFIED_ROWS) => "Hash of rows that could not be verified".to_owned(),
+        Some(Assertion::CHANGED_ROWS) => "Rows did not match their hash".to_owned(),
+        Some(predicate) => words::label(predicate),
+        None => node.title(),
+    }
+}
+
 /// A link to a record by its id. A file is named by its path.
 fn link(app: &App, id: &str) -> Cell {
     let Some(node) = id.parse().ok().and_then(|id| app.records().node(id)) else { return Cell::hash(id) };
     let path = (node.kind == Some(Kind::Source)).then(|| note(app, node.id)).flatten();
-    let name = Cell::from(path.map_or_else(|| node.title(), |path| words::cut_middle(&path, 100)));
+    let name = Cell::from(path.map_or_else(|| plain_title(&node), |path| words::cut_middle(&path, 100)));
     if app.may_see(&node) { name.to(links::node(id)) } else { name }
 }
 
 fn related(app: &App, detail: &Detail) -> Option<Section> {
     let row = |(node, record): &(v1::Node, Record)| {
         let said = match record {
-            Record::Assertion(assertion) => {
+            Record::Assertion(assertion) if !assertion.is_hash_of_rows() => {
                 assertion.value.map(|value| detail.words(value)).unwrap_or_default()
             }
             _ => String::new(),

@@ -24,6 +24,8 @@ const BROKEN_RULES: &str = "broken_rules";
 pub(super) struct Watched {
     freshness: Option<CheckResult>,
     held: Option<Held>,
+    /// The held rows of such a view cannot be released.
+    is_governed_log: bool,
     unread: Vec<Notice>,
 }
 
@@ -51,7 +53,13 @@ impl Watched {
             .rfind(|it| it.keys == view.keys)
             .unwrap_or(view);
         let (held, uncounted) = checks::or_notice("its held rows", Held::count(app, newest, versions).await);
-        Ok(Self { freshness, held, unread: unchecked.into_iter().chain(uncounted).collect() })
+        let is_governed_log = catalog::is_governed_log(app, view);
+        Ok(Self {
+            freshness,
+            held,
+            is_governed_log,
+            unread: unchecked.into_iter().chain(uncounted).collect(),
+        })
     }
 
     /// Whether its check says that it is not fresh.
@@ -111,16 +119,19 @@ impl Watched {
             return Some(section.beside(place));
         }
         let query = format!("SELECT * FROM \"{project}\".\"{name}__history\" LIMIT 100");
-        let advice = Cell::link("Query them", links::sql(&query)).then(Cell::quiet(
+        let advice =
+            |text: &str| Block::text(Cell::link("Query them", links::sql(&query)).then(Cell::quiet(text)));
+        let section = section.beside(Cell::number(held.all()).and(Cell::quiet("in")).and(place));
+        if self.is_governed_log {
+            return Some(section.and(advice(
+                ". They cannot be released, because the project is governed. Only the first row of a prediction id counts.",
+            )));
+        }
+        let release = advice(
             ". Relax a rule, or send corrected rows. This then releases those that pass, and drops those that were replaced:",
-        ));
-        let section = section
-            .beside(Cell::number(held.all()).and(Cell::quiet("in")).and(place))
-            .and(Block::text(advice));
-        Some(
-            section
-                .and(Block::code("Terminal", &format!("lineate fill {project}/{} --from {name}", of.name))),
-        )
+        );
+        let command = format!("lineate fill {project}/{} --from {name}", of.name);
+        Some(section.and(release).and(Block::code("Terminal", &command)))
     }
 }
 
