@@ -537,18 +537,21 @@ class Store:
         reason: str = "",
         plan: bool = False,
         yes: bool = False,
+        file: str | None = None,
     ) -> Withdrawal:
         """Takes back a load such as `load:l2`, or with `view:NAME` the rows that were pushed from `since` to `until`.
 
         From then on, reads are as if these rows had never come. That is final, so this asks on the terminal or in the
         notebook; `yes` confirms it before. With `plan`, it only returns what the rows have reached.
 
+        `file` names one file of the load by the end of its path. The rows of the other files then stay, as a new load.
+
         Raises:
-            ConflictError: It was not confirmed.
+            ConflictError: It was not confirmed, or the other files cannot stay as they are.
         """
         node = node.node if isinstance(node, Load) else node
-        check_texts(node=node, reason=reason)
-        return withdraw(self._client, node, to_us(since), to_us(until), reason, plan=plan, yes=yes)
+        check_texts(node=node, reason=reason, file=file)
+        return withdraw(self._client, node, to_us(since), to_us(until), reason, plan=plan, yes=yes, file=file)
 
     # Sources.
 

@@ -30,7 +30,7 @@ class Withdrawal:
     """A load or pushed rows that are withdrawn, or would be. Each list has at most 1,000 entries."""
 
     title: str
-    """Such as `load:flights/l2`, or `pushes to view:flights/weather`."""
+    """Such as `load:flights/l2`, `a.csv of load:flights/l2`, or `pushes to view:flights/weather`."""
     rows: int
     """How many rows."""
     at: Time | None
@@ -80,12 +80,23 @@ class Withdrawal:
 
 
 def withdraw(
-    client: Client, node: str, since_us: int | None, until_us: int | None, reason: str, *, plan: bool, yes: bool
+    client: Client,
+    node: str,
+    since_us: int | None,
+    until_us: int | None,
+    reason: str,
+    *,
+    plan: bool,
+    yes: bool,
+    file: str | None = None,
 ) -> Withdrawal:
     """Plans a withdrawal, and carries it out if it is confirmed."""
     request = _wire.WithdrawRequest(
         node=client.node(node), since_us=since_us, until_us=until_us, reason=reason, plan=True
     )
+    if file is not None:
+        # An earlier server refuses this node. It would ignore a further field, and withdraw the whole load.
+        request.node += f"#{file}"
     report = _send(client, request)
     if not plan and not report.already_withdrawn:
         _confirm(report, yes=yes)

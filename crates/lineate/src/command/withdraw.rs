@@ -22,6 +22,7 @@ const EXAMPLES: &str = "\
 Examples:
   lineate withdraw load:l2 --plan                     show what its rows have reached
   lineate withdraw load:l2 --reason 'wrong units'
+  lineate withdraw load:l2 --file tuesday.csv         the other files of the load stay
   lineate withdraw view:weather --since 2026-03-01T08:00:00Z --until 2026-03-01T09:30:00Z
   lineate ingest weather fixed.csv --replace load:l2  withdraw and load in one step
 
@@ -37,6 +38,9 @@ pub(crate) struct Arguments {
     /// load:[PROJECT/]lN, or for pushed rows view:[PROJECT/]NAME[@vN]
     #[arg(value_name = "NODE")]
     node: String,
+    /// Only this file of the load, by the end of its path
+    #[arg(long, value_name = "NAME", conflicts_with = "since")]
+    file: Option<String>,
     /// The first commit time of the pushed rows; loads of that time stay
     #[arg(long, value_name = "TIME", value_parser = cli::time)]
     since: Option<TimestampUs>,
@@ -59,7 +63,12 @@ pub(crate) async fn run(
     client: &Client,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    let Arguments { node, since, until, reason, plan, yes } = arguments;
+    let Arguments { node, file, since, until, reason, plan, yes } = arguments;
+    // An earlier server refuses this node. It would ignore a further field, and withdraw the whole load.
+    let node = match file {
+        Some(file) => format!("{node}#{file}"),
+        None => node,
+    };
     let (since_us, until_us) = (since.map(|time| time.0), until.map(|time| time.0));
     let request = WithdrawRequest { node, since_us, until_us, reason, plan: true };
     let mut report = send(client, request.clone()).await?;

@@ -328,10 +328,8 @@ impl Loading<'_> {
         }
         let pending = written.iter_mut().map(Written::pending).collect();
         let turns = complete_loads(self.replica, &self.requester.principal, pending).await?;
-        let _before_fills = match last_fill {
-            Some(_) => Some(self.replica.event_turns.fill_commit.read().await),
-            None => None,
-        };
+        // Also keeps this load from coming between the last check and the commit of a file's withdrawal.
+        let _before_fills = self.replica.event_turns.fill_commit.read().await;
         if last_fill.is_some_and(|(history, fill)| self.replica.meta().last_fill(history) != fill) {
             return Err(Error::Refused(Refusal::PositionChanged));
         }

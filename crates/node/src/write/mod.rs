@@ -7,6 +7,7 @@ mod backfills;
 mod copy_guard;
 pub(crate) mod copy_writer;
 mod earlier_version;
+mod file_withdrawal;
 mod fill;
 mod ingest;
 mod known_files;
@@ -23,6 +24,8 @@ mod withdraw;
 
 pub(crate) use copy_guard::CopyGuard;
 pub(crate) use earlier_version::{Receiver, receivers};
+pub(crate) use file_withdrawal::FileWithdrawal;
+pub use file_withdrawal::{FileWithdrawalRequest, WithdrawnFile};
 pub(crate) use fill::{Versions, event_origins, fill};
 pub use ingest::{ComparedFile, SourceFile};
 pub(crate) use ingest::{ReplayLoad, SourceLoad, SourceRows, ValueFill, ingest, is_read_without_ids, plan};

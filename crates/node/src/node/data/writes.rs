@@ -226,6 +226,24 @@ impl<'a> WritesHandle<'a> {
         write::withdraw(&self.node.inner.replica, principal, request).await
     }
 
+    /// Withdraws one file of a load, or only checks that it can. The rows of the other files become a new load. Internal.
+    ///
+    /// # Errors
+    /// The load has no such file, its other rows cannot keep their rank, or the disk is full. Then nothing is withdrawn.
+    #[doc(hidden)]
+    pub async fn withdraw_file(
+        self,
+        principal: &Principal,
+        request: write::FileWithdrawalRequest,
+    ) -> Result<write::WithdrawnFile> {
+        let Inner { replica, pauses, .. } = self.node.inner.as_ref();
+        let (replica, pauses, principal) = (replica.clone(), pauses.clone(), principal.clone());
+        let withdrawing = move |cancellation: Cancellation| {
+            write::FileWithdrawal { replica, pauses, principal, request, cancellation }.run()
+        };
+        self.node.tasks().work(withdrawing).await
+    }
+
     /// Fills a version of a view, the newest if none is named, with rows that it lacks: those of the version `from`, which can be of another
     /// view, or of all earlier versions, newest first. The rows of each version become visible as a whole. Can be repeated. From the
     /// view with its held rows, it gets those that pass its rules.

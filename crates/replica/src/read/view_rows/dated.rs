@@ -14,7 +14,7 @@ use lineate_segment::{
     versions::has_late_changes,
 };
 use lineate_state::catalog::watches::holds_rows_of;
-use lineate_types::{ViewDefinition, limits};
+use lineate_types::{TimestampUs, ViewDefinition, limits};
 
 use super::ViewRows;
 use crate::{
@@ -61,6 +61,13 @@ impl DatedColumns {
 }
 
 impl ViewRows {
+    /// Leaves out the rows up to a commit time. They still tell [`Self::read_dated`] which later ones are corrections. Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn committed_after(self, after: TimestampUs) -> Self {
+        Self { after, ..self }
+    }
+
     /// Like [`Self::read`], but late changes have the created time from which they count. Internal.
     ///
     /// # Errors

@@ -1,10 +1,10 @@
-//! Withdraws loads and pushed rows.
+//! Withdraws loads, their files, and pushed rows.
 
 mod report;
 
 use std::cmp::Reverse;
 
-use lineate_node::{RowRange, WithdrawRequest, api::Freshness};
+use lineate_node::{FileWithdrawalRequest, RowRange, WithdrawRequest, api::Freshness};
 use lineate_proto::v1::{self, WithdrawEvent, WithdrawalReport, withdraw_event::Event};
 use lineate_state::{
     LoadId,
@@ -26,6 +26,15 @@ use crate::{
 /// # Errors
 /// The request does not name a load, or a view and a time. Or too much work is running.
 pub fn withdraw(app: &App, request: v1::WithdrawRequest) -> Result<Events<WithdrawEvent>> {
+    // A path can be personal, so it is not traced.
+    let (node, file) = match request.node.split_once('#') {
+        Some((load, file)) => (load.to_owned(), Some(file.to_owned())),
+        None => (request.node.clone(), None),
+    };
+    if file.as_ref().is_some_and(|file| file.is_empty() || node.starts_with("view:")) {
+        return Err(Error::Invalid("to withdraw a file, name its load and the end of its path".into()));
+    }
+    let request = v1::WithdrawRequest { node, ..request };
     trace::about("node", &request.node);
     let worker = app.open_to_auditors(request.plan);
     work::run(
@@ -36,12 +45,25 @@ pub fn withdraw(app: &App, request: v1::WithdrawRequest) -> Result<Events<Withdr
             if !request.plan {
                 governed::check_withdrawal(&worker, &rows)?;
             }
+            if let (Some(name), &WithdrawnRows::Load(load)) = (file, &rows) {
+                let wanted =
+                    FileWithdrawalRequest { load, name, reason: request.reason, is_plan: request.plan };
+                return withdraw_file(&worker, wanted).await;
+            }
             let wanted = WithdrawRequest { rows, reason: request.reason };
             carry_out(&worker, &wanted, request.plan).await
         },
         |progress| WithdrawEvent { event: Some(Event::Progress(progress)) },
         |report| WithdrawEvent { event: Some(Event::Report(report)) },
     )
+}
+
+/// Withdraws one file, unless that is only planned or was done before. The lists of the report are those of its whole load.
+async fn withdraw_file(app: &App, wanted: FileWithdrawalRequest) -> Result<WithdrawalReport> {
+    let file = app.node().writes().withdraw_file(app.principal(), wanted).await?;
+    let load = WithdrawRequest { rows: WithdrawnRows::Load(file.load), reason: String::new() };
+    let of_load = carry_out(app, &load, true).await?;
+    Ok(report::of_file(of_load, file))
 }
 
 /// Returns the load that a load into a view is to replace.

@@ -7,7 +7,10 @@ use std::{
 
 use lineate_intake::{Notice, NoticeKind};
 use lineate_ledger::record::Kind;
-use lineate_node::impact::{self, Doubt, Impact, Origin};
+use lineate_node::{
+    WithdrawnFile,
+    impact::{self, Doubt, Impact, Origin},
+};
 use lineate_proto::v1::{
     WithdrawalReport,
     withdrawal_report::{ComputedLoad, Model, PossiblyAffected},
@@ -57,6 +60,7 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
     let loads: Vec<(LoadId, &LoadState)> =
         loads.filter(|(id, _)| meta.completed_refresh(*id).is_none()).collect();
     notices.extend(rewritten_rows(&meta, withdrawal));
+    notices.extend(remaining_files(&meta, withdrawal));
     notices.extend(outdated_refreshes(&meta, &loads));
     notices.extend(views.iter().filter_map(|view| reread_rows(&meta, view)));
     notices.extend(views.iter().filter_map(|view| unfilled_rows(&meta, view)));
@@ -111,6 +115,40 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
     drop(meta);
     report.possibly_affected = possibly_affected(app, &report, doubted);
     Ok(report)
+}
+
+/// Turns the report about a load into that about one of its files.
+pub(super) fn of_file(mut report: WithdrawalReport, file: WithdrawnFile) -> WithdrawalReport {
+    let mut notices: Vec<Notice> = file.notice.into_iter().collect();
+    if file.has_other_files && report.record.is_empty() {
+        let message = "the other files of this load will stay, as a new load";
+        notices.push(notice(NoticeKind::Replaced, message.to_owned()));
+    }
+    if file.has_other_files && report.datasets.len() + report.models.len() + report.computed.len() > 0 {
+        let message = "the lineage follows whole loads, so these lists and the gates also count what has only read the other files";
+        notices.push(notice(NoticeKind::Unknown, message.to_owned()));
+    }
+    report.notices.extend(messages::notices(notices));
+    report.title = format!("{} of {}", file.path, report.title);
+    WithdrawalReport { rows: file.rows, already_withdrawn: file.was_withdrawn, ..report }
+}
+
+/// Says which load has the rest of a withdrawn one, if only some of its files were taken back.
+fn remaining_files(meta: &Meta, withdrawal: &Withdrawal) -> Option<Notice> {
+    let WithdrawnRows::Load(first) = withdrawal.rows else { return None };
+    let (mut id, mut load) = (first, meta.load(first)?);
+    // Each replacement has fewer files, so this ends.
+    while let Some(at) = meta.withdrawn_at(load) {
+        let (next, rest) = meta.loads_between(load.history, at, at).next()?;
+        let had: BTreeSet<&Option<Hash>> = load.files.iter().collect();
+        if rest.files.len() >= load.files.len() || !rest.files.iter().all(|file| had.contains(file)) {
+            return None;
+        }
+        (id, load) = (next, rest);
+    }
+    (id != first).then(|| {
+        notice(NoticeKind::Replaced, format!("the other files of this load stay, as load:l{}", id.0))
+    })
 }
 
 /// Those of some records that a report lists, each with its title and its reason.
