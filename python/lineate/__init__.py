@@ -65,7 +65,7 @@ from .errors import (
     WrongTypeError,
 )
 from .evaluations import Evaluation
-from .explanations import ExplainedFeature, Explanation, RecalledPredictions
+from .explanations import ChangedPredictions, ExplainedFeature, Explanation, RecalledPredictions
 from .features import Features
 from .files import FileOptions
 from .lineage import Diff, Lineage
@@ -93,6 +93,7 @@ __all__ = [
     "Aggregates",
     "AlreadyExistsError",
     "Avg",
+    "ChangedPredictions",
     "Check",
     "CheckFinding",
     "CheckReport",

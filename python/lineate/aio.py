@@ -276,6 +276,7 @@ class AsyncStore(_Async[Store]):
     profile = _awaited(Store.profile)
     promote = _awaited(Store.promote)
     push = _awaited(Store.push)
+    changed_predictions = _awaited(Store.changed_predictions)
     recall_predictions = _awaited(Store.recall_predictions)
     refresh = _awaited(Store.refresh)
     refresh_outdated = _awaited(Store.refresh_outdated)

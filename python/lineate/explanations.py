@@ -12,6 +12,7 @@ import pyarrow as pa
 from . import _wire
 from ._client import Client
 from ._connection import Retry
+from ._progress import Progress, shown
 from ._times import Time, from_us, to_us
 from .errors import LineateError, UnavailableError
 
@@ -126,6 +127,45 @@ class RecalledPredictions:
         return not (self.predictions.num_rows or self.undecided.num_rows or self.incomplete)
 
 
+@dataclass(frozen=True)
+class ChangedPredictions:
+    """The logged predictions whose features would have been different without some rows, in no particular order."""
+
+    predictions: pa.Table
+    """Has their ids, times, models, keys and outputs, and each feature as `served.NAME` and `corrected.NAME`."""
+    undecided: pa.Table
+    """Those that cannot be recomputed, with the same columns. `reason` says why, and unknown values are null."""
+    searched: int
+    """How many predictions were searched."""
+    incomplete: list[str]
+    """Why further predictions may have been different, such as a model that learned from the rows."""
+
+    @property
+    def all_clear(self) -> bool:
+        """Whether every logged prediction would have been the same."""
+        return not (self.predictions.num_rows or self.undecided.num_rows or self.incomplete)
+
+    @property
+    def corrected(self) -> pa.Table:
+        """What the model should have got for each of `predictions`: its id, keys, request values and features."""
+        return self._inputs("corrected")
+
+    @property
+    def served(self) -> pa.Table:
+        """What the model got, with the rows and columns of `corrected`."""
+        return self._inputs("served")
+
+    def _inputs(self, role: str) -> pa.Table:
+        columns = {"prediction_id": self.predictions["prediction_id"]}
+        for field in self.predictions.schema:
+            if (field.metadata or {}).get(b"lineate.role") in (b"sent", role.encode()):
+                name = field.name.removeprefix(f"{role}.")
+                # A key such as `status` has a number in `predictions`, where its name is taken.
+                plain = name.partition(".")[0]
+                columns[name if plain in columns else plain] = self.predictions[field.name]
+        return pa.table(columns)
+
+
 def explain(client: Client, prediction_id: str, model: str) -> Explanation:
     """`model` is a node, or empty."""
     project, _, name = client.reference(model.removeprefix("model:")).rpartition("/")
@@ -145,6 +185,35 @@ def recall(client: Client, node: str, since_us: int | None) -> RecalledPredictio
             return _receive(client, request)
         except LineateError as error:
             retry.wait_if_unavailable(error)
+
+
+def changed(client: Client, node: str, since_us: int | None, on_progress: Progress | None) -> ChangedPredictions:
+    """Begins again while the server is unavailable."""
+    request = _wire.RecallPredictionsRequest(node=client.node(node), since_us=since_us)
+    retry = Retry(client.connection)
+    with shown(on_progress) as report:
+        while True:
+            try:
+                return _receive_changed(client, request, report)
+            except LineateError as error:
+                retry.wait_if_unavailable(error)
+
+
+def _receive_changed(client: Client, request: Any, report: Progress) -> ChangedPredictions:
+    sure, undecided, pieces = [], [], []
+    for part in client.connection.stream("Explanations.ChangedPredictions", request):
+        pieces.append(part.rows.data)
+        if part.rows.is_last:
+            rows = pa.ipc.open_stream(b"".join(pieces)).read_all()
+            pieces.clear()
+            sure.append(rows.filter(rows["reason"].is_null()))
+            undecided.append(rows.filter(rows["reason"].is_valid()))
+        if part.HasField("progress"):
+            report(part.progress.phase, part.progress.done, None)
+        if part.HasField("summary"):
+            tables = (pa.concat_tables(sure), pa.concat_tables(undecided))
+            return ChangedPredictions(*tables, part.summary.searched, list(part.summary.incomplete))
+    raise UnavailableError("the list of predictions has ended early")
 
 
 def _receive(client: Client, request: Any) -> RecalledPredictions:

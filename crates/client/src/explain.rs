@@ -1,7 +1,9 @@
 //! What predictions depend on.
 
 use futures::Stream;
-use lineate_proto::v1::{ExplainRequest, Progress, RecallPredictionsRequest, RecalledPredictions};
+use lineate_proto::v1::{
+    ChangedPredictionsPart, ExplainRequest, Progress, RecallPredictionsRequest, RecalledPredictions,
+};
 
 use crate::{Client, Result, connect::service, ledger::files_of, live::Live};
 
@@ -84,6 +86,27 @@ impl Client {
         loop {
             let mut explanations = service!(self, explanations_client::ExplanationsClient);
             match Live::begin(explanations.recall_predictions(request.clone())).await {
+                Ok(parts) => return Ok(parts.into_stream()),
+                Err(error) => retry.pause_or_fail(&mut failures, error).await?,
+            }
+        }
+    }
+
+    /// Streams the table of the predictions whose values would have been different without some rows. The last message has a summary.
+    ///
+    /// # Errors
+    /// Those of [`Self::recall_predictions`], or the server is too old.
+    pub async fn changed_predictions(
+        &self,
+        node: &str,
+        since_us: Option<i64>,
+    ) -> Result<impl Stream<Item = Result<ChangedPredictionsPart>> + use<>> {
+        let request = RecallPredictionsRequest { node: self.node(node), since_us };
+        let retry = self.retry();
+        let mut failures = retry.begin();
+        loop {
+            let mut explanations = service!(self, explanations_client::ExplanationsClient);
+            match Live::begin(explanations.changed_predictions(request.clone())).await {
                 Ok(parts) => return Ok(parts.into_stream()),
                 Err(error) => retry.pause_or_fail(&mut failures, error).await?,
             }

@@ -67,8 +67,8 @@ pub use queries::is_query;
 pub use recall::{ChangedDataset, Corrections, Recall, Uncompared, recall, uncompared};
 #[doc(hidden)]
 pub use repeat::{
-    InputRead, InputVerdict, LoggedLookups, LookupComparison, LookupInput, LookupMode, RepeatedLookups,
-    RowLoss, SkewCause, SkewedValue, UnseenRows,
+    Amendment, InputRead, InputVerdict, LoggedLookups, LookupComparison, LookupInput, LookupMode,
+    RepeatedLookups, RowLoss, SkewCause, SkewedValue, UnseenRows, differing_rows,
 };
 pub use row_erasure::{
     ErasureReport, RowsOfDataset, RowsOfKeys, count_rows, erase_entities, erase_rows, erase_rows_again,

@@ -15,7 +15,7 @@ use super::{Outcome, recall_predictions};
 use crate::{
     cli,
     error::Error,
-    output::{Output, Page, Report, checkpoint, number, progress::Bar},
+    output::{Output, Page, Report, checkpoint, file::Destination, number, progress::Bar},
 };
 
 const EXAMPLES: &str = "\
@@ -23,13 +23,17 @@ Examples:
   lineate recall load:l7                                         the rows of one load, as `ingest` names it
   lineate recall view:weather --since 2026-01-31T00:00:00Z       all rows since then
   lineate recall load:l7 --predictions                           the logged predictions that used its rows
+  lineate recall load:l7 --predictions --changed --output a.csv  those that got wrong values, with the right ones
 
 Training sets never change. This names those in which these rows would win, with other values than the set has, if it were made \
 again with all rows up to them. It also names the models that were made with those sets. What the rows reach through a derived \
 view, a fill, held rows, a query or a run is named as possibly affected.
 
 With --predictions, it lists those that depend on the rows by the rule of `lineate explain`, also after a withdrawal. Those of which the \
-store cannot tell follow, each with the reason.";
+store cannot tell follow, each with the reason.
+
+With --changed, it repeats their lookups as if the rows had never come, and their replacement had come in their place. --output writes \
+the keys, outputs, and served and corrected features of the changed and the undecided predictions.";
 
 /// Shows which training sets, columns and models late rows would change
 #[derive(Debug, Args)]
@@ -44,6 +48,11 @@ pub(crate) struct Arguments {
     /// List the logged predictions that used the rows, instead of training sets
     #[arg(long)]
     predictions: bool,
+    /// List only the predictions whose features would have been different
+    #[arg(long, requires = "predictions")]
+    changed: bool,
+    #[command(flatten)]
+    destination: Destination,
 }
 
 pub(crate) async fn run(
@@ -51,7 +60,16 @@ pub(crate) async fn run(
     client: &Client,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    let Arguments { node, since, predictions } = arguments;
+    let Arguments { node, since, predictions, changed, destination } = arguments;
+    let file = destination.file();
+    if changed {
+        return recall_predictions::changed::run(&node, since, file, client, output)
+            .await
+            .map(|()| Outcome::Done);
+    }
+    if file.is_some() {
+        return Err(Error::Usage("--output needs --predictions --changed".to_owned()));
+    }
     if predictions {
         return recall_predictions::run(&node, since, client, output).await.map(|()| Outcome::Done);
     }

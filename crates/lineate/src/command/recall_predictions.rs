@@ -1,14 +1,19 @@
 //! `lineate recall --predictions`. Predictions are printed as they come. The undecided ones follow them, and wait in a temporary file.
 
+pub(super) mod changed;
+
 use std::{
     io::{self, Seek, Write},
     pin::pin,
 };
 
-use futures::TryStreamExt;
+use futures::{Stream, TryStreamExt};
 use lineate_client::{
     Client,
-    v1::recalled_predictions::{Prediction, Summary},
+    v1::{
+        RecalledPredictions,
+        recalled_predictions::{Prediction, Summary},
+    },
 };
 use lineate_types::TimestampUs;
 use serde_json::json;
@@ -21,6 +26,14 @@ use crate::{
 
 /// Undecided predictions stay in memory up to this size.
 const SPOOLED_BYTES: usize = 16 << 20;
+const SEARCHING: &str = "searching predictions";
+
+/// What a finished search has found.
+struct Totals {
+    sure: u64,
+    undecided: u64,
+    summary: Summary,
+}
 
 /// One of the two lists.
 #[derive(Default)]
@@ -34,8 +47,20 @@ pub(super) async fn run(
     client: &Client,
     output: &mut Output,
 ) -> Result<(), Error> {
-    let (is_json, mut bar) = (output.format() == Format::Json, Some(Bar::saying("searching predictions")));
-    let mut parts = pin!(client.recall_predictions(node, since.map(|since| since.0)).await?);
+    let bar = Bar::saying(SEARCHING);
+    let parts = client.recall_predictions(node, since.map(|since| since.0)).await?;
+    print(parts.map_err(Error::from), "used these rows", bar, output).await
+}
+
+/// `finding` says what holds for the predictions that are not undecided.
+async fn print(
+    parts: impl Stream<Item = Result<RecalledPredictions, Error>>,
+    finding: &str,
+    bar: Bar,
+    output: &mut Output,
+) -> Result<(), Error> {
+    let (is_json, mut bar) = (output.format() == Format::Json, Some(bar));
+    let mut parts = pin!(parts);
     let (mut sure, mut undecided, mut summary) = (List::default(), List::default(), None);
     let mut waiting = SpooledTempFile::new(SPOOLED_BYTES);
     let mut opening = if is_json { "{\n  \"predictions\": [" } else { "" };
@@ -56,12 +81,8 @@ pub(super) async fn run(
         summary = part.summary;
     }
     drop(bar);
-    let Some(Summary { searched, incomplete }) = summary else {
-        return Err(Error::Input(
-            "the list of predictions has ended early; run the command again".to_owned(),
-        ));
-    };
-    let is_all_clear = sure.count == 0 && undecided.count == 0 && incomplete.is_empty();
+    let totals =
+        Totals { sure: sure.count, undecided: undecided.count, summary: summary.ok_or_else(ended_early)? };
     match is_json {
         true => output.text(&format!("{opening}{},\n  \"undecided\": [", sure.closing()))?,
         false if undecided.count > 0 => output.text("cannot be decided:\n")?,
@@ -71,19 +92,34 @@ pub(super) async fn run(
     waiting.rewind()?;
     io::copy(&mut waiting, output.stream())?;
     if is_json {
+        let (Summary { searched, incomplete }, is_all_clear) = (&totals.summary, totals.is_all_clear());
         let (closing, incomplete) = (undecided.closing(), json_text(&json!(incomplete), false));
         return output.text(&format!(
             "{closing},\n  \"searched\": {searched},\n  \"incomplete\": {incomplete},\n  \"all_clear\": {is_all_clear}\n}}\n"
         ));
     }
-    let (mut page, all) = (Page::default(), number::counted(searched, "logged prediction"));
-    let mut title = format!("{} of {all} used these rows", number::count(sure.count));
-    if undecided.count > 0 {
-        title += &format!(", and {} more may have", number::count(undecided.count));
+    output.text(totals.page(finding, "").as_str())
+}
+
+fn ended_early() -> Error {
+    Error::Input("the list of predictions has ended early; run the command again".to_owned())
+}
+
+impl Totals {
+    fn is_all_clear(&self) -> bool {
+        self.sure == 0 && self.undecided == 0 && self.summary.incomplete.is_empty()
     }
-    page.verdict(is_all_clear, &title, "");
-    incomplete.iter().for_each(|why| page.line(&format!("incomplete: {why}")));
-    output.text(page.as_str())
+
+    fn page(&self, finding: &str, beside: &str) -> Page {
+        let (mut page, all) = (Page::default(), number::counted(self.summary.searched, "logged prediction"));
+        let mut title = format!("{} of {all} {finding}", number::count(self.sure));
+        if self.undecided > 0 {
+            title += &format!(", and {} more may have", number::count(self.undecided));
+        }
+        page.verdict(self.is_all_clear(), &title, beside);
+        self.summary.incomplete.iter().for_each(|why| page.line(&format!("incomplete: {why}")));
+        page
+    }
 }
 
 impl List {

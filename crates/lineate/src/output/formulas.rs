@@ -64,6 +64,11 @@ impl FormulaOption {
 }
 
 impl Formulas {
+    /// For a file that is meant for people. If it is CSV, formulas are always escaped.
+    pub(crate) fn escaped_in(format: FileFormat) -> Self {
+        Self { mode: if format == FileFormat::Csv { Mode::Escape } else { Mode::Ignore }, ..Self::default() }
+    }
+
     /// The columns for the header.
     pub(crate) fn header(&mut self, schema: SchemaRef) -> SchemaRef {
         if self.mode == Mode::Ignore {

@@ -1,8 +1,8 @@
 //! The service `Explanations`.
 
 use lineate_proto::v1::{
-    EvidencePart, ExplainReply, ExplainRequest, RecallPredictionsRequest, RecalledPredictions,
-    explanations_server::Explanations,
+    ChangedPredictionsPart, EvidencePart, ExplainReply, ExplainRequest, RecallPredictionsRequest,
+    RecalledPredictions, explanations_server::Explanations,
 };
 use lineate_service::streams::Events;
 
@@ -11,11 +11,14 @@ use super::{Service, grpc_service};
 grpc_service! {
     impl Explanations for Service, |Service(app), request| {
         type ArchiveStream = Events<EvidencePart>;
+        type ChangedPredictionsStream = Events<ChangedPredictionsPart>;
         type RecallPredictionsStream = Events<RecalledPredictions>;
 
         fn explain(ExplainRequest) -> ExplainReply = lineate_service::explain::explain(app, request.get_ref()).await?;
         fn archive(ExplainRequest) -> Events<EvidencePart> =
             lineate_service::explain::archive(app, request.get_ref()).await?;
+        fn changed_predictions(RecallPredictionsRequest) -> Events<ChangedPredictionsPart> =
+            lineate_service::explain::changed_predictions(app, request.into_inner()).await?;
         fn recall_predictions(RecallPredictionsRequest) -> Events<RecalledPredictions> =
             lineate_service::explain::recall_predictions(app, request.into_inner()).await?;
     }

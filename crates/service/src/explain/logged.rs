@@ -3,8 +3,10 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, RecordBatch},
-    datatypes::TimestampMicrosecondType,
+    array::{Array, ArrayRef, AsArray, RecordBatch, StringArray},
+    compute::cast,
+    datatypes::{DataType, TimestampMicrosecondType},
+    error::ArrowError,
 };
 use lineate_intake::values;
 use lineate_node::{LogLayout, PredictionLog, ServicePlan};
@@ -24,11 +26,11 @@ pub(super) struct LoggedService {
     /// The other values that are sent, likewise.
     pub(super) request: Vec<(String, Name)>,
     /// The name of each column of the output, if the log has it.
-    features: Vec<Option<Name>>,
+    pub(super) features: Vec<Option<Name>>,
     /// The columns that can have the time of the lookup, before `as_of`.
     times: Vec<Name>,
     /// Those that can have the prediction.
-    outputs: Vec<Name>,
+    pub(super) outputs: Vec<Name>,
 }
 
 impl LoggedService {
@@ -100,6 +102,12 @@ pub(super) fn times_in(rows: &RecordBatch, name: &str) -> Vec<TimestampUs> {
     column.into_iter().flat_map(|times| times.values().iter().copied()).map(TimestampUs).collect()
 }
 
+/// The values of a column as text.
+pub(super) fn texts_in(rows: &RecordBatch, name: &str) -> std::result::Result<StringArray, ArrowError> {
+    let column = rows.column(rows.schema_ref().index_of(name)?);
+    Ok(cast(column, &DataType::Utf8)?.as_string::<i32>().clone())
+}
+
 pub(super) fn cell(rows: &RecordBatch, name: &str, row: usize) -> Value {
     let found = rows.schema_ref().column_with_name(name);
     found.map_or(Value::Null, |(position, field)| values::json(field, rows.column(position), row))
@@ -116,6 +124,10 @@ pub(super) fn text(rows: &RecordBatch, name: &str, row: usize) -> String {
 
 /// The version of the model of a row, with its project.
 pub(super) fn model(log: &ViewDefinition, rows: &RecordBatch, row: usize) -> String {
-    let model = text(rows, LogLayout::MODEL, row);
-    if model.contains('/') { model } else { format!("{}/{model}", log.project) }
+    model_title(log, &text(rows, LogLayout::MODEL, row))
+}
+
+/// Adds the project to a logged version of a model.
+pub(super) fn model_title(log: &ViewDefinition, model: &str) -> String {
+    if model.contains('/') { model.to_owned() } else { format!("{}/{model}", log.project) }
 }

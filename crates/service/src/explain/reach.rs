@@ -1,5 +1,7 @@
 //! Follows the rows of a recall down the lineage, to the rows of views that lookups can have used, and to models.
 
+mod amendments;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
@@ -17,6 +19,7 @@ use lineate_training::Corrections;
 use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition, WithdrawnSpan};
 
 use crate::{App, Result, lineage};
+pub(super) use amendments::Amendments;
 
 /// The rows of a recall, and those that were computed from them.
 pub(super) struct Reach {
@@ -52,9 +55,10 @@ struct Start {
 impl Reach {
     /// `now` is a commit time up to which all rows can be read. Blocks.
     pub(super) fn of(app: &App, request: &RecallPredictionsRequest, now: TimestampUs) -> Result<Self> {
-        let request = RecallRequest { node: request.node.clone(), since_us: request.since_us };
-        let (corrections, named) = lineage::recall::corrections(app, &request, now)?;
-        let start = Start::of(&app.node().meta().read(), &corrections, named)?;
+        Self::from_start(app, &Start::of_request(app, request, now)?)
+    }
+
+    fn from_start(app: &App, start: &Start) -> Result<Self> {
         let records: Vec<Hash> = start.records.iter().copied().collect();
         let impact = impact::downstream(app.node().meta(), Origin::Records(&records));
         let mut reach =
@@ -72,7 +76,7 @@ impl Reach {
                 .pushes
                 .push((start.commits.clone(), Verdict::Affected));
         }
-        reach.add_seals(app, &impact, &start)?;
+        reach.add_seals(app, &impact, start)?;
         let meta = app.node().meta().read();
         // A run that has written to a view does not say which rows.
         for (view, verdict) in impact.written_views() {
@@ -185,6 +189,12 @@ impl ReachedRows {
 }
 
 impl Start {
+    fn of_request(app: &App, request: &RecallPredictionsRequest, now: TimestampUs) -> Result<Self> {
+        let request = RecallRequest { node: request.node.clone(), since_us: request.since_us };
+        let (corrections, named) = lineage::recall::corrections(app, &request, now)?;
+        Self::of(&app.node().meta().read(), &corrections, named)
+    }
+
     /// `named` are the records that the request stands for. There are none for a view.
     fn of(meta: &Meta, corrections: &Corrections, named: Vec<Hash>) -> Result<Self> {
         let Corrections { project, view, after, up_to } = corrections;

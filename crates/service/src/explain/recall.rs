@@ -1,9 +1,11 @@
-//! Lists the predictions that depend on some rows.
+//! Lists the predictions that depend on some rows, or whose values would have been different without them.
 //!
 //! Each log is read once. Its predictions are judged in batches, each like the labels of a training set, so memory does not depend on their
 //! number. Every row but a tombstone or the copy of a searched row is a prediction, even if its id is repeated or the row is held.
 
+mod changed;
 mod other_modes;
+mod table;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,7 +22,7 @@ use lineate_node::{
     ranked_history_schema,
 };
 use lineate_proto::v1::{
-    Progress, RecallPredictionsRequest, RecalledPredictions,
+    ChangedPredictionsPart, Piece, Progress, RecallPredictionsRequest, RecalledPredictions,
     progress::Unit,
     recalled_predictions::{Prediction, Summary},
 };
@@ -37,25 +39,38 @@ use prost::Message;
 use tokio::runtime::Handle;
 
 use super::{
-    logged::{self, LoggedService, text, times_in},
+    logged::{self, LoggedService, text, texts_in, times_in},
     lost_rows,
-    reach::{Reach, ReachedRows},
+    reach::{Amendments, Reach, ReachedRows},
 };
 use crate::{
-    App, Result, blocking, lineage, lookup, predictions,
+    App, Result, blocking, lineage, lookup,
+    messages::pieces,
+    predictions,
     reads::Action,
     streams::{Events, read_ahead},
 };
+use changed::Comparer;
+use table::{Entries, Table};
 
 /// A batch ends at so many predictions, values or bytes.
 const BATCH_ROWS: usize = 65_536;
 const BATCH_VALUES: usize = 4 << 20;
 const BATCH_BYTES: usize = 32 << 20;
+/// How much larger the batches of a search for changes are. It keeps less for each prediction, and each batch reads the views again.
+const CHANGES_BATCH_FACTOR: usize = 4;
 /// How often a batch is halved to find the predictions whose lookups cannot be repeated.
 const HALVINGS: usize = 64;
 /// The models that a summary names, so that it fits into a message.
 const NAMED_MODELS: usize = 1_000;
 const DIFFERS: &str = "the logged values are not those of a repeated lookup";
+
+/// Which predictions a search lists.
+#[derive(Clone, Copy)]
+enum Wanted {
+    Dependent,
+    Changed,
+}
 
 /// The search of one request. Its methods block.
 struct Search<'a> {
@@ -63,7 +78,9 @@ struct Search<'a> {
     catalog: Arc<Catalog>,
     reach: Reach,
     up_to: TimestampUs,
-    send: &'a mut dyn FnMut(RecalledPredictions) -> lineate_node::Result<()>,
+    /// Set if only changed predictions are wanted. They are sent as pieces of the table.
+    changes: Option<(Amendments, Table)>,
+    send: &'a mut dyn FnMut(RecalledPredictions, Option<Piece>) -> lineate_node::Result<()>,
     /// What is not sent yet, and its size.
     message: RecalledPredictions,
     message_bytes: usize,
@@ -107,11 +124,42 @@ pub async fn recall_predictions(
     app: &App,
     request: RecallPredictionsRequest,
 ) -> Result<Events<RecalledPredictions>> {
+    start_search(app, request, Wanted::Dependent, |message, _| message).await
+}
+
+/// Streams the predictions whose values would have been different without some rows, with the served and the corrected values.
+///
+/// # Errors
+/// Those of [`recall_predictions`].
+pub async fn changed_predictions(
+    app: &App,
+    request: RecallPredictionsRequest,
+) -> Result<Events<ChangedPredictionsPart>> {
+    start_search(app, request, Wanted::Changed, |message, rows| ChangedPredictionsPart {
+        rows,
+        progress: message.progress,
+        summary: message.summary,
+    })
+    .await
+}
+
+async fn start_search<T: Send + 'static>(
+    app: &App,
+    request: RecallPredictionsRequest,
+    wanted: Wanted,
+    reply: fn(RecalledPredictions, Option<Piece>) -> T,
+) -> Result<Events<T>> {
     let up_to = lookup::time(app, None, Freshness::default()).await?.read_point();
     let (asking, node) = (app.clone(), request.node.clone());
     let project = blocking(move || Ok(lineage::resolve(&asking, &node)?.project)).await?;
     let (permit, asking) = (app.heavy_permit_for(project)?, app.clone());
-    let reach = blocking(move || Reach::of(&asking, &request, up_to)).await?;
+    let (reach, amendments) = blocking(move || match wanted {
+        Wanted::Dependent => Reach::of(&asking, &request, up_to).map(|reach| (reach, None)),
+        Wanted::Changed => {
+            Amendments::of(&asking, &request, up_to).map(|(reach, found)| (reach, Some(found)))
+        }
+    })
+    .await?;
     let (catalog, mut logs) = (app.catalog(), Vec::new());
     let projects: BTreeSet<Name> = catalog.views().map(|view| view.project.clone()).collect();
     let mut views: Vec<ViewDefinition> = Vec::new();
@@ -134,21 +182,31 @@ pub async fn recall_predictions(
             logs.push((log, opening.await?.without(Withdrawals::default())));
         }
     }
+    if amendments.is_some() {
+        for view in corrected_views(app, &catalog, &reach) {
+            app.record_scan_of_view(Action::Query, view).await?;
+        }
+    }
     let app = app.clone();
     Ok(read_ahead(&app.clone(), permit, move |send| {
         let (message, incomplete) = (RecalledPredictions::default(), BTreeSet::new());
+        let mut send = |message: RecalledPredictions, rows: Option<Piece>| send(reply(message, rows));
         let mut search = Search {
             app,
             catalog,
             reach,
             up_to,
-            send,
+            changes: None,
+            send: &mut send,
             message,
             message_bytes: 0,
             searched: 0,
             model_predictions: BTreeMap::new(),
             incomplete,
         };
+        if let Some(amendments) = amendments {
+            search.begin_table(amendments, &logs)?;
+        }
         search.note_missing(&logs);
         let mut copies = search.copying_loads(&logs);
         for (log, rows) in &logs {
@@ -168,6 +226,15 @@ fn reached_services<'c>(catalog: &'c Catalog, reach: &Reach) -> Vec<&'c ServiceD
         views.any(|view| reach.in_view(view).is_some())
     };
     catalog.every_service().filter(reads_them).collect()
+}
+
+/// The views from which the caller can get corrected values.
+fn corrected_views<'c>(app: &App, catalog: &'c Catalog, reach: &Reach) -> Vec<&'c ViewDefinition> {
+    let services =
+        reached_services(catalog, reach).into_iter().filter(|service| app.may_use(&service.project));
+    let views: BTreeSet<_> =
+        services.flat_map(|service| &service.features).map(|feature| feature.view).collect();
+    views.into_iter().filter_map(|view| catalog.view_by_id(view)).collect()
 }
 
 /// Whether a log is in the project of a reached service or model.
@@ -199,6 +266,27 @@ fn scorings(
 }
 
 impl Search<'_> {
+    /// Makes this a search for changes, and sends the columns of its table.
+    fn begin_table(&mut self, mut amendments: Amendments, logs: &[(ViewDefinition, ViewRows)]) -> Result<()> {
+        let mut services = Vec::new();
+        for service in reached_services(&self.catalog, &self.reach) {
+            let title = format!("{}/{service}", service.project);
+            for (log, _) in logs.iter().filter(|_| self.app.may_use(&service.project)) {
+                // A service that cannot be read is reported when a row names it.
+                if let Ok(Ok(logged)) = LoggedService::of(&self.app, &self.catalog, log, &title)
+                    && logged.features.iter().any(Option::is_some)
+                {
+                    services.push((log, logged));
+                }
+            }
+        }
+        let table = Table::of(&services);
+        self.send_rows(&RecordBatch::new_empty(table.schema()))?;
+        self.incomplete.append(&mut amendments.incomplete);
+        self.changes = Some((amendments, table));
+        Ok(())
+    }
+
     /// Notes why predictions that depend on the rows may not be in these logs.
     fn note_missing(&mut self, searched: &[(ViewDefinition, ViewRows)]) {
         let Self { app, catalog, reach, incomplete, .. } = self;
@@ -257,16 +345,22 @@ impl Search<'_> {
         self.incomplete.extend(notes.into_iter().skip(unnamed).map(|(_, note)| note));
     }
 
-    fn count_model_predictions(&mut self, log: &ViewDefinition, rows: &RecordBatch) {
+    fn count_model_predictions(&mut self, log: &ViewDefinition, rows: &RecordBatch) -> Result<()> {
         if self.reach.models.is_empty() {
-            return;
+            return Ok(());
         }
-        for row in 0..rows.num_rows() {
-            let model = logged::model(log, rows, row);
+        let models = texts_in(rows, LogLayout::MODEL).map_err(NodeError::from)?;
+        let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
+        for model in models.iter().flatten() {
+            *counts.entry(model).or_default() += 1;
+        }
+        for (model, count) in counts {
+            let model = logged::model_title(log, model);
             if self.reach.models.contains_key(&model) {
-                *self.model_predictions.entry(model).or_default() += 1;
+                *self.model_predictions.entry(model).or_default() += count;
             }
         }
+        Ok(())
     }
 
     /// For each searched history, the commit times of the fills that have copied rows whose originals are searched, too. Only the
@@ -304,7 +398,8 @@ impl Search<'_> {
 
     fn read(&mut self, log: &ViewDefinition, rows: &ViewRows, copies: &BTreeSet<TimestampUs>) -> Result<()> {
         let columns: Vec<usize> = (0..ranked_history_schema(log).fields().len()).collect();
-        let most_rows = BATCH_ROWS.min(BATCH_VALUES / columns.len());
+        let factor = if self.changes.is_some() { CHANGES_BATCH_FACTOR } else { 1 };
+        let most_rows = factor * BATCH_ROWS.min(BATCH_VALUES / columns.len());
         let mut batch = Vec::new();
         let mut failure = None;
         let (mut batch_rows, mut bytes) = (0, 0);
@@ -312,7 +407,7 @@ impl Search<'_> {
             let scored = scorings(&read, copies)?;
             (batch_rows, bytes) = (batch_rows + scored.num_rows(), bytes + batch_bytes(&scored));
             batch.push(scored);
-            if batch_rows >= most_rows || bytes >= BATCH_BYTES {
+            if batch_rows >= most_rows || bytes >= factor * BATCH_BYTES {
                 (batch_rows, bytes) = (0, 0);
                 failure = self.judge_batch(log, &std::mem::take(&mut batch)).err();
             }
@@ -328,20 +423,21 @@ impl Search<'_> {
     fn judge_batch(&mut self, log: &ViewDefinition, parts: &[RecordBatch]) -> Result<()> {
         let Some(first) = parts.first() else { return Ok(()) };
         let rows = concat_batches(first.schema_ref(), parts).map_err(NodeError::from)?;
-        let (since, mut of_services) = (self.reach.since(), BTreeMap::<String, Vec<u32>>::new());
-        for (row, logged) in (0_u32..).zip(times_in(&rows, COMMIT_TIME_COLUMN)) {
+        let titles = texts_in(&rows, LogLayout::SERVICE).map_err(NodeError::from)?;
+        let (since, mut of_services) = (self.reach.since(), BTreeMap::<&str, Vec<u32>>::new());
+        for ((row, title), logged) in (0_u32..).zip(&titles).zip(times_in(&rows, COMMIT_TIME_COLUMN)) {
             if since <= logged {
-                of_services.entry(text(&rows, LogLayout::SERVICE, row as usize)).or_default().push(row);
+                of_services.entry(title.unwrap_or_default()).or_default().push(row);
             }
         }
         for (title, some) in of_services {
             let some = take_record_batch(&rows, &UInt32Array::from(some)).map_err(NodeError::from)?;
-            match LoggedService::of(&self.app, &self.catalog, log, &title)? {
+            match LoggedService::of(&self.app, &self.catalog, log, title)? {
                 Ok(service) => self.judge_service(log, &service, some)?,
-                Err(why) => self.add_undecided(log, &some, &why)?,
+                Err(why) => self.add_undecided(log, None, &some, &why)?,
             }
         }
-        self.count_model_predictions(log, &rows);
+        self.count_model_predictions(log, &rows)?;
         self.searched += rows.num_rows() as u64;
         let (phase, unit) = ("searching predictions".to_owned(), Unit::Rows.into());
         self.message.progress = Some(Progress { phase, done: self.searched, unit, ..Progress::default() });
@@ -361,27 +457,57 @@ impl Search<'_> {
             self.incomplete.insert(lineage::HIDDEN.to_owned());
             return Ok(());
         }
-        let opening = RepeatedLookups::open(self.app.node(), service.plan.clone(), self.up_to);
-        let repeated = Handle::current().block_on(opening)?;
+        let open = || {
+            Handle::current().block_on(RepeatedLookups::open(
+                self.app.node(),
+                service.plan.clone(),
+                self.up_to,
+            ))
+        };
+        let repeated = open()?;
+        let amended = match &self.changes {
+            Some((amendments, _)) => Some(open()?.amended(&amendments.of_histories)),
+            None => None,
+        };
         let (mut waiting, mut halvings) = (vec![rows], 0);
         while let Some(rows) = waiting.pop() {
             let (count, half) = (rows.num_rows(), rows.num_rows() / 2);
-            match self.dependent(service, &repeated, &rows) {
-                Ok(found) => {
-                    for (row, found) in found {
-                        self.add(log, &rows, row, found)?;
-                    }
-                }
+            match self.judge_rows(log, service, &repeated, amended.as_ref(), &rows) {
+                Ok(()) => {}
                 // A row with an invalid key must not keep the others from being judged.
                 Err(error) if error.kind() != ErrorKind::Invalid => return Err(error),
                 Err(_) if half > 0 && halvings < HALVINGS => {
                     halvings += 1;
                     waiting.extend([rows.slice(0, half), rows.slice(half, count - half)]);
                 }
-                Err(error) => {
-                    self.add_undecided(log, &rows, &format!("the lookup cannot be repeated: {error}"))?
-                }
+                Err(error) => self.add_undecided(
+                    log,
+                    Some(service),
+                    &rows,
+                    &format!("the lookup cannot be repeated: {error}"),
+                )?,
             }
+        }
+        Ok(())
+    }
+
+    /// Lists the wanted ones among some rows. It lists none if a lookup cannot be repeated.
+    fn judge_rows(
+        &mut self,
+        log: &ViewDefinition,
+        service: &LoggedService,
+        repeated: &RepeatedLookups,
+        amended: Option<&RepeatedLookups>,
+        rows: &RecordBatch,
+    ) -> Result<()> {
+        if let Some(((amendments, table), amended)) = self.changes.as_ref().zip(amended) {
+            let comparer = Comparer { search: &*self, amendments, service, repeated, amended };
+            let (listed, entries) = comparer.listed(rows)?;
+            let part = table.part(log, Some(service), &listed, entries).map_err(NodeError::from)?;
+            return pieces::parts(&part).try_for_each(|rows| self.send_rows(&rows));
+        }
+        for (row, found) in self.dependent(service, repeated, rows)? {
+            self.add(log, rows, row, found)?;
         }
         Ok(())
     }
@@ -453,7 +579,21 @@ impl Search<'_> {
         Ok(found)
     }
 
-    fn add_undecided(&mut self, log: &ViewDefinition, rows: &RecordBatch, why: &str) -> Result<()> {
+    fn add_undecided(
+        &mut self,
+        log: &ViewDefinition,
+        service: Option<&LoggedService>,
+        rows: &RecordBatch,
+        why: &str,
+    ) -> Result<()> {
+        if let Some((_, table)) = &self.changes {
+            let mut entries = Entries::default();
+            for at in times_in(rows, LogLayout::TIME) {
+                entries.push(at, Some(why), std::iter::empty());
+            }
+            let part = table.part(log, service, rows, entries).map_err(NodeError::from)?;
+            return pieces::parts(&part).try_for_each(|rows| self.send_rows(&rows));
+        }
         for (row, at) in times_in(rows, LogLayout::TIME).into_iter().enumerate() {
             self.add(
                 log,
@@ -479,9 +619,16 @@ impl Search<'_> {
         if self.message_bytes < limits::CHUNK_BYTES { Ok(()) } else { self.flush() }
     }
 
+    fn send_rows(&mut self, rows: &RecordBatch) -> Result<()> {
+        for piece in pieces::cut(pieces::encode(rows)?) {
+            (self.send)(RecalledPredictions::default(), Some(piece))?;
+        }
+        Ok(())
+    }
+
     fn flush(&mut self) -> Result<()> {
         self.message_bytes = 0;
-        Ok((self.send)(std::mem::take(&mut self.message))?)
+        Ok((self.send)(std::mem::take(&mut self.message), None)?)
     }
 }
 

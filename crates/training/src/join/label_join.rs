@@ -37,6 +37,7 @@ use super::{
     matches::{RunMatches, held_bytes, match_runs, withdrawn},
     memory::{Room, aggregate_bytes},
     schedule::{Schedule, Task},
+    swapped_commits::SwappedCommits,
     window::lock,
     workers,
 };
@@ -69,6 +70,7 @@ pub struct LabelJoin {
 enum OpenRows {
     Stored(Arc<ViewRows>),
     Copied(Arc<TemporaryCopy>),
+    Swapped(Box<Self>, SwappedCommits),
 }
 
 /// The state of a view that the threads share.
@@ -169,6 +171,15 @@ impl LabelJoin {
     pub(crate) fn in_mode(mut self, mode: Option<MatchMode>) -> Self {
         self.visibility.iter_mut().for_each(|view| view.mode = mode.unwrap_or(view.default_mode));
         self
+    }
+
+    /// Swaps two commit times in the rows of some views. `swaps` has an entry for each view.
+    pub(crate) fn swap_commits(&mut self, swaps: impl Iterator<Item = Option<SwappedCommits>>) {
+        for (rows, swap) in self.rows.iter_mut().zip(swaps) {
+            if let Some(commits) = swap {
+                *rows = OpenRows::Swapped(Box::new(rows.clone()), commits);
+            }
+        }
     }
 
     /// The same join, with other rows visible. They must have been committed when it was opened.
@@ -437,6 +448,7 @@ impl OpenRows {
     fn runs_in(&self, buckets: &Range<u16>) -> Result<HistoryRuns> {
         match self {
             Self::Stored(rows) => Ok(rows.runs_in(buckets)),
+            Self::Swapped(rows, commits) => Ok(commits.in_runs(rows.runs_in(buckets)?)),
             Self::Copied(copy) => Ok(copy.runs_in(buckets)?),
         }
     }

@@ -29,6 +29,7 @@ mod nested;
 mod parts;
 mod placement;
 mod schedule;
+mod swapped_commits;
 mod unanswered;
 mod window;
 mod workers;
@@ -66,6 +67,7 @@ pub use label_join::{LabelJoin, joined_schema, labels_at_once};
 pub(crate) use labels::{KeySets, SortedLabels, times_of};
 pub(crate) use matches::{Found, late_changes, visibility_in, withdrawn};
 pub(crate) use memory::label_bytes;
+pub(crate) use swapped_commits::SwappedCommits;
 pub(crate) use unanswered::Unanswered;
 
 /// A stored spine that is joined with the service of a worker.

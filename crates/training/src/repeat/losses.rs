@@ -80,6 +80,13 @@ impl Losses {
         Ok(Self { is_removed, removals, erased_at, by_other_keys, keys })
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        !self.is_removed
+            && self.removals.is_empty()
+            && self.erased_at.is_none()
+            && self.by_other_keys.is_empty()
+    }
+
     pub(super) fn of_key(&self, key: &[u8]) -> KeyLosses<'_> {
         let erased_at = self.keys.as_ref().and_then(|(keys, erasures)| {
             let gone =

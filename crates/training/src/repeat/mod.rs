@@ -6,7 +6,9 @@
 //! - of a window, the version that counts of each event in it, also a tombstone, whatever its filter says (`windows`).
 //!
 //! `losses` says where the store no longer has all rows that a lookup could see. `skew` compares lookups with a training set of today.
+//! `amended` repeats them as if some rows had never come.
 
+mod amended;
 mod inputs;
 mod losses;
 mod skew;
@@ -16,10 +18,9 @@ mod winners;
 use std::{cmp::Reverse, collections::BTreeMap, ops::Range, sync::Arc};
 
 use arrow::{
-    array::{Array, ArrayRef, RecordBatch, UInt32Array},
+    array::{ArrayRef, RecordBatch, UInt32Array},
     compute::{take, take_record_batch},
 };
-use lineate_intake::values;
 use lineate_node::{Node, OnDemandPlan, ServicePlan, ViewPlan, ViewRows, WantedRows, impact::Verdict};
 use lineate_segment::{
     matcher::{Spine, Visibility, Winner},
@@ -27,7 +28,11 @@ use lineate_segment::{
 };
 use lineate_types::{BucketRange, EntityKey, ErrorKind, HasKind, MatchMode, TimestampUs};
 
-use crate::{Result, join::LabelJoin};
+use crate::{
+    Result,
+    join::{LabelJoin, SwappedCommits},
+};
+pub use amended::{Amendment, differing_rows};
 pub use inputs::LookupInput;
 use losses::Losses;
 pub use losses::RowLoss;
@@ -109,6 +114,7 @@ struct OpenView {
     visibility: Visibility,
     refreshes: Refreshes,
     losses: Losses,
+    swap: Option<SwappedCommits>,
 }
 
 /// The keys that some lookups have in a view.
@@ -221,7 +227,13 @@ impl RepeatedLookups {
                     late_changes: crate::join::late_changes(&node, view),
                 };
                 let refreshes = Refreshes::of(&node.meta().read(), &view.view);
-                Ok(OpenView { rows, visibility, refreshes, losses: Losses::of(&node, &view.view)? })
+                Ok(OpenView {
+                    rows,
+                    visibility,
+                    refreshes,
+                    losses: Losses::of(&node, &view.view)?,
+                    swap: None,
+                })
             };
             let views = plan.views.iter().zip(opened).map(open).collect::<Result<_>>()?;
             let (inputs, of_columns) = inputs::of(&plan);
@@ -418,7 +430,10 @@ impl RepeatedLookups {
         let Some(&(first, _)) = inputs.first() else { return Ok(findings) };
         let parts = BucketRange::all().map(|range| (range.buckets(), probes.spine.buckets(range.buckets())));
         for (buckets, part) in parts.filter(|(_, part)| !part.probes().is_empty()) {
-            let runs = open.rows.runs_in(&buckets);
+            let mut runs = open.rows.runs_in(&buckets);
+            if let Some(commits) = open.swap {
+                runs = commits.in_runs(runs);
+            }
             match (&plan.events, &mut used) {
                 (Some(_), None) => {}
                 (Some(_), Some(used)) => {
@@ -478,13 +493,8 @@ impl RepeatedLookups {
             for (column, (field, repeated)) in fields.iter().zip(joined.columns()).enumerate() {
                 let Some(logged) = lookups.values(column) else { continue };
                 let logged = take(logged, &positions, None)?;
-                if logged.to_data() == repeated.to_data() {
-                    continue;
-                }
-                for (row, differing) in of_part.iter_mut().enumerate() {
-                    if values::json(field, &logged, row) != values::json(field, repeated, row) {
-                        differing.push(column);
-                    }
+                for row in differing_rows(field, &logged, repeated) {
+                    of_part.get_mut(row).expect(KNOWN).push(column);
                 }
             }
             differing.extend(of_part);

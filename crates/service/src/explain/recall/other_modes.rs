@@ -18,23 +18,23 @@ use super::{ComparedRows, Search};
 use crate::{Result, explain::logged::times_in};
 
 /// For how many commits of a log a batch tries other modes. Each try is a join.
-const TRIED_COMMITS: usize = 32;
+pub(super) const TRIED_COMMITS: usize = 32;
 /// A lookup that was logged within a minute of its time was probably live.
 const LIVE_LAG: DurationUs = DurationUs(60_000_000);
-const FITS: &str = "its values also fit a lookup of the past that could have read these rows";
-const UNTRIED: &str = "it may be a lookup of the past, and these rows came before it was logged";
+pub(super) const FITS: &str = "its values also fit a lookup of the past that could have read these rows";
+pub(super) const UNTRIED: &str = "it may be a lookup of the past, and these rows came before it was logged";
 
 /// A prediction that may come from a lookup of the past.
-struct PastLookup {
-    row: usize,
+pub(super) struct PastLookup {
+    pub(super) row: usize,
     at: TimestampUs,
     /// The last commit time that a live lookup would have seen.
     served_until: TimestampUs,
     /// How many columns differ in the mode that fits best.
     differing: usize,
-    is_logged_late: bool,
+    pub(super) is_logged_late: bool,
     /// Whether reached rows were committed between its time and its logging.
-    has_later_rows: bool,
+    pub(super) has_later_rows: bool,
 }
 
 impl Search<'_> {
@@ -44,11 +44,7 @@ impl Search<'_> {
         batch: &ComparedRows<'_>,
         listed: &BTreeSet<usize>,
     ) -> Result<BTreeMap<usize, Prediction>> {
-        // The commits that reach back furthest come first, since they are the least likely to be live.
-        let mut of_commits: Vec<_> = self.past_lookups(batch, listed).into_iter().collect();
-        of_commits.sort_by_cached_key(|(logged, past)| {
-            Reverse(past.iter().map(|lookup| logged.0.saturating_sub(lookup.served_until.0)).max())
-        });
+        let of_commits = self.past_lookups(batch, listed);
         let mut found = BTreeMap::new();
         for (logged, past) in of_commits.iter().take(TRIED_COMMITS) {
             found.extend(self.try_modes(batch, *logged, past)?);
@@ -64,11 +60,11 @@ impl Search<'_> {
     }
 
     /// Groups the lookups that are worth a try by their commits in the log.
-    fn past_lookups(
+    pub(super) fn past_lookups(
         &self,
         batch: &ComparedRows<'_>,
         listed: &BTreeSet<usize>,
-    ) -> BTreeMap<TimestampUs, Vec<PastLookup>> {
+    ) -> Vec<(TimestampUs, Vec<PastLookup>)> {
         let clock = self.app.node().time().clock_corrections();
         let views = batch.service.plan.views.iter();
         let reached: Vec<_> = views.filter_map(|plan| self.reach.in_view(&plan.view)).collect();
@@ -84,6 +80,11 @@ impl Search<'_> {
                 of_commits.entry(logged).or_default().push(lookup);
             }
         }
+        // The commits that reach back furthest come first, since they are the least likely to be live.
+        let mut of_commits: Vec<_> = of_commits.into_iter().collect();
+        of_commits.sort_by_cached_key(|(logged, past)| {
+            Reverse(past.iter().map(|lookup| logged.0.saturating_sub(lookup.served_until.0)).max())
+        });
         of_commits
     }
 

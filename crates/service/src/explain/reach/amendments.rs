@@ -1,0 +1,201 @@
+//! Works out how the store would have been without the rows of a recall, and which other rows cannot be trusted then.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
+
+use lineate_node::impact::{self, Verdict};
+use lineate_proto::v1::RecallPredictionsRequest;
+use lineate_state::{
+    command::WithdrawnRows,
+    meta::{LoadState, Meta},
+};
+use lineate_training::Amendment;
+use lineate_types::{Hash, HistoryId, TimestampUs, Withdrawals, WithdrawnSpan};
+
+use super::{Reach, Start};
+use crate::{App, Result};
+
+/// What would have been different without the rows of a recall.
+#[derive(Default)]
+pub(in crate::explain) struct Amendments {
+    pub(in crate::explain) of_histories: BTreeMap<HistoryId, Amendment>,
+    /// The histories with reached rows that no amendment covers.
+    pub(in crate::explain) computed: BTreeSet<HistoryId>,
+    /// The times of day at which a history had a computed load that might have had rows for any key.
+    pub(in crate::explain) uncertain: BTreeMap<HistoryId, Range<TimestampUs>>,
+    /// Why further predictions may have changed.
+    pub(in crate::explain) incomplete: BTreeSet<String>,
+    /// Further loads that would have been different, though the lineage may not lead to them.
+    outdated: BTreeSet<Hash>,
+    /// The history and the record of each replacement.
+    replacements: Vec<(HistoryId, Hash)>,
+}
+
+impl Amendments {
+    /// Also returns the reach of all rows that would have been different. Blocks.
+    pub(in crate::explain) fn of(
+        app: &App,
+        request: &RecallPredictionsRequest,
+        now: TimestampUs,
+    ) -> Result<(Reach, Self)> {
+        let mut start = Start::of_request(app, request, now)?;
+        let mut reach = Reach::from_start(app, &start)?;
+        let mut amendments = Self::default();
+        amendments.add_named_rows(&app.node().meta().read(), &start, now);
+        if !amendments.outdated.is_subset(&start.records) {
+            start.records.extend(amendments.outdated.iter().copied());
+            // The models of these loads have not learned from the named rows.
+            let wider = Reach::from_start(app, &start)?;
+            reach.histories = wider.histories;
+            reach.incomplete = reach.incomplete.or(wider.incomplete);
+        }
+        let meta = app.node().meta().read();
+        for (history, record) in &amendments.replacements {
+            if let Some(rows) = reach.histories.get_mut(history) {
+                rows.has_erased |= meta.has_erased_rows(record);
+            }
+        }
+        amendments.add_computed_rows(&meta, &reach);
+        Ok((reach, amendments))
+    }
+
+    fn add_named_rows(&mut self, meta: &Meta, start: &Start, now: TimestampUs) {
+        let rewrites =
+            meta.withdrawals().iter().filter(|one| matches!(one.rows, WithdrawnRows::Rewritten { .. }));
+        let replays: BTreeSet<TimestampUs> = rewrites.map(|one| one.at).collect();
+        // A refresh and a replay also take earlier rows away, so hiding their rows does not undo them.
+        let derived = meta.catalog().every_view().filter(|view| view.derived().is_some());
+        let derived: BTreeSet<HistoryId> = derived.map(|view| view.history).collect();
+        let is_removed = |load: &LoadState| {
+            start.records.contains(&load.record)
+                && !derived.contains(&load.history)
+                && !replays.contains(&load.commit_time)
+        };
+        let (first, last) = (*start.commits.start(), *start.commits.end());
+        for history in start.pushed_to.difference(&derived) {
+            let kept = meta.loads_of(*history).map(|(_, load)| load).filter(|load| !is_removed(load));
+            let kept =
+                kept.map(|load| WithdrawnSpan { first: load.commit_time, last: load.commit_time, at: now });
+            let spans = Withdrawals::default().with(kept).rest_of(WithdrawnSpan { first, last, at: now });
+            self.of_histories
+                .entry(*history)
+                .or_default()
+                .remove(spans.iter().map(|span| (span.first, span.last)));
+        }
+        if start.pushed_to.is_empty() {
+            let loads = start.records.iter().filter_map(|record| impact::load_of(meta, *record));
+            let loads: Vec<&LoadState> =
+                loads.map(|(_, load)| load).filter(|load| is_removed(load)).collect();
+            for load in &loads {
+                self.of_histories
+                    .entry(load.history)
+                    .or_default()
+                    .remove([(load.commit_time, load.commit_time)]);
+            }
+            self.note_earlier_copies(meta, &loads);
+            self.follow_replacements(meta, &loads, &replays, now);
+        }
+        // A later replay has copies of the rows.
+        for history in self.of_histories.keys() {
+            let copies = replays.range(first..).filter_map(|at| meta.load_committed_at(*history, *at));
+            self.outdated.extend(copies.map(|(_, load)| load.record));
+        }
+    }
+
+    /// When one file is withdrawn, the others get a new load. Lookups before then saw them in the old one.
+    fn note_earlier_copies(&mut self, meta: &Meta, loads: &[&LoadState]) {
+        for load in loads {
+            let has_its_files =
+                |old: &LoadState| old.files.iter().any(|file| file.is_some() && load.files.contains(file));
+            let replaced = meta.withdrawals().iter().find(|one| one.at == load.commit_time);
+            if let Some(rows @ WithdrawnRows::Load(id)) = replaced.map(|one| &one.rows)
+                && meta.load(*id).is_some_and(has_its_files)
+            {
+                let old = impact::title_of_rows(meta, rows);
+                self.incomplete
+                    .insert(format!("some of these files were served from {old} before; recall that load"));
+            }
+        }
+    }
+
+    /// `loads` are those of one command. Puts their last replacement in their place, and leaves out those in between.
+    fn follow_replacements(
+        &mut self,
+        meta: &Meta,
+        loads: &[&LoadState],
+        replays: &BTreeSet<TimestampUs>,
+        now: TimestampUs,
+    ) {
+        let Some(place) = loads.first().map(|load| load.commit_time) else { return };
+        let withdrawn_at = |load: &LoadState| {
+            meta.withdrawn(load.history).at(load.commit_time).filter(|at| *at <= now && !replays.contains(at))
+        };
+        let mut current = loads.to_vec();
+        // A replacement has the commit time of the withdrawal, which is later than that of the load. So this ends.
+        while let Some(at) = current.iter().copied().find_map(withdrawn_at) {
+            for load in current {
+                self.outdated.insert(load.record);
+                self.of_histories
+                    .entry(load.history)
+                    .or_default()
+                    .remove([(load.commit_time, load.commit_time)]);
+            }
+            current =
+                loads.iter().filter_map(|load| Some(meta.load_committed_at(load.history, at)?.1)).collect();
+        }
+        for load in current.into_iter().filter(|load| load.commit_time > place) {
+            self.of_histories.entry(load.history).or_default().replace(place, load.commit_time);
+            self.replacements.push((load.history, load.record));
+            self.outdated.extend(refreshes_that_missed(meta, load, place));
+        }
+    }
+
+    fn add_computed_rows(&mut self, meta: &Meta, reach: &Reach) {
+        let (clock, none) = (meta.clock_corrections(), Amendment::default());
+        for (history, rows) in &reach.histories {
+            let amendment = self.of_histories.get(history).unwrap_or(&none);
+            if !rows.seals.is_empty()
+                || rows.pushes.iter().any(|(commits, _)| !amendment.covers(*commits.start(), *commits.end()))
+            {
+                self.computed.insert(*history);
+            }
+            let withdrawn = meta.withdrawn(*history);
+            for (_, load) in meta.loads_of(*history) {
+                let commit = load.commit_time;
+                if rows.verdict(commit) == Verdict::NotAffected || amendment.covers(commit, commit) {
+                    continue;
+                }
+                self.computed.insert(*history);
+                // Without a replacement, a fill would only have copied fewer rows.
+                if load.filled_from.is_none() || !self.replacements.is_empty() {
+                    let end = withdrawn.at(commit).map_or(TimestampUs::MAX, |at| clock.time_of(at));
+                    let period = self.uncertain.entry(*history).or_insert(clock.time_of(commit)..end);
+                    period.end = period.end.max(end);
+                }
+            }
+        }
+    }
+}
+
+/// The records of the refreshes that would have read a replacement, had it been committed at the earlier time `place`.
+fn refreshes_that_missed(meta: &Meta, replacement: &LoadState, place: TimestampUs) -> Vec<Hash> {
+    let (catalog, mut records) = (meta.catalog(), Vec::new());
+    for view in catalog.every_view().filter(|view| view.derived().is_some()) {
+        let mut inputs = view.inputs().into_iter().filter_map(|input| catalog.view_by_id(input));
+        if !inputs.any(|input| input.recorded_history() == replacement.history) {
+            continue;
+        }
+        for (id, refresh) in meta.loads_after(view.history, place) {
+            let read_up_to =
+                meta.refresh_change(id).map_or(refresh.commit_time, |(position, _)| position.up_to);
+            if (place..replacement.commit_time).contains(&read_up_to)
+                && !meta.is_outside_scan(id, replacement.history, replacement.commit_time)
+            {
+                records.push(refresh.record);
+            }
+        }
+    }
+    records
+}

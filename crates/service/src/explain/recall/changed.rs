@@ -1,0 +1,332 @@
+//! Finds the predictions whose values would have been different without the reached rows.
+//!
+//! One join over the amended rows clears most predictions. Only those that differ from it, or may be lookups of the past, are also repeated
+//! as they really were. That finds their mode, and shows that the difference is due to the amendment.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use arrow::{
+    array::{ArrayRef, BooleanArray, RecordBatch, UInt32Array},
+    compute::{nullif, take, take_record_batch},
+    datatypes::Field,
+};
+use lineate_node::{Error as NodeError, impact::Verdict};
+use lineate_segment::schema::COMMIT_TIME_COLUMN;
+use lineate_training::{
+    InputVerdict, LookupComparison, LookupMode, RepeatedLookups, RowLoss, differing_rows,
+};
+use lineate_types::{TimestampUs, ViewDefinition};
+
+use super::{
+    ComparedRows, DIFFERS, Search,
+    other_modes::{FITS, PastLookup, TRIED_COMMITS, UNTRIED},
+    table::Entries,
+};
+use crate::{
+    Result,
+    explain::{
+        logged::{LoggedService, times_in},
+        lost_rows,
+        reach::{Amendments, ReachedRows},
+    },
+};
+
+const IN_PLAN: &str = "invariant: inputs and columns are those of the plan";
+
+/// Compares the lookups of one service with those over the amended rows.
+pub(super) struct Comparer<'a, 's> {
+    pub(super) search: &'a Search<'s>,
+    pub(super) amendments: &'a Amendments,
+    pub(super) service: &'a LoggedService,
+    pub(super) repeated: &'a RepeatedLookups,
+    pub(super) amended: &'a RepeatedLookups,
+}
+
+/// The corrected values of a feature for some lookups.
+struct Corrected {
+    /// Its position in the service.
+    column: usize,
+    values: ArrayRef,
+    cells: Vec<Cell>,
+}
+
+/// How a corrected value compares with the logged one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cell {
+    Same,
+    Changed,
+    Unknown(Doubt),
+}
+
+/// Why a corrected value is unknown. Numbers are positions of inputs.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Doubt {
+    Computed(usize),
+    Lost(RowLoss, usize),
+    NotLogged,
+    NotRepeated,
+    OtherMode,
+    UntriedModes,
+}
+
+impl Comparer<'_, '_> {
+    /// Returns the changed and undecided ones among some rows of a log, and their entries.
+    pub(super) fn listed(&self, rows: &RecordBatch) -> Result<(RecordBatch, Entries)> {
+        let (service, repeated) = (self.service, self.repeated);
+        let lookups = service.lookups(&self.search.app, rows)?;
+        let live = LookupComparison { mode: LookupMode::Served, differing: Vec::new(), is_settled: true };
+        let mut comparisons = vec![live; rows.num_rows()];
+        let assumed = ComparedRows { service, repeated, rows, lookups: &lookups, comparisons: &comparisons };
+        let mut features = self.corrected(&assumed)?;
+        let past = self.search.past_lookups(&assumed, &BTreeSet::new());
+
+        // Repeat the suspects as they were.
+        let mut suspects: Vec<usize> =
+            (0..rows.num_rows()).filter(|row| is_listed(&features, *row)).collect();
+        suspects.extend(past.iter().flat_map(|(_, past)| past).map(|lookup| lookup.row));
+        suspects.sort_unstable();
+        suspects.dedup();
+        let of_suspects = service.lookups(&self.search.app, &select(rows, &suspects)?)?;
+        for (row, comparison) in suspects.iter().zip(repeated.compare(&of_suspects)?) {
+            comparisons[*row] = comparison;
+        }
+        let batch = ComparedRows { service, repeated, rows, lookups: &lookups, comparisons: &comparisons };
+        if comparisons.iter().any(|comparison| comparison.mode != LookupMode::Served) {
+            features = self.corrected(&batch)?;
+        }
+
+        self.add_doubts(&batch, &mut features)?;
+        for (logged, past) in past.iter().take(TRIED_COMMITS) {
+            self.try_modes(&batch, *logged, past, &mut features)?;
+        }
+        for lookup in past.iter().skip(TRIED_COMMITS).flat_map(|(_, past)| past) {
+            if lookup.is_logged_late && lookup.has_later_rows && !is_listed(&features, lookup.row) {
+                for feature in &mut features {
+                    feature.cells[lookup.row] = Cell::Unknown(Doubt::UntriedModes);
+                }
+            }
+        }
+        self.entries(&batch, &features)
+    }
+
+    /// Computes the features that read reached rows, and compares them with the log.
+    fn corrected(&self, batch: &ComparedRows<'_>) -> Result<Vec<Corrected>> {
+        let is_reached = |column: &usize| {
+            self.amended.inputs_of(*column).iter().any(|input| self.reached(*input).is_some())
+        };
+        let columns: Vec<usize> = (0..self.service.plan.output.fields().len()).filter(is_reached).collect();
+        let values = self.amended.columns(batch.lookups, batch.comparisons, &columns)?;
+        let mut features = Vec::new();
+        for (column, values) in columns.into_iter().zip(values) {
+            let mut cells = vec![Cell::Same; batch.rows.num_rows()];
+            match batch.lookups.values(column) {
+                Some(logged) => {
+                    for row in differing_rows(self.field(column), logged, &values) {
+                        cells[row] = Cell::Changed;
+                    }
+                }
+                None => cells.fill(Cell::Unknown(Doubt::NotLogged)),
+            }
+            features.push(Corrected { column, values, cells });
+        }
+        Ok(features)
+    }
+
+    /// Marks the values that depend on computed or lost rows, and those that no lookup has returned.
+    fn add_doubts(&self, batch: &ComparedRows<'_>, features: &mut [Corrected]) -> Result<()> {
+        let verdicts = self.verdicts(batch, features)?;
+        let logged = times_in(batch.rows, COMMIT_TIME_COLUMN);
+        for Corrected { column, cells, .. } in features {
+            let inputs = self.amended.inputs_of(*column);
+            let reached: Vec<&ReachedRows> = inputs.iter().filter_map(|input| self.reached(*input)).collect();
+            let since = reached.iter().map(|rows| rows.since).min().unwrap_or(TimestampUs::MAX);
+            let has_erased = reached.iter().any(|rows| rows.has_erased);
+            let mut doubtful = Vec::new();
+            for input in inputs {
+                // The verdict of a derived view covers the keys that its refresh lacks.
+                let view = self.view(*input);
+                let uncertain = self
+                    .amendments
+                    .uncertain
+                    .get(&view.recorded_history())
+                    .filter(|_| view.derived().is_none());
+                if let Some(verdicts) = verdicts.get(input) {
+                    doubtful.push((*input, verdicts, uncertain));
+                }
+            }
+            for (row, (cell, comparison)) in cells.iter_mut().zip(batch.comparisons).enumerate() {
+                let differs = comparison.differing.contains(column);
+                let is_live = comparison.mode == LookupMode::Served && !differs;
+                let seen_until = if is_live { batch.lookups.times()[row] } else { logged[row] };
+                if seen_until < since {
+                    *cell = Cell::Same;
+                    continue;
+                }
+                // Rows that were erased by another key only matter if the remaining ones give another value, or the load had some.
+                let all_losses_count = has_erased || differs || *cell != Cell::Same;
+                let doubt = doubtful.iter().find_map(|(input, verdicts, uncertain)| {
+                    let InputVerdict { verdict, loss } = verdicts[row];
+                    if verdict != Verdict::NotAffected
+                        || uncertain.is_some_and(|times| times.contains(&seen_until))
+                    {
+                        return Some(Doubt::Computed(*input));
+                    }
+                    let loss = loss.filter(|loss| all_losses_count || *loss != RowLoss::OtherErasure)?;
+                    Some(Doubt::Lost(loss, *input))
+                });
+                let is_unexplained = differs || (!comparison.is_settled && *cell != Cell::Same);
+                if let Some(doubt) = doubt.or(is_unexplained.then_some(Doubt::NotRepeated)) {
+                    *cell = Cell::Unknown(doubt);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether each amended lookup uses computed rows, or misses lost ones. Inputs that have neither are left out, which saves a join.
+    fn verdicts(
+        &self,
+        batch: &ComparedRows<'_>,
+        features: &[Corrected],
+    ) -> Result<BTreeMap<usize, Vec<InputVerdict>>> {
+        let inputs = features.iter().flat_map(|feature| self.amended.inputs_of(feature.column));
+        let views: BTreeMap<usize, usize> =
+            inputs.map(|input| (self.amended.inputs()[*input].view, *input)).collect();
+        let mut verdicts = BTreeMap::new();
+        for (view, input) in views {
+            let history = self.view(input).recorded_history();
+            if let Some(reached) = self.reached(input).filter(|_| self.amendments.computed.contains(&history))
+            {
+                let amendment = self.amendments.of_histories.get(&history);
+                let verdict = |time: TimestampUs| {
+                    let is_amended = amendment.is_some_and(|amendment| amendment.covers(time, time));
+                    if is_amended { Verdict::NotAffected } else { reached.verdict(time) }
+                };
+                verdicts.extend(self.amended.verdicts(
+                    batch.lookups,
+                    batch.comparisons,
+                    view,
+                    Some(&verdict),
+                )?);
+            } else if self.amended.has_losses(view) {
+                verdicts.extend(self.amended.verdicts(batch.lookups, batch.comparisons, view, None)?);
+            }
+        }
+        Ok(verdicts)
+    }
+
+    /// Marks the values of one commit of the log that another mode, which fits as well, would correct differently.
+    fn try_modes(
+        &self,
+        batch: &ComparedRows<'_>,
+        logged: TimestampUs,
+        past: &[PastLookup],
+        features: &mut [Corrected],
+    ) -> Result<()> {
+        let some: Vec<usize> = past.iter().map(|lookup| lookup.row).collect();
+        let rows = select(batch.rows, &some)?;
+        let lookups = self.service.lookups(&self.search.app, &rows)?;
+        for mode in [LookupMode::Default(logged), LookupMode::Known(logged), LookupMode::Event(logged)] {
+            if some.iter().all(|row| batch.comparisons[*row].mode == mode) {
+                continue;
+            }
+            let comparisons = self.repeated.compare_in(&lookups, mode)?;
+            let fits = |position: &usize| {
+                comparisons[*position].differing.len() <= batch.comparisons[some[*position]].differing.len()
+            };
+            if !(0..some.len()).any(|position| fits(&position)) {
+                continue;
+            }
+            let assumed =
+                ComparedRows { rows: &rows, lookups: &lookups, comparisons: &comparisons, ..*batch };
+            let mut others = self.corrected(&assumed)?;
+            self.add_doubts(&assumed, &mut others)?;
+            for (feature, other) in features.iter_mut().zip(others) {
+                let best = take(&feature.values, &indices(&some), None).map_err(NodeError::from)?;
+                let mut open = differing_rows(self.field(feature.column), &best, &other.values);
+                open.extend((0..some.len()).filter(|position| other.doubt(*position).is_some()));
+                for row in open.into_iter().filter(fits).map(|position| some[position]) {
+                    feature.cells[row] = Cell::Unknown(feature.doubt(row).unwrap_or(Doubt::OtherMode));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn entries(&self, batch: &ComparedRows<'_>, features: &[Corrected]) -> Result<(RecordBatch, Entries)> {
+        let listed: Vec<usize> = (0..batch.rows.num_rows()).filter(|row| is_listed(features, *row)).collect();
+        let mut entries = Entries::default();
+        let mut reasons: BTreeMap<Doubt, String> = BTreeMap::new();
+        for row in listed.iter().copied() {
+            let differing = features.iter().filter(|feature| feature.cells[row] != Cell::Same);
+            let names = differing.map(|feature| self.field(feature.column).name().as_str());
+            let at = batch.lookups.times()[row];
+            match features.iter().filter_map(|feature| feature.doubt(row)).min() {
+                Some(doubt) => {
+                    let reason = reasons.entry(doubt).or_insert_with(|| self.reason(doubt));
+                    entries.push(at, Some(reason.as_str()), names);
+                }
+                None => entries.push(at, None, names),
+            }
+        }
+        let positions = indices(&listed);
+        for feature in features {
+            let unknown: Vec<bool> = listed.iter().map(|row| feature.doubt(*row).is_some()).collect();
+            let values = take(&feature.values, &positions, None).map_err(NodeError::from)?;
+            let known = nullif(&values, &BooleanArray::from(unknown)).map_err(NodeError::from)?;
+            entries.corrected.insert(feature.column, known);
+        }
+        Ok((select(batch.rows, &listed)?, entries))
+    }
+
+    fn reason(&self, doubt: Doubt) -> String {
+        match doubt {
+            Doubt::Computed(input) => {
+                format!(
+                    "{} had rows that were computed or copied, and may have been different",
+                    self.view(input)
+                )
+            }
+            Doubt::Lost(loss, input) => lost_rows(loss, self.view(input)),
+            Doubt::NotLogged => "the log lacks a feature that may have been different".to_owned(),
+            Doubt::NotRepeated => DIFFERS.to_owned(),
+            Doubt::OtherMode => FITS.to_owned(),
+            Doubt::UntriedModes => UNTRIED.to_owned(),
+        }
+    }
+
+    fn field(&self, column: usize) -> &Field {
+        self.service.plan.output.field(column)
+    }
+
+    fn view(&self, input: usize) -> &ViewDefinition {
+        let input = self.amended.inputs().get(input).expect(IN_PLAN);
+        &self.service.plan.views.get(input.view).expect(IN_PLAN).view
+    }
+
+    fn reached(&self, input: usize) -> Option<&ReachedRows> {
+        self.search.reach.in_view(self.view(input))
+    }
+}
+
+impl Corrected {
+    fn doubt(&self, row: usize) -> Option<Doubt> {
+        match self.cells[row] {
+            Cell::Unknown(doubt) => Some(doubt),
+            Cell::Same | Cell::Changed => None,
+        }
+    }
+}
+
+fn is_listed(features: &[Corrected], row: usize) -> bool {
+    features.iter().any(|feature| feature.cells[row] != Cell::Same)
+}
+
+fn indices(rows: &[usize]) -> UInt32Array {
+    // They are rows of one batch.
+    UInt32Array::from_iter_values(rows.iter().map(|row| *row as u32))
+}
+
+fn select(rows: &RecordBatch, some: &[usize]) -> Result<RecordBatch> {
+    Ok(take_record_batch(rows, &indices(some)).map_err(NodeError::from)?)
+}

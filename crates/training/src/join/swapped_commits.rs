@@ -1,0 +1,241 @@
+//! Reads runs as if two loads had each other's commit times.
+//!
+//! That can change the order of the rows of one key and event time. A sweep over windows sorts such rows itself. The matcher expects them
+//! in order, so the rows of the keys that it asks for get new numbers, which hold for all later calls.
+
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use arrow::{
+    array::{RecordBatch, UInt32Array},
+    buffer::{BooleanBuffer, NullBuffer, ScalarBuffer},
+    compute::take_record_batch,
+    datatypes::{FieldRef, SchemaRef},
+};
+use lineate_node::HistoryRuns;
+use lineate_segment::{
+    Result,
+    run::{CommitTimes, CreatedTimes, KeyRef, KeyTable, RowSource, RowTimes, RunKeys, WantedTimes},
+    segment::TimeRange,
+};
+use lineate_types::TimestampUs;
+
+/// Two commit times of a history.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SwappedCommits(pub(crate) TimestampUs, pub(crate) TimestampUs);
+
+struct SwappedRun {
+    stored: Arc<dyn RowSource>,
+    commits: SwappedCommits,
+    /// The stored number of each row that has got a new one.
+    renumbered: Mutex<BTreeMap<u32, u32>>,
+}
+
+impl SwappedCommits {
+    /// The returned runs are for one match or one sweep.
+    pub(crate) fn in_runs(self, runs: HistoryRuns) -> HistoryRuns {
+        let swapped = |stored: Arc<dyn RowSource>| -> Arc<dyn RowSource> {
+            Arc::new(SwappedRun { stored, commits: self, renumbered: Mutex::default() })
+        };
+        runs.into_iter().map(swapped).collect()
+    }
+
+    fn of(self, commit_time: TimestampUs) -> TimestampUs {
+        match commit_time {
+            time if time == self.0 => self.1,
+            time if time == self.1 => self.0,
+            time => time,
+        }
+    }
+
+    fn in_times(self, times: RowTimes) -> RowTimes {
+        let commit = match &times.commit {
+            CommitTimes::Constant(time) => CommitTimes::Constant(self.of(*time)),
+            CommitTimes::Column(column) => {
+                CommitTimes::Column(column.iter().map(|time| self.of(TimestampUs(*time)).0).collect())
+            }
+        };
+        RowTimes { commit, ..times }
+    }
+}
+
+impl SwappedRun {
+    /// Swaps the commit times of the rows of some keys, and sorts them again.
+    fn sorted<'k>(
+        &self,
+        read: &Arc<RunKeys>,
+        wanted: impl Iterator<Item = KeyRef<'k>>,
+    ) -> Result<Arc<RunKeys>> {
+        let times = self.commits.in_times(read.times().clone());
+        if times.commit == read.times().commit {
+            return Ok(read.clone());
+        }
+        let mut renumbered = self.renumbered.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = KeyTable::with_capacity(wanted.size_hint().0);
+        let (mut starts, mut first_rows) = (vec![0_u32], Vec::new());
+        let mut entries: Vec<usize> = Vec::new();
+        for key in wanted {
+            let Some(position) = read.keys().find(key) else { continue };
+            let (stored, start) = (read.rows_of(position), entries.len());
+            entries.extend(stored.clone());
+            let (_, of_key) = entries.split_at_mut(start);
+            of_key.sort_by_key(|entry| times.rank(*entry));
+            for (new, old) in stored.clone().zip(of_key.iter().copied()).filter(|(new, old)| new != old) {
+                renumbered.insert(read.row_number(position, new), read.row_number(position, old));
+            }
+            keys.push(key)?;
+            first_rows.push(read.row_number(position, stored.start));
+            starts.push(entries.len() as u32);
+        }
+        Ok(Arc::new(RunKeys::subset(keys, starts, first_rows, select(&times, &entries))?))
+    }
+
+    /// The distinct stored numbers of some rows in ascending order, and the position of each row among them. `None` if no row of the run
+    /// has a new number.
+    fn stored_rows(&self, rows: impl Iterator<Item = u32>) -> Option<(Vec<u32>, Vec<usize>)> {
+        let renumbered = self.renumbered.lock().unwrap_or_else(PoisonError::into_inner);
+        if renumbered.is_empty() {
+            return None;
+        }
+        let stored: Vec<u32> = rows.map(|row| renumbered.get(&row).copied().unwrap_or(row)).collect();
+        let mut sorted = stored.clone();
+        sorted.sort_unstable();
+        sorted.dedup();
+        let positions = stored.iter().map(|row| sorted.partition_point(|other| other < row)).collect();
+        Some((sorted, positions))
+    }
+}
+
+// All times are read, because a segment decides by its stored commit times whether they are needed.
+impl RowSource for SwappedRun {
+    fn keys(&self) -> Result<Arc<RunKeys>> {
+        let read = self.stored.keys()?;
+        self.sorted(&read, read.keys().iter())
+    }
+
+    fn keys_for(&self, keys: &[KeyRef<'_>], _: WantedTimes<'_>) -> Result<Arc<RunKeys>> {
+        self.sorted(&self.stored.keys_for(keys, WantedTimes::All)?, keys.iter().copied())
+    }
+
+    fn key_rows(&self, keys: &[KeyRef<'_>]) -> Result<Vec<Range<u32>>> {
+        self.stored.key_rows(keys)
+    }
+
+    fn row_times(&self, rows: &[Range<u32>], _: WantedTimes<'_>) -> Result<RowTimes> {
+        let times = match self.stored_rows(rows.iter().flat_map(Range::clone)) {
+            None => self.stored.row_times(rows, WantedTimes::All)?,
+            Some((stored, positions)) => {
+                let adjacent = stored.chunk_by(|row, next| row + 1 == *next);
+                let ranges: Vec<Range<u32>> =
+                    adjacent.filter_map(|rows| Some(*rows.first()?..*rows.last()? + 1)).collect();
+                select(&self.stored.row_times(&ranges, WantedTimes::All)?, &positions)
+            }
+        };
+        Ok(self.commits.in_times(times))
+    }
+
+    fn event_times(&self) -> Option<TimeRange> {
+        self.stored.event_times()
+    }
+
+    fn columns(&self) -> Vec<FieldRef> {
+        self.stored.columns()
+    }
+
+    fn row_bytes(&self, schema: &SchemaRef) -> usize {
+        self.stored.row_bytes(schema)
+    }
+
+    fn gather(&self, rows: &[u32], schema: &SchemaRef) -> Result<RecordBatch> {
+        match self.stored_rows(rows.iter().copied()).filter(|_| !schema.fields().is_empty()) {
+            None => self.stored.gather(rows, schema),
+            Some((stored, positions)) => {
+                let positions = UInt32Array::from_iter_values(positions.into_iter().map(|row| row as u32));
+                Ok(take_record_batch(&self.stored.gather(&stored, schema)?, &positions)?)
+            }
+        }
+    }
+}
+
+/// The times of some entries, in their order.
+fn select(times: &RowTimes, entries: &[usize]) -> RowTimes {
+    let values = |all: &ScalarBuffer<i64>| -> ScalarBuffer<i64> {
+        entries.iter().map(|entry| *all.get(*entry).expect("invariant: these entries were read")).collect()
+    };
+    let bits =
+        |all: &BooleanBuffer| -> BooleanBuffer { entries.iter().map(|entry| all.value(*entry)).collect() };
+    RowTimes {
+        event: values(&times.event),
+        created: times.created.as_ref().map(|created| CreatedTimes {
+            values: values(&created.values),
+            nulls: created.nulls.as_ref().map(|nulls| NullBuffer::new(bits(nulls.inner()))),
+        }),
+        commit: match &times.commit {
+            CommitTimes::Constant(time) => CommitTimes::Constant(*time),
+            CommitTimes::Column(column) => CommitTimes::Column(values(column)),
+        },
+        ordinal: times.ordinal.as_ref().map(values),
+        deleted: times.deleted.as_ref().map(bits),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use arrow::{
+        array::{ArrayRef, AsArray},
+        datatypes::{DataType, Field, Schema, UInt32Type},
+    };
+    use lineate_types::Bucket;
+
+    use super::*;
+
+    /// A run whose only column has the numbers of its rows.
+    struct NumberedRows(Arc<RunKeys>);
+
+    impl RowSource for NumberedRows {
+        fn keys(&self) -> Result<Arc<RunKeys>> {
+            Ok(self.0.clone())
+        }
+
+        fn columns(&self) -> Vec<FieldRef> {
+            vec![Arc::new(Field::new("row", DataType::UInt32, false))]
+        }
+
+        fn row_bytes(&self, _: &SchemaRef) -> usize {
+            4
+        }
+
+        fn gather(&self, rows: &[u32], schema: &SchemaRef) -> Result<RecordBatch> {
+            assert!(rows.is_sorted());
+            let column: ArrayRef = Arc::new(UInt32Array::from(rows.to_vec()));
+            Ok(RecordBatch::try_new(schema.clone(), vec![column])?)
+        }
+    }
+
+    #[test]
+    fn tied_rows_of_a_compacted_run_change_places() -> Result<()> {
+        let key = KeyRef { bucket: Bucket(0), bytes: b"a" };
+        let mut keys = KeyTable::with_capacity(1);
+        keys.push(key)?;
+        let times = RowTimes {
+            event: vec![5_i64; 4].into(),
+            created: None,
+            commit: CommitTimes::Column(vec![10_i64, 20, 30, 30].into()),
+            ordinal: Some(vec![7_i64, 8, 0, 1].into()),
+            deleted: None,
+        };
+        let stored: Arc<dyn RowSource> =
+            Arc::new(NumberedRows(Arc::new(RunKeys::new(keys, vec![0, 4], times)?)));
+        let run = SwappedCommits(TimestampUs(10), TimestampUs(30)).in_runs(vec![stored]).remove(0);
+
+        let read = run.keys_for(&[key], WantedTimes::All)?;
+        assert_eq!(read.times().commit, CommitTimes::Column(vec![10_i64, 10, 20, 30].into()));
+        assert_eq!(&run.row_times(&[0..1, 1..4], WantedTimes::All)?, read.times());
+        let rows = run.gather(&[0, 1, 1, 2, 3], &Arc::new(Schema::new(run.columns())))?;
+        assert_eq!(rows.column(0).as_primitive::<UInt32Type>().values().to_vec(), [2, 3, 3, 1, 0]);
+        Ok(())
+    }
+}
