@@ -1072,6 +1072,17 @@ class Store:
         check_texts(node=node)
         return explanations.recall(self._client, node, to_us(since))
 
+    def changed_predictions(
+        self, node: str | Load, *, since: TimeLike | None = None, on_progress: Progress | None = None
+    ) -> explanations.ChangedPredictions:
+        """The logged predictions whose features would have been different without a load, with the corrected values.
+
+        If the load was replaced, its replacement counts as if it had come in its place.
+        """
+        node = node.node if isinstance(node, Load) else node
+        check_texts(node=node)
+        return explanations.changed(self._client, node, to_us(since), on_progress)
+
     def verify(
         self, node: Thing | None = None, *, head: str | None = None, on_progress: Progress | None = None
     ) -> VerifyReport:

@@ -84,7 +84,7 @@ pub use write::{
 #[doc(hidden)]
 pub use {
     work::slots::{Slot, Slots},
-    write::LATER_ROW,
+    write::{FileWithdrawalRequest, LATER_ROW, WithdrawnFile},
 };
 
 /// Expressions of on-demand features. `lineate-query` compiles them, and the program passes the compiler to the node.

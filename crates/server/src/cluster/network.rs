@@ -565,11 +565,13 @@ async fn find_uses(network: &Network, of: PeerId, blobs: &[Hash]) -> std::result
 
 async fn note_backup(network: &Network, to: PeerId, step: BackupStep) -> std::result::Result<(), Status> {
     let (mut client, envelope) = network.shared.reach(to)?;
-    let end_index = match step {
-        BackupStep::Begun => None,
-        BackupStep::Finished { end } => Some(end),
+    let request = match step {
+        BackupStep::Begun => NoteBackupRequest::default(),
+        BackupStep::Finished { end, previous_end, as_of_us } => {
+            NoteBackupRequest { end_index: Some(end), previous_end_index: previous_end, as_of_us }
+        }
     };
-    client.note_backup(addressed(&envelope, NoteBackupRequest { end_index })).await.map(drop)
+    client.note_backup(addressed(&envelope, request)).await.map(drop)
 }
 
 async fn record_reads(network: &Network, leader: PeerId, rows: Bytes) -> std::result::Result<(), Status> {

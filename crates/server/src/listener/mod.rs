@@ -293,7 +293,7 @@ impl Connections {
             .map_err(|_| io::Error::new(io::ErrorKind::ConnectionRefused, "too many connections"))?;
         let served = self.served.clone();
         self.tracker.spawn(async move {
-            serve(stream, Origin { is_local: true, names: None }, served).await;
+            serve(stream, Origin { is_local: true, ..Origin::default() }, served).await;
             drop(permit);
         });
         Ok(())
@@ -363,7 +363,7 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, ori
     let builder = builder(streams, unread, executor.clone());
     let requests = Requests {
         router,
-        lookups: lookups.map(|lookups| (lookups.queue(), Arc::new(lookups))),
+        lookups: lookups.map(|lookups| (lookups.queue(), Arc::new(lookups.with_address(origin.address)))),
         executor,
         activity: activity.clone(),
         sender: origin.sender(),

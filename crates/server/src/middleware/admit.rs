@@ -8,10 +8,10 @@ use axum::{
     },
     response::{IntoResponse, Redirect, Response},
 };
-use lineate_service::{App, Error, Result, http::HttpError, routes};
+use lineate_service::{App, Error, Result, access::log_refused_token, http::HttpError, routes};
 
 use super::activity::Activity;
-use crate::transport::origin::sender_of;
+use crate::transport::origin::{address_of, sender_of};
 
 /// With this query, a browser is asked for a token instead of being sent to a provider, which may be down. It belongs on the home page,
 /// because a browser sends a password unasked only to the pages below the one that asked for it.
@@ -24,7 +24,9 @@ pub(crate) const WITH_TOKEN: &str = "with=token";
 pub(crate) async fn admit(app: &App, request: &mut Request, is_grpc: bool) -> Result<()> {
     let (route, sender) = (routes::of(request.uri().path(), is_grpc), sender_of(request));
     let headers = request.headers();
-    if let Some(admitted) = app.admit_route(route, headers, sender).await? {
+    let address = address_of(request);
+    let outcome = app.admit_route(route, headers, sender).await;
+    if let Some(admitted) = outcome.inspect_err(|refusal| log_refused_token(address, headers, refusal))? {
         let stale_lookups = request.extensions().get::<Activity>().map(Activity::stale_lookups);
         request.extensions_mut().insert(admitted.with_stale_lookups(stale_lookups));
     }

@@ -1,11 +1,11 @@
 //! Answers lookups over gRPC. They do not pass through the router, whose layers take as long as the lookup itself.
 
-use std::{pin::pin, sync::Arc};
+use std::{net::IpAddr, pin::pin, sync::Arc};
 
 use axum::{extract::Request, http, response::Response};
 use lineate_service::{
     App,
-    access::Sender,
+    access::{Sender, log_refused_token},
     http::{is_grpc, refuse},
     lookup, methods,
 };
@@ -27,11 +27,17 @@ pub(crate) struct Lookups {
     app: App,
     gate: Gate,
     all: Arc<AllLookups>,
+    address: Option<IpAddr>,
 }
 
 impl Lookups {
     pub(crate) fn new(app: App, gate: Gate) -> Self {
-        Self { app, gate, all: AllLookups::new() }
+        Self { app, gate, all: AllLookups::new(), address: None }
+    }
+
+    /// For one client, whose address is logged if its token is refused.
+    pub(crate) fn with_address(self, address: Option<IpAddr>) -> Self {
+        Self { address, ..self }
     }
 
     /// The queue of a new connection.
@@ -79,7 +85,10 @@ impl Lookups {
         let headers = request.headers();
         match self.app.admit_lookup(headers, sender).await {
             Ok(app) => grpc::look_up(app.with_stale_lookups(Some(activity.stale_lookups())), request).await,
-            Err(refusal) => refuse(true, &refusal),
+            Err(refusal) => {
+                log_refused_token(self.address, request.headers(), &refusal);
+                refuse(true, &refusal)
+            }
         }
     }
 }

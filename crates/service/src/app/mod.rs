@@ -22,7 +22,7 @@ use std::{
 };
 
 use lineate_evidence::Signer;
-use lineate_node::{Node, Slots, api::NodeStatus, sql::SqlPlugin};
+use lineate_node::{MemoryLimit, Node, Slots, api::NodeStatus, sql::SqlPlugin};
 use lineate_signin::Providers;
 use lineate_sources::Sources;
 use lineate_state::catalog::Catalog;
@@ -154,7 +154,7 @@ impl App {
         sql: Option<SqlPlugin>,
     ) -> Self {
         let started = node.time().now();
-        let heavy = Slots::new(limits::HEAVY_REQUESTS);
+        let heavy = Slots::new(MemoryLimit::get().heavy_requests());
         let metrics = Arc::new(Metrics::new());
         let reading = Slots::new(limits::DATASET_STREAMS);
         let stop = CancellationToken::new();

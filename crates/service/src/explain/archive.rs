@@ -35,8 +35,21 @@ const WITHDRAWALS: usize = 1_000;
 /// Those of [`super::of_request`], the caller is no auditor of the project, the model does not exist, a node runs an earlier release, or
 /// there are too many heavy requests.
 pub async fn archive(app: &App, request: &ExplainRequest) -> Result<Events<EvidencePart>> {
-    app.require_audit(&super::project_of(app, request)?)?;
-    let mut explanation = super::of_request(app, request).await?;
+    archive_of_row(app, request, None).await
+}
+
+/// Like [`archive`], optionally for one of several rows with the id.
+pub(crate) async fn archive_of_row(
+    app: &App,
+    request: &ExplainRequest,
+    row: Option<&crate::predictions::RowPosition>,
+) -> Result<Events<EvidencePart>> {
+    let project = super::project_of(app, request)?;
+    app.require_audit(&project)?;
+    let mut explanation = match row {
+        Some(_) => super::prediction_at(app, &project, &request.prediction_id, "", row).await?,
+        None => super::of_request(app, request).await?,
+    };
     // With a key from a feature, it can be the value of another person, which the model never got.
     explanation.features.iter_mut().for_each(|feature| feature.repeated = None);
     let wanted = app.own_node(&parse::node(&format!("model:{}", explanation.model))?)?;

@@ -36,7 +36,7 @@ pub(crate) use archive::archive_of_row;
 pub use document::{ExplainedFeature, Explanation, Origins};
 use logged::{LoggedService, cell, text};
 use origins::OriginSearch;
-pub use recall::recall_predictions;
+pub use recall::{changed_predictions, recall_predictions};
 
 /// The entries of each list of origins in all features together, roughly. With it, an explanation fits into a message.
 const LISTED_ORIGINS: usize = 10_000;

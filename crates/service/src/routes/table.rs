@@ -70,6 +70,7 @@ pub static METHODS: &[Route] = &[
     route("/lineate.v1.Erasures/Schedule", OPERATE, Leader),
     route("/lineate.v1.Erasures/Sweep", OPERATE, Leader),
     route("/lineate.v1.Explanations/Archive", AUDIT, Leader).reads(Download),
+    route("/lineate.v1.Explanations/ChangedPredictions", READ, Leader).reads(Query),
     route("/lineate.v1.Explanations/Explain", READ, Leader).reads(Lookup),
     route("/lineate.v1.Explanations/RecallPredictions", READ, Leader).reads(Query),
     route("/lineate.v1.Governance/Govern", OPERATE_STORE, Leader),

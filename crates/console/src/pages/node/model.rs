@@ -75,7 +75,13 @@ pub(super) fn page(visit: &Visit, subject: &Subject, detail: &Detail, watched: &
         .side(Section::new("Training", facts(&model, detail)))
         .side(detail.approvals(writes))
         .side(aliases(subject, detail, writes))
-        .side(prediction_form(visit, subject).map(|form| Section::new("What did it get?", form)))
+        .side(prediction_form(visit, subject).map(|form| {
+            let list = links::predictions(
+                subject.project.as_str(),
+                &format!("{}@v{}", subject.name, subject.version),
+            );
+            Section::new("What did it get?", form).beside(Cell::link("List its predictions", list))
+        }))
         .side(detail.verification(
             "Repeats the joins of its training sets, and hashes every record and file behind it.",
         ))

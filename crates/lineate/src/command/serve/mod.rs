@@ -41,7 +41,7 @@ Options override the environment, which overrides the file, which overrides the 
   insecure            --insecure   LINEATE_INSECURE      false
   allowed_hosts       --allowed-host (LINEATE_ALLOWED_HOSTS), besides localhost and IP addresses
   tls:                certificate --tls-cert, key --tls-key, authority --tls-ca
-  cache_bytes                      LINEATE_CACHE_BYTES   256MiB
+  cache_bytes                      LINEATE_CACHE_BYTES   1/4 of a memory limit, or 256MiB
   log_bytes                        LINEATE_LOG_BYTES     256MiB
   keep_for_backups                 LINEATE_KEEP_FOR_BACKUPS  1d
   training_set_retention           LINEATE_TRAINING_SET_RETENTION

@@ -516,7 +516,7 @@ mod tests {
         assert_eq!(named.serve.listen, default.serve.listen);
         assert_eq!((named.serve.resp, default.serve.resp), (None, None));
         assert_eq!(named.serve.insecure, default.serve.insecure);
-        assert_eq!(named.serve.cache_bytes, Some(limits::CACHE_BYTES));
+        assert_eq!(named.serve.cache_bytes, default.serve.cache_bytes);
         assert_eq!(named.serve.log_bytes, Some(limits::LOG_BYTES));
         assert_eq!(named.telemetry, default.telemetry);
     }

@@ -77,6 +77,7 @@ const ABOUT_SHOP: &[(&str, &[&str], Option<u8>)] = &[
     ("Erasures/Schedule", &["\x0a\x09shop/none"], None),
     ("Erasures/Sweep", &["\x0a\x09shop/none"], None),
     ("Explanations/Archive", &["none", "shop"], None),
+    ("Explanations/ChangedPredictions", &["load:shop/l999"], None),
     ("Explanations/Explain", &["none", "shop"], None),
     ("Explanations/RecallPredictions", &["load:shop/l999"], None),
     ("Ledger/Collect", &["model:shop/none"], None),
