@@ -21,7 +21,7 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Locator, Page, expect
 from program import Lineate, serving
 from shop import HOSTILE, Answer, ask
-from test_console import both_ways, card, row
+from test_console import both_ways, card, row, settled
 
 browser, visit = test_console.browser, test_console.visit
 Visit = Callable[..., Page]
@@ -153,6 +153,46 @@ def test_row_is_explained_however_often_its_id_was_logged(world: SimpleNamespace
     assert post(world, "/explain", "lee", project="lab", prediction="often", row="1.0.none").status == 404
 
 
+def test_archive_counts_only_the_rows_after_the_chosen_one(visit: Visit) -> None:
+    chosen = row(card(visit("predictions?project=lab", "lee"), LIST), "114.5")
+    with zipfile.ZipFile(download(chosen.get_by_role("button", name="Archive"), "decision.zip")) as archive:
+        assert json.loads(archive.read("explanation.json"))["later_rows"] == 5
+
+
+def test_list_of_a_person_counts_predictions_without_keys_and_drops_erased_ones(tmp_path: Path) -> None:
+    applications = """\
+project: credit
+entities: [{name: application, keys: [{name: number, type: int64}]}]
+views: [{name: forms, entity: application, event_time: at, features: [{name: amount, type: int64}]}]
+services: [{name: screening, features: [forms.amount]}]
+"""
+    with serving(tmp_path) as server, lineate.connect(server.address) as store:
+        for definitions in (DEFINITIONS % "credit", applications):
+            server.client.json("apply", "-", stdin=definitions)
+        for model, service, key in [("risk", "scoring", {"id": "ada"}), ("screen", "screening", {"number": 1})]:
+            store.register_model(model)
+            log = store.log_predictions(f"{model}@v1")
+            log.add(store.get(service, key), 0.5, ids=[f"zq-{model}"])
+            log.close()
+
+        def listed(model: str) -> str:
+            form = f"project=credit&entity=credit/customer&key=ada&model={model}"
+            return ask(server.address, "/predictions", form.encode()).text
+
+        assert "Not searched: 1 prediction without a key of credit/customer" in listed("")
+        assert "zq-risk" in listed("risk")
+        assert "Not searched" not in listed("risk")
+        server.client.json("erase", "--entity", "customer=ada", "--order", "request 1", "--yes")
+        assert "No logged prediction matches" in listed("risk")
+
+
+def test_reads_are_a_click_away_without_a_script(visit: Visit, world: SimpleNamespace) -> None:
+    assert post(world, "/predictions", "ann", project="credit").status == 200
+    page = visit("audit", "eve", False)
+    page.get_by_role("link", name="Show the newest reads").click()
+    expect(card(page, "Reads")).to_contain_text("risk_predictions")
+
+
 def test_odd_ids_and_keys_stay_text(visit: Visit) -> None:
     page = visit(caller="eve")
     only = row(of_customer(page, ODD_KEY), "")
@@ -198,6 +238,7 @@ def test_auditor_has_one_page(visit: Visit, world: SimpleNamespace) -> None:
 def test_roles_decide(world: SimpleNamespace) -> None:
     for caller in ("ann", "lee"):
         assert ask(world.address, "/audit?project=credit", token=world.tokens[caller]).status == 403
+        assert ask(world.address, "/audit?project=credit&part=1", token=world.tokens[caller]).status == 403
         assert post(world, "/archive", caller, project="credit", prediction="again").status == 403
         assert post(world, "/report", caller, entity="credit/customer", key="ada").status == 403
     assert post(world, "/predictions", "lee", project="credit").status == 403
@@ -223,7 +264,7 @@ def test_mistake_is_never_an_empty_list(world: SimpleNamespace) -> None:
 @pytest.mark.parametrize("width", [1360, 375])
 def test_pages_are_accessible_and_fit(visit: Visit, width: int) -> None:
     for path in ("predictions", "predictions?project=credit", "audit"):
-        page = visit(path, viewport={"width": width, "height": 900})
+        page = settled(visit(path, viewport={"width": width, "height": 900}))
         found = Axe().run(page)
         assert found.violations_count == 0, found.generate_report()
         assert page.evaluate("document.documentElement.scrollWidth") <= width, path

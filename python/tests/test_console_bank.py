@@ -46,6 +46,10 @@ PAGES = [
     MODEL,
     "lineage?name=model:risk@production",
     "operations",
+    "predictions",
+    "predictions?project=credit",
+    "explain?project=credit&prediction=application-2",
+    "audit",
 ]
 # The tables and boxes that reach beyond what their card shows without scrolling.
 CUT_OFF = """() => [...document.querySelectorAll(".card table, .graph .box")].flatMap((part) => {

@@ -105,6 +105,33 @@ def test_it_has_the_records_of_its_values_and_no_others(files: Files) -> None:
     assert json.loads(files["explanation.json"])["lacks_records"] is False
 
 
+@pytest.mark.long
+def test_it_says_that_it_lacks_the_records_of_rows_that_are_gone(tmp_path: Path) -> None:
+    definitions = """\
+project: credit
+entities: [{name: card, keys: [{name: card, type: int64}]}, {name: shop, keys: [{name: shop, type: int64}]}]
+views:
+  - {name: pay, entity: card, event_time: at, identity: row, features: [{name: shop, type: int64}]}
+  - {name: by_shop, entity: shop, events: pay, aggregates: [{name: last, max: shop, over: [all]}]}
+services: [{name: scoring, features: [by_shop.last_all]}]
+"""
+    with serving(tmp_path) as server, lineate.connect(server.address) as store:
+        client = server.client
+        client.json("apply", "-", stdin=definitions)
+        client.write("pay.csv", "card,at,shop\n1,2024-01-01T00:00:00Z,7\n")
+        client.json("ingest", "pay", "pay.csv")
+        store.register_model("risk")
+        log = store.log_predictions("risk@v1")
+        log.add(store.get("scoring", {"shop": 7}), 0.875, ids=["p1"])
+        log.close()
+        client.json("erase", "--entity", "card=1", "--order", "request 1", "--yes")
+        client.json("explain", "p1", "--output", "decision.zip")
+    with zipfile.ZipFile(tmp_path / "decision.zip") as archive:
+        files = {name: archive.read(name) for name in archive.namelist()}
+    assert "may lack records" in verified(files, tmp_path).stdout
+    assert "may lack records" in answers(shown(files, tmp_path))["Which decision?"]
+
+
 def test_the_script_names_the_withdrawn_values(files: Files, tmp_path: Path) -> None:
     ended = verified(files, tmp_path)
     assert ended.returncode == 0, ended.stderr

@@ -55,6 +55,8 @@ pub struct LoggedRows {
     pub rows: Vec<LoggedRow>,
     /// How many are missing before the last one.
     pub left_out: u64,
+    /// How many of those are older than a row that was chosen by its position.
+    older: u64,
 }
 
 /// A row that has the id of a prediction.
@@ -79,7 +81,7 @@ pub struct LoggedRow {
 impl LoggedRows {
     /// How many rows and tombstones were written after the one that counts.
     pub fn later_rows(&self) -> u64 {
-        self.rows.iter().skip_while(|row| !row.counts).skip(1).count() as u64 + self.left_out
+        self.rows.iter().skip_while(|row| !row.counts).skip(1).count() as u64 + self.left_out - self.older
     }
 }
 
@@ -149,12 +151,13 @@ pub(crate) async fn rows_in(
 ) -> Result<Option<(CommittedRow, LoggedRows)>> {
     let key = [id.to_owned()];
     let kept = wanted.map(|at| (at.committed, at.ordinal));
-    let (mut committed, mut left_out) = key_rows::as_committed(app, log, &key, kept).await?;
+    let (mut committed, mut left_out, mut older) = key_rows::as_committed(app, log, &key, kept).await?;
     let mut rows: Vec<LoggedRow> = committed.iter().map(|row| logged_row(log, row)).collect();
     let mut exact = committed.iter().position(|row| is_at(wanted, log, row));
     let held = app.catalog().held_versions(log).pop().cloned();
     if let Some(held) = held {
-        let (held_rows, more) = key_rows::as_committed(app, &held, &key, kept).await?;
+        let (held_rows, more, older_held) = key_rows::as_committed(app, &held, &key, kept).await?;
+        older += older_held;
         for held_row in held_rows {
             let mut row = logged_row(&held, &held_row);
             row.values.remove(BROKEN_RULES);
@@ -186,7 +189,7 @@ pub(crate) async fn rows_in(
     row.counts = true;
     // Stable, so a row of the log stays before the held ones of its own batch.
     rows.sort_by_key(|row| row.written);
-    Ok(Some((chosen, LoggedRows { rows, left_out })))
+    Ok(Some((chosen, LoggedRows { rows, left_out, older })))
 }
 
 fn is_at(position: Option<&RowPosition>, view: &ViewDefinition, row: &CommittedRow) -> bool {

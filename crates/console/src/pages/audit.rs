@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::parts;
 use crate::{
     failure::{Failure, Result, blocking},
-    html::{Block, Cell, Form, Notice, Page, Section, Table, Tone, links, words},
+    html::{Block, Cell, Deferred, Form, Notice, Page, Section, Table, Tone, links, words},
     visit::{Reply, Visit},
 };
 
@@ -68,6 +68,9 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
     if !projects.contains(&project) {
         return Err(Failure::not_found(format!("project `{project}` does not exist")));
     }
+    if visit.wants_part() {
+        return Ok(Reply::Part(READS.blocks(app, &project).await));
+    }
     let choice = (projects.len() > 1).then(|| {
         let options = projects.iter().map(|name| (name, name));
         Section::new(
@@ -81,7 +84,13 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
     })
     .await?;
     let requests = REQUESTS.section(app, &project).await;
-    let reads = READS.section(app, &project).await;
+    // Finding the newest reads scans all of them, so the rest of the page does not wait for it.
+    let reads = if visit.field("reads").is_empty() {
+        let address = links::page("audit", &[("project", project.as_str()), ("reads", "1")]);
+        Section::new(READS.title, Deferred { address, text: "Show the newest reads" })
+    } else {
+        READS.section(app, &project).await
+    };
     let grants = GRANTS.section(app, &project).await;
     Ok(Reply::Page(
         page.about(Cell::from("Project").and(parts::project(project.as_str())))
@@ -155,9 +164,13 @@ fn report(app: &App, project: &Name) -> Result<Option<Section>> {
 }
 
 impl Excerpt {
-    /// The first rows, and a download of all. If they cannot be read, the section says why, and the rest of the page is still shown.
     async fn section(&self, app: &App, project: &Name) -> Section {
-        let Self { title, table, columns, order, nothing } = *self;
+        Section::of(self.title, self.blocks(app, project).await)
+    }
+
+    /// The first rows, and a download of all. If they cannot be read, the section says why, and the rest of the page is still shown.
+    async fn blocks(&self, app: &App, project: &Name) -> Vec<Block> {
+        let Self { table, columns, order, nothing, .. } = *self;
         // A name has no quotes. A role without a project applies in every project.
         let statement = format!(
             "SELECT {} FROM system.{table} WHERE project = '{project}' OR project IS NULL ORDER BY {order}",
@@ -167,18 +180,18 @@ impl Excerpt {
             Ok(rows) => rows,
             Err(failure) => {
                 let why = Cell::badge("cannot be shown", Tone::Bad).and(Cell::message(&failure.0.message));
-                return Section::new(title, Block::text(why));
+                return vec![Block::text(why)];
             }
         };
         let more = (rows.len() > SHOWN_ROWS)
-            .then(|| Cell::from(format!("the first {SHOWN_ROWS}; the download has all")));
+            .then(|| Cell::from(format!("The first {SHOWN_ROWS}; the download has all")));
         let download = Form::download("sql", "Download as CSV").hidden("project", project.as_str());
         let download = (!rows.is_empty()).then(|| Block::from(download.hidden("statement", &statement)));
         let labels: Vec<String> = columns.iter().copied().map(words::label).collect();
         let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
-        Section::new(title, Table::new(&labels).or(nothing).rows(rows.into_iter().take(SHOWN_ROWS)))
-            .beside(Cell::joined([more.into(), Cell::link("Open the query", links::sql(&statement))], " · "))
-            .and_all(download)
+        let shown = Table::new(&labels).or(nothing).rows(rows.into_iter().take(SHOWN_ROWS));
+        let query = Cell::joined([more.into(), Cell::link("Open the query", links::sql(&statement))], " · ");
+        [Block::from(shown), Block::text(query)].into_iter().chain(download).collect()
     }
 }
 

@@ -35,6 +35,13 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
                     "The log {log} was removed or replaced, so its predictions are not listed."
                 ))
             }))
+            .notices((found.without_key > 0).then(|| {
+                Notice::warning(format!(
+                    "Not searched: {} without a key of {}. Search for the key that was sent to the service.",
+                    words::counted(found.without_key, "prediction"),
+                    visit.field("entity")
+                ))
+            }))
             .wide(section(&visit, &project, &found))
             .wide(report(&visit, &project)),
         Err(failure) => page.failed(&failure),

@@ -78,12 +78,13 @@ pub(crate) async fn archive_of_row(
         .await
 }
 
-/// The ids of the loads, seals, files and withdrawals behind the values, by their sequence numbers. Also says whether some are left out,
-/// because they are too many or the caller cannot read their project. Blocks.
+/// The ids of the loads, seals, files and withdrawals behind the values, by their sequence numbers. Also says whether some may be
+/// missing, because they are too many, the caller cannot read their project, or the rows behind a value are not known. Blocks.
 fn records_behind(app: &App, explanation: &Explanation) -> (BTreeMap<u64, Hash>, bool) {
     let origins = explanation.features.iter().map(|one| &one.origins).fold(Origins::default(), Origins::and);
     let withdrawals = withdrawals_of(app, &origins);
     let mut is_cut = origins.left_out > 0 || origins.lacks_records || withdrawals.len() > WITHDRAWALS;
+    is_cut |= explanation.features.iter().any(|one| one.matches != Some(true) || !one.unknown.is_empty());
     let loads = origins.loads.keys().chain(origins.input_loads.keys()).chain(origins.possible_loads.keys());
     let id_at = |seq: &u64| app.node().meta().read().ledger().entry_at(*seq).map(|entry| entry.record);
     let mut left: BTreeSet<Hash> = loads.chain(&origins.records).filter_map(id_at).collect();

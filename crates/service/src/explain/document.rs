@@ -104,7 +104,7 @@ pub struct Origins {
     pub(super) doubts: BTreeSet<String>,
     /// The sequence numbers of the seals, files and other sources. Several of them can have one path.
     pub(super) records: BTreeSet<u64>,
-    /// Whether `records` was shortened.
+    /// Whether `records` or `withdrawn_rows` is incomplete.
     pub(super) lacks_records: bool,
     /// The titles of the withdrawn rows that have reached the loads, or may have.
     pub(super) withdrawn_rows: BTreeSet<String>,

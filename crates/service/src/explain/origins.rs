@@ -10,7 +10,7 @@ use lineate_ledger::{
     graph::Direction,
     record::{Kind, Role},
 };
-use lineate_node::impact::{self, Impact, Verdict, WithdrawalImpact};
+use lineate_node::impact::{self, Doubt, Impact, Verdict, WithdrawalImpact};
 use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition, Withdrawals};
 
 use super::Origins;
@@ -155,6 +155,7 @@ impl UsedRows {
         let mut verdict = Verdict::NotAffected;
         for input in self.loads.keys().flat_map(|load| withdrawals.behind(load)) {
             verdict = verdict.max(input.verdict);
+            origins.lacks_records |= input.verdict == Verdict::Possibly(Doubt::ManyWithdrawals);
             origins.withdrawn_rows.insert(input.title);
         }
         origins.withdrawal_times.clone_from(&self.withdrawal_times);
@@ -183,6 +184,7 @@ impl UsedRows {
         sources.retain(|one| {
             one.verdict == Verdict::Affected && (is_computed || !unused.contains(&one.node.id))
         });
+        origins.lacks_records |= sources.iter().any(|one| !app.may_see(&one.node));
         origins.left_out = sources.len().saturating_sub(NAMED_SOURCES);
         for (id, seq) in sources.into_iter().skip(origins.left_out).map(|one| (one.node.id, one.node.seq)) {
             // The files behind a query are among the others.

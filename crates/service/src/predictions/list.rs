@@ -52,6 +52,8 @@ pub struct PredictionPage {
     pub total: u64,
     /// How many the previous pages have.
     pub newer: u64,
+    /// How many predictions of the wanted models have no key of the wanted entity. They can still be about it.
+    pub without_key: u64,
     /// The logs that were removed or replaced.
     pub not_searched: Vec<String>,
 }
@@ -134,7 +136,7 @@ pub async fn page(app: &App, filter: PredictionFilter) -> Result<PredictionPage>
     let cancelled = app.stop().child_token();
     // Ends the search if the caller disconnects.
     let _guard = cancelled.clone().drop_guard();
-    let page = PredictionPage { predictions: Vec::new(), total: 0, newer: 0, not_searched };
+    let page = PredictionPage { predictions: Vec::new(), total: 0, newer: 0, without_key: 0, not_searched };
     let mut listing = Listing { app: app.clone(), filter, keys, cancelled, page };
     blocking(move || {
         let _permit = permit;
@@ -193,13 +195,15 @@ impl Listing {
         Ok(())
     }
 
-    /// For each row, whether it is a prediction of the wanted model and entity.
-    fn wanted(&self, log: &OpenLog, batch: &RecordBatch) -> lineate_node::Result<Vec<bool>> {
+    /// For each row, whether it is a prediction of the wanted model and entity. Counts those that have no key of the entity.
+    fn wanted(&mut self, log: &OpenLog, batch: &RecordBatch) -> lineate_node::Result<Vec<bool>> {
         let mut wanted = vec![self.keys.is_none(); batch.num_rows()];
+        let mut has_keys = wanted.clone();
         for ((project, entity), keys) in self.keys.iter().flatten() {
             for foreign in log.foreign_keys.iter().filter(|key| key.entity() == (project, entity)) {
                 foreign.visit(batch, |row, found| {
-                    if let Some(is_wanted) = wanted.get_mut(row) {
+                    if let Some((is_wanted, has_key)) = wanted.get_mut(row).zip(has_keys.get_mut(row)) {
+                        *has_key = true;
                         *is_wanted |= keys.iter().any(|key| key.as_bytes() == found);
                     }
                 })?;
@@ -212,8 +216,10 @@ impl Listing {
             let version = title.as_str().and_then(|title| title.rsplit('/').next()).unwrap_or_default();
             version == model || version.split('@').next() == Some(model)
         };
-        for (row, is_wanted) in wanted.iter_mut().enumerate() {
-            *is_wanted = *is_wanted && !deleted.value(row) && (model.is_empty() || is_of_model(row));
+        let counts = |row: usize| !deleted.value(row) && (model.is_empty() || is_of_model(row));
+        for (row, (is_wanted, has_key)) in wanted.iter_mut().zip(has_keys).enumerate() {
+            *is_wanted = *is_wanted && counts(row);
+            self.page.without_key += u64::from(!has_key && counts(row));
         }
         Ok(wanted)
     }

@@ -149,13 +149,14 @@ pub async fn read(
 }
 
 /// Reads the rows of a key in the order of their commits, with tombstones and withdrawn rows. Returns the first ones and the last one, and
-/// how many are between them. The row with the commit time and ordinal of `kept` is never left out.
+/// how many are between them. The row with the commit time and ordinal of `kept` is never left out. The last number counts
+/// the omitted rows that are older than it.
 pub(crate) async fn as_committed(
     app: &App,
     view: &ViewDefinition,
     key: &[String],
     kept: Option<(TimestampUs, i64)>,
-) -> Result<(Vec<CommittedRow>, u64)> {
+) -> Result<(Vec<CommittedRow>, u64, u64)> {
     app.check_project(&view.project)?;
     let permit = app.stream_permit()?;
     let up_to = lookup::time(app, None, Freshness::default()).await?.read_point();
@@ -166,7 +167,7 @@ pub(crate) async fn as_committed(
     let columns: Vec<usize> = (0..ranked_history_schema(view).fields().len()).collect();
     blocking(move || {
         let _permit = permit;
-        let (mut rows, mut left_out) = (BTreeMap::new(), 0);
+        let (mut rows, mut left_out, mut older) = (BTreeMap::new(), 0, 0);
         present.clone().without(Withdrawals::default()).read(
             0..limits::BUCKETS,
             &columns,
@@ -179,6 +180,7 @@ pub(crate) async fn as_committed(
                     if rows.len() > MOST_ROWS {
                         let dropped = rows.keys().rev().skip(1).copied().find(|at| Some(*at) != kept);
                         rows.remove(&dropped.expect("invariant: there are more than two rows"));
+                        older += u64::from(kept.is_some() && dropped < kept);
                         left_out += 1;
                     }
                 }
@@ -193,7 +195,7 @@ pub(crate) async fn as_committed(
             }
             Ok(())
         })?;
-        Ok((rows.into_values().collect(), left_out))
+        Ok((rows.into_values().collect(), left_out, older))
     })
     .await
 }

@@ -65,6 +65,7 @@ function showDecision(page, explanation) {
       ['aliases then', aliases.join(', ') || 'none'],
       ['approvals then', approvals.map(approval).join(', ') || 'none'],
       ['other scorings', others.length ? shortened(others, scoring) : undefined],
+      ['later rows with this id', Number(explanation.later_rows) ? explanation.later_rows : undefined],
       ['other models', explanation.other_models?.join(', ')],
       ['exported', page.signed(statement)],
     ]),
@@ -82,6 +83,9 @@ function warningsOf(explanation) {
   });
   if (explanation.model_warning) warnings.push(answer(explanation.model_warning, 'open'));
   if (explanation.log_withdrawn) warnings.push(answer('This prediction was withdrawn from its log', 'open'));
+  if (explanation.lacks_records !== false) {
+    warnings.push(answer('This archive may lack records of loads, files and withdrawals behind the values', 'open'));
+  }
   return warnings;
 }
 
@@ -109,7 +113,7 @@ function valuesOf(page, { features, records }) {
   return tableOf(['feature', 'value', 'state', 'from'], Object.entries(features).map(row));
 }
 
-function originsOf(page, { records, lacks_records: isCut }) {
+function originsOf(page, { records }) {
   const newest = (kinds) => records.filter(({ kind }) => kinds.includes(kind)).reverse();
   const withdrawal = (record) => element('p', [page.value(fieldsOf(record).about), ' has a ', page.saying(record)], { class: 'open' });
   const row = (record) => {
@@ -120,12 +124,10 @@ function originsOf(page, { records, lacks_records: isCut }) {
   const all = newest(['load', 'seal', 'source']);
   const table = all.length ? tableOf(['record', 'recorded', 'rows, or hash of the file'], all.slice(0, MOST_ROWS).map(row)) : undefined;
   const label = `${all.length > MOST_ROWS ? `the newest ${MOST_ROWS} of ` : ''}${counted(all.length, 'record')}`;
-  const lack = 'This archive may lack records of loads, files and withdrawals behind the values.';
   return [
     element('h2', 'Which loads, files and withdrawals?'),
     shortened(newest(['assertion']), withdrawal),
     all.length > MOST_LINES ? folded(label, table) : (table ?? quiet('The explanation lists no record of a load or file.')),
-    isCut === false ? undefined : element('p', lack, { class: 'open' }),
   ];
 }
 
