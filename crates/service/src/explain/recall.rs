@@ -409,7 +409,7 @@ impl Search<'_> {
             batch.push(scored);
             if batch_rows >= most_rows || bytes >= factor * BATCH_BYTES {
                 (batch_rows, bytes) = (0, 0);
-                failure = self.judge_batch(log, &std::mem::take(&mut batch)).err();
+                failure = self.judge_batch(log, std::mem::take(&mut batch)).err();
             }
             if failure.is_some() { Err(NodeError::Cancelled) } else { Ok(()) }
         });
@@ -417,12 +417,13 @@ impl Search<'_> {
             return Err(failure);
         }
         read?;
-        self.judge_batch(log, &batch)
+        self.judge_batch(log, batch)
     }
 
-    fn judge_batch(&mut self, log: &ViewDefinition, parts: &[RecordBatch]) -> Result<()> {
+    fn judge_batch(&mut self, log: &ViewDefinition, parts: Vec<RecordBatch>) -> Result<()> {
         let Some(first) = parts.first() else { return Ok(()) };
-        let rows = concat_batches(first.schema_ref(), parts).map_err(NodeError::from)?;
+        let rows = concat_batches(first.schema_ref(), &parts).map_err(NodeError::from)?;
+        drop(parts);
         let titles = texts_in(&rows, LogLayout::SERVICE).map_err(NodeError::from)?;
         let (since, mut of_services) = (self.reach.since(), BTreeMap::<&str, Vec<u32>>::new());
         for ((row, title), logged) in (0_u32..).zip(&titles).zip(times_in(&rows, COMMIT_TIME_COLUMN)) {
@@ -431,7 +432,11 @@ impl Search<'_> {
             }
         }
         for (title, some) in of_services {
-            let some = take_record_batch(&rows, &UInt32Array::from(some)).map_err(NodeError::from)?;
+            let some = if some.len() == rows.num_rows() {
+                rows.clone()
+            } else {
+                take_record_batch(&rows, &UInt32Array::from(some)).map_err(NodeError::from)?
+            };
             match LoggedService::of(&self.app, &self.catalog, log, title)? {
                 Ok(service) => self.judge_service(log, &service, some)?,
                 Err(why) => self.add_undecided(log, None, &some, &why)?,

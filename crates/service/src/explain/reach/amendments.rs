@@ -8,6 +8,7 @@ use std::{
 use lineate_node::impact::{self, Verdict};
 use lineate_proto::v1::RecallPredictionsRequest;
 use lineate_state::{
+    catalog::watches::holds_rows_of,
     command::WithdrawnRows,
     meta::{LoadState, Meta},
 };
@@ -23,7 +24,7 @@ pub(in crate::explain) struct Amendments {
     pub(in crate::explain) of_histories: BTreeMap<HistoryId, Amendment>,
     /// The histories with reached rows that no amendment covers.
     pub(in crate::explain) computed: BTreeSet<HistoryId>,
-    /// The times of day at which a history had a computed load that might have had rows for any key.
+    /// The times of day at which a history had computed rows, which might have been for any key.
     pub(in crate::explain) uncertain: BTreeMap<HistoryId, Range<TimestampUs>>,
     /// Why further predictions may have changed.
     pub(in crate::explain) incomplete: BTreeSet<String>,
@@ -95,8 +96,12 @@ impl Amendments {
                     .remove([(load.commit_time, load.commit_time)]);
             }
             self.note_earlier_copies(meta, &loads);
-            self.follow_replacements(meta, &loads, &replays, now);
+            // Held rows can be withdrawn alone, so each history has its own replacements.
+            for load in loads {
+                self.follow_replacements(meta, load, &replays, now);
+            }
         }
+        self.note_overruled_held_rows(meta, first);
         // A later replay has copies of the rows.
         for history in self.of_histories.keys() {
             let copies = replays.range(first..).filter_map(|at| meta.load_committed_at(*history, *at));
@@ -120,35 +125,73 @@ impl Amendments {
         }
     }
 
-    /// `loads` are those of one command. Puts their last replacement in their place, and leaves out those in between.
+    /// A release leaves out the held rows that a later write has corrected, and does not record which write that was. `first` is the
+    /// first commit time of the named rows.
+    fn note_overruled_held_rows(&mut self, meta: &Meta, first: TimestampUs) {
+        let replaced = self.outdated.iter().filter_map(|record| impact::load_of(meta, *record));
+        let last = replaced.map(|(_, load)| load.commit_time).max().unwrap_or(first);
+        for history in self.of_histories.keys() {
+            let end = meta.withdrawn(*history).at(last).unwrap_or(TimestampUs::MAX);
+            for (id, load) in meta.loads_after(*history, first).take_while(|(_, load)| load.commit_time < end)
+            {
+                let from = load.filled_from.and_then(|from| meta.catalog().view_by_id(from.view));
+                let Some(held) = from.filter(|view| holds_rows_of(view).is_some()) else { continue };
+                let tombstones = meta.load_committed_at(held.history, load.commit_time);
+                if tombstones.is_some_and(|(_, tombstones)| tombstones.rows > load.rows) {
+                    let release = impact::title_of_rows(meta, &WithdrawnRows::Load(id));
+                    self.incomplete.insert(format!(
+                        "without these rows, {release} may have released more held rows, which the corrected values lack"
+                    ));
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Notes a load whose replacement, committed `at` a time, has not written to its version of the view.
+    fn note_replacement_elsewhere(&mut self, meta: &Meta, load: &LoadState, at: TimestampUs) {
+        let catalog = meta.catalog();
+        let Some(view) = catalog.view_by_id(load.view).filter(|view| holds_rows_of(view).is_none()) else {
+            return;
+        };
+        let mut versions =
+            catalog.every_view().filter(|other| other.project == view.project && other.name == view.name);
+        if versions.any(|other| meta.load_committed_at(other.history, at).is_some()) {
+            self.incomplete
+                .insert(format!("the replacement was not written to {view}, whose corrected values lack it"));
+        }
+    }
+
+    /// Puts the last replacement of a load in its place, and leaves out those in between.
     fn follow_replacements(
         &mut self,
         meta: &Meta,
-        loads: &[&LoadState],
+        load: &LoadState,
         replays: &BTreeSet<TimestampUs>,
         now: TimestampUs,
     ) {
-        let Some(place) = loads.first().map(|load| load.commit_time) else { return };
-        let withdrawn_at = |load: &LoadState| {
-            meta.withdrawn(load.history).at(load.commit_time).filter(|at| *at <= now && !replays.contains(at))
-        };
-        let mut current = loads.to_vec();
+        let (history, place) = (load.history, load.commit_time);
+        let withdrawn = meta.withdrawn(history);
+        let mut current = load;
         // A replacement has the commit time of the withdrawal, which is later than that of the load. So this ends.
-        while let Some(at) = current.iter().copied().find_map(withdrawn_at) {
-            for load in current {
-                self.outdated.insert(load.record);
-                self.of_histories
-                    .entry(load.history)
-                    .or_default()
-                    .remove([(load.commit_time, load.commit_time)]);
-            }
-            current =
-                loads.iter().filter_map(|load| Some(meta.load_committed_at(load.history, at)?.1)).collect();
+        while let Some(at) =
+            withdrawn.at(current.commit_time).filter(|at| *at <= now && !replays.contains(at))
+        {
+            self.outdated.insert(current.record);
+            self.of_histories
+                .entry(history)
+                .or_default()
+                .remove([(current.commit_time, current.commit_time)]);
+            let Some((_, next)) = meta.load_committed_at(history, at) else {
+                self.note_replacement_elsewhere(meta, current, at);
+                return;
+            };
+            current = next;
         }
-        for load in current.into_iter().filter(|load| load.commit_time > place) {
-            self.of_histories.entry(load.history).or_default().replace(place, load.commit_time);
-            self.replacements.push((load.history, load.record));
-            self.outdated.extend(refreshes_that_missed(meta, load, place));
+        if current.commit_time > place {
+            self.of_histories.entry(history).or_default().replace(place, current.commit_time);
+            self.replacements.push((history, current.record));
+            self.outdated.extend(refreshes_that_missed(meta, current, place));
         }
     }
 
@@ -160,6 +203,10 @@ impl Amendments {
                 || rows.pushes.iter().any(|(commits, _)| !amendment.covers(*commits.start(), *commits.end()))
             {
                 self.computed.insert(*history);
+            }
+            // A run that has pushed rows might have pushed some for other keys.
+            if rows.pushes.iter().any(|(commits, _)| *commits.end() == TimestampUs::MAX) {
+                self.uncertain.insert(*history, rows.since..TimestampUs::MAX);
             }
             let withdrawn = meta.withdrawn(*history);
             for (_, load) in meta.loads_of(*history) {

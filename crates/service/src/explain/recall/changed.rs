@@ -15,7 +15,7 @@ use lineate_segment::schema::COMMIT_TIME_COLUMN;
 use lineate_training::{
     InputVerdict, LookupComparison, LookupMode, RepeatedLookups, RowLoss, differing_rows,
 };
-use lineate_types::{TimestampUs, ViewDefinition};
+use lineate_types::{MatchMode, TimestampUs, ViewDefinition};
 
 use super::{
     ComparedRows, DIFFERS, Search,
@@ -135,6 +135,7 @@ impl Comparer<'_, '_> {
     /// Marks the values that depend on computed or lost rows, and those that no lookup has returned.
     fn add_doubts(&self, batch: &ComparedRows<'_>, features: &mut [Corrected]) -> Result<()> {
         let verdicts = self.verdicts(batch, features)?;
+        let may_uncover = self.may_uncover_erased(batch, &verdicts)?;
         let logged = times_in(batch.rows, COMMIT_TIME_COLUMN);
         for Corrected { column, cells, .. } in features {
             let inputs = self.amended.inputs_of(*column);
@@ -162,8 +163,8 @@ impl Comparer<'_, '_> {
                     *cell = Cell::Same;
                     continue;
                 }
-                // Rows that were erased by another key only matter if the remaining ones give another value, or the load had some.
-                let all_losses_count = has_erased || differs || *cell != Cell::Same;
+                // Rows that were erased by another key only matter if the remaining ones give another value, or the load had or hid some.
+                let all_losses_count = has_erased || may_uncover[row] || differs || *cell != Cell::Same;
                 let doubt = doubtful.iter().find_map(|(input, verdicts, uncertain)| {
                     let InputVerdict { verdict, loss } = verdicts[row];
                     if verdict != Verdict::NotAffected
@@ -181,6 +182,25 @@ impl Comparer<'_, '_> {
             }
         }
         Ok(())
+    }
+
+    /// Whether each lookup has used reached rows, if these can have hidden a row that was erased by another key, or led away from its key.
+    fn may_uncover_erased(
+        &self,
+        batch: &ComparedRows<'_>,
+        verdicts: &BTreeMap<usize, Vec<InputVerdict>>,
+    ) -> Result<Vec<bool>> {
+        let can_hide = |input: usize| {
+            self.view(input).aggregates().is_none() || !self.amended.inputs()[input].key_sources.is_empty()
+        };
+        let is_erased = |verdict: &InputVerdict| verdict.loss == Some(RowLoss::OtherErasure);
+        let mut used = vec![false; batch.rows.num_rows()];
+        if verdicts.iter().any(|(input, of_input)| can_hide(*input) && of_input.iter().any(is_erased)) {
+            for (row, _) in self.search.dependent_as_compared(batch, TimestampUs::MIN)? {
+                used[row] = true;
+            }
+        }
+        Ok(used)
     }
 
     /// Whether each amended lookup uses computed rows, or misses lost ones. Inputs that have neither are left out, which saves a join.
@@ -223,34 +243,62 @@ impl Comparer<'_, '_> {
         past: &[PastLookup],
         features: &mut [Corrected],
     ) -> Result<()> {
-        let some: Vec<usize> = past.iter().map(|lookup| lookup.row).collect();
-        let rows = select(batch.rows, &some)?;
-        let lookups = self.service.lookups(&self.search.app, &rows)?;
-        for mode in [LookupMode::Default(logged), LookupMode::Known(logged), LookupMode::Event(logged)] {
-            if some.iter().all(|row| batch.comparisons[*row].mode == mode) {
-                continue;
-            }
-            let comparisons = self.repeated.compare_in(&lookups, mode)?;
-            let fits = |position: &usize| {
-                comparisons[*position].differing.len() <= batch.comparisons[some[*position]].differing.len()
-            };
-            if !(0..some.len()).any(|position| fits(&position)) {
-                continue;
-            }
+        let is_default =
+            |mode: MatchMode| self.service.plan.views.iter().all(|plan| plan.view.default_mode() == mode);
+        let mut modes = vec![LookupMode::Default(logged)];
+        modes.extend((!is_default(MatchMode::Known)).then_some(LookupMode::Known(logged)));
+        modes.extend((!is_default(MatchMode::Event)).then_some(LookupMode::Event(logged)));
+        for mode in modes {
+            // Whether the mode fits only matters where it would give other values, which is rare.
+            let rows =
+                past.iter().map(|lookup| lookup.row).filter(|row| batch.comparisons[*row].mode != mode);
+            let (exact, mut open): (Vec<usize>, Vec<usize>) =
+                rows.partition(|row| batch.comparisons[*row].differing.is_empty());
             let assumed =
-                ComparedRows { rows: &rows, lookups: &lookups, comparisons: &comparisons, ..*batch };
-            let mut others = self.corrected(&assumed)?;
-            self.add_doubts(&assumed, &mut others)?;
-            for (feature, other) in features.iter_mut().zip(others) {
-                let best = take(&feature.values, &indices(&some), None).map_err(NodeError::from)?;
-                let mut open = differing_rows(self.field(feature.column), &best, &other.values);
-                open.extend((0..some.len()).filter(|position| other.doubt(*position).is_some()));
-                for row in open.into_iter().filter(fits).map(|position| some[position]) {
+                vec![LookupComparison { mode, differing: Vec::new(), is_settled: true }; exact.len()];
+            open.extend(self.corrected_otherwise(batch, &exact, &assumed, features)?.into_iter().flatten());
+            open.sort_unstable();
+            open.dedup();
+
+            let lookups = self.service.lookups(&self.search.app, &select(batch.rows, &open)?)?;
+            let compared = open.into_iter().zip(self.repeated.compare_in(&lookups, mode)?);
+            let (fitting, comparisons): (Vec<usize>, Vec<LookupComparison>) = compared
+                .filter(|(row, other)| other.differing.len() <= batch.comparisons[*row].differing.len())
+                .unzip();
+            let of_features = self.corrected_otherwise(batch, &fitting, &comparisons, features)?;
+            for (feature, rows) in features.iter_mut().zip(of_features) {
+                for row in rows {
                     feature.cells[row] = Cell::Unknown(feature.doubt(row).unwrap_or(Doubt::OtherMode));
                 }
             }
         }
         Ok(())
+    }
+
+    /// For each feature, those of some rows whose corrected values would be different or unknown in the modes of `comparisons`.
+    fn corrected_otherwise(
+        &self,
+        batch: &ComparedRows<'_>,
+        some: &[usize],
+        comparisons: &[LookupComparison],
+        features: &[Corrected],
+    ) -> Result<Vec<Vec<usize>>> {
+        let mut of_features: Vec<Vec<usize>> = Vec::new();
+        if some.is_empty() {
+            return Ok(of_features);
+        }
+        let (rows, positions) = (select(batch.rows, some)?, indices(some));
+        let lookups = self.service.lookups(&self.search.app, &rows)?;
+        let assumed = ComparedRows { rows: &rows, lookups: &lookups, comparisons, ..*batch };
+        let mut others = self.corrected(&assumed)?;
+        self.add_doubts(&assumed, &mut others)?;
+        for (feature, other) in features.iter().zip(others) {
+            let best = take(&feature.values, &positions, None).map_err(NodeError::from)?;
+            let mut open = differing_rows(self.field(feature.column), &best, &other.values);
+            open.extend((0..some.len()).filter(|position| other.doubt(*position).is_some()));
+            of_features.push(open.into_iter().map(|position| some[position]).collect());
+        }
+        Ok(of_features)
     }
 
     fn entries(&self, batch: &ComparedRows<'_>, features: &[Corrected]) -> Result<(RecordBatch, Entries)> {
@@ -328,5 +376,8 @@ fn indices(rows: &[usize]) -> UInt32Array {
 }
 
 fn select(rows: &RecordBatch, some: &[usize]) -> Result<RecordBatch> {
+    if some.iter().copied().eq(0..rows.num_rows()) {
+        return Ok(rows.clone());
+    }
     Ok(take_record_batch(rows, &indices(some)).map_err(NodeError::from)?)
 }

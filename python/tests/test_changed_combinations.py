@@ -1,0 +1,241 @@
+"""`recall --predictions --changed` together with other features of the store."""
+
+import subprocess
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import lineate
+import pytest
+from followed import Followed, store_with
+from program import DEADLINE_S, binary
+
+pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+
+NOW = datetime.now(UTC)
+DEFINITIONS = """\
+project: shop
+entities:
+  - {name: thing, keys: [{name: id, type: int64}]}
+  - {name: place, keys: [{name: place, type: int64}]}
+views:
+  - {name: places, entity: place, event_time: at, features: [{name: stars, type: int64}]}
+  - {name: visits, entity: thing, event_time: at, identity: [], features: [{name: place, type: int64}]}
+  - {name: trips, entity: thing, events: visits, aggregates: [{name: last, last_k: place, k: 2, over: [30d]}]}
+  - {name: guests, entity: place, events: visits, aggregates: [{name: total, sum: place, over: [30d]}]}
+services:
+  - name: chained
+    features:
+      - visits.place
+      - {view: trips, hidden: true}
+      - {view: places, as: here, keys: {place: visits.place}}
+      - {view: places, as: seen, keys: {place: trips.last_30d}, pool: avg}
+  - {name: crowds, features: [guests.total_30d]}
+  - {name: visits, features: [visits.place]}
+"""
+HOLD = "rules: [{name: small, check: n < %d, else: hold}]"
+
+
+@dataclass
+class Shop:
+    store: lineate.Store
+    lake: Path
+
+    def define(self, more: str = "", feature: str = "name: n, type: int64") -> None:
+        view = f"{{name: v, entity: thing, event_time: at, features: [{{{feature}}}], {more}}}"
+        service = "{name: v, features: [{view: v}]}"
+        self.store.apply(f"project: shop\nviews: [{view}]\nservices: [{service}]", quiet=True, yes=True)
+
+    def load(self, view: str, days: int, values: dict[int, int], replace: str | None = None) -> str:
+        key, feature = {"places": ("place", "stars"), "visits": ("id", "place")}.get(view, ("id", "n"))
+        rows = [{key: one, "at": NOW - timedelta(days=days), feature: value} for one, value in values.items()]
+        return self.store.ingest(view, rows, replace=replace, yes=bool(replace)).node
+
+    def last_load(self, view: str) -> str:
+        rows = self.store.sql(f"SELECT max(load) AS last FROM system.loads WHERE view = '{view}'").to_arrow()
+        return f"load:l{rows['last'][0]}"
+
+    def score(self, prefix: str, service: str = "v", key: str = "id", **options: Any) -> None:
+        log = self.store.log_predictions("risk@v1")
+        log.add(self.store.get(service, {key: [1, 2]}, **options), [0.5] * 2, ids=[f"{prefix}1", f"{prefix}2"])
+        log.close()
+
+    def changed(self, node: str, feature: str = "v__n", **options: Any) -> tuple[dict[str, Any], list[str]]:
+        """The corrected values of a feature by prediction, and the undecided predictions."""
+        found = self.store.changed_predictions(node, **options)
+        values = {row["prediction_id"]: row[feature] for row in found.corrected.to_pylist()}
+        return values, sorted(found.undecided["prediction_id"].to_pylist())
+
+    def run(self, *words: str) -> None:
+        subprocess.run([binary(), "--addr", self.store.address, *words], check=True, timeout=DEADLINE_S)
+
+    def follow(self, **files: str) -> Followed:
+        for name, row in files.items():
+            (self.lake / "v" / f"{name}.csv").write_text(f"at,id,n,k\n2024-01-01T00:00:00Z,{row},0\n")
+        view = Followed(self.store, "v", {"connection": "lake", "files": "v"}, {"n": "int64"}, created_time="known")
+        view.wait()
+        return view
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Iterator[Shop]:
+    lake = tmp_path / "lake"
+    (lake / "v").mkdir(parents=True)
+    with store_with(tmp_path / "store", {"name": "lake", "url": lake.as_uri()}) as store:
+        store.apply(DEFINITIONS, quiet=True)
+        store.register_model("risk")
+        yield Shop(store, lake)
+
+
+def test_corrected_keys_lead_to_other_rows_unless_these_are_erased(shop: Shop) -> None:
+    shop.load("places", 9, {1: 10, 2: 20, 3: 30})
+    shop.load("visits", 9, {1: 1, 2: 1})
+    bad = shop.load("visits", 2, {1: 1, 2: 3})
+    shop.score("a", "chained")
+    shop.load("visits", 2, {1: 1, 2: 2}, replace=bad)
+    assert shop.changed(bad, "here__stars") == ({"a2": 20}, [])
+    assert shop.changed(bad, "seen__stars") == ({"a2": 15}, [])
+    shop.run("erase", "--entity", "place=2", "--order", "ticket", "--yes")
+    values, undecided = shop.changed(bad, "here__stars")
+    assert not values and "a2" in undecided
+
+
+def test_windows_by_a_second_key_lose_and_gain_events(shop: Shop) -> None:
+    shop.load("visits", 9, {1: 1, 2: 2})
+    bad = shop.load("visits", 2, {1: 1})
+    shop.score("a", "crowds", "place")
+    shop.load("visits", 2, {1: 2}, replace=bad)
+    assert shop.changed(bad, "guests__total_30d") == ({"a1": 1, "a2": 4}, [])
+
+
+def test_a_load_that_hid_an_erased_row_is_not_cleared(shop: Shop) -> None:
+    shop.load("visits", 9, {1: 1, 2: 1})
+    shop.load("visits", 5, {1: 3})
+    bad = shop.load("visits", 2, {1: 1})
+    shop.score("a", "visits")
+    assert shop.changed(bad, "visits__place") == ({"a1": 3}, [])
+    shop.run("erase", "--entity", "place=3", "--order", "ticket", "--yes")
+    assert shop.changed(bad, "visits__place") == ({}, ["a1"])
+
+
+def test_a_right_value_that_a_retention_has_removed_is_undecided(shop: Shop) -> None:
+    shop.define()
+    shop.load("v", 90, {1: 10})
+    shop.load("v", 3, {2: 20})
+    bad = shop.load("v", 2, {1: 98, 2: 99})
+    shop.score("a")
+    shop.define("ttl: 30d, retention: 30d")
+    shop.store.retire("service:v@v1", yes=True)
+    deadline = time.monotonic() + DEADLINE_S
+    while shop.store.history("v").to_arrow().num_rows > 3:
+        assert time.monotonic() < deadline
+        time.sleep(0.1)
+    assert shop.changed(bad) == ({"a2": 20}, ["a1"])
+
+
+def test_discarded_held_rows_do_not_take_the_replacement_along(shop: Shop) -> None:
+    shop.define(HOLD % 100)
+    bad = shop.load("v", 2, {1: 10, 2: 99, 3: 300})
+    shop.score("a")
+    shop.load("v", 2, {1: 10, 2: 20, 3: 300}, replace=bad)
+    shop.store.withdraw(shop.last_load("v_held"), yes=True)
+    assert shop.changed(bad) == ({"a2": 20}, [])
+
+
+def test_a_load_that_kept_a_held_row_from_its_release_is_not_cleared(shop: Shop) -> None:
+    shop.define(HOLD % 100)
+    shop.load("v", 9, {1: 7})
+    shop.load("v", 2, {1: 700})
+    bad = shop.load("v", 2, {1: 7})
+    shop.define(HOLD % 1000)
+    shop.store.fill("v", from_view="v_held")
+    shop.score("a")
+    assert "may have released more" in str(shop.store.changed_predictions(bad).incomplete)
+
+
+def test_copies_in_a_later_version_are_undecided(shop: Shop) -> None:
+    shop.define()
+    bad = shop.load("v", 2, {1: 99})
+    shop.score("a")
+    shop.define(feature="name: n, type: float64")
+    shop.store.fill("v")
+    shop.score("b")
+    assert shop.changed(bad) == ({"a1": None}, ["b1"])
+    shop.load("v", 2, {1: 10, 2: 20}, replace=bad)
+    assert shop.changed(bad) == ({"a1": 10, "a2": 20}, ["b1", "b2"])
+
+
+def test_a_replacement_that_skips_the_served_version_is_named(shop: Shop) -> None:
+    shop.define()
+    bad = shop.load("v", 2, {3: 10})
+    shop.score("a")
+    shop.define(feature="name: n, type: float64")
+    shop.store.retire("service:v@v1", yes=True)
+    shop.load("v", 2, {1: 10}, replace=bad)
+    assert "was not written to v@v1" in str(shop.store.changed_predictions(bad).incomplete)
+
+
+def test_a_run_might_have_pushed_rows_for_other_keys(shop: Shop) -> None:
+    shop.define()
+    bad = shop.load("places", 2, {1: 99})
+    with shop.store.run("flag") as run:
+        run.inputs("view:places")
+        shop.store.push("v", [{"id": 1, "at": NOW, "n": 1}])
+        run.outputs("view:v")
+    shop.score("a")
+    assert shop.changed(bad) == ({}, ["a1", "a2"])
+
+
+def test_pushes_to_a_view_with_a_delay_are_left_out(shop: Shop) -> None:
+    shop.define("created_time: at + 1d")
+    shop.load("v", 2, {1: 10, 2: 20})
+    since = datetime.now(UTC)
+    shop.store.push("v", [{"id": 1, "at": NOW - timedelta(days=2), "n": 99}, {"id": 2, "at": NOW, "n": 99}])
+    shop.score("a")
+    assert shop.changed("view:v", since=since) == ({"a1": 10}, [])
+
+
+def test_modes_that_fit_and_disagree_leave_a_prediction_undecided(shop: Shop) -> None:
+    shop.define()
+    bad = shop.load("v", 2, {3: 10})
+    shop.score("a", at=NOW - timedelta(days=1), mode="event")
+    shop.load("v", 2, {1: 10}, replace=bad)
+    assert shop.changed(bad) == ({}, ["a1"])
+
+
+def test_a_governed_project_records_what_was_read(shop: Shop) -> None:
+    shop.define()
+    bad = shop.load("v", 2, {1: 99})
+    shop.score("a")
+    shop.run("access", "govern", "shop", "--keep", "400d")
+    shop.changed(bad)
+    reads = shop.store.sql("SELECT object FROM system.reads").to_arrow()["object"].to_pylist()
+    assert {"view:shop/v", "view:shop/risk_predictions"} <= {name.partition("@")[0] for name in reads}
+
+
+@pytest.mark.long
+def test_only_withdrawn_files_count(shop: Shop) -> None:
+    with shop.follow(a="1,10", bad="2,99", c="3,30"):
+        load = shop.last_load("v")
+        shop.score("a")
+        shop.store.withdraw(load, file="bad.csv", yes=True)
+        shop.score("b")
+        assert shop.changed(load) == ({"a2": None}, [])
+        assert shop.store.changed_predictions(shop.last_load("v")).incomplete
+        shop.store.withdraw(load, file="a.csv", yes=True)
+        assert shop.changed(load) == ({"a1": None, "a2": None, "b1": None}, [])
+
+
+@pytest.mark.long
+def test_lookups_after_a_replay_are_undecided(shop: Shop) -> None:
+    with shop.follow(bad="2,99") as view:
+        bad = shop.last_load("v")
+        shop.score("a")
+        view.define({"n": "int64", "k": "int64"})
+        shop.store.replay_source("v", yes=True)
+        shop.score("b")
+        values, undecided = shop.changed(bad)
+        assert values == {"a2": None} and "b2" in undecided
