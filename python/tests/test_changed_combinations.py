@@ -26,7 +26,9 @@ views:
   - {name: visits, entity: thing, event_time: at, identity: [], features: [{name: place, type: int64}]}
   - {name: trips, entity: thing, events: visits, aggregates: [{name: last, last_k: place, k: 2, over: [30d]}]}
   - {name: guests, entity: place, events: visits, aggregates: [{name: total, sum: place, over: [30d]}]}
+  - {name: latest, entity: thing, events: visits, aggregates: [{name: place, last_k: place, k: 1, over: [30d]}]}
 services:
+  - {name: latest, features: [latest.place_30d]}
   - name: chained
     features:
       - visits.place
@@ -111,14 +113,15 @@ def test_windows_by_a_second_key_lose_and_gain_events(shop: Shop) -> None:
     assert shop.changed(bad, "guests__total_30d") == ({"a1": 1, "a2": 4}, [])
 
 
-def test_a_load_that_hid_an_erased_row_is_not_cleared(shop: Shop) -> None:
+@pytest.mark.parametrize(("service", "feature", "right"), [("visits", "place", 3), ("latest", "place_30d", [3])])
+def test_a_load_that_hid_an_erased_row_is_not_cleared(shop: Shop, service, feature, right) -> None:
     shop.load("visits", 9, {1: 1, 2: 1})
     shop.load("visits", 5, {1: 3})
     bad = shop.load("visits", 2, {1: 1})
-    shop.score("a", "visits")
-    assert shop.changed(bad, "visits__place") == ({"a1": 3}, [])
+    shop.score("a", service)
+    assert shop.changed(bad, f"{service}__{feature}") == ({"a1": right}, [])
     shop.run("erase", "--entity", "place=3", "--order", "ticket", "--yes")
-    assert shop.changed(bad, "visits__place") == ({}, ["a1"])
+    assert shop.changed(bad, f"{service}__{feature}") == ({}, ["a1"])
 
 
 def test_a_right_value_that_a_retention_has_removed_is_undecided(shop: Shop) -> None:

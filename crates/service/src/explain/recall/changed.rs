@@ -185,17 +185,15 @@ impl Comparer<'_, '_> {
     }
 
     /// Whether each lookup has used reached rows, if these can have hidden a row that was erased by another key, or led away from its key.
+    /// Windows such as `max` and `last` hide events, too.
     fn may_uncover_erased(
         &self,
         batch: &ComparedRows<'_>,
         verdicts: &BTreeMap<usize, Vec<InputVerdict>>,
     ) -> Result<Vec<bool>> {
-        let can_hide = |input: usize| {
-            self.view(input).aggregates().is_none() || !self.amended.inputs()[input].key_sources.is_empty()
-        };
         let is_erased = |verdict: &InputVerdict| verdict.loss == Some(RowLoss::OtherErasure);
         let mut used = vec![false; batch.rows.num_rows()];
-        if verdicts.iter().any(|(input, of_input)| can_hide(*input) && of_input.iter().any(is_erased)) {
+        if verdicts.values().flatten().any(is_erased) {
             for (row, _) in self.search.dependent_as_compared(batch, TimestampUs::MIN)? {
                 used[row] = true;
             }
