@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 import secrets
 import shutil
 import subprocess
@@ -57,13 +58,12 @@ class Provider:
     def __exit__(self, *_):
         self.stop()
 
-    def start(self, *keys: dict) -> None:
-        """Publishes these keys, and signs with the first one."""
+    def start(self, *keys: dict, renewed_s: int | None = None) -> None:
+        """Publishes these keys, and signs with the first one. With `renewed_s`, it renews sign-ins for that long."""
         self.stop()
         settings, log = self._directory / "provider.json", self._directory / "provider.log"
-        settings.write_text(
-            json.dumps({"port": self._port, "keys": keys, "consoles": [self._console], "secret": self.secret})
-        )
+        clients = {"consoles": [self._console], "secret": self.secret}
+        settings.write_text(json.dumps({"port": self._port, "keys": keys, "renewed_s": renewed_s, **clients}))
         with log.open("wb") as output:
             words = [installed.required("node"), self._script, settings]
             self._process = process = subprocess.Popen(words, stdout=output, stderr=output)
@@ -81,6 +81,16 @@ class Provider:
         password = base64.b64encode(f"{client}:{urllib.parse.quote_plus(self.secret)}".encode()).decode()
         request = urllib.request.Request(f"{self.issuer}/token", form.encode(), {"authorization": f"Basic {password}"})
         return json.loads(_read(request))["access_token"]
+
+    def set_accounts(self, **accounts: list[str] | None) -> None:
+        """Sets the groups of some people. None disables a person."""
+        settings, changed = self._directory / "provider.json", self._directory / "provider.new"
+        changed.write_text(json.dumps(json.loads(settings.read_text()) | {"accounts": accounts}))
+        changed.replace(settings)
+
+    def refresh_tokens(self) -> list[str]:
+        """Those that it has issued since it started."""
+        return re.findall(r"^refresh token (\S+)$", (self._directory / "provider.log").read_text(), re.MULTILINE)
 
     def public_keys(self) -> bytes:
         return _read(f"{self.issuer}/jwks")

@@ -5,23 +5,27 @@ import contextlib
 import http.client
 import json
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from pathlib import Path
 
 import lineate
 import lineate.aio
+import pyarrow as pa
 import pytest
 import redis
 import test_console
 from identity_provider import Provider, encoded, new_key, until
-from playwright.sync_api import expect
+from playwright.sync_api import Page, expect
 from program import DEADLINE_S, Lineate, Server, free_port, serving
 
 browser = test_console.browser
 long = pytest.mark.long
 
 COOKIE = "__Host-lineate"
+RENEWED_S = 8
 DEFINITIONS = """
 project: credit
 entities: [{name: user, keys: [{name: k, type: int64}]}]
@@ -298,9 +302,8 @@ def test_an_outage_of_the_provider_stops_only_what_needs_it(world, page):
         until(lambda: ask(server, unseen)[0] == 200)
 
 
-@long
-def test_a_browser_comes_back_to_another_node_and_all_nodes_know_it(world, page):
-    world.provider.start(new_key("one"))
+@contextlib.contextmanager
+def two_nodes(world: World) -> Iterator[tuple[Server, Server]]:
     port = free_port(1)
     nodes = f'{{1: "127.0.0.1:{port}", 2: "127.0.0.1:{port + 1}"}}'
     with (
@@ -311,6 +314,13 @@ def test_a_browser_comes_back_to_another_node_and_all_nodes_know_it(world, page)
         until(lambda: all(node.client.run("show").code == 0 for node in (one, two)))
         fill(one)
         until(lambda: ask(two, "unknown")[0] == 401)
+        yield one, two
+
+
+@long
+def test_a_browser_comes_back_to_another_node_and_all_nodes_know_it(world, page):
+    world.provider.start(new_key("one"))
+    with two_nodes(world) as (one, two):
         sign_in(page, f"http://{two.address}/search", "ann")
         expect(page).to_have_url(f"{world.console}/search")
         for node in (one, two):
@@ -319,3 +329,68 @@ def test_a_browser_comes_back_to_another_node_and_all_nodes_know_it(world, page)
             # One of the two passes the push on to the leader.
             with lineate.connect(node.address, token=world.provider.token()) as store:
                 store.push("credit/v", [ROW])
+
+
+def token_of(page: Page, world: World, name: str) -> str:
+    sign_in(page, f"{world.console}/signin/token", name)
+    return page.locator("#token").inner_text()
+
+
+@long
+def test_a_sign_in_is_renewed_for_every_client_until_it_is_disabled(world: World, page: Page) -> None:
+    world.provider.start(new_key("one"), renewed_s=RENEWED_S)
+    with world.serve() as server:
+        fill(server).json("access", "grant", "group:corp:analysts", "--role", "write", "--project", "credit")
+        token = token_of(page, world, "ann")
+        batch = pa.RecordBatch.from_pylist([ROW | {"event_timestamp": datetime(2024, 1, 2, tzinfo=UTC)}])
+
+        def slowly() -> Iterator[pa.RecordBatch]:
+            for key in range(RENEWED_S + 2):
+                yield batch.set_column(0, "k", pa.array([key]))
+                time.sleep(1)
+
+        host, port = server.resp.split(":")
+        with (
+            lineate.connect(server.address, token=token) as store,
+            redis.Redis(host, int(port), password=token) as resp,
+        ):
+            assert (value(store), resp.hget("credit/s:1", "v__x")) == (7, b"7")
+            store.ingest("credit/v", pa.RecordBatchReader.from_batches(batch.schema, slowly()))
+            assert (value(store), resp.hget("credit/s:1", "v__x")) == (7, b"7")
+        calling(server, token).json("get", "credit/s", "--entity", "k=1")
+        page.reload()
+        expect(page.locator("#token")).to_have_text(token)
+
+        world.provider.set_accounts(ann=["others"])
+        until(lambda: ask(server, token)[0] == 403)
+        world.provider.set_accounts(ann=None)
+        until(lambda: ask(server, token)[0] == 401)
+        shown = ask(server, token)[1] + (world.directory / "server.log").read_text()
+        assert "does not renew it" in shown
+        assert not any(secret in shown for secret in [token, *world.provider.refresh_tokens()])
+
+
+@long
+def test_a_sign_in_is_not_extended_during_an_outage(world: World, page: Page) -> None:
+    world.provider.start(new_key("one"), renewed_s=RENEWED_S)
+    with world.serve() as server:
+        fill(server)
+        token = token_of(page, world, "ann")
+        world.provider.stop()
+        until(lambda: ask(server, token)[0] == 503)
+        with contextlib.closing(http.client.HTTPConnection(server.address, timeout=DEADLINE_S)) as connection:
+            connection.request("GET", "/?with=token", headers={"accept": "text/html", "cookie": f"{COOKIE}={token}"})
+            assert connection.getresponse().status == 401
+
+
+@long
+def test_all_nodes_share_a_refresh_token_that_rotates(world: World, page: Page) -> None:
+    world.provider.start(new_key("one"), renewed_s=RENEWED_S)
+    with two_nodes(world) as nodes, ThreadPoolExecutor(4) as threads:
+        token = token_of(page, world, "ann")
+
+        def has_rotated_thrice() -> bool:
+            assert set(threads.map(lambda node: ask(node, token)[0], nodes * 2)) == {200}
+            return len(world.provider.refresh_tokens()) > 3
+
+        until(has_rotated_thrice)

@@ -330,7 +330,7 @@ impl Server {
             let forwarder = Some(Forwarder::new(network.clone(), node.clone()));
             // The requests that other nodes pass on have limits of their own.
             let (router, _) = services(&app, forwarder.clone());
-            peers.open(node.clone(), router, app.running_queries().clone());
+            peers.open(node.clone(), router, app.running_queries().clone(), providers.clone());
             let (followed, stop, file, network) = (node.clone(), &mut stop, nodes_file.as_ref(), &network);
             // It owns its handle of the store, which is therefore dropped before the store is closed.
             let stopped = async move {

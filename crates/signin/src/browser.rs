@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use lineate_types::{DurationUs, TimestampUs};
+use reqwest::StatusCode;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -21,6 +22,7 @@ use crate::{
     options::base_url,
     provider::Provider,
     seal::{RANDOM_TEXT_BYTES, Seal, random_text},
+    session::{Refresh, Session},
     shown,
 };
 
@@ -29,7 +31,20 @@ pub const FLOW_COOKIE: &str = "__Host-lineate-flow";
 
 /// How long a person may take at the provider.
 const FLOW_LIFETIME: DurationUs = DurationUs(15 * 60 * 1_000_000);
-/// The longest life of a cookie.
+/// The longest life of a sign-in, with all its renewals.
+const SIGN_IN_LIFETIME: DurationUs = DurationUs(10 * 3_600 * 1_000_000);
+/// The pause after a renewal whose ID token cannot be verified. Its key may be new.
+const UNVERIFIED_PAUSE: DurationUs = DurationUs(30 * 1_000_000);
+/// The errors of RFC 6749, section 5.2. Any other text is not logged, since it could repeat the refresh token.
+const TOKEN_ERRORS: [&str; 6] = [
+    "invalid_request",
+    "invalid_client",
+    "invalid_grant",
+    "unauthorized_client",
+    "unsupported_grant_type",
+    "invalid_scope",
+];
+/// The longest time for which one ID token counts.
 const SESSION_LIFETIME: DurationUs = DurationUs(3_600 * 1_000_000);
 /// Browsers drop a cookie whose name and value are longer.
 const COOKIE_BYTES: usize = 4_096;
@@ -49,7 +64,7 @@ pub struct Console {
     client: ClientCredentials,
     scope: String,
     flows: Seal,
-    sessions: Seal,
+    pub(crate) sessions: Seal,
     exchanges: Semaphore,
 }
 
@@ -79,6 +94,7 @@ pub struct Login {
     pub identity: Identity,
     /// The page of the console to send the browser to.
     pub location: String,
+    pub(crate) refresh: Option<Refresh>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -89,18 +105,24 @@ struct Flow {
     expires_us: i64,
 }
 
-#[derive(Serialize, Deserialize)]
-struct Session {
-    user: String,
-    /// Without `group:PROVIDER:`.
-    groups: Vec<String>,
-    expires_us: i64,
-}
-
 #[derive(Default, Deserialize)]
 struct TokenResponse {
     id_token: Option<String>,
+    refresh_token: Option<String>,
+    /// In seconds. Keycloak sends it, with 0 for no limit.
+    refresh_expires_in: Option<Value>,
     error: Option<String>,
+}
+
+impl TokenResponse {
+    /// When to renew: halfway to the end of the session or of the refresh token, which leaves time to retry.
+    fn due_us(&self, expires: TimestampUs, now: TimestampUs) -> i64 {
+        let refresh_s =
+            self.refresh_expires_in.as_ref().and_then(Value::as_i64).filter(|seconds| *seconds > 0);
+        let refresh_us = refresh_s.unwrap_or(i64::MAX).saturating_mul(1_000_000);
+        let life_us = expires.0.saturating_sub(now.0).min(SESSION_LIFETIME.0).min(refresh_us);
+        now.0.saturating_add(life_us / 2)
+    }
 }
 
 impl Callback {
@@ -242,7 +264,7 @@ impl Console {
                 shown(why)
             )));
         };
-        let token = self.exchange(code, &flow.verifier, now).await?;
+        let (token, response) = self.exchange(code, &flow.verifier, now).await?;
         let verified = self.provider.verify(&Unverified::parse(&token)?, now).await?;
         let claim = |name: &str| verified.claims.get(name).and_then(Value::as_str);
         if claim("nonce") != Some(flow.nonce.as_str())
@@ -252,35 +274,92 @@ impl Console {
                 "the token of the provider is for another sign-in; sign in again".to_owned(),
             ));
         }
-        Ok(Login { identity: verified.identity, location: format!("{}{}", self.url, flow.next) })
+        let due_us = response.due_us(verified.identity.expires, now);
+        let ends_us = now.saturating_add(SIGN_IN_LIFETIME).0;
+        let refresh = response.refresh_token.map(|token| Refresh { token, due_us, ends_us });
+        Ok(Login { identity: verified.identity, location: format!("{}{}", self.url, flow.next), refresh })
     }
 
-    /// The value of a header `set-cookie` that signs a browser in, until its token expires and for an hour at most.
+    /// The value of a header `set-cookie` that signs a browser in. Without a refresh token, it lasts as long as the ID token and for an
+    /// hour at most.
     ///
     /// # Errors
     /// The groups do not fit into a cookie.
-    pub fn begin_session(&self, identity: &Identity, now: TimestampUs) -> Result<String, Refusal> {
-        let prefix = self.provider.group_prefix();
-        let groups =
-            identity.groups.iter().filter_map(|group| group.strip_prefix(&prefix)).map(str::to_owned);
-        let expires_us = identity.expires.min(now.saturating_add(SESSION_LIFETIME)).0;
-        let session = Session { user: identity.user.clone(), groups: groups.collect(), expires_us };
-        let value = format!("{SESSION_PREFIX}{}", self.sessions.seal(&session, "")?);
-        if COOKIE.len() + value.len() >= COOKIE_BYTES {
-            return Err(Refusal::Invalid(format!(
-                "you are in {} groups that have grants, which is too many for a cookie; an operator can grant the roles to fewer groups",
-                session.groups.len()
-            )));
+    pub fn begin_session(&self, login: &Login, now: TimestampUs) -> Result<String, Refusal> {
+        let plain = self.session(&login.identity, now);
+        let renewable = Session { refresh: login.refresh.clone(), ..plain.clone() };
+        for session in [renewable, plain] {
+            let value = format!("{SESSION_PREFIX}{}", self.sessions.seal(&session, "")?);
+            if COOKIE.len() + value.len() < COOKIE_BYTES {
+                return Ok(set_cookie(COOKIE, &value, DurationUs(session.ends().0.saturating_sub(now.0))));
+            }
+            if session.refresh.is_some() {
+                tracing::warn!(
+                    provider = self.provider(),
+                    "a sign-in will not be renewed, its groups and refresh token exceed a cookie"
+                );
+            }
         }
-        Ok(set_cookie(COOKIE, &value, DurationUs(expires_us.saturating_sub(now.0))))
+        Err(Refusal::Invalid(format!(
+            "you are in {} groups that have grants, which is too many for a cookie; an operator can grant the roles to fewer groups",
+            login.identity.groups.len()
+        )))
     }
 
-    /// Who has a cookie, if this console has sealed it. It may have expired.
-    pub(crate) fn open_session(&self, sealed: &str) -> Option<Identity> {
-        let Session { user, groups, expires_us } = self.sessions.open(sealed, "")?;
+    /// Who has a session. It may have expired.
+    pub(crate) fn identity(&self, session: &Session) -> Identity {
         let prefix = self.provider.group_prefix();
-        let groups = groups.iter().map(|group| format!("{prefix}{group}")).collect();
-        Some(Identity { user, groups, expires: TimestampUs(expires_us) })
+        let groups = session.groups.iter().map(|group| format!("{prefix}{group}")).collect();
+        Identity { user: session.user.clone(), groups, expires: TimestampUs(session.expires_us) }
+    }
+
+    /// Asks the provider for the next session (OpenID Connect Core 1.0, section 12). Only a valid ID token for the same user extends
+    /// the sign-in. After a refusal, the next session has no refresh token.
+    ///
+    /// # Errors
+    /// The provider is not available.
+    pub(crate) async fn renew(&self, mut session: Session, now: TimestampUs) -> Result<Session, Refusal> {
+        let Some(Refresh { token: used, ends_us, .. }) = session.refresh.take() else { return Ok(session) };
+        let form = [("grant_type", "refresh_token"), ("refresh_token", used.as_str())];
+        let mut response = self.request_tokens(&form, now).await?;
+        session.generation = session.generation.saturating_add(1);
+        let provider = self.provider();
+        let Some(id_token) = response.id_token.take() else {
+            let known = response.error.as_deref().filter(|error| TOKEN_ERRORS.contains(error));
+            tracing::info!(
+                provider,
+                why = known.unwrap_or("no ID token"),
+                "a provider does not renew a sign-in"
+            );
+            return Ok(session);
+        };
+        let token = response.refresh_token.take().unwrap_or(used);
+        let checked = match Unverified::parse(&id_token) {
+            Ok(parsed) => self.provider.verify(&parsed, now).await,
+            Err(why) => Err(why),
+        };
+        let verified = match checked {
+            Ok(verified) => verified,
+            Err(why) => {
+                tracing::warn!(provider, %why, "the ID token of a renewal cannot be verified");
+                // The old refresh token may be used up, so the next attempt needs the new one.
+                let due_us = now.saturating_add(UNVERIFIED_PAUSE).0;
+                return Ok(Session { refresh: Some(Refresh { token, due_us, ends_us }), ..session });
+            }
+        };
+        let client = verified.claims.get("azp").and_then(Value::as_str);
+        if verified.identity.user != session.user || client.is_some_and(|client| client != self.client.id) {
+            tracing::warn!(provider, "the ID token of a renewal is for another user or client");
+            return Ok(session);
+        }
+        let next = self.session(&verified.identity, now);
+        let refresh = Refresh { token, due_us: response.due_us(verified.identity.expires, now), ends_us };
+        Ok(Session {
+            expires_us: next.expires_us.min(ends_us),
+            generation: session.generation,
+            refresh: (next.expires_us < ends_us).then_some(refresh),
+            ..next
+        })
     }
 
     /// Whether the secret is so short that a person with a cookie could find it by trying.
@@ -288,31 +367,43 @@ impl Console {
         self.client.secret.len() < STRONG_SECRET_BYTES
     }
 
-    /// Exchanges a code for an ID token.
-    async fn exchange(&self, code: &str, verifier: &str, now: TimestampUs) -> Result<String, Refusal> {
+    fn session(&self, identity: &Identity, now: TimestampUs) -> Session {
+        let prefix = self.provider.group_prefix();
+        let groups =
+            identity.groups.iter().filter_map(|group| group.strip_prefix(&prefix)).map(str::to_owned);
+        let expires_us = identity.expires.min(now.saturating_add(SESSION_LIFETIME)).0;
+        Session {
+            user: identity.user.clone(),
+            groups: groups.collect(),
+            expires_us,
+            generation: 0,
+            refresh: None,
+        }
+    }
+
+    /// Exchanges a code for an ID token, and returns it with the rest of the response.
+    async fn exchange(
+        &self,
+        code: &str,
+        verifier: &str,
+        now: TimestampUs,
+    ) -> Result<(String, TokenResponse), Refusal> {
         let Ok(_permit) = self.exchanges.try_acquire() else {
             return Err(Refusal::Unavailable(format!(
                 "too many sign-ins at once (limit {EXCHANGES}); retry later"
             )));
         };
-        let (endpoints, redirect_uri) = (self.endpoints(now).await?, self.redirect_uri());
+        let redirect_uri = self.redirect_uri();
         let form = [
             ("grant_type", "authorization_code"),
             ("code", code),
             ("redirect_uri", redirect_uri.as_str()),
             ("code_verifier", verifier),
         ];
-        let unavailable = |why: String| {
-            Refusal::Unavailable(format!(
-                "the provider `{}` is not available: {why}; retry later",
-                self.provider()
-            ))
-        };
-        let (status, body) = self.fetcher.post(&endpoints, &self.client, &form).await.map_err(unavailable)?;
-        let response: TokenResponse = serde_json::from_slice(&body).unwrap_or_default();
-        match (response.id_token, response.error) {
-            (Some(token), _) if status.is_success() => Ok(token),
-            (_, Some(error)) if !status.is_server_error() => {
+        let mut response = self.request_tokens(&form, now).await?;
+        match (response.id_token.take(), response.error.take()) {
+            (Some(token), _) => Ok((token, response)),
+            (None, Some(error)) => {
                 let advice = match error.as_str() {
                     "invalid_client" => "an operator must check `audience` and `client_secret_file`",
                     _ => "sign in again",
@@ -323,8 +414,34 @@ impl Console {
                     shown(&error)
                 )))
             }
-            _ => Err(unavailable(format!("it answers {status} without an ID token"))),
+            (None, None) => Err(self.unavailable("it answers without an ID token")),
         }
+    }
+
+    /// Returns the tokens of the provider, or its refusal. Any other answer is an outage.
+    async fn request_tokens(
+        &self,
+        form: &[(&str, &str)],
+        now: TimestampUs,
+    ) -> Result<TokenResponse, Refusal> {
+        let endpoints = self.endpoints(now).await?;
+        let (status, body) =
+            self.fetcher.post(&endpoints, &self.client, form).await.map_err(|why| self.unavailable(&why))?;
+        let is_final = status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS;
+        match serde_json::from_slice::<TokenResponse>(&body) {
+            Ok(response) if status.is_success() => Ok(response),
+            Ok(response) if is_final && response.error.is_some() => {
+                Ok(TokenResponse { error: response.error, ..TokenResponse::default() })
+            }
+            _ => Err(self.unavailable(&format!("it answers {status} without an ID token"))),
+        }
+    }
+
+    fn unavailable(&self, why: &str) -> Refusal {
+        Refusal::Unavailable(format!(
+            "the provider `{}` is not available: {why}; retry later",
+            self.provider()
+        ))
     }
 
     async fn endpoints(&self, now: TimestampUs) -> Result<Arc<Endpoints>, Refusal> {

@@ -6,7 +6,8 @@
 //! - a token never chooses an address to fetch: only the settings and the discovery document of an issuer do;
 //! - every fetch is bounded in time and size, and follows no redirect;
 //! - a cached token ends with the set of keys that verified it;
-//! - a node keeps nothing about a browser, so any node with the same settings can take its next step.
+//! - a node keeps nothing about a browser that is signing in, so any node with the same settings can take its next step;
+//! - a sign-in never outlasts its newest ID token, and a refresh token is sealed for all but its provider.
 //!
 //! The program builds [`Providers`] from the setting `oidc`, and passes them to the server, which hands them to its `App`.
 
@@ -19,7 +20,9 @@ mod keys;
 mod options;
 mod provider;
 mod providers;
+mod renewal;
 mod seal;
+mod session;
 #[cfg(test)]
 mod tests;
 
@@ -28,6 +31,7 @@ use lineate_types::TimestampUs;
 pub use browser::{Callback, Console, Departure, FLOW_COOKIE, Login};
 pub use options::{ConsoleOptions, ProviderOptions};
 pub use providers::Providers;
+pub use renewal::{Cluster, SharedSignIn};
 
 /// The name of the cookie of a browser that has signed in. [`Providers::verify`] accepts its value like a token.
 pub const COOKIE: &str = "__Host-lineate";
@@ -59,7 +63,7 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// Whether the same request can succeed later, because the keys of the provider could not be fetched yet.
+    /// Whether the same request can succeed later, because the provider has not answered yet.
     pub fn is_unavailable(&self) -> bool {
         matches!(self, Self::Unavailable(_))
     }

@@ -14,13 +14,16 @@ use crate::{
     keys::{Keys, Source},
     options::base_url,
     provider::Provider,
+    renewal::{Cluster, Renewals, SharedSignIn},
+    session::Session,
     shown,
 };
 
 /// The providers whose tokens a server accepts.
 pub struct Providers {
     providers: Vec<Arc<Provider>>,
-    consoles: Vec<Console>,
+    consoles: Vec<Arc<Console>>,
+    renewals: Renewals,
     cache: Cache,
 }
 
@@ -31,7 +34,12 @@ impl Providers {
     /// A setting is invalid, or a file cannot be used. The error names the provider and the setting.
     pub fn new(options: Vec<ProviderOptions>) -> Result<Self, String> {
         jwt::install_cryptography();
-        let mut all = Self { providers: Vec::new(), consoles: Vec::new(), cache: Cache::default() };
+        let mut all = Self {
+            providers: Vec::new(),
+            consoles: Vec::new(),
+            renewals: Renewals::default(),
+            cache: Cache::default(),
+        };
         for provider in options {
             let name = provider.name.clone();
             all.add(provider).map_err(|why| format!("provider `{name}` of `oidc`: {why}"))?;
@@ -44,10 +52,10 @@ impl Providers {
         self.cache.get(token_hash, now)
     }
 
-    /// Who sent a JWT, or the value of the cookie. If keys must be fetched, it waits for a few seconds at most.
+    /// Who sent a JWT, or the value of the cookie. If the provider must be asked, it waits for a few seconds at most.
     ///
     /// # Errors
-    /// The token is not valid at `now`, or the keys of its provider could not be fetched yet.
+    /// The token is not valid at `now`, or its provider is needed and has not answered yet.
     pub async fn verify(&self, token: &str, now: TimestampUs) -> Result<Arc<Identity>, Refusal> {
         if token.len() > limits::HEADER_BYTES as usize {
             return Err(Refusal::Invalid(format!("the token has more than {} bytes", limits::HEADER_BYTES)));
@@ -56,9 +64,9 @@ impl Providers {
         if let Some(identity) = self.cached(hash, now) {
             return Ok(identity);
         }
-        let (identity, validity) = match token.strip_prefix(SESSION_PREFIX) {
-            Some(sealed) => (self.open_session(sealed, now)?, Validity::default()),
-            None => {
+        let (identity, validity) = match token.starts_with(SESSION_PREFIX) {
+            true => (self.verify_session(token, now).await?, Validity::default()),
+            false => {
                 let token = Unverified::parse(token)?;
                 let verified = self.provider_of(&token)?.verify(&token, now).await?;
                 (verified.identity, verified.validity)
@@ -69,9 +77,32 @@ impl Providers {
         Ok(identity)
     }
 
-    /// Begins to read the keys that are due, and returns the tasks, which end by themselves. A server calls it every second.
+    /// Begins to read the keys and to renew the sign-ins that are due. The tasks end by themselves. A server calls it every second.
     pub fn refresh(&self, now: TimestampUs) -> Vec<JoinHandle<()>> {
-        self.providers.iter().filter_map(|provider| provider.keys.refresh(now)).collect()
+        let reading = self.providers.iter().filter_map(|provider| provider.keys.refresh(now));
+        reading.chain(self.renewals.refresh(now)).collect()
+    }
+
+    /// Whether the sign-in with a token was renewed beyond `now`, and still has these groups. It never waits for a provider.
+    pub fn is_renewed(&self, token_hash: Hash, groups: &[String], now: TimestampUs) -> bool {
+        self.renewals.get(token_hash).is_some_and(|sign_in| sign_in.keeps(groups, now))
+    }
+
+    /// When a verified token ends at the latest. Returns `None` if it is never renewed.
+    pub fn renewed_until(&self, token: &str) -> Option<TimestampUs> {
+        self.renewals.get(Hash::of(token.as_bytes())).map(|sign_in| sign_in.session().ends())
+    }
+
+    /// Shares renewals with the other nodes. A node of a cluster must call it before it takes requests.
+    pub fn set_cluster(&self, cluster: Arc<dyn Cluster>) {
+        self.renewals.set_cluster(cluster);
+    }
+
+    /// Answers [`Cluster::send`] of another node with the newest session, sealed. Returns `None` if this node cannot renew the sign-in.
+    pub async fn receive(&self, shared: &SharedSignIn, now: TimestampUs) -> Option<String> {
+        let (console, first) = self.open_session(&shared.token)?;
+        let sign_in = self.renewals.track(console, &shared.token, &first, now)?;
+        self.renewals.receive(&sign_in, shared, now).await
     }
 
     /// Whether browsers can sign in.
@@ -80,7 +111,7 @@ impl Providers {
     }
 
     /// The console as a client of each provider that signs browsers in.
-    pub fn consoles(&self) -> &[Console] {
+    pub fn consoles(&self) -> &[Arc<Console>] {
         &self.consoles
     }
 
@@ -116,7 +147,7 @@ impl Providers {
         let groups_claim = groups_claim.unwrap_or_else(|| "groups".to_owned());
         let provider = Arc::new(Provider { name, issuer, audience, groups_claim, keys });
         if let Some((console, fetcher)) = console.zip(fetcher) {
-            self.consoles.push(Console::new(provider.clone(), fetcher, &console)?);
+            self.consoles.push(Arc::new(Console::new(provider.clone(), fetcher, &console)?));
         }
         self.providers.push(provider);
         Ok(())
@@ -134,14 +165,22 @@ impl Providers {
         })
     }
 
-    fn open_session(&self, sealed: &str, now: TimestampUs) -> Result<Identity, Refusal> {
-        match self.consoles.iter().find_map(|console| console.open_session(sealed)) {
-            Some(identity) if now < identity.expires => Ok(identity),
-            Some(_) => Err(Refusal::Invalid("the sign-in has expired; sign in again at /signin".to_owned())),
-            None => Err(Refusal::Invalid(
-                "the sign-in is not from this store, or its client secret has changed; sign in again at /signin".to_owned(),
-            )),
+    async fn verify_session(&self, token: &str, now: TimestampUs) -> Result<Identity, Refusal> {
+        let Some((console, first)) = self.open_session(token) else {
+            let why = "the sign-in is not from this store, or its client secret has changed; sign in again at /signin";
+            return Err(Refusal::Invalid(why.to_owned()));
+        };
+        match self.renewals.track(console, token, &first, now) {
+            Some(sign_in) => self.renewals.identify(&sign_in, now).await,
+            None if now.0 < first.expires_us => Ok(console.identity(&first)),
+            None => Err(Refusal::Invalid("the sign-in has expired; sign in again at /signin".to_owned())),
         }
+    }
+
+    /// The session in a token, with the console that has sealed it.
+    fn open_session(&self, token: &str) -> Option<(&Arc<Console>, Session)> {
+        let sealed = token.strip_prefix(SESSION_PREFIX)?;
+        self.consoles.iter().find_map(|console| Some((console, console.sessions.open(sealed, "")?)))
     }
 }
 

@@ -1,10 +1,13 @@
 // An OpenID provider on loopback, which accepts any name: node provider.mjs SETTINGS.json
 // The settings have its `port`, its private `keys`, of which the first signs, the `consoles` that it knows, and the `secret` of its clients.
-// It prints a line when it listens, and one for each fetch of its keys.
+// With `renewed_s`, its ID tokens and refresh tokens last that long. A second use of a refresh token then ends the sign-in.
+// `accounts` is read for each request. It has the groups of some people, or null if they are disabled.
+// It prints a line when it listens, one for each fetch of its keys, and each refresh token.
 import { readFileSync } from "node:fs";
 import Provider from "oidc-provider";
 
-const { port, keys, consoles, secret } = JSON.parse(readFileSync(process.argv[2], "utf8"));
+const settings = () => JSON.parse(readFileSync(process.argv[2], "utf8"));
+const { port, keys, consoles, secret, renewed_s } = settings();
 const many = Array.from({ length: 150 }, (_, number) => `00000000-0000-4000-8000-${String(number).padStart(12, "0")}`);
 const groups = { ann: [...many, "analysts"] };
 const workload = (id) => ({
@@ -24,21 +27,32 @@ const provider = new Provider(`http://127.0.0.1:${port}`, {
   jwks: { keys },
   cookies: { keys: [secret] },
   clients: [
-    { client_id: "lineate", client_secret: secret, redirect_uris: consoles.map((url) => `${url}/signin/done`) },
+    {
+      client_id: "lineate",
+      client_secret: secret,
+      grant_types: ["authorization_code", "refresh_token"],
+      redirect_uris: consoles.map((url) => `${url}/signin/done`),
+    },
     ...["nightly", "hourly", "brief"].map(workload),
   ],
   pkce: { required: () => true },
   claims: { openid: ["sub"], groups: ["groups"] },
   conformIdTokenClaims: false,
+  issueRefreshToken: () => Boolean(renewed_s),
+  rotateRefreshToken: true,
   ttl: {
-    IdToken: 7200,
+    IdToken: renewed_s ?? 7200,
+    RefreshToken: renewed_s ?? 600,
     AccessToken: 600,
     Grant: 600,
     Interaction: 600,
     Session: 600,
     ClientCredentials: (_context, _token, client) => (client.clientId === "brief" ? 1 : 600),
   },
-  findAccount: (_context, sub) => ({ accountId: sub, claims: () => ({ sub, groups: groups[sub] ?? [] }) }),
+  findAccount(_context, sub) {
+    const own = { ...groups, ...settings().accounts }[sub];
+    return own === null ? undefined : { accountId: sub, claims: () => ({ sub, groups: own ?? [] }) };
+  },
   renderError: (context, error) => show(context, error.error),
   features: {
     // Its pages load a font from another host.
@@ -66,4 +80,5 @@ provider.use(async (context, next) => {
   const result = { login: { accountId }, consent: { grantId: await grant.save() } };
   context.redirect(await provider.interactionResult(context.req, context.res, result));
 });
+provider.on("refresh_token.saved", (token) => console.log(`refresh token ${token.jti}`));
 provider.listen(port, "127.0.0.1", () => console.log("listening"));

@@ -2,6 +2,7 @@
 //!
 //! - [`Network`] reaches them: messages of the Raft log, copies of blobs, and requests that only the leader can answer;
 //! - `service` answers them; `forward` passes requests of clients on to the leader, and `sources` asks it for their state;
+//! - `sign_ins` shares the renewals of sign-ins with them;
 //! - `joins` runs parts of joins on them, and theirs here;
 //! - `members` makes a cluster of new nodes, and changes which ones belong to it.
 //!
@@ -19,6 +20,7 @@ mod members;
 mod network;
 mod operations;
 mod service;
+mod sign_ins;
 mod sources;
 
 use std::{collections::BTreeMap, net::SocketAddr};

@@ -26,9 +26,12 @@ use lineate_proto::peer::{
     FindVoidRequest, FoundReply, Founding, Frame, IdentifyRequest, Identity, KeepReply, KeepRequest,
     LookUpReply, LookUpRequest, NoteBackupReply, NoteBackupRequest, Piece, PromiseReply, PromiseRequest,
     ReadReply, ReadRequest, RecordReadsReply, RecordReadsRequest, ReplicateReply, ReportReply, ReportRequest,
+    ShareSignInReply, ShareSignInRequest,
     peers_server::{Peers, PeersServer},
+    sign_ins_server::{SignIns, SignInsServer},
 };
 use lineate_service::{Bounds, Error, Result, RunningQueries, admin::members};
+use lineate_signin::{Providers, SharedSignIn};
 use lineate_types::{Hash, HistoryId, PeerId, Principal, TimestampUs, limits};
 use prometheus_client::metrics::counter::Counter;
 use tokio::{runtime::Handle, sync::mpsc, time::timeout};
@@ -47,6 +50,7 @@ use super::{
     joins::{join_limiter::JoinLimiter, tasks},
     members::founding::Joining,
     network::{SILENCE, names, read},
+    sign_ins::SignInPeers,
 };
 use crate::{
     grpc::grpc_service,
@@ -75,6 +79,7 @@ struct Open {
     node: Node,
     clients: Router,
     queries: RunningQueries,
+    providers: Option<Arc<Providers>>,
     /// The runtime that serves clients.
     runtime: Handle,
 }
@@ -97,7 +102,7 @@ impl PeerServer {
         let others = served.clone();
         let refused = network.shared.refused.clone();
         // The layer does not cover the fallback: an error in the answer to a client says nothing about the node that passed it on.
-        let router = Routes::new(peers).into_axum_router();
+        let router = Routes::new(peers).add_service(SignInsServer::new(served.clone())).into_axum_router();
         let router = router.layer(middleware::from_fn_with_state(refused.clone(), count_refusal));
         let mut router = router.fallback(move |request: HttpRequest| others.clone().pass_on(request));
         if let Some(plugin) = network.shared.tasks {
@@ -125,8 +130,20 @@ impl PeerServer {
     }
 
     /// Takes requests of clients that other nodes pass on. `queries` are those that this node answers.
-    pub(crate) fn open(&self, node: Node, clients: Router, queries: RunningQueries) {
-        self.served.set_open(Some(Open { node, clients, queries, runtime: Handle::current() }));
+    pub(crate) fn open(
+        &self,
+        node: Node,
+        clients: Router,
+        queries: RunningQueries,
+        providers: Option<Arc<Providers>>,
+    ) {
+        if let Some(providers) = &providers {
+            let served = self.served.clone();
+            let leader = move || served.open().and_then(|open| open.node.health().log().leader).map(PeerId);
+            let network = self.served.network.clone();
+            providers.set_cluster(Arc::new(SignInPeers { network, leader: Box::new(leader) }));
+        }
+        self.served.set_open(Some(Open { node, clients, queries, providers, runtime: Handle::current() }));
     }
 
     /// Forgets the node, which is about to be closed.
@@ -289,6 +306,12 @@ grpc_service! {
         fn record_reads(RecordReadsRequest) -> RecordReadsReply = served.record_reads(request).await?;
         fn cancel_query(CancelQueryRequest) -> CancelQueryReply = served.cancel_query(request)?;
         fn report(ReportRequest) -> ReportReply = served.report(request).await?;
+    }
+}
+
+grpc_service! {
+    impl SignIns for Served, |served, request| {
+        fn share_sign_in(ShareSignInRequest) -> ShareSignInReply = served.share_sign_in(request).await?;
     }
 }
 
@@ -459,6 +482,19 @@ impl Served {
         let unnamed = |_| Status::invalid_argument("the id of a query must have 16 bytes");
         let id = Uuid::from_slice(&query).map_err(unnamed)?;
         Ok(CancelQueryReply { is_cancelled: queries.cancel(id, &Principal(caller)) })
+    }
+
+    async fn share_sign_in(&self, request: Request<ShareSignInRequest>) -> Result<ShareSignInReply, Status> {
+        self.check(request.metadata())?;
+        let Open { node, providers, runtime, .. } =
+            self.open().ok_or_else(|| Status::unavailable("it is starting"))?;
+        let unknown = || Status::not_found("this node cannot renew the sign-in");
+        let (providers, now) = (providers.ok_or_else(unknown)?, node.time().now());
+        let ShareSignInRequest { token, session, wants_renewal } = request.into_inner();
+        let shared = SharedSignIn { token, session, wants_renewal };
+        let receiving = runtime.spawn(async move { providers.receive(&shared, now).await });
+        let newest = receiving.await.map_err(|_| Status::unavailable("this node is stopping"))?;
+        Ok(ShareSignInReply { session: newest.ok_or_else(unknown)? })
     }
 
     async fn report(&self, request: Request<ReportRequest>) -> Result<ReportReply, Status> {

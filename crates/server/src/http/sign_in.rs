@@ -13,7 +13,7 @@ use axum::{
 };
 use lineate_console::SignInPage;
 use lineate_service::{App, http::http_status};
-use lineate_signin::{COOKIE, Callback, Console, FLOW_COOKIE, Identity, Providers, Refusal, cookie_in};
+use lineate_signin::{COOKIE, Callback, Console, FLOW_COOKIE, Providers, Refusal, cookie_in};
 use lineate_types::HasKind;
 use serde::Deserialize;
 
@@ -76,18 +76,18 @@ async fn finish(State(app): State<App>, Query(callback): Query<Callback>, header
     else {
         return refuse(&Refusal::Invalid("this store has not begun this sign-in; sign in again".to_owned()));
     };
-    let login = match console.finish(&callback, cookie(&headers, FLOW_COOKIE), app.now()).await {
+    let mut login = match console.finish(&callback, cookie(&headers, FLOW_COOKIE), app.now()).await {
         Ok(login) => login,
         Err(refusal) => return refuse(&refusal),
     };
-    let groups = match app.granted_groups(&login.identity.groups).await {
+    login.identity.groups = match app.granted_groups(&login.identity.groups).await {
         Ok(groups) => groups,
         Err(error) => {
             return SignInPage::refusal(http_status(error.kind()), &error.to_string(), Some(AGAIN))
                 .into_response();
         }
     };
-    match console.begin_session(&Identity { groups, ..login.identity }, app.now()) {
+    match console.begin_session(&login, app.now()) {
         Ok(set_cookie) => redirect_with(set_cookie, &login.location),
         Err(refusal) => refuse(&refusal),
     }
@@ -99,7 +99,12 @@ async fn show_token(State(app): State<App>, headers: HeaderMap) -> Response {
     if let Some(token) = cookie(&headers, COOKIE)
         && let Ok(identity) = providers.verify(token, app.now()).await
     {
-        return SignInPage::token(token, &identity.user, &identity.groups, identity.expires).into_response();
+        let ends = providers.renewed_until(token).unwrap_or(identity.expires);
+        let page = match app.granted_groups(&identity.groups).await {
+            Ok(groups) => SignInPage::token(token, &identity.user, &groups, ends),
+            Err(error) => SignInPage::refusal(http_status(error.kind()), &error.to_string(), Some(AGAIN)),
+        };
+        return page.into_response();
     }
     Redirect::to("../signin?next=/signin/token").into_response()
 }

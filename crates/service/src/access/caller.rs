@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use lineate_signin::Identity;
+use lineate_signin::{Identity, Providers};
 use lineate_state::access::{CallerAccess, Callers};
 use lineate_types::{AccessRole, Hash, Name, Principal, TimestampUs};
 
@@ -33,6 +33,7 @@ enum Roles {
 struct SignedIn {
     /// The roles of all its grants. It expires with the first of them, or with the token.
     access: CallerAccess,
+    token: Hash,
     token_expires: TimestampUs,
     /// The agents of its grants. There may be none.
     agents: Vec<Hash>,
@@ -67,6 +68,7 @@ impl Caller {
 
     /// The user of a verified token, with the roles of the grants that have not expired. `agent_of` finds a user or group in `callers`.
     pub(crate) fn signed_in(
+        token: Hash,
         identity: &Identity,
         callers: &Arc<Callers>,
         agent_of: impl Fn(&str) -> Option<Hash>,
@@ -90,7 +92,7 @@ impl Caller {
         let (token_expires, callers) = (identity.expires, callers.clone());
         let lists_groups = !identity.groups.is_empty();
         let roles =
-            Roles::SignedIn(SignedIn { access, token_expires, agents, groups, lists_groups, callers });
+            Roles::SignedIn(SignedIn { access, token, token_expires, agents, groups, lists_groups, callers });
         Self { principal: Principal(identity.user.clone()), roles }
     }
 
@@ -193,6 +195,13 @@ impl Caller {
         }
     }
 
+    /// Whether its sign-in was renewed since its request began, with all the grants that it had then.
+    pub(crate) fn is_renewed(&self, providers: &Providers, callers: &Callers, now: TimestampUs) -> bool {
+        let Roles::SignedIn(signed) = &self.roles else { return false };
+        let lasts = |agent: &Hash| callers.get(agent).is_some_and(|access| !access.has_expired(now));
+        signed.agents.iter().all(lasts) && providers.is_renewed(signed.token, &signed.groups, now)
+    }
+
     /// Whether it is still a caller, with the token with which its request began. Its roles may have changed.
     pub(crate) fn is_known_among(&self, callers: &Callers) -> bool {
         match &self.roles {
@@ -289,7 +298,9 @@ mod tests {
         ]));
         let groups = ["group:c:brief", "group:c:over", "group:c:unknown"].map(str::to_owned).into();
         let identity = Identity { user: "user:c:ann".into(), groups, expires: TimestampUs(100) };
-        let at = |now| Caller::signed_in(&identity, &callers, |name| Some(agent(name)), TimestampUs(now));
+        let at = |now| {
+            Caller::signed_in(agent("token"), &identity, &callers, |name| Some(agent(name)), TimestampUs(now))
+        };
         let readable = |caller: &Caller| {
             let reads = |project: &str| caller.has_in(AccessRole::Read, &Name::new(project).expect("a name"));
             ["own", "brief", "over", "other"].map(reads)

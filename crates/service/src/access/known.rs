@@ -113,7 +113,7 @@ impl Index {
             return caller;
         }
         let agent_of = |name: &str| self.signed_in.get(name).copied();
-        let caller = Arc::new(Caller::signed_in(identity, &self.callers, agent_of, now));
+        let caller = Arc::new(Caller::signed_in(token, identity, &self.callers, agent_of, now));
         let mut remembered = self.by_signed_token.write().unwrap_or_else(PoisonError::into_inner);
         // Most of them have expired by then, and finding the others again is cheap.
         if remembered.len() >= SIGNED_CALLERS {

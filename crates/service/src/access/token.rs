@@ -15,6 +15,7 @@ use crate::{Error, Result};
 pub(crate) struct Token<'a> {
     /// Finds a granted token, and a signed one that was verified before.
     pub(crate) hash: Hash,
+    pub(crate) is_cookie: bool,
     text: Option<Cow<'a, str>>,
 }
 
@@ -35,18 +36,18 @@ impl<'a> Token<'a> {
         let cookies = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b';'));
         let mut pairs = cookies.filter_map(|cookie| std::str::from_utf8(cookie).ok()?.trim().split_once('='));
         let (_, value) = pairs.find(|(name, _)| *name == lineate_signin::COOKIE)?;
-        lineate_signin::is_signed(value).then(|| Self::new(value.into()))
+        lineate_signin::is_signed(value).then(|| Self { is_cookie: true, ..Self::new(value.into()) })
     }
 
     /// The token of a connection, which outlives the command that sent it.
     pub(crate) fn of_password(password: &[u8]) -> Self {
         let signed = std::str::from_utf8(password).ok().filter(|text| lineate_signin::is_signed(text));
-        Self { hash: Hash::of(password), text: signed.map(|text| text.to_owned().into()) }
+        Self { hash: Hash::of(password), is_cookie: false, text: signed.map(|text| text.to_owned().into()) }
     }
 
     /// A token of which only the hash is known. It cannot be verified.
     pub(crate) fn of_hash(hash: Hash) -> Self {
-        Self { hash, text: None }
+        Self { hash, is_cookie: false, text: None }
     }
 
     /// Its text, if it has the shape of a signed token.
@@ -55,7 +56,7 @@ impl<'a> Token<'a> {
     }
 
     fn new(text: Cow<'a, str>) -> Self {
-        Self { hash: Hash::of(text.as_bytes()), text: Some(text) }
+        Self { hash: Hash::of(text.as_bytes()), is_cookie: false, text: Some(text) }
     }
 }
 

@@ -113,6 +113,13 @@ impl App {
         Ok(self.node().access().callers())
     }
 
+    /// Whether the access of the caller has expired since its request began.
+    pub(super) fn has_expired_among(&self, callers: &Callers) -> bool {
+        let (caller, now) = (self.caller(), self.now());
+        caller.has_expired_among(callers, now)
+            && self.providers().is_none_or(|providers| !caller.is_renewed(providers, callers, now))
+    }
+
     /// The token of a request, and the callers that were granted access. The header `authorization` takes precedence over the cookie.
     fn sent_token<'a>(&self, headers: &'a HeaderMap) -> Result<(Option<Token<'a>>, Arc<Callers>)> {
         let callers = self.node().access().callers();
@@ -233,9 +240,12 @@ impl App {
         let providers = self.providers().ok_or_else(|| {
             unknown("the token is signed, and this server has no identity provider; see the setting `oidc`")
         })?;
-        providers.verify(signed, now).await.map_err(|refusal| match refusal.is_unavailable() {
-            true => Error::OutdatedCallers(refusal.to_string()),
-            false => Error::Unauthenticated(refusal.to_string()),
+        // A browser whose sign-in cannot be renewed must be able to sign in again, or to send a token instead.
+        providers.verify(signed, now).await.map_err(|refusal| {
+            match refusal.is_unavailable() && !token.is_cookie {
+                true => Error::OutdatedCallers(refusal.to_string()),
+                false => Error::Unauthenticated(refusal.to_string()),
+            }
         })
     }
 }

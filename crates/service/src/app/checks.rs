@@ -172,7 +172,7 @@ impl App {
                 false => Error::Unauthenticated(format!("the access of `{}` was revoked", caller.principal)),
             });
         }
-        match caller.has_expired_among(&callers, self.node().time().now()) {
+        match self.has_expired_among(&callers) {
             true => Err(Error::Unauthenticated(format!("the access of `{}` has expired", caller.principal))),
             false => Ok(()),
         }

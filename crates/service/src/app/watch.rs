@@ -30,7 +30,7 @@ impl AccessWatch {
             self.app.check_access()?;
             self.checked = Some(callers.clone());
         }
-        match caller.has_expired_among(&callers, self.app.node().time().now()) {
+        match self.app.has_expired_among(&callers) {
             true => Err(Error::Unauthenticated(format!("the access of `{}` has expired", caller.principal))),
             false => Ok(()),
         }

@@ -14,19 +14,20 @@ use super::{
     now, options,
 };
 use crate::{
-    COOKIE, Callback, ConsoleOptions, FLOW_COOKIE, Identity, ProviderOptions, Providers, cookie_in, is_signed,
+    COOKIE, Callback, ConsoleOptions, FLOW_COOKIE, Identity, Login, ProviderOptions, Providers, cookie_in,
+    is_signed,
 };
 
 /// It is only named: no request goes there.
 const CONSOLE: &str = "https://db.example.com/store/";
 
 /// What a browser takes to the provider.
-struct Begun {
-    query: BTreeMap<String, String>,
-    cookie: String,
+pub(super) struct Begun {
+    pub(super) query: BTreeMap<String, String>,
+    pub(super) cookie: String,
 }
 
-fn node(mock: &Mock, secret: &str) -> Providers {
+pub(super) fn node(mock: &Mock, secret: &str) -> Providers {
     let file = NamedTempFile::new().expect("a file");
     fs::write(&file, format!("{secret}\n")).expect("writes");
     let scopes = vec!["groups".to_owned(), "openid".to_owned()];
@@ -36,11 +37,11 @@ fn node(mock: &Mock, secret: &str) -> Providers {
         .expect("is valid")
 }
 
-fn fields(query: &str) -> BTreeMap<String, String> {
+pub(super) fn fields(query: &str) -> BTreeMap<String, String> {
     form_urlencoded::parse(query.as_bytes()).into_owned().collect()
 }
 
-async fn begin(node: &Providers, next: &str, cookie: Option<&str>) -> Begun {
+pub(super) async fn begin(node: &Providers, next: &str, cookie: Option<&str>) -> Begun {
     let departure = node.consoles()[0].begin(next, cookie, now()).await.expect("begins");
     let query = fields(Url::parse(&departure.location).expect("an address").query().expect("a query"));
     Begun { query, cookie: cookie_in(&departure.set_cookie, FLOW_COOKIE).expect("is set").to_owned() }
@@ -62,7 +63,7 @@ impl Begun {
         self.callback(json!({"code": "the-code", "iss": mock.issuer}))
     }
 
-    fn callback(&self, mut query: Value) -> Callback {
+    pub(super) fn callback(&self, mut query: Value) -> Callback {
         query["state"] = json!(self.query["state"]);
         serde_json::from_value(query).expect("a callback")
     }
@@ -91,7 +92,7 @@ async fn a_browser_begins_on_one_node_and_comes_back_to_another() {
     let challenge = URL_SAFE_NO_PAD.encode(digest(&SHA256, form["code_verifier"].as_bytes()));
     assert_eq!((form["code"].as_str(), &challenge), ("the-code", &begun.query["code_challenge"]));
 
-    let set_cookie = console.begin_session(&login.identity, start).expect("fits");
+    let set_cookie = console.begin_session(&login, start).expect("fits");
     assert!(set_cookie.ends_with("; Path=/; Max-Age=3600; Secure; HttpOnly; SameSite=Lax"), "{set_cookie}");
     let value = cookie_in(&set_cookie, COOKIE).expect("is set");
     let expires = after(start, 3_600);
@@ -103,10 +104,11 @@ async fn a_browser_begins_on_one_node_and_comes_back_to_another() {
     assert_invalid(first.verify(&value[..value.len() - 4], start).await, "not from this store");
     assert_invalid(node(&mock, "another secret").verify(value, start).await, "not from this store");
 
+    let login_of = |identity| Login { identity, location: String::new(), refresh: None };
     let brief = Identity { expires: after(start, 60), ..expected.clone() };
-    assert!(console.begin_session(&brief, start).expect("fits").contains("Max-Age=60;"));
+    assert!(console.begin_session(&login_of(brief), start).expect("fits").contains("Max-Age=60;"));
     let groups = (0..150).map(|number| format!("group:corp:{number:036}")).collect();
-    assert_invalid(console.begin_session(&Identity { groups, ..expected }, start), "150 groups");
+    assert_invalid(console.begin_session(&login_of(Identity { groups, ..expected }), start), "150 groups");
 }
 
 #[tokio::test]

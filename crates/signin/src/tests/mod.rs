@@ -2,6 +2,7 @@
 
 mod browser;
 mod mock;
+mod renewal;
 mod tokens;
 
 use std::time::{SystemTime, UNIX_EPOCH};
