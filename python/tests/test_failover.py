@@ -113,16 +113,20 @@ def test_an_isolated_node_is_only_ready_for_stale_lookups(cluster: Cluster) -> N
 
 
 @pytest.mark.long
-def test_an_isolated_node_only_keeps_connections_with_stale_lookups(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("was_stale", [True, False])
+def test_an_isolated_node_only_keeps_connections_that_are_idle_or_have_stale_lookups(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, was_stale: bool
 ) -> None:
     monkeypatch.setattr("lineate._http._IDLE_S", -1)
     address = cluster.nodes[0].address
     host, port = address.split(":")
     with contextlib.closing(Balancer(address)) as balancer, cluster.connect(balancer.address) as store:
-        store.get("s", {"k": 1}, stale="1h")
+        store.get("s", {"k": 1}, stale="1h" if was_stale else None)
         balancer.close()
         cluster.isolate_first()
+        time.sleep(4)
+        if was_stale:
+            store.get("s", {"k": 1}, stale="1h")
         # The second connection is opened after the node has begun to close them.
         for _ in range(2):
             # The server would give up a client that answers no pings after 30 seconds.

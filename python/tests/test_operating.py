@@ -9,6 +9,7 @@ import subprocess
 import time
 import urllib.error
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timezone
 from pathlib import Path
 
@@ -97,11 +98,47 @@ def test_prometheus_takes_the_queries_of_the_dashboard(tmp_path: Path) -> None:
     subprocess.run(["promtool", "check", "rules", tmp_path / "rules"], check=True)
 
 
-def test_the_cache_follows_the_memory_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    limited, log = tmp_path / "limited", tmp_path / "server.log"
+def limit_memory(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Gives the program 2 GiB from now on."""
+    limited = directory / "limited"
     limited.write_text(f'#!/bin/sh\nulimit -d {2 << 20}\nexec "{program.binary()}" "$@"\n')
     limited.chmod(0o700)
     monkeypatch.setattr(program, "binary", lambda: limited)
+
+
+@pytest.mark.long
+def test_a_small_server_takes_eight_loads_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    limit_memory(tmp_path, monkeypatch)
+    with serving(tmp_path) as server, lineate.connect(server.address) as store, ThreadPoolExecutor(8) as threads:
+        fill(server.client)
+        rows = ("".join(f"{key},2024-01-0{day}T00:00:00Z,7\n" for key in range(100_000)) for day in range(2, 10))
+        files = [tmp_path / server.client.write(f"{at}.csv", "k,ts,x\n" + text) for at, text in enumerate(rows)]
+        assert sum(threads.map(lambda file: store.ingest("v", file).rows, files)) == 800_000
+
+
+@pytest.mark.long
+@pytest.mark.filterwarnings("ignore:.*labels have no features")
+def test_the_hashes_of_a_training_set_do_not_depend_on_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    # The features of these labels fill most of a window.
+    features = {f"x{number}": "int64" for number in range(200)}
+    view, day = lineate.View("v", lineate.Entity("e", {"k": "int64"}), features), datetime.now(timezone.utc)
+    labels, shown = {"k": list(range(60_000)), "event_timestamp": [day] * 60_000}, []
+    for name in ("large", "small"):
+        with serving(tmp_path) as server, lineate.connect(server.address) as store:
+            if name == "large":
+                store.apply(view, lineate.Service("s", [view]), quiet=True)
+                store.push(view, {"k": 59_999, "event_timestamp": day} | dict.fromkeys(features, 7))
+                limit_memory(tmp_path, monkeypatch)
+            store.training_set(labels, "s", name=name, mode="event")
+            assert server.client.json("dataset", "verify", "large")["verified"]
+            found = server.client.json("dataset", "show", name)
+            shown.append((found["spine_hash"], found["columns"]))
+    assert shown[0] == shown[1]
+
+
+def test_the_cache_follows_the_memory_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    log = tmp_path / "server.log"
+    limit_memory(tmp_path, monkeypatch)
     with serving(tmp_path) as server:
         fill(server.client)
         found = metrics(server.address)

@@ -45,7 +45,7 @@ impl Default for Resources {
         let threads = NonZeroUsize::new(cores.min(limits::SQL_THREADS)).unwrap_or(NonZeroUsize::MIN);
         let half_bytes = lineate_os::memory().map_or(0, |memory| memory.limit_bytes / 2);
         let process_bytes = half_bytes.max(2 * limits::SQL_MEMORY_BYTES as u64);
-        let memory_bytes = MemoryLimit::get().scale(limits::SQL_MEMORY_BYTES);
+        let memory_bytes = limits::SQL_MEMORY_BYTES.min(MemoryLimit::get().bytes() / 2);
         Self { memory_bytes, process_bytes, threads, executor: this_program }
     }
 }

@@ -5,8 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lineate_service::{App, health::StaleLookups};
+use lineate_service::App;
 use tokio::time::sleep;
+
+use crate::middleware::activity::Activity;
 
 /// How long connections stay. Meanwhile an election can end, or a balancer notices. A new connection gets as long for its first requests.
 const GRACE: Duration = Duration::from_secs(3);
@@ -26,11 +28,18 @@ impl CutOff {
     }
 
     /// Waits until a connection should close. One with stale lookups stays for as long as they can be answered.
-    pub(super) async fn outlasts(&self, stale_lookups: StaleLookups) {
+    ///
+    /// So does one that has not been used since the node was cut off. Its next request may be a stale lookup, and without a majority, a
+    /// balancer takes no new connection.
+    pub(super) async fn outlasts(&self, activity: &Activity) {
         let mut left = GRACE;
         while !left.is_zero() {
             sleep(left.min(GRACE)).await;
-            left = stale_lookups.greatest().max(GRACE).saturating_sub(self.duration());
+            let duration = self.duration();
+            left = activity.stale_lookups().greatest().max(GRACE).saturating_sub(duration);
+            if activity.idle().is_some_and(|idle| idle > duration) {
+                left = left.max(CHECK_INTERVAL);
+            }
         }
     }
 

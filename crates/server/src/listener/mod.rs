@@ -377,7 +377,7 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, ori
     let mut ending = std::pin::pin!(async {
         tokio::select! {
             () = stop.cancelled() => sleep(LINGER).await,
-            () = cut_off.outlasts(activity.stale_lookups()) => {}
+            () = cut_off.outlasts(&activity) => {}
             () = activity.idle_for(bounds.idle_timeout) => idle.store(true, Ordering::Relaxed),
         }
     });

@@ -63,7 +63,7 @@ impl Activity {
     }
 
     /// How long there was no request in flight. None if there is one.
-    fn idle(&self) -> Option<Duration> {
+    pub(crate) fn idle(&self) -> Option<Duration> {
         let Requests { in_flight, opened, ended_us, .. } = &*self.0;
         // Acquire: the time of the last end was stored before.
         let is_idle = in_flight.load(Ordering::Acquire) == 0;

@@ -84,6 +84,8 @@ struct Shared {
     anyone: Arc<Caller>,
     metrics: Arc<Metrics>,
     heavy: Slots,
+    /// For the heavy requests that fit into memory together.
+    working: Slots,
     reading: Slots,
     sql: Sql,
     refreshes: Refreshes,
@@ -154,7 +156,7 @@ impl App {
         sql: Option<SqlPlugin>,
     ) -> Self {
         let started = node.time().now();
-        let heavy = Slots::new(MemoryLimit::get().heavy_requests());
+        let heavy = Slots::new(limits::HEAVY_REQUESTS);
         let metrics = Arc::new(Metrics::new());
         let reading = Slots::new(limits::DATASET_STREAMS);
         let stop = CancellationToken::new();
@@ -168,6 +170,7 @@ impl App {
             anyone: Arc::new(Caller::before_grants(anonymous.clone())),
             metrics,
             heavy,
+            working: Slots::new(MemoryLimit::get().heavy_requests()),
             reading,
             sql: Sql::new(sql.map(|plugin| plugin.start)),
             refreshes: Refreshes::default(),

@@ -1,6 +1,9 @@
 //! The slots for heavy work and for long reads, which projects share ([`Slots`](lineate_node::Slots)).
 
-use lineate_node::{MemoryLimit, Slot};
+use lineate_node::{
+    Slot,
+    api::{OnProgress, Progress},
+};
 use lineate_types::{AccessRole, Name, limits};
 
 use crate::{App, Error, Result, access::Need};
@@ -17,12 +20,21 @@ impl App {
     /// There is none for this project.
     pub(crate) fn heavy_permit_for(&self, project: Option<Name>) -> Result<Slot> {
         self.shared.heavy.try_acquire(self.slot_owner(project)).ok_or_else(|| {
-            let limit = MemoryLimit::get().heavy_requests();
-            let advice = if limit < limits::HEAVY_REQUESTS { ", or give the server more memory" } else { "" };
             Error::Busy(format!(
-                "too many loads, joins or verifications (limit {limit}); retry later{advice}"
+                "too many loads, joins or verifications (limit {}); retry later",
+                limits::HEAVY_REQUESTS
             ))
         })
+    }
+
+    /// Waits until a heavy request fits into memory. Work that has such a slot must not wait for a second one.
+    pub(crate) async fn wait_for_memory(&self, project: Option<Name>, progress: OnProgress) -> Slot {
+        let owner = self.slot_owner(project);
+        if let Some(slot) = self.shared.working.try_acquire(owner.clone()) {
+            return slot;
+        }
+        progress(Progress { phase: "waiting for memory", ..Progress::default() });
+        self.shared.working.acquire(owner).await
     }
 
     /// Like [`Self::stream_permit_for`], for a request whose project is not known yet.

@@ -1,6 +1,6 @@
 //! Long-running requests as streams: progress events, then the result. The work is cancelled if the caller disconnects.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures::StreamExt;
 use lineate_node::{Slot, api::OnProgress};
@@ -17,8 +17,8 @@ use crate::{App, Result, messages::progress_message};
 /// How many progress events are buffered. Further ones are dropped, since the next one supersedes them.
 const WAITING: usize = 16;
 
-/// Runs heavy work and streams its progress. The progress callback holds the permit, because the work may continue for
-/// a moment after its caller disconnected.
+/// Runs heavy work once it fits into memory, and streams its progress. The progress callback holds the permit, because the work may
+/// continue for a moment after its caller disconnected.
 pub(crate) fn run<Event, Output, Work, Working>(
     app: &App,
     work: Work,
@@ -48,10 +48,25 @@ where
     Work: FnOnce(OnProgress) -> Working,
     Working: Future<Output = Result<Output>> + Send + 'static,
 {
-    Ok(stream(Some(app.heavy_permit_for(project)?), work, on_progress, on_end))
+    let (permit, app) = (app.heavy_permit_for(project.clone())?, app.clone());
+    let in_turn = move |progress: OnProgress| {
+        let memory = Arc::new(OnceLock::<Slot>::new());
+        let (held, report) = (memory.clone(), progress.clone());
+        let holding: OnProgress = Arc::new(move |step| {
+            let _memory = &held;
+            report(step);
+        });
+        let working = Box::pin(work(holding));
+        async move {
+            let slot = app.wait_for_memory(project, progress).await;
+            drop(memory.set(slot));
+            working.await
+        }
+    };
+    Ok(stream(Some(permit), in_turn, on_progress, on_end))
 }
 
-/// Like [`run`], with the permit of the work if it needs one.
+/// Like [`run`], with the permit of the work if it needs one. It does not wait for memory.
 pub(crate) fn stream<Event, Output, Work, Working>(
     permit: Option<Slot>,
     work: Work,

@@ -56,6 +56,17 @@ pub(crate) fn label_bytes(worker: &Worker) -> Result<u64> {
     Ok(waiting.saturating_add(kept))
 }
 
+/// The most labels that this node joins at a time. Stored windows have the same size on every node, because the hash of the spine
+/// depends on them.
+pub(super) fn most_labels(worker: &Worker) -> u64 {
+    let bytes = MemoryLimit::get().scale(limits::TRAINING_WINDOW_BYTES);
+    if bytes == limits::TRAINING_WINDOW_BYTES {
+        return u64::MAX;
+    }
+    // The join reports a damaged segment, if it needs it.
+    label_bytes(worker).map_or(u64::MAX, |each_bytes| (bytes as u64 / each_bytes.max(1)).max(1))
+}
+
 /// Bytes of the features of one row of a view, roughly.
 fn row_bytes(worker: &Worker, plan: &ViewPlan) -> Result<u64> {
     let mut bytes = least_row_bytes(&plan.features);

@@ -165,8 +165,14 @@ impl<'a> Join<'a> {
         };
         report(0)?;
         let mut waiting: Vec<Window> = self.spine.windows().rev().collect();
+        let most_labels = memory::most_labels(self.worker);
         while let Some(window) = waiting.pop() {
             let labels = window.len() as u64;
+            if labels > most_labels {
+                first = None;
+                waiting.extend(window.halves().into_iter().rev());
+                continue;
+            }
             let report_share = |share: f64| report(done + (labels as f64 * share) as u64);
             let room = Room::of(window.len());
             let sorted = match first.take().map_or_else(|| self.sort(&window, &room), Ok) {

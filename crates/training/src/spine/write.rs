@@ -8,10 +8,7 @@ use arrow::{
     datatypes::{FieldRef, TimestampMicrosecondType},
 };
 use lineate_intake::{IntakeBatches, unpacked_bytes};
-use lineate_node::{
-    MemoryLimit,
-    api::{Notice, Progress},
-};
+use lineate_node::api::{Notice, Progress};
 use lineate_segment::logical_hash::ColumnHasher;
 use lineate_state::command::{ColumnDraft, SpineDraft, SplitDraft};
 use lineate_storage::blob::BlobStore;
@@ -260,14 +257,13 @@ impl<'a> Labels<'a> {
         on_read: impl Fn(&IntakeBatches) -> Result<()>,
     ) -> Result<()> {
         let (mut labels, mut bytes) = (0, 0);
-        let most_bytes = MemoryLimit::get().scale(limits::TRAINING_WINDOW_BYTES) as u64;
         self.windows += 1;
         self.window.clear();
         while labels < size.labels {
             let Some(batch) = self.next.take() else { break };
             let rows = batch.num_rows();
             let label_bytes = size.feature_bytes + (unpacked_bytes(&batch) / rows.max(1)) as u64;
-            let room = most_bytes.saturating_sub(bytes) / label_bytes.max(1);
+            let room = (limits::TRAINING_WINDOW_BYTES as u64).saturating_sub(bytes) / label_bytes.max(1);
             let fitting = usize::try_from(room).unwrap_or(rows).min(rows).max(usize::from(labels == 0));
             labels += fitting;
             bytes += fitting as u64 * label_bytes;
