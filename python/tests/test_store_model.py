@@ -50,7 +50,7 @@ def test_the_fixed_seeds_reach_every_effect():
     done = [passed(seed) for seed in SEEDS]
 
     reached = sum((run.effects for run in done), Counter())
-    of_sequences = OF_SOURCES + OF_MIRRORS + OF_REPLAYS + OF_TOPICS + OF_TIMERS
+    of_sequences = OF_SOURCES + OF_MIRRORS + OF_REPLAYS + OF_TOPICS + OF_TIMERS + runs.OF_DECISIONS
     wanted = effects_of(kind for kind in OPERATIONS.values() if kind not in of_sequences)
     assert [effect for effect in wanted if not reached[effect]] == [], "choose `SEEDS` that reach these effects"
     assert {run.lacked_rows for run in done} == {False, True}, "choose `SEEDS` with a large and with a tiny cache"

@@ -154,6 +154,8 @@ class Write:
     rewritten: list[Write] = field(default_factory=list)
     """The writes whose place a replay has taken. They can only be withdrawn with it."""
     period: periods.Period = periods.ALWAYS
+    files: dict[str, int] = field(default_factory=dict)
+    """The paths of its watched files, each with the operation that has written it."""
 
     def rows(self) -> list:
         return [row for history in self.histories for row in history.rows + history.held if row.commit == self.commit]

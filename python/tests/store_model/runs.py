@@ -13,6 +13,7 @@ from random import Random
 from . import ageing, comparisons, mirrors, topics
 from .ageing import OF_AGEING, OF_TIMERS
 from .backfills import FillEvents
+from .decisions import RecallChanged, draw_bad_load
 from .definitions import TOPIC_CHANGES, WRITTEN, Shape, is_topic
 from .migrations import MigrateEvents
 from .mirrors import OF_MIRRORS
@@ -39,6 +40,7 @@ from .skew import MeasureSkew
 from .topics import OF_TOPICS
 from .upgrades import Upgrade, UpgradeStore
 from .watched_files import OF_SOURCES, Pause, Resume
+from .withdrawn_files import WithdrawFile, draw_bad_file
 
 Numbered = tuple[int, object]
 """An operation, and the number by which later ones refer to it."""
@@ -47,6 +49,8 @@ AFTER_COMPARING = (Join, Train, TrainOnView, Promote, Certify, Upgrade)
 """The operations of every step that change no rows. Those before the comparison meet unsealed rows."""
 AT_THE_END = (Diff,) * 4 + (Rehash,) * 2
 """Those that look back over a whole run."""
+OF_DECISIONS = (RecallChanged, WithdrawFile)
+"""Those that the fixed seeds leave to fixed sequences."""
 SOURCES_FROM = 1000
 """Most seeds from this one on have a source, and all end with a retention. The fixed seeds are below it, since each
 wait for a source or a timer is slow. They have `_draw_corrections` and `OF_AGEING` only at their end."""
@@ -175,10 +179,11 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
     of_parts = Random(f"parts {seed}")
     of_corrections = Random(f"corrections {seed}")
     of_ageing = Random(f"ageing {seed}")
+    of_decisions = Random(f"decisions {seed}")
     is_ageing = seed >= SOURCES_FROM and not session.is_earlier_release
     apart = BEFORE_COMPARING + AFTER_COMPARING + AT_THE_END + OF_SOURCES + OF_PREDICTIONS + OF_PARTS + AFTER_PARTS
     apart += (Correct, FillEvents, MeasureSkew, MigrateEvents, UpgradeStore, *OF_MIRRORS, *OF_REPLAYS, *OF_AGEING)
-    apart += OF_TIMERS + OF_TOPICS
+    apart += OF_TIMERS + OF_TOPICS + OF_DECISIONS
     kinds = [kind for kind in OPERATIONS.values() if kind not in apart]
     weights = [kind.weight * random.choice([1, 1, 3]) for kind in kinds]
     longest_step = random.choice([1, 3, 6, 6])
@@ -208,6 +213,8 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
             yield from ageing.draw_single_days(session, of_ageing)
         if of_predictions.random() < 0.4:
             yield from filter(None, (kind.draw(session, of_predictions) for kind in OF_PREDICTIONS))
+        if is_ageing and of_decisions.random() < 0.3:
+            yield from _draw_decisions(session, of_decisions)
         yield from filter(None, (kind.draw(session, of_claims) for kind in BEFORE_COMPARING))
         yield Compare.draw(session, random)
         yield from filter(None, (kind.draw(session, of_claims) for kind in AFTER_COMPARING))
@@ -237,6 +244,15 @@ def _draw_corrections(session: Session, random: Random) -> Iterator[object]:
     yield from (Correct.draw(session, random, view) for view in WRITTEN)
     yield from filter(None, (kind.draw(session, random) for kind in (MeasureSkew, FillEvents)))
     yield from (Correct.draw(session, random, view) for view in WRITTEN)
+
+
+def _draw_decisions(session: Session, random: Random) -> Iterator[object]:
+    """Asks which predictions a new bad file or load has changed, and then the same for any load."""
+    if session.model.watch and not session.model.watch.changes and random.random() < 0.7:
+        yield from draw_bad_file(session, random)
+    else:
+        yield from draw_bad_load(session, random, random.choice(WRITTEN))
+    yield from filter(None, [RecallChanged.draw(session, random)])
 
 
 def _run(setup: Setup, operations: Callable[[Session], Iterable[Numbered]]) -> Run:

@@ -185,6 +185,7 @@ def _follow(session: Session):
         expect("source", f"the number of loads for {paths}", len(commits), int(bool(paths)))
         (commit,) = commits
         session.wrote("file", watch.view, commit, loads[commit], model.write(watch.view, rows, commit))
+        model.writes[-1].files = {path: watch.read[path] for path in paths}
         session.changed_at(commit)
         yield from corrections.follow(session, watch.view, commit)
         yield "several files" if len(paths) > 1 else "one file"

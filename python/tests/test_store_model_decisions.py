@@ -1,0 +1,166 @@
+"""Fixed sequences of `store_model` for changed predictions and withdrawn files."""
+
+from collections import Counter
+from dataclasses import replace
+
+import lineate
+import pyarrow as pa
+import pytest
+from store_model import runs
+from store_model.decisions import RecallChanged
+from store_model.operations import (
+    ChangeSchema,
+    Compare,
+    Erase,
+    Fill,
+    Join,
+    Load,
+    Promote,
+    Push,
+    Refresh,
+    RefreshOutdated,
+    Release,
+    Restart,
+    Train,
+    Verify,
+    Withdraw,
+)
+from store_model.predictions import Explain, Predict, RecallPredictions
+from store_model.watched_files import Pause, Resume, WriteFile
+from store_model.withdrawn_files import WithdrawFile
+
+pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+
+SHAPES = {
+    "undated": {"has_created": False},
+    "dated": {"has_created": True},
+    "delayed": {"has_created": True, "has_delay": True},
+}
+
+
+def paid(card: int, amount: int, **more: object) -> dict:
+    return {"card": card, "shop": 70 + card, "time": -1, "pid": "a", "amount": amount} | more
+
+
+def replay(operations: list, times: str = "dated", source: dict | None = None) -> runs.Run:
+    shape = SHAPES[times] | {"has_extra": False}
+    setup = runs.Setup(shape, shape | {"identity": "id"}, "pay__events", "256MiB", source)
+    return runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
+
+
+def effects(run: runs.Run, kind: type) -> dict[str, int]:
+    if run.error:
+        raise AssertionError(run.operations[-1:]) from run.error
+    return {effect: count for (name, effect), count in run.effects.items() if name == kind.__name__}
+
+
+# Card 1 was wrong, card 2 was right, and card 3 was missing. The push for card 4 also wins against the replacement.
+REPLACED = [
+    Load("pay", [paid(1, 61), paid(2, 12), paid(4, 64)], None),
+    Push("pay", [paid(4, 24)]),
+    Predict("cards"),
+    Load("pay", [paid(1, 11), paid(2, 12), paid(3, 13), paid(4, 14)], 0),
+    RecallChanged(0),
+]
+
+
+def test_a_replacement_counts_in_the_place_of_its_load() -> None:
+    assert effects(replay(REPLACED), RecallChanged) == {
+        "changed": 2,
+        "spared a reader": 1,
+        "only by the replacement": 1,
+    }
+
+
+def test_calling_everything_undecided_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+    ask = lineate.Store.changed_predictions
+
+    def undecided(store: lineate.Store, node: str) -> lineate.ChangedPredictions:
+        found = ask(store, node)
+        rows = found.predictions
+        rows = rows.drop_columns([name for name in rows.column_names if name.startswith("corrected.")])
+        for name in ("status", "reason"):
+            rows = rows.drop_columns(name).append_column(name, pa.array(["undecided"] * len(rows)))
+        return replace(found, predictions=rows[:0], undecided=rows)
+
+    monkeypatch.setattr(lineate.Store, "changed_predictions", undecided)
+
+    assert replay(REPLACED).error.route == "undecided predictions"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("times", SHAPES)
+def test_changed_predictions_meet_each_effect(times: str) -> None:
+    operations = [
+        *REPLACED,
+        Load("limits", [paid(1, 31), paid(2, 32)], None),
+        RecallChanged(5),
+        Predict("both", alters=True),
+        Predict("shops"),
+        Join(0, "event", "both"),
+        Train("registered", 0),
+        Refresh("grade", None, False, 0),
+        Predict("cards"),
+        Load("pay", [paid(1, 22, shop=72), paid(1, 5, pid="b"), paid(2, 12)], 3),
+        RefreshOutdated(),
+        RecallChanged(0),
+        RecallChanged(3),
+        ChangeSchema("limits", "widened"),
+        Fill(None),
+        Predict("cards"),
+        RecallChanged(5),
+        Withdraw(13, "pay"),
+        Restart(kill=True),
+        RecallChanged(0),
+        Erase("card", 2),
+        RecallChanged(5),
+        Erase("shop", 71),
+        RecallChanged(0),
+    ]
+
+    assert set(RecallChanged.effects) - effects(replay(operations, times), RecallChanged).keys() == set()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("view", "times"), [("pay", "dated"), ("pay", "delayed"), ("limits", "undated")])
+def test_withdrawn_files_meet_each_effect(view: str, times: str) -> None:
+    compare = Compare(0, ["lookups", "tables", "exports", "held_rows", "training_sets"])
+    operations = [
+        Push(view, [paid(1, 5)]),
+        Join(0, "event", "both"),
+        Pause(),
+        WriteFile("a", [paid(1, 10), paid(4, 80)], -1),
+        WriteFile("b", [paid(2, 60)], -1),
+        WriteFile("c", [paid(3, 15, created=0)], -1),
+        Resume(),
+        Predict("cards"),
+        Join(0, "event", "both"),
+        Train("registered", 0),
+        # This correction would lose against the copy of its row.
+        Push(view, [paid(3, 25, created=0)]),
+        WithdrawFile(6, "x/b.parquet"),
+        Withdraw(10, view),
+        WithdrawFile(6, "x/b.parquet"),
+        RecallChanged(6),
+        WithdrawFile(13, "x/c.parquet"),
+        RecallChanged(6),
+        Restart(kill=True),
+        RecallPredictions(6, view),
+        Explain(7, 1),
+        Promote(9, has_gate=True),
+        Join(0, "event", "both"),
+        Train("registered", 0),
+        Promote(22, has_gate=True),
+        Release(view, 85),
+        compare,
+        WithdrawFile(15, "x/a.parquet"),
+        compare,
+        Verify(),
+    ]
+
+    run = replay(operations, times, {"view": view, "known": "arrival" if times == "dated" else None})
+
+    assert set(WithdrawFile.effects) - effects(run, WithdrawFile).keys() == set()
+    assert [effects(run, RecallChanged)[effect] for effect in ("changed", "spared a reader")] == [1 + 2, 2 + 1]
+    assert {"refused", "passed the gate"} <= effects(run, Promote).keys()
+    assert "released" in effects(run, Release)
