@@ -42,3 +42,20 @@ def payments(cards: int, end: datetime, seed: int = 7) -> list[dict[str, Any]]:
                 merchant = chance.randrange(CARELESS_MERCHANTS if chance.random() < 0.5 else MERCHANTS)
                 pay(card, at, merchant, chance.lognormvariate(3.8, 0.8), is_fraud=True)
     return sorted(found, key=lambda payment: payment["paid_at"])
+
+
+def late_report(cards: range, now: datetime, *, is_faulty: bool) -> list[dict[str, Any]]:
+    """Three honest payments of each card, from earlier days. A fault dates those of every fifth card minutes ago."""
+    return [
+        {
+            "payment_id": f"late{card}-{age}",
+            "card_id": card,
+            "merchant_id": MERCHANTS - 1,
+            "paid_at": now - (timedelta(minutes=age) if is_faulty and card % 5 == 0 else timedelta(days=age)),
+            "known_at": now,
+            "amount": 30.0,
+            "channel": "web",
+        }
+        for card in cards
+        for age in (2, 3, 4)
+    ]

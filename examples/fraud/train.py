@@ -1,14 +1,19 @@
-"""Builds a fraud model from raw, synthetic payments, and scores new ones."""
+"""Builds a fraud model from raw, synthetic payments, scores new ones, and finds whom a bad file has harmed."""
 
 import argparse
 import pickle
+import tempfile
 from datetime import datetime, timezone
+from pathlib import Path
 
 import lineate
 import pandas as pd
 import simulator
 from sklearn.ensemble import RandomForestClassifier
 from sklearn.metrics import average_precision_score
+
+DECLINE_FROM = 0.5
+"""The risk from which a payment is declined."""
 
 card = lineate.Entity("card", {"card_id": "int64"})
 merchant = lineate.Entity("merchant", {"merchant_id": "int64"})
@@ -81,6 +86,45 @@ def serve(store: lineate.Store, model: RandomForestClassifier) -> None:
         store.push(payments, request | {"payment_id": f"new{number}", "paid_at": features.as_of, "channel": "web"})
 
 
+def decide(store: lineate.Store, model: RandomForestClassifier, cards: range) -> None:
+    """Scores a payment of each card, and logs the predictions."""
+    features = store.get(service, [{"card_id": number, "merchant_id": 50, "amount": 40.0} for number in cards])
+    log = store.log_predictions("fraud")
+    log.add(features, model.predict_proba(inputs(features.to_pandas()))[:, 1], ids=[f"order{one}" for one in cards])
+    log.close()
+
+
+def load_bad_file(store: lineate.Store, model: RandomForestClassifier) -> lineate.Load:
+    """Loads a file with wrong times, makes decisions, and only then replaces the file. Returns the bad load."""
+    cards, now = range(1, 51), datetime.now(timezone.utc)
+    with tempfile.TemporaryDirectory() as directory:
+        faulty, repaired = Path(directory, "report.parquet"), Path(directory, "repaired.parquet")
+        pd.DataFrame(simulator.late_report(cards, now, is_faulty=True)).to_parquet(faulty)
+        pd.DataFrame(simulator.late_report(cards, now, is_faulty=False)).to_parquet(repaired)
+        bad = store.ingest(payments, faulty)
+        decide(store, model, cards)
+        store.ingest(payments, repaired, replace=bad, reason="wrong times", yes=True)
+    return bad
+
+
+def recall(store: lineate.Store, model: RandomForestClassifier, bad: lineate.Load) -> None:
+    """Prints the decisions that would have been different with the repaired file."""
+    found = store.changed_predictions(bad)
+    print(
+        f"{len(found.predictions)} of {found.searched} predictions got wrong values, {len(found.undecided)} undecided"
+    )
+    for reason in found.incomplete:
+        print(f"incomplete: {reason}")
+
+    scores = found.predictions.select(["prediction_id", "card_id", "output"]).to_pandas()
+    scores["corrected"] = model.predict_proba(inputs(found.corrected.to_pandas()))[:, 1]
+    different = scores[(scores["output"] >= DECLINE_FROM) != (scores["corrected"] >= DECLINE_FROM)]
+    print(f"{len(different)} decisions would have been different")
+    for order, card_id, risk, corrected in different.sort_values("card_id").itertuples(index=False):
+        decision = "declined" if risk >= DECLINE_FROM else "approved"
+        print(f"{order}: card {card_id} was {decision} at risk {risk:.2f}, which should have been {corrected:.2f}")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--store", default="store", help="the directory of the store")
@@ -89,7 +133,9 @@ def main() -> None:
     history = pd.DataFrame(simulator.payments(options.cards, end=datetime.now(timezone.utc)))
     with lineate.open(options.store) as store:
         store.apply(payments, by_card, by_merchant, service)
-        serve(store, train(store, history))
+        model = train(store, history)
+        serve(store, model)
+        recall(store, model, load_bad_file(store, model))
 
 
 if __name__ == "__main__":
