@@ -91,7 +91,7 @@ def _copy(view: View, kept: list[Row], commit: int) -> Iterator[str]:
     for effect, rows in (("kept rows", view.history.rows), ("kept held rows", view.history.held)):
         copies = []
         for row in (row for row in rows if row in kept):
-            stated = delays.stated(view, row) if rows is view.history.rows else row
+            stated = delays.in_delta_table(view, row) if rows is view.history.rows else row
             created = (stated.created or row.commit) if view.shape.has_created else None
             known = created or row.known
             copies.append(replace(row, created=created, known=known, commit=commit, is_streamed=False))
@@ -112,13 +112,16 @@ def _expect_same_past(view: View, without_file: View) -> None:
 
 
 def _has_tie(model: Model, write: Write, kept: list[Row]) -> bool:
-    """Whether the copy of a row could change places with a row of another write. Only that allows a refusal."""
+    """Whether the copy of a row could change places with one that is not copied. Only that allows a refusal."""
     shape = model.view(write.view).shape
     held = {row for view in model.histories(write.view) for row in view.history.held}
 
     def ties(row: Row, other: Row) -> bool:
-        if (row.card, row.time) != (other.card, other.time) or other.withdrawn < inf or other.commit == row.commit:
+        if (row.card, row.time) != (other.card, other.time) or other.withdrawn < inf or other in kept:
             return False
+        if other.commit == row.commit:
+            # A time that the bad file states can have dated a correction in another file.
+            return shape.has_delay and other.created != other.delayed
         if other.commit < row.commit:
             return shape.has_delay and row in held
         return shape.has_delay or row.known == other.known or row in held or other in held
