@@ -2,6 +2,7 @@
 
 import datetime as dt
 import time
+from time import sleep
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -190,12 +191,14 @@ def test_a_restored_row_expires_in_an_idle_mirror(lake, origin):  # noqa: F811
     source = {"connection": "lake", origin: "idle" if origin == "delta" else "idle.parquet", "changes": "mirror"}
     older = rows({1: 10}, at=[now - dt.timedelta(hours=1, seconds=-10)])
     write(pa.concat_tables([older, rows({1: 11}, at=[now])]))
-    with Followed(lake.store, f"idle_{origin}", source, N, ttl="1h") as view:
+    with Followed(lake.store, f"idle_{origin}", source | {"every": "1m"}, N, ttl="1h") as view:
         view.wait()
         write(older)
-        while dt.datetime.now(dt.timezone.utc) < now + dt.timedelta(seconds=11):
-            assert view.values("n", [1]) != [11]
-        assert view.values("n", [1]) == [None]
+        assert view.values("n", [1]) != [11]
+        # Waiting for the source would make it look.
+        while lake.store.get(view.name, {"id": [1]}).to_dict()[f"{view.name}__n"] != [None]:
+            assert dt.datetime.now(dt.timezone.utc) < now + dt.timedelta(seconds=50)
+            sleep(0.1)
 
 
 @pytest.mark.parametrize(("replaced_at", "rejected"), [(2, 1), (3, 0)])

@@ -223,12 +223,13 @@ def test_a_deletion_of_too_many_future_rows_is_rejected(topic: Topic) -> None:  
     assert "later event time" in (topic.wait().doubt or "")
 
 
-def test_an_upsert_that_loses_fails_the_check(topic: Topic) -> None:  # noqa: F811
+def test_an_upsert_only_fails_the_check_if_it_loses_to_a_state_ahead(topic: Topic) -> None:  # noqa: F811
     topic.follow("changes: upsert")
-    for second in (1, 5, 1):
-        topic.send(row(1, second, second), second, key="1")
-    assert not topic.wait().doubt
-    topic.send(row(1, 7, 2), 6, key="1")
+    for second, sent in [(1, 1), (500, 500), (1, 1), (1, 600), (2, 700)]:
+        topic.send(row(1, second, made=time(second).isoformat()), sent, key="1")
+        assert not topic.wait().doubt
+    topic.send(row(1, 6, 800, made=time(FUTURE_S).isoformat()), 800, key="1")
+    topic.send(row(1, 7, 900), 900, key="1")
     assert "later event time" in (topic.wait().doubt or "")
     topic.store.resume_source("v", accept_gap=True)
     assert not topic.wait().doubt
@@ -242,3 +243,12 @@ def test_a_change_with_two_old_times_fails_the_check(topic: Topic, source: str) 
         assert not topic.wait().doubt
     topic.send(row(1, 7, 1), 1, key="1")
     assert "earlier labels" in (topic.wait().doubt or "")
+
+
+def test_an_event_that_moves_backwards_many_times_counts_once(topic: Topic) -> None:  # noqa: F811
+    topic.follow("changes: upsert", "identity: [number], from: {id: __key},")
+    for step in range(100):
+        topic.send(row(1, step, step, made=time(-step).isoformat()), step, key="1")
+        if step >= 98:
+            topic.wait()
+    assert topic.rows("SELECT amount FROM v__events") == [(99,)]

@@ -215,3 +215,14 @@ def test_a_refused_client_tries_again_and_shows_no_secret(world):
         assert asked == (f"Basic {login}", b"grant_type=client_credentials&scope=read+kafka")
     [status] = world.store.sources()
     assert "invalid_client" in status.error and SECRET not in status.error
+
+
+def test_a_retry_takes_a_plain_key_that_could_be_avro(world: World) -> None:
+    world.send("2", '{"count": 3, "number": "three", "other": "drei"}')
+    plain = DEFINITIONS.replace("__key.id", "__key").replace(", from: __schema", "")
+    world.follow(plain)
+    assert world.rows() == []
+    for field, repaired in [("other", 0), ("count", 1)]:
+        world.follow(plain.replace("int32", f"int32, from: {field}"))
+        assert world.store.retry_source("orders").repaired == repaired
+    assert world.rows() == [(2, 3, None)]

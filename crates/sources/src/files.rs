@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use crate::{
     listing::{DownloadOutcome, FilePattern, ListedFile, Place},
     mirror,
-    reader::{Failure, is_sleep_over},
+    reader::{EXPIRY_COMPARISONS, Failure, is_sleep_over},
     removals::{self, RemovalWatch},
     rewrites,
     task::{TICK, Task},
@@ -165,7 +165,8 @@ pub(crate) async fn follow(
     }
 }
 
-/// Pauses between two listings, but only briefly if a caller waits, or if held rows were released after a mirror was `compared`.
+/// Pauses between two listings, but only briefly if a caller waits, or if held rows were released or restored rows have expired
+/// after a mirror was `compared`.
 pub(crate) async fn wait_for_listing(
     task: &Task,
     writer: &mut SourceWriter<'_>,
@@ -174,11 +175,15 @@ pub(crate) async fn wait_for_listing(
 ) -> Result<(), Failure> {
     let since = Instant::now();
     let complete_until = task.complete_until().unwrap_or(TimestampUs(0));
+    let has_restored_rows = compared.is_some() && writer.has_expired_rows(TimestampUs::MAX);
     while !is_sleep_over(since, pause, &task.control.wanted, complete_until) {
         let period = if since.elapsed() < QUIET_AFTER { TICK } else { 5 * TICK };
         sleep(until_common_tick(period)).await;
         writer.check_current()?;
-        if compared.is_some() && writer.last_release() > compared {
+        let has_expired_rows = has_restored_rows
+            && since.elapsed() >= pause / EXPIRY_COMPARISONS
+            && writer.has_expired_rows(task.node.time().now());
+        if has_expired_rows || (compared.is_some() && writer.last_release() > compared) {
             break;
         }
     }

@@ -35,6 +35,9 @@ use crate::Connection;
 const WAKE_PAUSE: Duration = Duration::from_millis(50);
 /// The shortest sleep, also while a caller waits for the source.
 const LEAST_SLEEP: Duration = Duration::from_secs(1);
+/// The most comparisons that expiring rows start in one period, since each reads the whole table. Internal.
+#[doc(hidden)]
+pub const EXPIRY_COMPARISONS: u32 = 10;
 /// How often a sleeping reader shows that it has not stalled.
 const HEARTBEAT: Duration = Duration::from_secs(30);
 
@@ -273,7 +276,8 @@ impl Sink {
         Ok(())
     }
 
-    /// Like [`Self::sleep`], but also ends once held rows were released after the table was last `compared`, if it ever was. Internal.
+    /// Like [`Self::sleep`], but also ends once held rows were released after the table was last `compared`, if it ever was, or once
+    /// a row has expired that this comparison restored. Internal.
     #[doc(hidden)]
     pub fn sleep_until_release(
         &mut self,
@@ -287,7 +291,9 @@ impl Sink {
         let mut asked = since;
         while !is_sleep_over(since, duration, &self.wanted, self.complete_until) {
             if self.events.is_closed() || asked.elapsed() >= LEAST_SLEEP {
-                if self.last_release()? > compared {
+                let now = self.now();
+                let is_rested = since.elapsed() >= duration / EXPIRY_COMPARISONS;
+                if self.last_release()? > compared || (is_rested && self.has_expired_rows(now)?) {
                     break;
                 }
                 asked = Instant::now();

@@ -111,9 +111,8 @@ fn changes_of_the_past(source: &Source, view: &ViewDefinition) -> Option<&'stati
     }
     let trusts_producer =
         matches!(source.origin, Origin::Topic { .. }) && source.changes != Some(Changes::Debezium);
-    trusts_producer.then_some(
-        "a correction with the times of its row can reach earlier labels if both are read together",
-    )
+    trusts_producer
+        .then_some("a correction with the times of its row can reach earlier labels if both are in a backlog")
 }
 
 /// How right values can be replaced unnoticed.
@@ -130,6 +129,11 @@ fn replaced_values(source: &Source, view: &ViewDefinition) -> Option<&'static st
         }
         (Origin::Topic { .. }, None) if !is_timed_by_source(view) => {
             Some("a message that is sent again can undo a pushed or loaded correction")
+        }
+        (Origin::Topic { .. }, Some(Changes::Upsert))
+            if view.identity.is_none() && !is_timed_by_source(view) =>
+        {
+            Some("an upsert can lose to a row with a later event time")
         }
         _ => None,
     }

@@ -8,7 +8,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lineate_sources::reader::{Commit, Envelope, Failure, Gap, Identity, Offsets, Progress, Request, Sink};
+use lineate_sources::reader::{
+    Commit, EXPIRY_COMPARISONS, Envelope, Failure, Gap, Identity, Offsets, Progress, Request, Sink,
+};
 use lineate_types::{DurationUs, TimestampUs};
 
 use super::{
@@ -113,7 +115,7 @@ impl Cursor<'_> {
             let ends_wait = awaited.is_some_and(|time| time <= bound.in_store);
             let has_released_rows = self.request.source.compare.is_some()
                 && sink.last_release()? > position.compared.map(TimestampUs);
-            if ends_wait || has_released_rows || self.until_comparison(&position, sink).is_zero() {
+            if ends_wait || has_released_rows || self.is_comparison_due(&position, sink)? {
                 compared_until = compared_until.max(bound.in_store);
                 awaited = None;
                 compared = Some(self.send_whole_table(&opened, &mut position, sink)?);
@@ -142,6 +144,16 @@ impl Cursor<'_> {
         let left_us =
             position.compared.map_or(0, |last| last.saturating_add(period.0).saturating_sub(sink.now().0));
         Duration::from_micros(left_us.max(0).unsigned_abs())
+    }
+
+    /// Whether its period has passed, or a part of it if a restored row has expired.
+    fn is_comparison_due(&self, position: &CursorPosition, sink: &mut Sink) -> Result<bool, Failure> {
+        let Some(period) = self.request.source.compare else { return Ok(false) };
+        let Some(last) = position.compared else { return Ok(true) };
+        let now = sink.now();
+        let age = now.0.saturating_sub(last);
+        Ok(age >= period.0
+            || (age >= period.0 / i64::from(EXPIRY_COMPARISONS) && sink.has_expired_rows(now)?))
     }
 
     /// Sends all rows, and returns the commit that compares them with the view. The cursor stays where it is, since open transactions

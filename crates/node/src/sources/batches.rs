@@ -6,7 +6,7 @@ use lineate_segment::run::batch_bytes;
 use lineate_state::{command::SourceStep, level::Level};
 use tokio::time::{Instant, sleep};
 
-use super::{SourceWriter, findings::LastingDoubt};
+use super::{SourceWriter, findings::LastingDoubt, key_schemas::mark_plain_key};
 use crate::{Result, api::Messages, write::Converted};
 
 /// A backlog costs nothing while it is in its topic. So batches of at least this size wait for sealing long before pushes do.
@@ -52,6 +52,7 @@ impl SourceWriter<'_> {
         let now = self.node.time().now();
         for (_, one) in &mut rejected {
             one.rejected_at = now;
+            mark_plain_key(one);
             if let Some((partition, offset)) = one.envelope.offset {
                 one.envelope.place = format!("{topic}/{partition}/{offset}");
             }

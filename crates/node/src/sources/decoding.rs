@@ -9,7 +9,11 @@ use bytes::Bytes;
 use lineate_state::command::{Offsets, SourceStep, StreamedFrom};
 use lineate_types::{EntityKey, KeyValue, limits};
 
-use super::{SourceWriter, rejected};
+use super::{
+    SourceWriter,
+    key_schemas::{DECODED, next_error},
+    rejected,
+};
 use crate::{
     Error, Result,
     api::{Content, Messages},
@@ -24,8 +28,6 @@ const GROUP_BYTES: usize = 1024 * 1024;
 const DECODED_BYTES: usize = limits::ROW_BYTES / 2;
 /// The position of `payload_bytes` in that view.
 const PAYLOAD_BYTES_COLUMN: usize = 4;
-/// Only seen if a retry ends halfway.
-pub(super) const DECODED: &str = "it is decoded now; `lineate source retry` converts it";
 const TOO_LARGE: &str = "it decodes now, but is too large to be retried; send its bytes to the topic again";
 
 /// What is decoded of a message.
@@ -203,7 +205,7 @@ fn decode_some(
     });
     let (mut changed, mut bytes, mut taken) = (Vec::new(), 0, 0_usize);
     for (old, (content, at, envelope)) in left.iter().zip(contents) {
-        let because = |error: &str| Rejected { error: error.to_owned(), ..old.clone() };
+        let because = |error: &str| Rejected { error: next_error(old, error), ..old.clone() };
         let mut new = match content {
             Content::Unreadable(all) => all.get(at).map_or_else(|| old.clone(), |(why, _)| because(why)),
             Content::Json(_) | Content::Arrow(_) => Some(because(DECODED).with_content(content, at)?)

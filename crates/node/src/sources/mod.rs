@@ -13,6 +13,7 @@ mod file_rows;
 mod filters;
 mod findings;
 mod held_rows;
+mod key_schemas;
 mod leader;
 mod lingering_keys;
 mod reconcile;

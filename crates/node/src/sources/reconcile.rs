@@ -45,6 +45,9 @@ const REFILLED_ROW: &str = "its key was erased, and the table was truncated sinc
 const TOO_MANY_ROWS: &str = "its key has too many rows with later event times to replace them all; unless this message was only sent \
                              again, push its change for the present and for each of those times; then discard it here";
 
+const TOO_MANY_EVENTS: &str = "its id has too many event times to find those that it replaces; push its change and their deletions; \
+                               then discard it here";
+
 /// The keys of a row, and the ids of its event.
 pub(super) type RowName = (EntityKey, Vec<serde_json::Value>);
 
@@ -151,6 +154,12 @@ impl SourceWriter<'_> {
             }
             if change.must_be_known && versions.latest().is_none() {
                 batch.rejected.push((position, batch.sent.reject(position, UNKNOWN_ROW.to_owned(), now)?));
+                continue;
+            }
+            if is_event && change.may_have_moved && versions.is_incomplete() {
+                batch
+                    .rejected
+                    .push((position, batch.sent.reject(position, TOO_MANY_EVENTS.to_owned(), now)?));
                 continue;
             }
 
@@ -307,8 +316,10 @@ impl SourceWriter<'_> {
                 for ((name, version), commit) in
                     named_versions(&batch, &view)?.into_iter().zip(commits.values())
                 {
-                    if let Some(versions) = known.get_mut(&name) {
-                        versions.add_stored(version, *commit);
+                    match known.get_mut(&name) {
+                        Some(versions) if is_event => versions.add_stored_event(version, *commit),
+                        Some(versions) => versions.add_stored(version, *commit),
+                        None => {}
                     }
                 }
                 Ok(())

@@ -36,8 +36,8 @@ const MILLISECOND: i64 = 1_000;
 const DATED_MARK: i64 = 7;
 /// So many rows of a key in memory are compared with an event time. If all are later, the row is sought like a sealed one.
 const COMPARED_ROWS: usize = 32;
-/// Two versions with the same times that are this fresh were probably made in one millisecond.
-const FRESH_US: i64 = 60_000_000;
+/// How long a message may take to reach its topic before its timestamp counts as backdated.
+const DELIVERY_US: i64 = 5_000_000;
 
 impl SourceWriter<'_> {
     /// Dates those rows of a batch that would otherwise alter labels from before their messages. All earlier batches must be committed.
@@ -59,6 +59,9 @@ impl SourceWriter<'_> {
     }
 
     /// Whether a completed batch changes a stored row under its old created time, because its message has no later one.
+    ///
+    /// Only times that the source had caught up with count. Others look like two changes in one millisecond, and searching for them
+    /// would slow down a backlog.
     pub(super) async fn has_backdated_row(&self, batch: &Converted) -> Result<bool> {
         let view = &self.targets.newest;
         let schema = ViewSchema::of(view);
@@ -70,7 +73,10 @@ impl SourceWriter<'_> {
         {
             return Ok(false);
         }
-        let fresh_since = self.node.time().now().0.saturating_sub(FRESH_US);
+        let observed = self.node.sources().observation(&self.stored.project, &self.stored.source.view);
+        let complete_until = observed.and_then(|seen| seen.complete_until).max(self.stored.complete_until);
+        let Some(complete_until) = complete_until else { return Ok(false) };
+        let fresh_since = complete_until.0.saturating_sub(DELIVERY_US);
         let created = rows.column(column).as_primitive::<TimestampMicrosecondType>();
         let mut is_old: Vec<bool> = Vec::with_capacity(rows.num_rows());
         for (row, time) in created.iter().enumerate() {

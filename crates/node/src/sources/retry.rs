@@ -24,8 +24,11 @@ use lineate_types::{
 use serde_json::value::RawValue;
 
 use super::{
-    RejectedFile, SourceFile, SourceWriter, decoding::DECODED, erased_rows::entity_keys,
-    reconcile::values_of_row, rejected,
+    RejectedFile, SourceFile, SourceWriter,
+    erased_rows::entity_keys,
+    key_schemas::{LOST_KEY_SCHEMA, may_lack_key_schema, next_error},
+    reconcile::values_of_row,
+    rejected,
 };
 use crate::{
     Error, Result,
@@ -46,9 +49,6 @@ const SUPERSEDED_DELETION: &str = "it deletes a key that has got a row since, wh
                                    deleted, send the deletion again; then discard it here";
 /// How the error of a tombstone begins that a topic without `changes` has rejected.
 const TOMBSTONE_ERROR: &str = "the message has no value;";
-/// The error of a message whose key could be text or encoded.
-const LOST_KEY_SCHEMA: &str = "its key may be Avro or Protobuf, and messages that were rejected below level 15 lack the header \
-                               `__key_schema_id`; push its row or replay the source, and discard it here";
 
 /// What a retry has done.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -237,7 +237,7 @@ impl SourceWriter<'_> {
             messages.push(selected.unwrap_or_else(|| unreadable(one, String::new())));
         }
         let mut converted = self.convert(messages).await?;
-        let doubts = self.complete_batch(&mut converted, true).await?;
+        let mut doubts = self.complete_batch(&mut converted, true).await?;
         self.count_filtered(&converted.filtered);
         let Converted { rows, rejected, positions, has_unkeyed_deletions, erased_deletions, .. } = converted;
         let mut errors: BTreeMap<usize, String> =
@@ -261,10 +261,13 @@ impl SourceWriter<'_> {
         }
         let stays: Vec<bool> = positions.iter().map(|at| !errors.contains_key(at)).collect();
         let repaired = old.len().saturating_sub(errors.len());
+        if repaired == 0 {
+            doubts.clear();
+        }
         let mut changes = Vec::new();
         let mut offsets = Offsets::new();
         for (at, one) in old.into_iter().enumerate() {
-            match errors.remove(&at) {
+            match errors.remove(&at).map(|error| next_error(&one, &error)) {
                 Some(error) if error == one.error => {}
                 Some(error) => changes.push(RejectedChange::Add(Rejected { error, ..one })),
                 None => {
@@ -381,47 +384,6 @@ impl SourceWriter<'_> {
     }
 }
 
-/// Whether a message may have been rejected below level 15, and its key may have had the id of a schema in a header.
-fn may_lack_key_schema(rejected: &Rejected, has_registry: bool) -> bool {
-    let envelope = &rejected.envelope;
-    let seems_plain = envelope.decoded_key.is_none() && envelope.key_schema_id.is_none();
-    let Some(key) = envelope.key.as_deref().filter(|key| seems_plain && may_be_encoded(key)) else {
-        return false;
-    };
-    // Later levels keep the name of the schema with each decoded value.
-    if rejected.decoded.is_some() && envelope.schema.is_none() {
-        return true;
-    }
-    // Nothing shows the level of JSON, or of a value that a retry has decoded. Most of those have plain keys, so it takes more.
-    let may_be_old =
-        envelope.schema.is_none() || [DECODED, LOST_KEY_SCHEMA].contains(&rejected.error.as_str());
-    may_be_old && (key.first().is_some_and(u8::is_ascii_control) || (has_registry && has_shape_of_avro(key)))
-}
-
-/// Whether a key consists of strings of Avro and at most one small number, or has a byte that text would not have.
-fn has_shape_of_avro(key: &[u8]) -> bool {
-    let mut rest = key;
-    while let [length, after @ ..] = rest
-        && length.is_multiple_of(2)
-        && let Some(next) = after.get(usize::from(*length / 2)..)
-    {
-        rest = next;
-    }
-    rest.len() <= 1 || key.iter().any(u8::is_ascii_control)
-}
-
-/// Whether a key could be a small number of Avro, or begin with a string of Avro or a field of Protobuf.
-fn may_be_encoded(key: &[u8]) -> bool {
-    match key {
-        [] | [0 | 1, _, ..] => false,
-        // Avro doubles numbers and lengths.
-        [first, rest @ ..] => {
-            let fits = rest.is_empty() || usize::from(*first / 2) <= rest.len();
-            first.is_ascii_control() || (first.is_multiple_of(2) && fits)
-        }
-    }
-}
-
 fn reads_key_as_text(view: &ViewDefinition) -> bool {
     view.sources.iter().flatten().any(|(name, from)| {
         from == KEY && !matches!(view.stored_column(name.as_str()), Some((_, DataType::Bytes)))
@@ -471,61 +433,4 @@ fn identifying(view: &ViewDefinition, other: &ViewDefinition) -> Vec<(usize, usi
 /// The parts of a place, such that numbers are in order.
 fn numbered(place: &str) -> impl Iterator<Item = (usize, &str)> {
     place.split('/').map(|part| (part.len(), part))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::api::Envelope;
-
-    #[test]
-    fn a_message_of_unknown_level_is_refused_if_its_key_has_the_shape_of_an_encoded_one() {
-        for (key, expected) in [
-            ("2", [false, true]),
-            ("0507f1f77bcf86cd799439011", [false, true]),
-            ("\x04eu\x04u1", [true, true]),
-            ("\x08\x07", [true, true]),
-            ("0e8400aa-e29b-41d4-a716-446655440000", [false, false]),
-            ("2048", [false, false]),
-        ] {
-            for (schema, error) in [(None, ""), (Some("Paid"), DECODED), (Some("Paid"), LOST_KEY_SCHEMA)] {
-                let message = Rejected {
-                    envelope: Envelope {
-                        key: Some(key.into()),
-                        schema: schema.map(Arc::from),
-                        ..Envelope::default()
-                    },
-                    error: error.to_owned(),
-                    payload: Some("{}".into()),
-                    decoded: schema.map(|_| Bytes::new()),
-                    rejected_at: TimestampUs(0),
-                };
-                let found = [false, true].map(|has_registry| may_lack_key_schema(&message, has_registry));
-                assert_eq!(found, expected, "{key:?}");
-            }
-        }
-    }
-
-    #[test]
-    fn only_an_old_message_with_an_ambiguous_key_may_lack_a_schema() {
-        for (key, is_ambiguous) in [
-            ("2", true),
-            ("0507f1f77bcf86cd799439011", true),
-            ("\x04eu\x04u1", true),
-            ("\x08\x07", true),
-            ("u1", false),
-            ("2048", false),
-        ] {
-            let mut message = Rejected {
-                envelope: Envelope { key: Some(key.into()), ..Envelope::default() },
-                error: String::new(),
-                payload: Some("{}".into()),
-                decoded: Some(Bytes::new()),
-                rejected_at: TimestampUs(0),
-            };
-            assert_eq!(may_lack_key_schema(&message, true), is_ambiguous, "{key:?}");
-            message.envelope.schema = Some("Paid".into());
-            assert!(!may_lack_key_schema(&message, true), "{key:?}");
-        }
-    }
 }

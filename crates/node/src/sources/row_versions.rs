@@ -15,6 +15,10 @@ use crate::write::{ChangeKind, RowChange};
 const MOST_TIMES: usize = 64;
 /// The same if they were in the future when they were written or deleted, and for those of deletions. A change that needs more is refused.
 const MOST_FUTURE_TIMES: usize = 1_024;
+/// The same for the times at which an event may still count.
+const MOST_EVENT_TIMES: usize = 65_536;
+/// How far the clocks of producers may differ before a state counts as dated ahead.
+const CLOCK_SKEW_US: i64 = 60_000_000;
 /// The times of messages are whole milliseconds.
 const MILLISECOND: i64 = 1_000;
 /// How far before a late upsert its key is searched for a deletion, after which rows can have the times of their messages.
@@ -50,8 +54,8 @@ impl RowVersions {
         self.deleted_at = Some(self.deleted_at.map_or(made_at.0, |first| first.min(made_at.0)));
     }
 
-    /// Adds a stored version. The order inside a commit is not known, so a tie is taken for a row that is still there.
-    pub(super) fn add_stored(&mut self, version: RowVersion, commit_time: i64) {
+    /// The order inside a commit is not known, so a tie is taken for a row that is still there.
+    fn rank_stored(&mut self, version: RowVersion, commit_time: i64) {
         self.note_deletion(version);
         let rank = |(version, commit): (RowVersion, i64)| {
             (version.created_time.unwrap_or(commit), commit, !version.is_deleted)
@@ -60,11 +64,42 @@ impl RowVersions {
         if rank(*known) < rank((version, commit_time)) {
             *known = (version, commit_time);
         }
-        if self.is_overfull()
-            && let Some((time, _)) = self.counting.pop_first()
+    }
+
+    /// Adds a stored version of an event. Only deleted times can be forgotten safely, since the event can have moved backwards.
+    pub(super) fn add_stored_event(&mut self, version: RowVersion, commit_time: i64) {
+        // A deletion must stay while the other versions of its time are read.
+        while self.deletions.len() > MOST_TIMES
+            && self.at(version.event_time).is_none()
+            && let Some((time, _)) = self.deletions.pop_first()
         {
-            self.cancelled.remove(&time);
-            self.forgotten_until = self.forgotten_until.max(Some(time));
+            if self.at(time).is_some_and(|known| known.is_deleted) {
+                self.counting.remove(&time);
+                self.cancelled.remove(&time);
+            }
+        }
+        self.rank_stored(version, commit_time);
+        if self.counting.len() > MOST_EVENT_TIMES {
+            self.forget_first();
+        }
+    }
+
+    fn forget_first(&mut self) {
+        let Some((time, _)) = self.counting.pop_first() else { return };
+        self.cancelled.remove(&time);
+        self.forgotten_until = self.forgotten_until.max(Some(time));
+    }
+
+    /// Whether a time was forgotten that may count.
+    pub(super) fn is_incomplete(&self) -> bool {
+        self.forgotten_until.is_some()
+    }
+
+    /// Adds a stored version of a state.
+    pub(super) fn add_stored(&mut self, version: RowVersion, commit_time: i64) {
+        self.rank_stored(version, commit_time);
+        if self.is_overfull() {
+            self.forget_first();
         }
         // A deletion that is forgotten looks new when it is delivered again, and is then refused.
         if self.deletions.len() > MOST_FUTURE_TIMES {
@@ -111,14 +146,14 @@ impl RowVersions {
         self.forgotten_until >= Some(event_time) && self.counting.range(..=made_at.0).next().is_none()
     }
 
-    /// Whether the last version that a change has written loses to one that was there before that change was made.
+    /// Whether the last version that a change has written loses to an earlier one that was dated ahead of that change. A message
+    /// that is late or delivered again loses rightly.
     pub(super) fn hides(&self, written: RowVersion, made_at: TimestampUs, now: TimestampUs) -> bool {
         let Some((_, &(latest, commit))) = self.counting.last_key_value() else { return false };
         let after_change = made_at.0.saturating_add(MILLISECOND);
-        let known_since = latest.created_time.unwrap_or(commit).min(commit).min(latest.event_time);
-        latest.event_time > written.event_time
+        latest.event_time > written.event_time.max(made_at.0.saturating_add(CLOCK_SKEW_US))
             && !(latest.is_deleted && written.is_deleted)
-            && (known_since < after_change || self.was_made_before(latest, after_change, now))
+            && (commit < after_change || self.was_made_before(latest, after_change, now))
     }
 
     /// The versions that keep a state deleted from the time of `deletion` until a later one.
@@ -328,6 +363,29 @@ mod tests {
         read_late(&mut versions, ChangeKind::Delete, 1, 1);
         read_late(&mut versions, ChangeKind::Upsert, later + 1, later + 1);
         assert_eq!(read_late(&mut versions, ChangeKind::Upsert, later, later + 2), [later]);
+    }
+
+    #[test]
+    fn an_event_that_has_moved_backwards_many_times_gives_up_its_last_time() {
+        let version =
+            |event_time: i64, is_deleted: bool| RowVersion { event_time, created_time: None, is_deleted };
+        let mut stored = vec![(version(1, false), 1)];
+        for time in 2..200 {
+            stored.extend([(version(time, false), 1), (version(time, true), 2)]);
+        }
+        let change = RowChange { may_have_moved: true, ..RowChange::new(ChangeKind::Upsert, TimestampUs(3)) };
+        for _ in 0..2 {
+            let mut versions = RowVersions::default();
+            for (one, commit) in &stored {
+                versions.add_stored_event(*one, *commit);
+            }
+            assert_eq!(
+                versions.of_event(version(0, false), change, true),
+                [version(1, true), version(0, false)]
+            );
+            assert!(!versions.is_incomplete());
+            stored.reverse();
+        }
     }
 
     proptest! {
