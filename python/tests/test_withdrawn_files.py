@@ -154,3 +154,39 @@ def test_unclear_names_and_mirrors_are_refused(lake: Lake) -> None:
     lake.put("mirrored", a={1: 10}, b={2: 20})
     with lake.follow("mirrored", "mirror") as view, pytest.raises(lineate.ConflictError, match="mirrors its source"):
         lake.store.withdraw(lake.last_load(view), file="a.csv", yes=True)
+
+
+def test_a_rewritten_file_can_undo_a_correction_that_stayed(lake: Lake) -> None:
+    lake.put("undone", a={1: 10})
+    with lake.follow("undone", created_time="at + 1d") as view:
+        view.wait()
+        with view.paused():
+            lake.put("undone", a={1: 11}, bad={2: 2000})
+        lake.store.withdraw(lake.last_load(view), file="bad.csv", yes=True)
+        lake.put("undone", a={1: 10, 3: 30})
+        assert view.values("n", [1, 2, 3]) == [10, None, 30]
+
+
+def test_a_repeated_row_that_has_lost_does_not_win_as_a_copy(lake: Lake) -> None:
+    lake.put("lost", a={1: 10})
+    with lake.follow("lost", created_time="at + 1d") as view:
+        view.wait()
+        lake.store.push("lost", [{"id": 1, "at": "2024-01-01T00:00:00Z", "known_at": "2024-02-01T00:00:00Z", "n": 11}])
+        with view.paused():
+            lake.put("lost", a={1: 10, 3: 30}, bad={2: 2000})
+        assert view.values("n", [1, 2, 3]) == [11, 2000, 30]
+        lake.store.withdraw(lake.last_load(view), file="bad.csv", yes=True)
+        assert view.values("n", [1, 2, 3]) == [11, None, 30]
+
+
+def test_a_correction_does_not_take_the_time_that_the_bad_file_states(lake: Lake) -> None:
+    lake.put("stated", first={1: 10})
+    with lake.follow("stated", created_time="at + 1d") as view:
+        view.wait()
+        with view.paused():
+            lake.put("stated", a={1: 11})
+            rows = "id,at,known_at,n\n1,2024-01-01T00:00:00Z,2024-02-01T00:00:00Z,2000\n"
+            (lake.directory / "stated/bad.csv").write_text(rows)
+        assert view.values("n", [1]) == [2000]
+        with pytest.raises(lineate.ConflictError, match="states the created time"):
+            lake.store.withdraw(lake.last_load(view), file="bad.csv", yes=True)

@@ -9,7 +9,8 @@ use std::{
     sync::Arc,
 };
 
-use lineate_types::{HistoryId, TimestampUs};
+use lineate_state::catalog::watches::holds_rows_of;
+use lineate_types::{HistoryId, Name, TimestampUs, ViewDefinition};
 use tokio::sync::{Mutex, OwnedMutexGuard, RwLock};
 
 /// The older generation of events is forgotten once the times of so many events in a row were not among its times.
@@ -29,7 +30,13 @@ pub struct EventTurns {
     /// reading from its last check for new fills until its command is queued. Both take it after their turns.
     pub fill_commit: RwLock<()>,
     histories: parking_lot::Mutex<BTreeMap<HistoryId, SharedEvents>>,
+    /// By project and view.
+    commit_locks: parking_lot::Mutex<BTreeMap<(Name, String), CommitLock>>,
 }
+
+/// Writers of a view hold this for reading until their command is queued. The withdrawal of a file holds it for writing from its last
+/// check until its command is answered. All take it after their turns, and before [`EventTurns::fill_commit`] and storing texts. Internal.
+pub type CommitLock = Arc<RwLock<()>>;
 
 type SharedEvents = Arc<Mutex<Option<RecentEvents>>>;
 
@@ -82,6 +89,13 @@ struct EventHashes {
 struct Prehashed(u64);
 
 impl EventTurns {
+    /// Returns the lock that all versions of a view share with its held rows.
+    pub fn commit_lock(&self, view: &ViewDefinition) -> CommitLock {
+        let name = holds_rows_of(view).unwrap_or(view.name.as_str());
+        let key = (view.project.clone(), name.to_owned());
+        self.commit_locks.lock().entry(key).or_default().clone()
+    }
+
     /// Waits for the turn of a history. Several must be taken in ascending order.
     pub async fn take(&self, history: HistoryId) -> EventTurn {
         let events = self.histories.lock().entry(history).or_default().clone();

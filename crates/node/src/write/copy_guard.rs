@@ -10,20 +10,46 @@ use lineate_intake::Notice;
 use lineate_replica::{ErasedKeys, Replica, read::TiedRows};
 use lineate_segment::segment::SegmentInfo;
 use lineate_state::{
-    Refusal,
+    LoadId, Refusal,
     catalog::watches::holds_rows_of,
     command::{Advance, Command, ViewPosition},
     level::Level,
+    meta::Meta,
 };
 use lineate_storage::blob::Lease;
 use lineate_types::{Hash, HistoryId, Principal, TimestampUs, ViewDefinition};
-use tokio::{sync::RwLockWriteGuard, task::spawn_blocking};
+use tokio::{
+    sync::{OwnedRwLockReadGuard, RwLockWriteGuard},
+    task::spawn_blocking,
+};
 
 use super::pauses::{MAX_PAUSE, Pause, Pauses};
 use crate::{Error, Result};
 
 /// How often copies are prepared before the request fails.
 const ATTEMPTS: usize = 4;
+
+/// Changes whenever a history may have got copies that state created times: by a fill, or by the withdrawal of a file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct LastCopies {
+    history: HistoryId,
+    fill: Option<LoadId>,
+    withdrawn_spans: usize,
+}
+
+impl LastCopies {
+    pub(super) fn of(meta: &Meta, history: HistoryId) -> Self {
+        Self {
+            history,
+            fill: meta.last_fill(history),
+            withdrawn_spans: meta.withdrawn(history).spans().len(),
+        }
+    }
+
+    pub(super) fn is_outdated(self, meta: &Meta) -> bool {
+        self != Self::of(meta, self.history)
+    }
+}
 
 /// Guards the attempts to copy rows into one view version.
 pub(crate) struct CopyGuard {
@@ -139,13 +165,17 @@ impl CopyGuard {
         self.check(copies).await
     }
 
-    /// Keeps corrections that were dated without the copies from following them in the log, until the result is dropped.
+    /// Keeps corrections that were dated without the copies from following them in the log, until the result is dropped. The
+    /// withdrawal of a file waits, too.
     pub(super) async fn hold_corrections<'r>(
         &self,
         replica: &'r Replica,
-    ) -> Option<RwLockWriteGuard<'r, ()>> {
-        self.to.known_after()?;
-        Some(replica.event_turns.fill_commit.write().await)
+    ) -> (OwnedRwLockReadGuard<()>, Option<RwLockWriteGuard<'r, ()>>) {
+        let committing = replica.event_turns.commit_lock(&self.to).read_owned().await;
+        if self.to.known_after().is_none() {
+            return (committing, None);
+        }
+        (committing, Some(replica.event_turns.fill_commit.write().await))
     }
 
     /// Returns a command that only has an effect if nothing was written since [`Self::catch_up`].

@@ -20,12 +20,12 @@ use lineate_ledger::document::ContentHashes;
 use lineate_replica::{Cancellation, ErasedKeys, Replica, read::CorrectionDates};
 use lineate_segment::{schema::ViewSchema, segment::SegmentInfo};
 use lineate_state::{
-    LoadId, Refusal,
+    Refusal,
     command::{Command, CopiedRows, Load, SourceDraft},
     level::Level,
 };
 use lineate_storage::blob::Lease;
-use lineate_types::{EventIdentity, Hash, HistoryId, Requester, SessionPosition, ViewDefinition, ViewId};
+use lineate_types::{EventIdentity, Hash, Requester, SessionPosition, ViewDefinition, ViewId};
 
 pub(super) use self::files::without_created_time;
 pub use self::of_source::{ComparedFile, SourceFile};
@@ -41,6 +41,7 @@ pub(crate) use self::{
     values::{ValueFill, is_read_without_ids},
 };
 use super::{
+    copy_guard::LastCopies,
     earlier_version::{EarlierVersion, Receiver, receivers},
     known_files::{self, has_all_columns, loaded_without_features, replaces_its_rows},
     load_report::{RequestedFile, report, report_already_loaded, report_if_repeated},
@@ -313,12 +314,12 @@ impl Loading<'_> {
     /// load brought one of them meanwhile, or if rows were erased. Then nothing is committed. `wrap` makes the command of the loads
     /// a part of another one.
     ///
-    /// `last_fill` is that of a history from before corrections were dated. After a further one, the load is refused.
+    /// `last_copies` is from before corrections were dated. After further copies, the load is refused.
     async fn commit(
         &self,
         mut written: Vec<Written<'_>>,
         position: Option<SessionPosition>,
-        last_fill: Option<(HistoryId, Option<LoadId>)>,
+        last_copies: Option<LastCopies>,
         wrap: impl FnOnce(Command) -> Command,
     ) -> Result<Option<Answered>> {
         (self.progress)(Progress { phase: "committing", done: 0, total: None, unit: "", rows: 0 });
@@ -328,9 +329,17 @@ impl Loading<'_> {
         }
         let pending = written.iter_mut().map(Written::pending).collect();
         let turns = complete_loads(self.replica, &self.requester.principal, pending).await?;
-        // Also keeps this load from coming between the last check and the commit of a file's withdrawal.
-        let _before_fills = self.replica.event_turns.fill_commit.read().await;
-        if last_fill.is_some_and(|(history, fill)| self.replica.meta().last_fill(history) != fill) {
+        let commit_lock = written.first().and_then(|first| {
+            let meta = self.replica.meta();
+            meta.catalog().view_by_id(first.view).map(|view| self.replica.event_turns.commit_lock(view))
+        });
+        // The state refuses a load into a view that is gone.
+        let _committing = commit_lock.unwrap_or_default().read_owned().await;
+        let _before_fills = match last_copies {
+            Some(_) => Some(self.replica.event_turns.fill_commit.read().await),
+            None => None,
+        };
+        if last_copies.is_some_and(|copies| copies.is_outdated(&self.replica.meta())) {
             return Err(Error::Refused(Refusal::PositionChanged));
         }
         let note = self.replaced.map(|load| load.note(self.replica));

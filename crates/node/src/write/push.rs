@@ -17,7 +17,8 @@ use futures::{FutureExt, future::Either};
 use lineate_bulk::{Screen, Screened};
 use lineate_intake::{Intake, Notice, Reading};
 use lineate_replica::{
-    ErasedEntities, MemoryLimit, Replica, RequestMemory, read::CorrectionDates, rules::Breaches,
+    ErasedEntities, MemoryLimit, Replica, RequestMemory, event_turns::CommitLock, read::CorrectionDates,
+    rules::Breaches,
 };
 use lineate_segment::{
     ipc::encode_rows,
@@ -88,6 +89,7 @@ pub struct Pusher {
     pauses: Pauses,
     principal: Principal,
     history: HistoryId,
+    commit_lock: CommitLock,
     /// The view version that was asked for, then those that get its rows, too.
     targets: Arc<[Target]>,
     /// For those of them whose corrections count from their commit, in the same order.
@@ -153,6 +155,7 @@ impl Pusher {
         reading: &Reading,
     ) -> Self {
         let history = receivers.first().map_or(HistoryId(0), |receiver| receiver.view.history);
+        let commit_lock = receivers.first().map(|receiver| replica.event_turns.commit_lock(&receiver.view));
         let options = receivers.first().and_then(|receiver| receiver.view.files.clone()).unwrap_or_default();
         let mut targets = Vec::with_capacity(receivers.len());
         let mut dates = Vec::new();
@@ -170,6 +173,7 @@ impl Pusher {
             pauses,
             principal,
             history,
+            commit_lock: commit_lock.unwrap_or_default(),
             targets: targets.into(),
             dates: dates.into(),
             has_queued_stated: Arc::default(),
@@ -410,7 +414,10 @@ impl Pusher {
             let _turns = Box::pin(self.complete_corrections(&mut command, &mut write)).await?;
             return self.submit_complete(command, write, step, claim);
         }
-        let _turns = complete_push(&self.replica, &self.principal, &mut command, &mut write).await?;
+        let (_before_copies, turns) =
+            complete_push(&self.replica, &self.principal, &mut command, &mut write).await?;
+        let _committing = self.commit_lock.read().await;
+        turns.check(&self.replica)?;
         self.submit_complete(command, write, step, claim)
     }
 

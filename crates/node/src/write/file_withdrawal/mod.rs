@@ -9,18 +9,17 @@ mod rivals;
 use std::{collections::BTreeMap, sync::Arc};
 
 use lineate_bulk::copied::command_of;
-use lineate_intake::{Notice, NoticeKind};
-use lineate_replica::{Cancellation, ErasedKeys, Replica};
+use lineate_replica::{Cancellation, ErasedKeys, Replica, event_turns::CommitLock};
 use lineate_segment::versions::RowOrder;
 use lineate_state::{
     LoadId, Refusal,
     catalog::watches::holds_rows_of,
-    command::{Command, Reply, WithdrawnRows},
+    command::{Command, WithdrawnRows},
     level::Level,
 };
 use lineate_storage::blob::Lease;
 use lineate_types::{HistoryId, Principal, TimestampUs, ViewDefinition};
-use tokio::task::spawn_blocking;
+use tokio::{task::spawn_blocking, time::timeout};
 
 use self::{
     files::{RecordedFile, RecordedLoad, refusal},
@@ -29,7 +28,7 @@ use self::{
 };
 use super::{
     moves::{PendingLoad, complete_loads},
-    pauses::Pauses,
+    pauses::{MAX_PAUSE, Pauses},
     withdraw::WithdrawRequest,
 };
 use crate::{Error, Result};
@@ -61,10 +60,10 @@ pub struct WithdrawnFile {
     pub rows: u64,
     /// Whether that load has other files.
     pub has_other_files: bool,
+    /// Whether their rows can state when they became known.
+    pub has_created_time: bool,
     /// Whether an earlier request has withdrawn it.
     pub was_withdrawn: bool,
-    /// Set if a write has come between the last check and the commit.
-    pub notice: Option<Notice>,
 }
 
 /// The work on a request.
@@ -84,6 +83,7 @@ struct PreparedRows {
     lease: Lease,
     /// Those of the view and of its held rows.
     histories: Vec<HistoryId>,
+    commit_lock: CommitLock,
     searches: Arc<Vec<RivalSearch>>,
     /// The commit time up to which they have found nothing.
     snapshot: TimestampUs,
@@ -104,13 +104,19 @@ impl FileWithdrawal {
                 // The search may have missed its replacement.
                 continue;
             }
+            let has_created_time = self
+                .replica
+                .meta()
+                .catalog()
+                .views_in(load.state.history)
+                .all(|view| view.created_time.is_some());
             let found = WithdrawnFile {
                 load: load.id,
                 path: file.path.clone(),
                 rows: load.files.iter().filter(|one| one.is_same(&file)).map(|one| one.content.rows).sum(),
                 has_other_files: load.files.iter().any(|one| !one.is_same(&file)),
+                has_created_time,
                 was_withdrawn: withdrawn_at.is_some(),
-                notice: None,
             };
             if found.was_withdrawn {
                 return Ok(found);
@@ -118,7 +124,7 @@ impl FileWithdrawal {
             let outcome = self.attempt(load.id, file, snapshot).await;
             let is_overtaken = self.replica.meta().withdrawn_at(&load.state).is_some();
             match outcome {
-                Ok(notice) => return Ok(WithdrawnFile { notice, ..found }),
+                Ok(()) => return Ok(found),
                 Err(Error::Refused(
                     Refusal::PositionChanged | Refusal::CatalogChanged | Refusal::RowsErased,
                 )) => {}
@@ -129,12 +135,7 @@ impl FileWithdrawal {
         Err(refusal("the view kept changing while the other rows were copied; repeat it"))
     }
 
-    async fn attempt(
-        &self,
-        load: LoadId,
-        file: RecordedFile,
-        snapshot: TimestampUs,
-    ) -> Result<Option<Notice>> {
+    async fn attempt(&self, load: LoadId, file: RecordedFile, snapshot: TimestampUs) -> Result<()> {
         self.replica.commands.check_space()?;
         // A finished erasure has removed its rows, and the state refuses the command after a further one.
         let erased = self.replica.erased_keys().await?;
@@ -144,7 +145,7 @@ impl FileWithdrawal {
         let work = self.clone();
         let prepared = spawn_blocking(move || work.prepare(load, &file, snapshot)).await??;
         if self.request.is_plan {
-            return Ok(None);
+            return Ok(());
         }
         self.cancellation.check()?;
         self.commit(prepared, &erased).await
@@ -163,7 +164,8 @@ impl FileWithdrawal {
         let family = family_of(replica, id);
         let newest =
             family.iter().filter(|view| holds_rows_of(view).is_none()).max_by_key(|view| view.version);
-        let order = newest.map_or(RowOrder::Stored, RowOrder::of);
+        let newest = newest.ok_or_else(|| refusal("the view of the load was removed"))?;
+        let order = RowOrder::of(newest);
         let has_late_changes = loads.iter().any(|load| load.state.is_of_source.is_some());
         let lease = replica.blobs.lease();
         let (mut remainders, mut searches) = (Vec::new(), Vec::new());
@@ -200,14 +202,16 @@ impl FileWithdrawal {
             remainders,
             lease,
             histories: family.iter().map(|view| view.history).collect(),
+            commit_lock: replica.event_turns.commit_lock(newest),
             searches: Arc::new(searches),
             snapshot,
         })
     }
 
-    async fn commit(&self, prepared: PreparedRows, erased: &ErasedKeys) -> Result<Option<Notice>> {
+    async fn commit(&self, prepared: PreparedRows, erased: &ErasedKeys) -> Result<()> {
         let Self { replica, pauses, principal, .. } = self;
-        let PreparedRows { withdrawal, mut remainders, lease, histories, searches, snapshot } = prepared;
+        let PreparedRows { withdrawal, mut remainders, lease, histories, commit_lock, searches, snapshot } =
+            prepared;
         let segments: Vec<_> = remainders.iter().flat_map(Remainder::all_segments).collect();
         replica.written.add_new(&segments);
         replica.commands.copy_files(&lease, &segments).await?;
@@ -219,22 +223,26 @@ impl FileWithdrawal {
                 copies: &mut remainder.copies,
             });
         }
+        // Most rows are checked before writers wait.
+        let checked = self.check_rivals(searches.clone(), snapshot).await?;
         let turns = complete_loads(replica, principal, pending).await?;
-
-        // Pushes and loads wait from here on. The command changes nothing, but follows those that are in the log already.
-        let pause = pauses.begin(histories.iter().copied().collect());
-        let committing = replica.event_turns.fill_commit.write().await;
-        replica.commands.propose(principal, None, Command::Freeze(Vec::new())).await?;
-        let checked = replica.commands.read().await?;
-        let rivals = self.count_rivals(searches.clone(), snapshot, checked).await?;
-        if rivals > 0 || pause.is_over() || have_lost_rows(replica, &histories, snapshot) {
-            return Err(Error::Refused(Refusal::PositionChanged));
-        }
-
         let mut texts: Vec<Vec<u8>> = remainders.iter().flat_map(Remainder::texts).collect();
         texts.push(withdrawal.note(replica));
         let slices: Vec<&[u8]> = texts.iter().map(Vec::as_slice).collect();
-        let stored = replica.commands.store_texts(principal, &slices).await?;
+
+        // The state has no condition for this command, so the lock keeps writers out. The pause lets pushes wait without a permit.
+        let _pause = pauses.begin(histories.iter().copied().collect());
+        let term = replica.commands.status().term;
+        let last_check = Box::pin(async {
+            let committing = commit_lock.write().await;
+            // This changes nothing, but follows the writes that are in the log already.
+            replica.commands.propose_in(term, principal, Command::Freeze(Vec::new())).await?;
+            self.check_rivals(searches, checked).await?;
+            Ok::<_, Error>((committing, replica.commands.store_texts(principal, &slices).await?))
+        });
+        let (_committing, stored) = timeout(MAX_PAUSE, last_check)
+            .await
+            .map_err(|_| refusal("the writers of the view would have waited too long; repeat it"))??;
         let stored = stored.knowing(erased.erasures().begun()).with(&lease);
         let mut commitments = stored.commitments().to_vec().into_iter();
         let mut loads = Vec::new();
@@ -244,39 +252,24 @@ impl FileWithdrawal {
         let replacement = if loads.is_empty() { None } else { Some(command_of(loads)) };
         let command = withdrawal.command(commitments.next(), replacement)?;
         turns.check(replica)?;
-        let reply = replica.commands.propose_with_texts(stored, None, command).await?.reply;
-        drop((committing, pause, turns));
-
-        // The state has no condition for this command, so a write that was past the pause can have come first.
-        let Reply::Loaded { commit_time, .. } = reply else { return Ok(None) };
-        let (what, rows) = match self.count_rivals(searches, checked, TimestampUs(commit_time.0 - 1)).await {
-            Ok(0) => return Ok(None),
-            Ok(rows) => ("rows were".to_owned(), rows),
-            Err(error) => (format!("{error}; so it is not known whether rows were"), 0),
-        };
-        let message = format!(
-            "{what} written meanwhile with the keys and times of rows in the other files, which may hide them; write them again"
-        );
-        Ok(Some(Notice {
-            kind: NoticeKind::Replaced,
-            file: String::new(),
-            column: String::new(),
-            message,
-            rows,
-        }))
+        // The lock does not cover what another leader has written.
+        if replica.commands.status().term != term || have_lost_rows(replica, &histories, snapshot) {
+            return Err(Error::Refused(Refusal::PositionChanged));
+        }
+        replica.commands.propose_with_texts(stored, None, command).await.map(drop)
     }
 
-    async fn count_rivals(
-        &self,
-        searches: Arc<Vec<RivalSearch>>,
-        after: TimestampUs,
-        up_to: TimestampUs,
-    ) -> Result<u64> {
+    /// Ends the attempt if a rival was committed after some time. Returns up to which time there is none.
+    async fn check_rivals(&self, searches: Arc<Vec<RivalSearch>>, after: TimestampUs) -> Result<TimestampUs> {
         let replica = self.replica.clone();
-        spawn_blocking(move || {
+        let up_to = replica.commands.read().await?;
+        let counting = spawn_blocking(move || {
             searches.iter().map(|search| search.count(&replica, after, up_to)).sum::<Result<u64>>()
-        })
-        .await?
+        });
+        if counting.await?? > 0 {
+            return Err(Error::Refused(Refusal::PositionChanged));
+        }
+        Ok(up_to)
     }
 }
 

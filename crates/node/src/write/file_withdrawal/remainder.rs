@@ -10,28 +10,34 @@ use arrow::{
 use lineate_bulk::{RangeWriter, SegmentPool, Target};
 use lineate_ledger::document::ContentHashes;
 use lineate_replica::{
-    Cancellation, Replica,
+    Cancellation, MemoryLimit, Replica,
     read::{RowRange, ViewRows},
 };
 use lineate_segment::{
-    logical_hash::TableHasher, schema::ViewSchema, segment::SegmentInfo, versions::RowOrder,
+    logical_hash::TableHasher,
+    schema::ViewSchema,
+    segment::SegmentInfo,
+    versions::{RowOrder, has_late_changes},
 };
 use lineate_state::{
     catalog::watches::holds_rows_of,
     command::{CopiedRows, Load, SourceDraft},
 };
 use lineate_storage::blob::Lease;
-use lineate_types::{Hash, TimestampUs, ViewDefinition, limits};
+use lineate_types::{Hash, Revision, TimestampUs, ViewDefinition, limits};
 
 use super::files::{RecordedFile, RecordedLoad, refusal};
 use crate::{Error, Result};
 
 /// About so many bytes of rows are put back into the order of their files at a time. Each round reads the whole load.
-const ROUND_BYTES: u64 = 256 * 1024 * 1024;
+const ROUND_BYTES: usize = 256 * 1024 * 1024;
 /// What sorting adds to each row.
 const SORTED_ROW_BYTES: u64 = 24;
 /// The rows that are passed to the writer at a time.
 const BATCH_ROWS: usize = 8_192;
+
+/// A release knows the order of so many held rows of a load (`docs/design/checks.md`). Later ones must not move up among them.
+const ORDERED_HELD_ROWS: u64 = 500_000;
 
 /// The rows that stay of a load into one history. They are written, but not committed.
 pub(super) struct Remainder {
@@ -49,6 +55,8 @@ pub(super) struct Remainder {
 struct RowReader<'a> {
     load: &'a RecordedLoad,
     stored: ViewRows,
+    /// Whether its corrections count from their commit, although the view has a delay.
+    is_dated: bool,
     schema: &'a ViewSchema,
     /// The created time for rows without one. `None` if that would change their rank.
     known: Option<TimestampUs>,
@@ -72,9 +80,27 @@ impl Remainder {
         let by_second_keys: Vec<ViewDefinition> =
             replica.meta().catalog().copies_of(history).into_iter().cloned().collect();
 
+        if holds_rows_of(&view).is_some()
+            && load.files.iter().any(|file| file.ordinals.end > ORDERED_HELD_ROWS)
+        {
+            return Err(refusal(&format!(
+                "load:l{} has too many held rows to keep their order; withdraw that first, which drops them",
+                load.id.0
+            )));
+        }
+        let is_dated = load.state.is_of_source.is_some()
+            && holds_rows_of(&view).is_none()
+            && has_late_changes(&view, Revision::SIXTH);
+        if is_dated && newest.revision < Revision::SIXTH {
+            return Err(refusal(
+                "in the revision of the view, corrections in the other files would lose the time of their arrival; run \
+                 `lineate apply --upgrade` first",
+            ));
+        }
+
         // With a delay, the earlier rows tell which of these are corrections.
         let before = TimestampUs(committed.0 - 1);
-        let after = if view.known_after().is_some() { TimestampUs::MIN } else { before };
+        let after = if is_dated { TimestampUs::MIN } else { before };
         let range = RowRange { after, up_to: committed, buckets: 0..limits::BUCKETS };
         let read_as = Arc::new(ViewDefinition { ttl: None, revision: newest.revision, ..view.clone() });
         let withdrawn = replica.meta().withdrawn(history);
@@ -83,7 +109,12 @@ impl Remainder {
         let known =
             (order == RowOrder::Events).then(|| replica.commands.clock_corrections().time_of(committed));
         let schema = ViewSchema::of(&view);
-        let reader = RowReader { load: &load, stored, schema: &schema, known, cancellation };
+        let reader = RowReader { load: &load, stored, is_dated, schema: &schema, known, cancellation };
+        if is_dated && reader.stored.has_times_of_other_rows(&|ordinal| reader.file_of(ordinal).is_some())? {
+            return Err(refusal(
+                "the file states the created time of a row that another file corrects without one; withdraw or replace the whole load",
+            ));
+        }
 
         let blobs = replica.blobs.new_blobs(lease);
         let target = Target { blobs: &blobs, history, schema: schema.clone() };
@@ -159,7 +190,8 @@ impl RowReader<'_> {
         let mut hasher = TableHasher::new(self.schema.arrow())?;
         let mut counts = vec![0_u64; self.load.files.len()];
         let size = self.stored.statistics(&self.columns())?;
-        let round_rows = (ROUND_BYTES / (size.bytes / size.rows.max(1) + SORTED_ROW_BYTES)).max(1);
+        let round_bytes = MemoryLimit::get().scale(ROUND_BYTES) as u64;
+        let round_rows = (round_bytes / (size.bytes / size.rows.max(1) + SORTED_ROW_BYTES)).max(1);
         for round in 0..self.load.state.rows.div_ceil(round_rows) {
             let batches = self.read(&(round * round_rows..(round + 1) * round_rows))?;
             let mut places: Vec<(u64, (usize, usize))> = Vec::new();
@@ -197,19 +229,26 @@ impl RowReader<'_> {
     /// The rows that stay, of those with some ordinals.
     fn read(&self, wanted: &Range<u64>) -> Result<Vec<RecordBatch>> {
         let mut batches = Vec::new();
-        self.stored.read_dated(0..limits::BUCKETS, &self.columns(), &mut |batch| {
+        let mut take = |batch: RecordBatch| -> Result<()> {
             if ordinals(&batch).any(|ordinal| ordinal >= self.load.state.rows) {
                 return Err(refusal(
                     "the rows of a load of format 2 do not tell their files; withdraw or replace the whole load",
                 ));
             }
-            let stays: Vec<bool> =
-                ordinals(&batch).map(|ordinal| wanted.contains(&ordinal) && self.file_of(ordinal).is_some()).collect();
+            let stays: Vec<bool> = ordinals(&batch)
+                .map(|ordinal| wanted.contains(&ordinal) && self.file_of(ordinal).is_some())
+                .collect();
             if stays.contains(&true) {
                 batches.push(filter_record_batch(&batch, &BooleanArray::from(stays))?);
             }
             self.cancellation.check()
-        })?;
+        };
+        if self.is_dated {
+            // With these times, a correction that has lost also loses with a new commit time.
+            self.stored.read_for_table(&self.stored, 0..limits::BUCKETS, &self.columns(), None, &mut take)?;
+        } else {
+            self.stored.read(0..limits::BUCKETS, &self.columns(), None, &mut take)?;
+        }
         Ok(batches)
     }
 

@@ -14,7 +14,7 @@ use lineate_state::{
 use lineate_types::{Hash, Requester, TimestampUs, VersionedName, ViewDefinition};
 use tokio::sync::mpsc;
 
-use super::{Loading, Stopped, Written, asked_for, recognition::recognise, sources::Sources};
+use super::{LastCopies, Loading, Stopped, Written, asked_for, recognition::recognise, sources::Sources};
 use crate::{
     Error, Result,
     api::{LoadFile, LoadRequest, LoadWithOptions, OnProgress},
@@ -186,7 +186,7 @@ impl SourceLoad {
             progress,
             cancellation,
         };
-        let last_fill = view.known_after().map(|_| (view.history, replica.meta().last_fill(view.history)));
+        let last_copies = view.known_after().map(|_| LastCopies::of(&replica.meta(), view.history));
         let mut written: Vec<Written<'_>> = Vec::new();
         let mut stopped = None;
         for (receiver, sources) in receivers.iter().zip(&of_receivers) {
@@ -213,8 +213,9 @@ impl SourceLoad {
         if written.is_empty() {
             replica.commands.propose(&system(), None, step.command(view.id, None)).await?;
         } else {
-            let committed =
-                loading.commit(written, None, last_fill, |loads| step.command(view.id, Some(loads))).await?;
+            let committed = loading
+                .commit(written, None, last_copies, |loads| step.command(view.id, Some(loads)))
+                .await?;
             // Another load has brought one of the files, or rows were erased.
             committed.ok_or(Refusal::PositionChanged)?;
         }

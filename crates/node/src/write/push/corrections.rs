@@ -8,7 +8,7 @@ use lineate_intake::Intake;
 use lineate_replica::read::CorrectionDates;
 use lineate_segment::schema::ViewSchema;
 use lineate_state::{
-    LoadId, PreparedPart, PreparedWrite,
+    PreparedPart, PreparedWrite,
     catalog::watches::holds_rows_of,
     codec,
     command::{Command, Request, Write},
@@ -19,14 +19,17 @@ use tokio::{sync::RwLockReadGuard, task::spawn_blocking, time::Instant};
 use super::{Push, Pusher, part};
 use crate::{
     Error, Result,
-    write::moves::{WriteTurns, complete_push},
+    write::{
+        copy_guard::LastCopies,
+        moves::{WriteTurns, complete_push},
+    },
 };
 
 /// How often a batch is searched, if fills keep committing meanwhile.
 const SEARCHES: usize = 8;
 
-/// Keeps fills and other writers of the same events waiting.
-type CorrectionTurns<'r> = (RwLockReadGuard<'r, ()>, (RwLockReadGuard<'r, bool>, WriteTurns));
+/// Keeps fills, withdrawals of files and other writers of the same events waiting.
+type CorrectionTurns<'r> = ([RwLockReadGuard<'r, ()>; 2], (RwLockReadGuard<'r, bool>, WriteTurns));
 
 impl Pusher {
     /// Like [`complete_push`], but first dates the corrections. Batches must come in the order in which they are queued.
@@ -43,15 +46,16 @@ impl Pusher {
                 .iter()
                 .map(|part| PreparedPart { view: part.view, bytes: part.bytes, rows: part.rows.clone() })
                 .collect();
-            let fills = self.last_fills();
+            let copies = self.last_copies();
             self.date_corrections(command, write).await?;
             let turns = complete_push(&self.replica, &self.principal, command, write).await?;
+            let committing = self.commit_lock.read().await;
             let before_fills = self.replica.event_turns.fill_commit.read().await;
-            if self.last_fills() == fills {
+            if self.last_copies() == copies {
                 turns.1.check(&self.replica)?;
-                return Ok((before_fills, turns));
+                return Ok(([committing, before_fills], turns));
             }
-            // The copies of a fill state times, too, so the search is outdated.
+            // Copies state times, too, so the search is outdated.
             *command = undated_command;
             write.parts = undated_parts;
         }
@@ -60,9 +64,9 @@ impl Pusher {
         ))
     }
 
-    fn last_fills(&self) -> Vec<Option<LoadId>> {
+    fn last_copies(&self) -> Vec<LastCopies> {
         let meta = self.replica.meta();
-        self.targets.iter().map(|target| meta.last_fill(target.view.history)).collect()
+        self.targets.iter().map(|target| LastCopies::of(&meta, target.view.history)).collect()
     }
 
     /// Gives the delay back to the rows that state the time which queries show for an earlier correction, even if they are held.

@@ -168,18 +168,36 @@ impl CorrectionDates {
                 positions.entry(event(row)).or_default().push(row.row);
             }
             let mut repeated: HashSet<usize> = HashSet::new();
-            Self::search(replica, &self.view, &self.schema, &keys, &overdue, |name, _, batch, position| {
-                for &row in positions.get(&Some(name)).into_iter().flatten() {
-                    // Stored rows begin with the canonical columns.
-                    let mut columns = rows.columns().iter().zip(batch.columns());
-                    if columns
-                        .all(|(new, old)| new.slice(row, 1).to_data() == old.slice(position, 1).to_data())
-                    {
-                        repeated.insert(row);
+            // A correction that stayed when another file was withdrawn states the time of their load. Files can still undo it.
+            let clock = replica.commands.clock_corrections();
+            let withdrawn = replica.meta().withdrawn(self.view.history);
+            let of_loads: BTreeSet<TimestampUs> =
+                withdrawn.spans().iter().map(|span| clock.time_of(span.first)).collect();
+            let mut undoing: HashSet<usize> = HashSet::new();
+            Self::search(
+                replica,
+                &self.view,
+                &self.schema,
+                &keys,
+                &overdue,
+                |name, rank, batch, position| {
+                    let has_stayed = rank.created_time.is_some_and(|created| of_loads.contains(&created));
+                    for &row in positions.get(&Some(name)).into_iter().flatten() {
+                        // Stored rows begin with the canonical columns.
+                        let mut columns = rows.columns().iter().zip(batch.columns()).enumerate();
+                        let is_equal = columns.all(|(column, (new, old))| {
+                            (has_stayed && Some(column) == self.schema.created_time())
+                                || new.slice(row, 1).to_data() == old.slice(position, 1).to_data()
+                        });
+                        if is_equal && !has_stayed {
+                            repeated.insert(row);
+                        } else if has_stayed && !is_equal {
+                            undoing.insert(row);
+                        }
                     }
-                }
-            })?;
-            overdue.retain(|row| !repeated.contains(&row.row));
+                },
+            )?;
+            overdue.retain(|row| undoing.contains(&row.row) || !repeated.contains(&row.row));
         }
         for row in &mut overdue {
             row.created = now;

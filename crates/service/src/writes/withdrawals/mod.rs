@@ -63,7 +63,7 @@ async fn withdraw_file(app: &App, wanted: FileWithdrawalRequest) -> Result<Withd
     let file = app.node().writes().withdraw_file(app.principal(), wanted).await?;
     let load = WithdrawRequest { rows: WithdrawnRows::Load(file.load), reason: String::new() };
     let of_load = carry_out(app, &load, true).await?;
-    Ok(report::of_file(of_load, file))
+    Ok(report::of_file(of_load, &file))
 }
 
 /// Returns the load that a load into a view is to replace.

@@ -118,10 +118,15 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
 }
 
 /// Turns the report about a load into that about one of its files.
-pub(super) fn of_file(mut report: WithdrawalReport, file: WithdrawnFile) -> WithdrawalReport {
-    let mut notices: Vec<Notice> = file.notice.into_iter().collect();
+pub(super) fn of_file(mut report: WithdrawalReport, file: &WithdrawnFile) -> WithdrawalReport {
+    let mut notices: Vec<Notice> = Vec::new();
     if file.has_other_files && report.record.is_empty() {
         let message = "the other files of this load will stay, as a new load";
+        notices.push(notice(NoticeKind::Replaced, message.to_owned()));
+    }
+    if file.has_other_files && !file.has_created_time {
+        let message = "the view has no created time, so in mode known the rows of the other files count from this withdrawal; the \
+                       default mode and mode served keep their times";
         notices.push(notice(NoticeKind::Replaced, message.to_owned()));
     }
     if file.has_other_files && report.datasets.len() + report.models.len() + report.computed.len() > 0 {
