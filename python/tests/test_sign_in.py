@@ -394,3 +394,14 @@ def test_all_nodes_share_a_refresh_token_that_rotates(world: World, page: Page) 
             return len(world.provider.refresh_tokens()) > 3
 
         until(has_rotated_thrice)
+
+
+@long
+def test_signing_out_ends_the_renewals_on_all_nodes(world: World, page: Page) -> None:
+    world.provider.start(new_key("one"), renewed_s=RENEWED_S)
+    with two_nodes(world) as nodes:
+        token = token_of(page, world, "ann")
+        assert [ask(node, token)[0] for node in nodes] == [200, 200]
+        page.get_by_role("button", name="Sign out").click()
+        expect(page.get_by_role("heading")).to_have_text("Signed out")
+        until(lambda: all("you have signed out" in ask(node, token)[1] for node in nodes))

@@ -76,7 +76,7 @@ impl SignInPage {
             format!("You are {user}. Your groups with grants: {groups}."),
             format!(
                 "Save this token in a private file, and pass it with --token @FILE, or in Python with token=\"@FILE\". \
-                 It has all your roles, and works until {expires} at the latest, even if you sign out."
+                 It has all your roles, and works until {expires} at the latest. If you sign out, it is no longer renewed."
             ),
         ];
         Self {

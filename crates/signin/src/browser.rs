@@ -56,6 +56,7 @@ const EXCHANGES: usize = 32;
 const STRONG_SECRET_BYTES: usize = 24;
 
 /// The console as a client of one provider.
+#[derive(Clone)]
 pub struct Console {
     provider: Arc<Provider>,
     fetcher: Arc<Fetcher>,
@@ -65,7 +66,7 @@ pub struct Console {
     scope: String,
     flows: Seal,
     pub(crate) sessions: Seal,
-    exchanges: Semaphore,
+    exchanges: Arc<Semaphore>,
 }
 
 /// The first step of a sign-in.
@@ -94,8 +95,11 @@ pub struct Login {
     pub identity: Identity,
     /// The page of the console to send the browser to.
     pub location: String,
-    pub(crate) refresh: Option<Refresh>,
 }
+
+/// The refresh token of a [`Login`], if its provider has issued one. Internal.
+#[doc(hidden)]
+pub struct Renewal(Option<Refresh>);
 
 #[derive(Serialize, Deserialize)]
 struct Flow {
@@ -165,7 +169,7 @@ impl Console {
             scope: scopes.join(" "),
             flows: Seal::new("lineate sign-in flow v1", material.as_bytes()),
             sessions: Seal::new("lineate sign-in session v1", material.as_bytes()),
-            exchanges: Semaphore::new(EXCHANGES),
+            exchanges: Arc::new(Semaphore::new(EXCHANGES)),
         })
     }
 
@@ -240,6 +244,17 @@ impl Console {
         flow_cookie: Option<&str>,
         now: TimestampUs,
     ) -> Result<Login, Refusal> {
+        Ok(self.finish_renewable(callback, flow_cookie, now).await?.0)
+    }
+
+    /// Like [`Self::finish`], and also returns the refresh token. Internal.
+    #[doc(hidden)]
+    pub async fn finish_renewable(
+        &self,
+        callback: &Callback,
+        flow_cookie: Option<&str>,
+        now: TimestampUs,
+    ) -> Result<(Login, Renewal), Refusal> {
         let sealed = callback.state.split_once('.').zip(flow_cookie);
         let flow = sealed.and_then(|((_, sealed), browser)| self.flows.open::<Flow>(sealed, browser));
         let Some(flow) = flow.filter(|flow| now.0 < flow.expires_us) else {
@@ -277,17 +292,28 @@ impl Console {
         let due_us = response.due_us(verified.identity.expires, now);
         let ends_us = now.saturating_add(SIGN_IN_LIFETIME).0;
         let refresh = response.refresh_token.map(|token| Refresh { token, due_us, ends_us });
-        Ok(Login { identity: verified.identity, location: format!("{}{}", self.url, flow.next), refresh })
+        let login = Login { identity: verified.identity, location: format!("{}{}", self.url, flow.next) };
+        Ok((login, Renewal(refresh)))
     }
 
-    /// The value of a header `set-cookie` that signs a browser in. Without a refresh token, it lasts as long as the ID token and for an
-    /// hour at most.
+    /// The value of a header `set-cookie` that signs a browser in, until its token expires and for an hour at most.
     ///
     /// # Errors
     /// The groups do not fit into a cookie.
-    pub fn begin_session(&self, login: &Login, now: TimestampUs) -> Result<String, Refusal> {
-        let plain = self.session(&login.identity, now);
-        let renewable = Session { refresh: login.refresh.clone(), ..plain.clone() };
+    pub fn begin_session(&self, identity: &Identity, now: TimestampUs) -> Result<String, Refusal> {
+        self.begin_renewable_session(identity, Renewal(None), now)
+    }
+
+    /// Like [`Self::begin_session`], but a refresh token that fits into the cookie extends it to ten hours. Internal.
+    #[doc(hidden)]
+    pub fn begin_renewable_session(
+        &self,
+        identity: &Identity,
+        renewal: Renewal,
+        now: TimestampUs,
+    ) -> Result<String, Refusal> {
+        let plain = self.session(identity, now);
+        let renewable = Session { refresh: renewal.0, ..plain.clone() };
         for session in [renewable, plain] {
             let value = format!("{SESSION_PREFIX}{}", self.sessions.seal(&session, "")?);
             if COOKIE.len() + value.len() < COOKIE_BYTES {
@@ -302,7 +328,7 @@ impl Console {
         }
         Err(Refusal::Invalid(format!(
             "you are in {} groups that have grants, which is too many for a cookie; an operator can grant the roles to fewer groups",
-            login.identity.groups.len()
+            identity.groups.len()
         )))
     }
 
@@ -360,6 +386,16 @@ impl Console {
             refresh: (next.expires_us < ends_us).then_some(refresh),
             ..next
         })
+    }
+
+    /// Revokes a refresh token, if the provider offers that (RFC 7009).
+    pub(crate) async fn revoke(&self, token: &str, now: TimestampUs) -> Result<(), String> {
+        let _permit = self.exchanges.try_acquire().map_err(|_| "too many sign-ins and sign-outs at once")?;
+        let endpoints = self.endpoints(now).await.map_err(|why| why.to_string())?;
+        let Some(address) = &endpoints.revocation else { return Ok(()) };
+        let form = [("token", token), ("token_type_hint", "refresh_token")];
+        let (status, _) = self.fetcher.post(address, &endpoints, &self.client, &form).await?;
+        if status.is_success() { Ok(()) } else { Err(format!("{address} answers {status}")) }
     }
 
     /// Whether the secret is so short that a person with a cookie could find it by trying.
@@ -425,8 +461,15 @@ impl Console {
         now: TimestampUs,
     ) -> Result<TokenResponse, Refusal> {
         let endpoints = self.endpoints(now).await?;
-        let (status, body) =
-            self.fetcher.post(&endpoints, &self.client, form).await.map_err(|why| self.unavailable(&why))?;
+        let address = endpoints
+            .token
+            .as_ref()
+            .ok_or_else(|| self.unavailable("the provider names no `token_endpoint` with https://"))?;
+        let (status, body) = self
+            .fetcher
+            .post(address, &endpoints, &self.client, form)
+            .await
+            .map_err(|why| self.unavailable(&why))?;
         let is_final = status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS;
         match serde_json::from_slice::<TokenResponse>(&body) {
             Ok(response) if status.is_success() => Ok(response),

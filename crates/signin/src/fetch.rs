@@ -29,6 +29,7 @@ pub(crate) struct Endpoints {
     pub(crate) keys: Url,
     pub(crate) authorization: Option<Url>,
     pub(crate) token: Option<Url>,
+    pub(crate) revocation: Option<Url>,
     /// Whether the provider takes the secret of a client only in the form, and not in a header.
     pub(crate) wants_secret_in_form: bool,
 }
@@ -39,10 +40,12 @@ struct Discovery {
     jwks_uri: String,
     authorization_endpoint: Option<String>,
     token_endpoint: Option<String>,
+    revocation_endpoint: Option<String>,
     token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
 /// The id and the secret of a client.
+#[derive(Clone)]
 pub(crate) struct ClientCredentials {
     pub(crate) id: String,
     pub(crate) secret: String,
@@ -87,6 +90,7 @@ impl Fetcher {
             })?,
             authorization: document.authorization_endpoint.and_then(|text| self.endpoint(&text)),
             token: document.token_endpoint.and_then(|text| self.endpoint(&text)),
+            revocation: document.revocation_endpoint.and_then(|text| self.endpoint(&text)),
             wants_secret_in_form: supports("client_secret_post") && !supports("client_secret_basic"),
         })
     }
@@ -106,12 +110,11 @@ impl Fetcher {
     /// Posts a form as a client (RFC 6749, section 2.3.1).
     pub(crate) async fn post(
         &self,
+        address: &Url,
         endpoints: &Endpoints,
         client: &ClientCredentials,
         form: &[(&str, &str)],
     ) -> Result<(StatusCode, Vec<u8>), String> {
-        let address =
-            endpoints.token.as_ref().ok_or("the provider names no `token_endpoint` with https://")?;
         let request = self.client.post(address.clone()).header(ACCEPT, "application/json");
         let request = if endpoints.wants_secret_in_form {
             let mut fields =

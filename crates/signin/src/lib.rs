@@ -28,7 +28,7 @@ mod tests;
 
 use lineate_types::TimestampUs;
 
-pub use browser::{Callback, Console, Departure, FLOW_COOKIE, Login};
+pub use browser::{Callback, Console, Departure, FLOW_COOKIE, Login, Renewal};
 pub use options::{ConsoleOptions, ProviderOptions};
 pub use providers::Providers;
 pub use renewal::{Cluster, SharedSignIn};

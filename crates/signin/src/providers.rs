@@ -22,7 +22,7 @@ use crate::{
 /// The providers whose tokens a server accepts.
 pub struct Providers {
     providers: Vec<Arc<Provider>>,
-    consoles: Vec<Arc<Console>>,
+    consoles: Vec<Console>,
     renewals: Renewals,
     cache: Cache,
 }
@@ -84,25 +84,43 @@ impl Providers {
     }
 
     /// Whether the sign-in with a token was renewed beyond `now`, and still has these groups. It never waits for a provider.
+    #[doc(hidden)]
     pub fn is_renewed(&self, token_hash: Hash, groups: &[String], now: TimestampUs) -> bool {
         self.renewals.get(token_hash).is_some_and(|sign_in| sign_in.keeps(groups, now))
     }
 
     /// When a verified token ends at the latest. Returns `None` if it is never renewed.
+    #[doc(hidden)]
     pub fn renewed_until(&self, token: &str) -> Option<TimestampUs> {
         self.renewals.get(Hash::of(token.as_bytes())).map(|sign_in| sign_in.session().ends())
     }
 
     /// Shares renewals with the other nodes. A node of a cluster must call it before it takes requests.
+    #[doc(hidden)]
     pub fn set_cluster(&self, cluster: Arc<dyn Cluster>) {
         self.renewals.set_cluster(cluster);
     }
 
     /// Answers [`Cluster::send`] of another node with the newest session, sealed. Returns `None` if this node cannot renew the sign-in.
+    #[doc(hidden)]
     pub async fn receive(&self, shared: &SharedSignIn, now: TimestampUs) -> Option<String> {
         let (console, first) = self.open_session(&shared.token)?;
         let sign_in = self.renewals.track(console, &shared.token, &first, now)?;
         self.renewals.receive(&sign_in, shared, now).await
+    }
+
+    /// Ends the renewals of a sign-in on all nodes. Its token works until the current ID token expires at the latest.
+    #[doc(hidden)]
+    pub async fn sign_out(&self, token: &str, now: TimestampUs) {
+        let Some((console, first)) = self.open_session(token) else { return };
+        let Some(refresh) = &first.refresh else { return };
+        if let Some(sign_in) = self.renewals.track(console, token, &first, now) {
+            self.renewals.end(&sign_in).await;
+        }
+        // Nodes that restart forget the sign-out, and would begin again with the first refresh token.
+        if let Err(why) = console.revoke(&refresh.token, now).await {
+            tracing::warn!(provider = console.provider(), %why, "a refresh token cannot be revoked");
+        }
     }
 
     /// Whether browsers can sign in.
@@ -111,7 +129,7 @@ impl Providers {
     }
 
     /// The console as a client of each provider that signs browsers in.
-    pub fn consoles(&self) -> &[Arc<Console>] {
+    pub fn consoles(&self) -> &[Console] {
         &self.consoles
     }
 
@@ -147,7 +165,7 @@ impl Providers {
         let groups_claim = groups_claim.unwrap_or_else(|| "groups".to_owned());
         let provider = Arc::new(Provider { name, issuer, audience, groups_claim, keys });
         if let Some((console, fetcher)) = console.zip(fetcher) {
-            self.consoles.push(Arc::new(Console::new(provider.clone(), fetcher, &console)?));
+            self.consoles.push(Console::new(provider.clone(), fetcher, &console)?);
         }
         self.providers.push(provider);
         Ok(())
@@ -178,7 +196,7 @@ impl Providers {
     }
 
     /// The session in a token, with the console that has sealed it.
-    fn open_session(&self, token: &str) -> Option<(&Arc<Console>, Session)> {
+    fn open_session(&self, token: &str) -> Option<(&Console, Session)> {
         let sealed = token.strip_prefix(SESSION_PREFIX)?;
         self.consoles.iter().find_map(|console| Some((console, console.sessions.open(sealed, "")?)))
     }

@@ -26,8 +26,11 @@ const ROUTINE_RENEWALS: usize = 64;
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// How long a request waits for a renewal. The renewal goes on without it.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(4);
+/// The generation after a sign-out. It is the greatest, so that no renewal replaces it, not even one that is under way.
+const SIGNED_OUT: u32 = u32::MAX;
 
 /// The other nodes of a cluster.
+#[doc(hidden)]
 pub trait Cluster: Send + Sync {
     /// Whether this node is the leader.
     fn leads(&self) -> bool;
@@ -38,6 +41,7 @@ pub trait Cluster: Send + Sync {
 
 /// What one node knows of a sign-in. It has no `Debug`, so that it cannot get into a log.
 #[derive(Clone)]
+#[doc(hidden)]
 pub struct SharedSignIn {
     /// The token that its clients send.
     pub token: String,
@@ -55,7 +59,7 @@ pub(crate) struct Renewals {
 }
 
 pub(crate) struct SignIn {
-    console: Arc<Console>,
+    console: Console,
     token: String,
     ends: TimestampUs,
     newest: RwLock<Session>,
@@ -82,7 +86,7 @@ impl Renewals {
     /// The sign-in of a token, which is renewed from now on. Returns `None` if it cannot be renewed.
     pub(crate) fn track(
         &self,
-        console: &Arc<Console>,
+        console: &Console,
         token: &str,
         first: &Session,
         now: TimestampUs,
@@ -114,10 +118,24 @@ impl Renewals {
     pub(crate) fn refresh(&self, now: TimestampUs) -> Vec<JoinHandle<()>> {
         self.by_token.write().retain(|_, sign_in| now < sign_in.ends);
         let all = self.by_token.read();
-        all.values()
-            .filter_map(|sign_in| self.begin(sign_in, sign_in.last.clone().try_lock_owned().ok()?, now))
+        let mut idle: Vec<_> = all
+            .values()
+            .filter_map(|sign_in| Some((sign_in, sign_in.last.clone().try_lock_owned().ok()?)))
+            .collect();
+        // The longest wait goes first, so that the retries for a provider that is down cannot take every turn.
+        idle.sort_by_key(|(_, last)| (**last).map(|attempt| attempt.began));
+        idle.into_iter()
+            .filter_map(|(sign_in, last)| self.begin(sign_in, last, now))
             .take(ROUTINE_RENEWALS)
             .collect()
+    }
+
+    /// Stops renewing a sign-in, and tells the other nodes. A leader that misses this learns it when it asks before its next renewal.
+    pub(crate) async fn end(&self, sign_in: &SignIn) {
+        sign_in.merge(Session { generation: SIGNED_OUT, refresh: None, ..sign_in.session() });
+        if let Some(cluster) = self.cluster() {
+            sign_in.share(cluster.as_ref(), false).await;
+        }
     }
 
     /// Who has a sign-in. It waits for a renewal only if the newest session has expired.
@@ -138,6 +156,9 @@ impl Renewals {
                 "the sign-in could not be renewed yet, which needs the provider `{provider}` and, in a cluster, the leader; \
                  retry later, or sign in again at /signin"
             )),
+            None if session.generation == SIGNED_OUT => {
+                Refusal::Invalid("you have signed out; sign in again at /signin".to_owned())
+            }
             None => Refusal::Invalid(format!(
                 "the sign-in has expired, and the provider `{provider}` does not renew it; sign in again at /signin"
             )),
@@ -222,7 +243,8 @@ impl SignIn {
         if let Some(cluster) = &cluster {
             let follows = !cluster.leads();
             self.share(cluster.as_ref(), follows).await;
-            if follows {
+            // Another node may have become the leader meanwhile, and would use the same refresh token.
+            if follows || !cluster.leads() {
                 return Ok(());
             }
         }

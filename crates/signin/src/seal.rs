@@ -10,6 +10,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::Refusal;
 
 /// A key for one kind of value. A sealed value is a random nonce and its JSON in ChaCha20-Poly1305, in base64.
+#[derive(Clone)]
 pub(crate) struct Seal(LessSafeKey);
 
 impl Seal {

@@ -13,7 +13,7 @@ use axum::{
 };
 use lineate_console::SignInPage;
 use lineate_service::{App, http::http_status};
-use lineate_signin::{COOKIE, Callback, Console, FLOW_COOKIE, Providers, Refusal, cookie_in};
+use lineate_signin::{COOKIE, Callback, Console, FLOW_COOKIE, Identity, Providers, Refusal, cookie_in};
 use lineate_types::HasKind;
 use serde::Deserialize;
 
@@ -76,18 +76,19 @@ async fn finish(State(app): State<App>, Query(callback): Query<Callback>, header
     else {
         return refuse(&Refusal::Invalid("this store has not begun this sign-in; sign in again".to_owned()));
     };
-    let mut login = match console.finish(&callback, cookie(&headers, FLOW_COOKIE), app.now()).await {
-        Ok(login) => login,
-        Err(refusal) => return refuse(&refusal),
-    };
-    login.identity.groups = match app.granted_groups(&login.identity.groups).await {
+    let (login, renewal) =
+        match console.finish_renewable(&callback, cookie(&headers, FLOW_COOKIE), app.now()).await {
+            Ok(finished) => finished,
+            Err(refusal) => return refuse(&refusal),
+        };
+    let groups = match app.granted_groups(&login.identity.groups).await {
         Ok(groups) => groups,
         Err(error) => {
             return SignInPage::refusal(http_status(error.kind()), &error.to_string(), Some(AGAIN))
                 .into_response();
         }
     };
-    match console.begin_session(&login, app.now()) {
+    match console.begin_renewable_session(&Identity { groups, ..login.identity }, renewal, app.now()) {
         Ok(set_cookie) => redirect_with(set_cookie, &login.location),
         Err(refusal) => refuse(&refusal),
     }
@@ -110,7 +111,10 @@ async fn show_token(State(app): State<App>, headers: HeaderMap) -> Response {
 }
 
 /// Leads to no other page: that would ask the provider, which would sign the browser in again at once.
-async fn sign_out() -> Response {
+async fn sign_out(State(app): State<App>, headers: HeaderMap) -> Response {
+    if let Some((providers, token)) = providers_of(&app).zip(cookie(&headers, COOKIE)) {
+        providers.sign_out(token, app.now()).await;
+    }
     let page = SignInPage::signed_out().or_token(with_token("./"));
     ([(header::SET_COOKIE, Console::end_session())], page).into_response()
 }

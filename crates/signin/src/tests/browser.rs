@@ -14,8 +14,7 @@ use super::{
     now, options,
 };
 use crate::{
-    COOKIE, Callback, ConsoleOptions, FLOW_COOKIE, Identity, Login, ProviderOptions, Providers, cookie_in,
-    is_signed,
+    COOKIE, Callback, ConsoleOptions, FLOW_COOKIE, Identity, ProviderOptions, Providers, cookie_in, is_signed,
 };
 
 /// It is only named: no request goes there.
@@ -92,7 +91,7 @@ async fn a_browser_begins_on_one_node_and_comes_back_to_another() {
     let challenge = URL_SAFE_NO_PAD.encode(digest(&SHA256, form["code_verifier"].as_bytes()));
     assert_eq!((form["code"].as_str(), &challenge), ("the-code", &begun.query["code_challenge"]));
 
-    let set_cookie = console.begin_session(&login, start).expect("fits");
+    let set_cookie = console.begin_session(&login.identity, start).expect("fits");
     assert!(set_cookie.ends_with("; Path=/; Max-Age=3600; Secure; HttpOnly; SameSite=Lax"), "{set_cookie}");
     let value = cookie_in(&set_cookie, COOKIE).expect("is set");
     let expires = after(start, 3_600);
@@ -104,11 +103,10 @@ async fn a_browser_begins_on_one_node_and_comes_back_to_another() {
     assert_invalid(first.verify(&value[..value.len() - 4], start).await, "not from this store");
     assert_invalid(node(&mock, "another secret").verify(value, start).await, "not from this store");
 
-    let login_of = |identity| Login { identity, location: String::new(), refresh: None };
     let brief = Identity { expires: after(start, 60), ..expected.clone() };
-    assert!(console.begin_session(&login_of(brief), start).expect("fits").contains("Max-Age=60;"));
+    assert!(console.begin_session(&brief, start).expect("fits").contains("Max-Age=60;"));
     let groups = (0..150).map(|number| format!("group:corp:{number:036}")).collect();
-    assert_invalid(console.begin_session(&login_of(Identity { groups, ..expected }), start), "150 groups");
+    assert_invalid(console.begin_session(&Identity { groups, ..expected }, start), "150 groups");
 }
 
 #[tokio::test]

@@ -113,6 +113,7 @@ impl Mock {
             "jwks_uri": format!("{issuer}/keys"),
             "authorization_endpoint": format!("{issuer}/authorize?tenant=1"),
             "token_endpoint": format!("{issuer}/token"),
+            "revocation_endpoint": format!("{issuer}/revoke"),
         });
         document.as_object_mut().expect("an object").extend(changes.as_object().expect("an object").clone());
         self.answer(DISCOVERY, 200, document.to_string());

@@ -1,6 +1,7 @@
 //! Renewals of a sign-in whose ID tokens last five minutes.
 
 use std::{
+    collections::BTreeSet,
     pin::Pin,
     sync::{Arc, Weak},
 };
@@ -14,7 +15,7 @@ use super::{
     mock::{Key, Mock, claims},
     now, refresh,
 };
-use crate::{COOKIE, Cluster, Identity, Providers, Refusal, SharedSignIn, cookie_in};
+use crate::{COOKIE, Cluster, Identity, Providers, Refusal, SESSION_PREFIX, SharedSignIn, cookie_in};
 
 /// A person who has signed in. Times are in seconds since then.
 struct Day {
@@ -54,8 +55,9 @@ impl Day {
         let day = Self { key, mock, node, start: now(), token: String::new() };
         day.issue(300, Some(refresh_token), json!({"nonce": begun.query["nonce"], "groups": ["old"]}));
         let (console, callback) = (day.node.consoles()[0].clone(), begun.callback(json!({"code": "c"})));
-        let login = console.finish(&callback, Some(&begun.cookie), day.start).await.expect("finishes");
-        let set_cookie = console.begin_session(&login, day.start).expect("fits");
+        let (login, renewal) =
+            console.finish_renewable(&callback, Some(&begun.cookie), day.start).await.expect("finishes");
+        let set_cookie = console.begin_renewable_session(&login.identity, renewal, day.start).expect("fits");
         Self { token: cookie_in(&set_cookie, COOKIE).expect("is set").to_owned(), ..day }
     }
 
@@ -172,4 +174,42 @@ async fn a_refresh_token_that_exceeds_the_cookie_is_left_out() {
     let day = Day::begin(&"r".repeat(4_000)).await;
     day.verify(0).await.expect("is valid");
     assert_invalid(day.verify(300).await, "has expired");
+}
+
+#[tokio::test]
+async fn signing_out_on_one_node_ends_the_renewals_on_all() {
+    for reaches_leader in [true, false] {
+        let day = Day::begin("r0").await;
+        day.issue(600, Some("r1"), json!({}));
+        day.verify(300).await.expect("is renewed");
+        let follower = Arc::new(node(&day.mock, "secret"));
+        if reaches_leader {
+            link(&day.node, &follower, day.at(310));
+        }
+        follower.sign_out(&day.token, day.at(310)).await;
+        if !reaches_leader {
+            link(&day.node, &follower, day.at(450));
+        }
+        refresh(&day.node, day.at(450)).await;
+        assert_invalid(day.verify(600).await, "signed out");
+        assert_invalid(follower.verify(&day.token, day.at(600)).await, "signed out");
+        assert_eq!(day.used(), ["r0"]);
+        assert_eq!(day.mock.requests("/revoke"), ["token=r0&token_type_hint=refresh_token"]);
+    }
+}
+
+#[tokio::test]
+async fn retries_leave_a_turn_for_every_sign_in() {
+    let day = Day::begin("r0").await;
+    let seal = &day.node.consoles()[0].sessions;
+    let mut session: Value = seal.open(&day.token[SESSION_PREFIX.len()..], "").expect("opens");
+    for number in 0..70 {
+        session["refresh"]["token"] = json!(format!("r{number}"));
+        let token = format!("{SESSION_PREFIX}{}", seal.seal(&session, "").expect("seals"));
+        day.node.verify(&token, day.start).await.expect("is valid");
+    }
+    day.mock.answer("/token", 503, String::new());
+    refresh(&day.node, day.at(150)).await;
+    refresh(&day.node, day.at(160)).await;
+    assert_eq!(day.used().into_iter().collect::<BTreeSet<_>>().len(), 70);
 }
