@@ -190,3 +190,16 @@ def test_a_correction_does_not_take_the_time_that_the_bad_file_states(lake: Lake
         assert view.values("n", [1]) == [2000]
         with pytest.raises(lineate.ConflictError, match="states the created time"):
             lake.store.withdraw(lake.last_load(view), file="bad.csv", yes=True)
+
+
+def test_a_repeated_row_loses_to_a_later_stated_correction(lake: Lake) -> None:
+    lake.put("overruled", a={1: 10})
+    with lake.follow("overruled", created_time="at + 1d") as view:
+        view.wait()
+        with view.paused():
+            lake.put("overruled", a={1: 11}, bad={2: 2000})
+        lake.store.withdraw(lake.last_load(view), file="bad.csv", yes=True)
+        correction = {"id": 1, "at": "2024-01-01T00:00:00Z", "known_at": datetime.now(timezone.utc), "n": 12}
+        lake.store.push("overruled", [correction])
+        lake.put("overruled", a={1: 11, 3: 30})
+        assert view.values("n", [1, 3]) == [12, 30]

@@ -53,7 +53,10 @@ pub use lineate_replica::{
     stored_state, system,
 };
 #[doc(hidden)]
-pub use lineate_replica::{LogLayout, MemoryLimit, RequestMemory, read::late_changes};
+pub use lineate_replica::{
+    LogLayout, MemoryLimit, RequestMemory,
+    read::{KnownTimeGaps, late_changes},
+};
 
 pub use background::{
     CompactionBounds, CompactionSize, LinkedTable, ReferringRows, RowEraser, SegmentsErased, WantedEntity,

@@ -35,7 +35,9 @@ use lineate_bulk::{
 use lineate_intake::Intake;
 use lineate_replica::{
     Cancellation, ErasedEntities, ErasedKeys, Replica,
-    read::{HistoryRuns, Snapshot, date_late_changes, late_changes, late_changes_of_migration},
+    read::{
+        HistoryRuns, Snapshot, date_late_changes, first_commits, late_changes, late_changes_of_migration,
+    },
     rules::Breaches,
 };
 use lineate_segment::{
@@ -123,7 +125,11 @@ pub(crate) async fn fill(
         return Err(lineate_state::Refusal::RowsErased.into());
     }
     let screen = Screen::of(replica, &versions.to, &erased)?;
-    let reader = Reader::new(versions, replica, &erased, screen.held.as_ref().map(|held| held.view.clone()));
+    let (searched, earlier) = (replica.clone(), versions.from.clone());
+    let kept =
+        tokio::task::spawn_blocking(move || first_commits(&searched, &earlier, |at| at <= up_to)).await??;
+    let held = screen.held.as_ref().map(|held| held.view.clone());
+    let reader = Reader::new(versions, replica, &erased, held, kept);
     let ((segments, written), side) =
         write(replica, &lease, (reader, screen), snapshot, total, progress, cancellation).await?;
     let Rows { logical, rows, left_out, mut notices, copies } = written;
@@ -227,6 +233,8 @@ struct Reader {
     /// The rule of the new version.
     own_late_changes: LateChanges,
     corrections: ClockCorrections,
+    /// When the rows that stayed after the withdrawal of a file were first committed, by their present commit time.
+    kept: BTreeMap<TimestampUs, TimestampUs>,
     /// An erasure may not have reached the earlier version yet.
     erased: ErasedEntities,
     own_erased: ErasedEntities,
@@ -237,7 +245,13 @@ struct Reader {
 }
 
 impl Reader {
-    fn new(versions: Versions, replica: &Replica, erased: &ErasedKeys, held: Option<ViewDefinition>) -> Self {
+    fn new(
+        versions: Versions,
+        replica: &Replica,
+        erased: &ErasedKeys,
+        held: Option<ViewDefinition>,
+        kept: BTreeMap<TimestampUs, TimestampUs>,
+    ) -> Self {
         let (copied_from, copied_to) = {
             let meta = replica.meta();
             (Copies::of(&meta, versions.from.history), Copies::of(&meta, versions.to.history))
@@ -261,6 +275,7 @@ impl Reader {
             late_changes,
             own_late_changes,
             corrections,
+            kept,
             erased,
             own_erased,
             held,
@@ -519,10 +534,15 @@ impl Reader {
         to.identity.is_none() && RowOrder::of(to) == RowOrder::Events
     }
 
-    /// Commit times as times of day.
+    /// The time of day at which the rows of a commit arrived.
+    fn first_known(&self, commit_time: TimestampUs) -> TimestampUs {
+        self.corrections.time_of(self.kept.get(&commit_time).copied().unwrap_or(commit_time))
+    }
+
+    /// Applies [`Self::first_known`] to a column.
     fn committed(&self, times: &ArrayRef) -> ArrayRef {
         let times = times.as_primitive::<TimestampMicrosecondType>().values().iter();
-        let times = times.map(|time| self.corrections.time_of(TimestampUs(*time)).0);
+        let times = times.map(|time| self.first_known(TimestampUs(*time)).0);
         Arc::new(TimestampMicrosecondArray::from_iter_values(times).with_timezone("UTC"))
     }
 

@@ -3,6 +3,7 @@
 mod events;
 mod history;
 mod history_reads;
+mod kept_loads;
 mod late_change_rule;
 mod on_demand;
 mod pending;
@@ -19,6 +20,8 @@ pub use crate::key_lists::KeyLists;
 pub use events::EventPlan;
 pub use history::{history_schema, ranked_history_schema};
 pub use history_reads::HistoryReads;
+#[doc(hidden)]
+pub use kept_loads::{FILE_WITHDRAWAL_NOTE, KnownTimeGaps, first_commits, kept_load};
 #[doc(hidden)]
 pub use late_change_rule::{late_changes, late_changes_of_migration};
 pub use on_demand::{OnDemandColumn, OnDemandInput, OnDemandPlan};

@@ -108,7 +108,7 @@ pub struct Origins {
     pub(super) lacks_records: bool,
     /// The titles of the withdrawn rows that have reached the loads, or may have.
     pub(super) withdrawn_rows: BTreeSet<String>,
-    /// The commit times of the withdrawals of pushed rows that were used.
+    /// The commit times of the withdrawals of pushed rows that were used, and of files of the loads.
     pub(super) withdrawal_times: BTreeSet<TimestampUs>,
 }
 

@@ -9,6 +9,7 @@ mod logged;
 mod origins;
 mod reach;
 mod recall;
+mod withdrawn_files;
 
 use std::{collections::BTreeSet, sync::Arc};
 

@@ -10,10 +10,10 @@ use lineate_ledger::{
     graph::Direction,
     record::{Kind, Role},
 };
-use lineate_node::impact::{self, Doubt, Impact, Verdict, WithdrawalImpact};
+use lineate_node::impact::{self, Doubt, Impact, Verdict, WithdrawalImpact, WithdrawnInput};
 use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition, Withdrawals};
 
-use super::Origins;
+use super::{Origins, withdrawn_files::WithdrawnFiles};
 use crate::{
     App, Result,
     lineage::{self, files::is_query},
@@ -153,12 +153,12 @@ impl UsedRows {
         let views = views.into_iter().filter_map(|view| app.records().node(view));
         origins.pushes.extend(views.filter(|view| app.may_see(view)).map(|view| view.title()));
         let mut verdict = Verdict::NotAffected;
-        for input in self.loads.keys().flat_map(|load| withdrawals.behind(load)) {
+        origins.withdrawal_times.clone_from(&self.withdrawal_times);
+        for input in self.withdrawn_inputs(app, withdrawals, &mut origins)? {
             verdict = verdict.max(input.verdict);
             origins.lacks_records |= input.verdict == Verdict::Possibly(Doubt::ManyWithdrawals);
             origins.withdrawn_rows.insert(input.title);
         }
-        origins.withdrawal_times.clone_from(&self.withdrawal_times);
         if !self.withdrawal_times.is_empty() || verdict == Verdict::Affected {
             origins.withdrawn_in.insert(self.view.to_string());
         } else if let Some(doubt) = verdict.doubt() {
@@ -169,6 +169,34 @@ impl UsedRows {
         }
         self.add_sources(app, &impact, &mut origins)?;
         Ok(origins)
+    }
+
+    /// The withdrawals behind the loads. Those of single files are left out, unless they have certainly taken one of the used rows.
+    fn withdrawn_inputs(
+        &self,
+        app: &App,
+        withdrawals: &WithdrawalImpact,
+        origins: &mut Origins,
+    ) -> Result<Vec<WithdrawnInput>> {
+        let mut inputs = Vec::new();
+        for (load, positions) in &self.loads {
+            let mut behind = withdrawals.behind(load);
+            if withdrawals.is_withdrawn(load)
+                && let Some(files) = WithdrawnFiles::of(app, load, positions.as_ref())?
+            {
+                origins.withdrawal_times.extend(&files.times);
+                behind.retain(|input| input.title != files.title || files.have_stayed == Some(false));
+                if files.have_stayed.is_none() {
+                    origins.may_be_withdrawn = true;
+                    origins.doubts.insert(format!(
+                        "only some files of a load behind {} were withdrawn, and it is not known whether their rows were used",
+                        self.view
+                    ));
+                }
+            }
+            inputs.extend(behind);
+        }
+        Ok(inputs)
     }
 
     fn add_sources(&self, app: &App, impact: &Impact, origins: &mut Origins) -> Result<()> {

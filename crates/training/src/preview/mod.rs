@@ -15,7 +15,7 @@ use arrow::{
 };
 use lineate_intake::{ForeignFile, IntakeBatches, SpineIntake};
 use lineate_node::{
-    Cancellation, Node, ServicePlan,
+    Cancellation, KnownTimeGaps, Node, ServicePlan,
     api::{Notice, OnProgress},
     removed_rows,
 };
@@ -51,6 +51,7 @@ pub struct Preview {
     plan: Arc<ServicePlan>,
     labels: OpenLabels,
     join: LabelJoin,
+    gaps: KnownTimeGaps,
     targets: TargetJoin,
     adder: ColumnAdder,
     /// The time of day of the snapshot.
@@ -86,6 +87,9 @@ impl PreviewPlan {
         let Self { plan, targets, missing, histories, read_point, mut notices } = self;
         let (service, read, mode) = (plan.clone(), with_targets(&plan, &targets), labels.mode);
         let labels = tokio::task::spawn_blocking(move || OpenLabels::open(&service, &read, labels)).await??;
+        let (reader, joined) = (node.clone(), plan.clone());
+        let search = move || reader.reads().known_time_gaps(&joined, mode, read_point);
+        let gaps = tokio::task::spawn_blocking(search).await??;
         let copies = missing.make(&node, read_point, &progress, &cancellation).await?;
         let (time, corrections, reads) =
             (labels.time_column.clone(), node.time().clock_corrections(), Arc::default());
@@ -104,7 +108,7 @@ impl PreviewPlan {
         let adder = ColumnAdder::new(sent, added, needed, labels_at_once(&plan).min(targets.at_once()));
         notices.extend(labels.chosen_time.clone());
         let as_of = corrections.time_of(read_point);
-        Ok(Preview { node, plan, labels, join: join.in_mode(mode), targets, adder, as_of, notices })
+        Ok(Preview { node, plan, labels, join: join.in_mode(mode), gaps, targets, adder, as_of, notices })
     }
 }
 
@@ -137,7 +141,7 @@ impl Preview {
     /// # Errors
     /// A label is invalid, a segment is damaged, or `take` fails.
     pub fn run(self, take: &mut dyn FnMut(RecordBatch) -> Result<()>) -> Result<Vec<Notice>> {
-        let Self { node, plan, mut labels, join, mut targets, mut adder, as_of, mut notices } = self;
+        let Self { node, plan, mut labels, join, gaps, mut targets, mut adder, as_of, mut notices } = self;
         let (mut rows, mut ahead, mut earliest) = (0, 0, TimestampUs::MAX);
         loop {
             let compute = |labels: &RecordBatch| -> Result<_> {
@@ -150,6 +154,7 @@ impl Preview {
                 break;
             };
             let times = times_of(slice::from_ref(&joined), &labels.time_column)?;
+            gaps.check(&times)?;
             rows += times.len() as u64;
             ahead += times.iter().filter(|time| **time > as_of.saturating_add(CLOCK_SKEW)).count() as u64;
             earliest = times.into_iter().fold(earliest, Ord::min);

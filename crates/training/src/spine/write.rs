@@ -20,7 +20,7 @@ use crate::{
     columns::describe,
     entity_labels::ErasedLabels,
     files::{ColumnEncoder, EncodedColumn, TableWriter},
-    join::{KeySets, SortedLabels},
+    join::{KeySets, SortedLabels, times_of},
     split::Split,
     targets::TargetJoin,
     threads::{self, Consumer, Consumers, feed},
@@ -75,7 +75,7 @@ pub(crate) struct LabelRules {
 /// Stores labels in windows. `bytes` is the size of their files, for the progress.
 ///
 /// # Errors
-/// A label cannot be read, Parquet does not support the type of a column, or the blob cannot be written.
+/// A label cannot be read or answered, Parquet does not support the type of a column, or the blob cannot be written.
 pub(crate) fn store_spine(
     worker: &Worker,
     batches: IntakeBatches,
@@ -99,6 +99,7 @@ pub(crate) fn store_spine(
         LabelSource { batches, erased, targets, adder, split, time_column, left_out: 0, split_rows: [0; 3] };
     let present = worker.corrections.time_of(worker.snapshot.at()).saturating_add(CLOCK_SKEW);
     let mut labels = Labels::begin(source, keys.columns(&schema, time_column), time, present)?;
+    let gaps = worker.node.reads().known_time_gaps(&worker.plan, worker.mode, worker.snapshot.at())?;
     while labels.next.is_some() {
         let per_thread = columns.len().div_ceil(threads::available()).max(1);
         let consumers = columns.chunks_mut(per_thread).enumerate().map(|(part, columns)| -> Consumer<'_> {
@@ -120,6 +121,9 @@ pub(crate) fn store_spine(
                 Ok(())
             })
         })?;
+        if !gaps.is_empty() {
+            gaps.check(&times_of(&labels.window, time_column)?)?;
+        }
         let mut group = table.row_group()?;
         columns.iter_mut().try_for_each(|column| group.push(column.end_window()?))?;
         group.finish()?;

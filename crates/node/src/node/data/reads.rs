@@ -5,11 +5,17 @@ use std::sync::Arc;
 use lineate_bulk::HeldRows;
 use lineate_replica::{
     Cancellation, ForeignKey,
-    read::{RowRange, ServicePlan, Snapshot, ViewRows, WantedRows, count_rows, count_rows_without},
+    read::{
+        KnownTimeGaps, RowRange, ServicePlan, Snapshot, ViewRows, WantedRows, count_rows, count_rows_without,
+        kept_load,
+    },
 };
 use lineate_segment::segment::ReadCounts;
-use lineate_state::catalog::{Catalog, Revising, authored};
-use lineate_types::{HistoryId, ServiceDefinition, TimestampUs, ViewDefinition, Withdrawals};
+use lineate_state::{
+    catalog::{Catalog, Revising, authored},
+    meta::LoadState,
+};
+use lineate_types::{HistoryId, MatchMode, ServiceDefinition, TimestampUs, ViewDefinition, Withdrawals};
 
 use crate::{
     Result,
@@ -37,6 +43,27 @@ impl ReadsHandle<'_> {
     #[doc(hidden)]
     pub fn plan_in(self, catalog: &Catalog, service: &ServiceDefinition) -> Result<ServicePlan> {
         ServicePlan::of(catalog, service, self.node.inner.replica.expressions)
+    }
+
+    /// Returns the times for which a service cannot answer in a mode, at a snapshot. Blocks.
+    #[doc(hidden)]
+    pub fn known_time_gaps(
+        self,
+        plan: &ServicePlan,
+        mode: Option<MatchMode>,
+        snapshot: TimestampUs,
+    ) -> Result<KnownTimeGaps> {
+        let mut gaps = KnownTimeGaps::default();
+        for view in &plan.views {
+            gaps.add(&self.node.inner.replica, &view.view, mode, snapshot, TimestampUs::MIN)?;
+        }
+        Ok(gaps)
+    }
+
+    /// If one file of a load was withdrawn, returns the load with the rows of the others. Blocks.
+    #[doc(hidden)]
+    pub fn kept_load(self, load: &LoadState) -> Result<Option<LoadState>> {
+        kept_load(&self.node.inner.replica, load)
     }
 
     /// Resolves definitions without applying them. Blocks.

@@ -9,7 +9,9 @@ mod rivals;
 use std::{collections::BTreeMap, sync::Arc};
 
 use lineate_bulk::copied::command_of;
-use lineate_replica::{Cancellation, ErasedKeys, Replica, event_turns::CommitLock};
+use lineate_replica::{
+    Cancellation, ErasedKeys, Replica, event_turns::CommitLock, read::FILE_WITHDRAWAL_NOTE,
+};
 use lineate_segment::versions::RowOrder;
 use lineate_state::{
     LoadId, Refusal,
@@ -196,7 +198,7 @@ impl FileWithdrawal {
         }
         // The record instead of the path, which must stay erasable.
         let separator = if request.reason.is_empty() { "" } else { ": " };
-        let reason = format!("for its file {}{separator}{}", file.record, request.reason);
+        let reason = format!("{FILE_WITHDRAWAL_NOTE}{}{separator}{}", file.record, request.reason);
         Ok(PreparedRows {
             withdrawal: WithdrawRequest { rows: WithdrawnRows::Load(id), reason },
             remainders,

@@ -140,7 +140,7 @@ impl<'a> EventFill<'a> {
     }
 
     fn written_at(&self, rank: &Rank) -> TimestampUs {
-        self.reader.corrections.time_of(rank.commit_time)
+        self.reader.first_known(rank.commit_time)
     }
 
     fn present(&self, view: &ViewDefinition) -> Result<Present> {

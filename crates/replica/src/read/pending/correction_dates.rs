@@ -174,6 +174,9 @@ impl CorrectionDates {
             let of_loads: BTreeSet<TimestampUs> =
                 withdrawn.spans().iter().map(|span| clock.time_of(span.first)).collect();
             let mut undoing: HashSet<usize> = HashSet::new();
+            let mut restoring: HashSet<usize> = HashSet::new();
+            // For each row, the created and commit time of the version that counts now.
+            let mut winners: HashMap<usize, (Option<TimestampUs>, TimestampUs)> = HashMap::new();
             Self::search(
                 replica,
                 &self.view,
@@ -189,14 +192,30 @@ impl CorrectionDates {
                             (has_stayed && Some(column) == self.schema.created_time())
                                 || new.slice(row, 1).to_data() == old.slice(position, 1).to_data()
                         });
-                        if is_equal && !has_stayed {
-                            repeated.insert(row);
-                        } else if has_stayed && !is_equal {
-                            undoing.insert(row);
+                        match (has_stayed, is_equal) {
+                            (false, true) => _ = repeated.insert(row),
+                            (true, true) => _ = restoring.insert(row),
+                            (true, false) => _ = undoing.insert(row),
+                            (false, false) => {}
+                        }
+                        let times = (rank.created_time, rank.commit_time);
+                        if rank.created_time <= Some(now) && winners.get(&row) < Some(&times) {
+                            winners.insert(row, times);
                         }
                     }
                 },
             )?;
+            undoing.extend(restoring.difference(&repeated));
+            repeated.extend(restoring);
+            // A repeated row still loses to what another writer has corrected since.
+            let meta = replica.meta();
+            undoing.retain(|row| {
+                winners.get(row).is_none_or(|(created, committed)| {
+                    let load = meta.load_committed_at(self.view.history, *committed);
+                    created.is_some_and(|time| of_loads.contains(&time))
+                        || load.is_some_and(|(_, load)| load.is_of_source.is_some())
+                })
+            });
             overdue.retain(|row| undoing.contains(&row.row) || !repeated.contains(&row.row));
         }
         for row in &mut overdue {

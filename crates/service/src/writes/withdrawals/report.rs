@@ -125,8 +125,8 @@ pub(super) fn of_file(mut report: WithdrawalReport, file: &WithdrawnFile) -> Wit
         notices.push(notice(NoticeKind::Replaced, message.to_owned()));
     }
     if file.has_other_files && !file.has_created_time {
-        let message = "the view has no created time, so in mode known the rows of the other files count from this withdrawal; the \
-                       default mode and mode served keep their times";
+        let message = "the view has no created time, so training sets and lookups in mode known refuse the times between the load and \
+                       this withdrawal; the default mode and mode served answer for them";
         notices.push(notice(NoticeKind::Replaced, message.to_owned()));
     }
     if file.has_other_files && report.datasets.len() + report.models.len() + report.computed.len() > 0 {

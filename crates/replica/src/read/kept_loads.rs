@@ -1,0 +1,129 @@
+//! Recognizes the loads with the rows that stayed when one file was withdrawn (`docs/design/withdrawals.md#one-file`).
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
+
+use lineate_ledger::Record;
+use lineate_state::meta::LoadState;
+use lineate_types::{Hash, MatchMode, TimestampUs, ViewDefinition};
+
+use crate::{Error, Result, blobs::OpenedText, replica::Replica};
+
+/// The note of a file's withdrawal begins with this. Nothing else tells it from a replacement. Internal.
+pub const FILE_WITHDRAWAL_NOTE: &str = "for its file ";
+
+/// The times for which mode `known` would miss the rows that stayed, because their view has no created time. Internal.
+#[derive(Default)]
+pub struct KnownTimeGaps(Vec<(String, Range<TimestampUs>)>);
+
+impl KnownTimeGaps {
+    /// Adds those of a view at a snapshot. Times before `earliest` must not be checked. Blocks.
+    ///
+    /// # Errors
+    /// The record or the note of a withdrawal is damaged.
+    pub fn add(
+        &mut self,
+        replica: &Replica,
+        view: &ViewDefinition,
+        mode: Option<MatchMode>,
+        snapshot: TimestampUs,
+        earliest: TimestampUs,
+    ) -> Result<()> {
+        if mode != Some(MatchMode::Known) {
+            return Ok(());
+        }
+        let clock = replica.commands.clock_corrections();
+        let withdrawn = replica.meta().withdrawn_by_callers(view.recorded_history()).until(snapshot);
+        let is_wanted = |at: TimestampUs| at <= snapshot && clock.time_of(at) > earliest;
+        for (kept, first) in first_commits(replica, view, is_wanted)? {
+            if !withdrawn.has(kept) {
+                self.0.push((view.to_string(), clock.time_of(first)..clock.time_of(kept)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether all times can be answered.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Checks the times of some labels or lookups.
+    ///
+    /// # Errors
+    /// One of them is in a gap.
+    pub fn check(&self, times: &[TimestampUs]) -> Result<()> {
+        for (view, gap) in &self.0 {
+            if let Some(time) = times.iter().find(|time| gap.contains(*time)) {
+                return Err(Error::Invalid(format!(
+                    "mode known cannot answer for {time}: {view} has no created time, so it would miss the rows of a load from {} \
+                     until one of its files was withdrawn at {}; use the default mode, or mode served, which also has the withdrawn \
+                     file",
+                    gap.start, gap.end
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// If one file of a load was withdrawn, returns the load with the rows of the others. Blocks. Internal.
+///
+/// # Errors
+/// The record or the note of the withdrawal is damaged.
+pub fn kept_load(replica: &Replica, load: &LoadState) -> Result<Option<LoadState>> {
+    let meta = replica.meta();
+    let replacement = meta.withdrawn_at(load).and_then(|at| meta.load_committed_at(load.history, at));
+    let Some((_, next)) = replacement else { return Ok(None) };
+    // An erased hash can be that of any file.
+    let had: BTreeSet<Option<Hash>> = load.files.iter().copied().collect();
+    let has_new_file =
+        !had.contains(&None) && next.files.iter().any(|file| file.is_some() && !had.contains(file));
+    if has_new_file || next.files.is_empty() || next.filled_from.is_some() {
+        return Ok(None);
+    }
+    let withdrawal = meta.withdrawals().iter().rfind(|one| one.at == next.commit_time);
+    let Some(id) = withdrawal.and_then(|one| one.record) else { return Ok(None) };
+    let Some(Record::Assertion(assertion)) = meta.ledger().record(&id)? else { return Ok(None) };
+    let Some(note) = assertion.value else { return Ok(None) };
+    let kept = next.clone();
+    drop(meta);
+    let is_of_file = match replica.open_text(note)? {
+        OpenedText::Text(text) => text.starts_with(FILE_WITHDRAWAL_NOTE.as_bytes()),
+        OpenedText::Erased => {
+            kept.files.len() < load.files.len()
+                && kept.files.iter().all(|file| file.is_some() && had.contains(file))
+        }
+    };
+    Ok(is_of_file.then_some(kept))
+}
+
+/// Maps the commit time of each wanted [`kept_load`] of a view to the one that its rows had first. It is empty if the view has a created
+/// time, since the rows then state that. Blocks. Internal.
+///
+/// # Errors
+/// Those of [`kept_load`].
+pub fn first_commits(
+    replica: &Replica,
+    view: &ViewDefinition,
+    is_wanted: impl Fn(TimestampUs) -> bool,
+) -> Result<BTreeMap<TimestampUs, TimestampUs>> {
+    let mut commits: BTreeMap<TimestampUs, TimestampUs> = BTreeMap::new();
+    if view.created_time.is_some() {
+        return Ok(commits);
+    }
+    let history = view.recorded_history();
+    let withdrawn = replica.meta().withdrawn(history);
+    // Spans are in ascending order, so a load comes before the one that has kept its rows.
+    for span in withdrawn.spans().iter().filter(|span| is_wanted(span.at)) {
+        let load = replica.meta().load_committed_at(history, span.first).map(|(_, load)| load.clone());
+        let Some(load) = load else { continue };
+        if let Some(kept) = kept_load(replica, &load)? {
+            let first = commits.get(&span.first).copied().unwrap_or(span.first);
+            commits.insert(kept.commit_time, first);
+        }
+    }
+    Ok(commits)
+}
