@@ -212,15 +212,17 @@ def test_a_table_ends_a_state_that_was_dated_hours_ahead(lake: Lake, is_number: 
     assert trained["v__amount"].to_pylist() == [5, None, 5, None, None]
 
 
-def test_a_deletion_of_too_many_future_rows_is_rejected(topic: Topic) -> None:  # noqa: F811
+@pytest.mark.parametrize(("is_tombstone", "ahead"), [(True, FUTURE_S), (False, FUTURE_S), (False, 100)])
+def test_a_deletion_of_too_many_future_rows_is_rejected(topic: Topic, is_tombstone: bool, ahead: int) -> None:  # noqa: F811
     topic.follow("changes: upsert")
     for second in range(1_025):
-        topic.send(row(1, 5, made=time(FUTURE_S + second).isoformat()), 1, key="1")
+        topic.send(row(1, 5, made=time(ahead + second).isoformat()), 1, key="1")
     topic.wait()
-    topic.send(None, 2, key="1")
+    topic.send(None if is_tombstone else row(1, 5, 2) | {"__deleted": "true"}, 2, key="1")
     assert topic.wait().rejected == 1
-    topic.store.retry_source("v")
-    assert "later event time" in (topic.wait().doubt or "")
+    assert topic.store.retry_source("v").still_rejected == 1
+    [(error,)] = topic.rows("SELECT error FROM v_rejected")
+    assert "too many rows" in error
 
 
 def test_an_upsert_only_fails_the_check_if_it_loses_to_a_state_ahead(topic: Topic) -> None:  # noqa: F811

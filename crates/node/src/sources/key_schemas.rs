@@ -3,6 +3,15 @@
 //! Levels below 15 did not keep that header, and a stored rejection does not show its level. So the error of a new one says that its key
 //! is plain, if the bytes leave that open.
 
+use lineate_state::{
+    catalog::{
+        sources::{MessageFormat, Origin},
+        watches::Watch,
+    },
+    meta::Meta,
+};
+use lineate_types::TimestampUs;
+
 use crate::write::Rejected;
 
 /// How such an error ends. It is stored, so it must not change.
@@ -11,9 +20,33 @@ const PLAIN_KEY: &str = " [plain key]";
 pub(super) const DECODED: &str = "it is decoded now; `lineate source retry` converts it";
 /// The error of a message whose key could be text or encoded.
 pub(super) const LOST_KEY_SCHEMA: &str = "its key may be Avro or Protobuf, and messages that were rejected below level 15 lack the header \
-                               `__key_schema_id`; push its row or replay the source, and discard it here";
+                               `__key_schema_id`; make its row from `payload` and `message_key`, push it unless a later \
+                               message has replaced it, and only then discard it here";
 
-/// Call this for a message that was just read with its headers.
+/// The earliest time of day at which the store is known to have had level 15. It does not record when it reached that level.
+pub(super) fn headers_kept_since(meta: &Meta) -> Option<TimestampUs> {
+    let sources = meta.catalog().watches().filter(|defined| needs_level_15(&defined.watch));
+    // Loads and seals have a first event time from level 16 on. An upgrade also gives one to earlier refreshes.
+    let timed = meta.records_by_history(|history, record| {
+        meta.event_times_of(history, record).min > TimestampUs::MIN
+            && meta.load_of_record(record).is_none_or(|(_, load)| load.refreshed_for.is_none())
+    });
+    let records = sources.map(|defined| defined.record).chain(timed.into_values().flatten());
+    let first =
+        records.filter_map(|record| meta.ledger().entry(&record)).map(|entry| entry.commit_time).min()?;
+    Some(meta.clock_corrections().time_of(first))
+}
+
+fn needs_level_15(watch: &Watch) -> bool {
+    let Watch::Source(source) = watch else { return false };
+    source.changes.is_some()
+        || source.compare.is_some()
+        || source.filter.is_some()
+        || source.deleted.is_some()
+        || matches!(source.origin, Origin::Topic { format: MessageFormat::Protobuf, .. })
+}
+
+/// Call this for a message that cannot have lost its headers.
 pub(super) fn mark_plain_key(rejected: &mut Rejected) {
     if may_lack_key_schema(rejected, true) {
         rejected.error.push_str(PLAIN_KEY);
@@ -77,7 +110,6 @@ mod tests {
     use std::sync::Arc;
 
     use bytes::Bytes;
-    use lineate_types::TimestampUs;
 
     use super::*;
     use crate::api::Envelope;

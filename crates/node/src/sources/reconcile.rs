@@ -42,7 +42,8 @@ const REPLACED_ROW: &str = "it deletes a row whose entity may have got a newer o
 const REFILLED_ROW: &str = "its key was erased, and the table was truncated since, so this may be the old row; delete it from the table; \
                             if the person has come back, insert it again in a later transaction";
 
-const TOO_MANY_ROWS: &str = "its key has too many rows with later event times to replace them all; unless this message was only sent \
+/// A retry knows such a message by this text, so it must not change.
+pub(super) const TOO_MANY_ROWS: &str = "its key has too many rows with later event times to replace them all; unless this message was only sent \
                              again, push its change for the present and for each of those times; then discard it here";
 
 const TOO_MANY_EVENTS: &str = "its id has too many event times to find those that it replaces; push its change and their deletions; \

@@ -26,8 +26,8 @@ use serde_json::value::RawValue;
 use super::{
     RejectedFile, SourceFile, SourceWriter,
     erased_rows::entity_keys,
-    key_schemas::{LOST_KEY_SCHEMA, may_lack_key_schema, next_error},
-    reconcile::values_of_row,
+    key_schemas::{LOST_KEY_SCHEMA, headers_kept_since, mark_plain_key, may_lack_key_schema, next_error},
+    reconcile::{TOO_MANY_ROWS, values_of_row},
     rejected,
 };
 use crate::{
@@ -140,6 +140,8 @@ impl SourceWriter<'_> {
         all.sort_by(|a, b| {
             a.rejected_at.cmp(&b.rejected_at).then_with(|| numbered(&a.place).cmp(numbered(&b.place)))
         });
+        let reads_keys = self.views().any(reads_key_as_text);
+        let kept_since = if reads_keys { headers_kept_since(&self.node.meta().read()) } else { None };
         let (mut repaired, mut rest) = (0, all.as_slice());
         while !rest.is_empty() {
             let mut bytes = 0;
@@ -161,12 +163,18 @@ impl SourceWriter<'_> {
             // At the present, since some may have been erased or discarded meanwhile.
             let present = rejected::read_point(self.node).await?;
             let mut found = rejected::read(self.node, &view, present, keys, Rejected::COLUMNS, add).await?;
-            let messages = some
+            let mut messages: Vec<Rejected> = some
                 .iter()
                 .filter_map(|one| found.remove(&one.place))
                 .map(|one| with_tombstone(one, has_changes))
-                .filter(|one| one.payload.is_some());
-            repaired += self.retry_some(messages.collect(), up_to, has_registry).await?;
+                .filter(|one| one.payload.is_some())
+                .collect();
+            for one in &mut messages {
+                if kept_since.is_some_and(|since| since < one.rejected_at) {
+                    mark_plain_key(one);
+                }
+            }
+            repaired += self.retry_some(messages, up_to, has_registry).await?;
         }
         Ok(repaired)
     }
@@ -198,6 +206,10 @@ impl SourceWriter<'_> {
     /// A rejected message as the source would read it now. `None` for a row of a table that `where` leaves out.
     fn select_again(&self, rejected: &Rejected, has_registry: bool) -> Result<Option<Messages>> {
         let source = &self.stored.source;
+        // A retry replaces no rows with later event times, so they would undo this change.
+        if rejected.error.starts_with(TOO_MANY_ROWS) {
+            return Ok(Some(unreadable(rejected, TOO_MANY_ROWS.to_owned())));
+        }
         if may_lack_key_schema(rejected, has_registry) && self.views().any(reads_key_as_text) {
             return Ok(Some(unreadable(rejected, LOST_KEY_SCHEMA.to_owned())));
         }
