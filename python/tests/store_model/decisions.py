@@ -45,7 +45,9 @@ class RecallChanged:
         listed = _listed(model, found)
         gaps = [why for why in found.incomplete if not LEARNED.fullmatch(why)]
         if not second.may_be_incomplete():
-            expect("changed predictions", "why they are incomplete", gaps, [])
+            # An overwritten file looks like a repair.
+            unexplained = [why for why in gaps if " may repair this load" not in why]
+            expect("changed predictions", "why they are incomplete", unexplained, [])
         for prediction in model.predictions:
             # The server lacks these predictions or their right rows, and has said so.
             if not (gaps and (prediction.is_erased or second.skips_version(prediction))):

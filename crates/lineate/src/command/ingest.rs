@@ -77,7 +77,7 @@ pub(crate) struct Arguments {
     /// Load nothing: count the current values that would change, and name the live models that read them
     #[arg(long, conflicts_with = "replace")]
     plan: bool,
-    /// Withdraw this load in the same step, such as load:l3 (see `lineate withdraw`)
+    /// Withdraw all files of this load in the same step, such as load:l3 (see `lineate withdraw`)
     #[arg(long, value_name = "LOAD")]
     replace: Option<String>,
     /// Why it is replaced; stored with the record of the withdrawal

@@ -1,5 +1,7 @@
 //! Works out how the store would have been without the rows of a recall, and which other rows cannot be trusted then.
 
+mod repairs;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
@@ -13,7 +15,7 @@ use lineate_state::{
     meta::{LoadState, Meta},
 };
 use lineate_training::Amendment;
-use lineate_types::{Hash, HistoryId, TimestampUs, Withdrawals, WithdrawnSpan};
+use lineate_types::{EventIdentity, Hash, HistoryId, TimestampUs, Withdrawals, WithdrawnSpan};
 
 use super::{Reach, Start};
 use crate::{App, Result};
@@ -32,6 +34,8 @@ pub(in crate::explain) struct Amendments {
     outdated: BTreeSet<Hash>,
     /// The history and the record of each replacement.
     replacements: Vec<(HistoryId, Hash)>,
+    /// The same for each named load, except those of held rows.
+    named: Vec<(HistoryId, Hash)>,
 }
 
 impl Amendments {
@@ -45,6 +49,10 @@ impl Amendments {
         let mut reach = Reach::from_start(app, &start)?;
         let mut amendments = Self::default();
         amendments.add_named_rows(&app.node().meta().read(), &start, now);
+        for (history, load) in &amendments.named {
+            let replacement = amendments.replacements.iter().find(|(other, _)| other == history);
+            amendments.incomplete.extend(repairs::note(app, *load, replacement.map(|(_, record)| *record))?);
+        }
         if !amendments.outdated.is_subset(&start.records) {
             start.records.extend(amendments.outdated.iter().copied());
             // The models of these loads have not learned from the named rows.
@@ -99,6 +107,9 @@ impl Amendments {
             // Held rows can be withdrawn alone, so each history has its own replacements.
             for load in loads {
                 self.follow_replacements(meta, load, &replays, now);
+                if meta.catalog().view_by_id(load.view).is_some_and(|view| holds_rows_of(view).is_none()) {
+                    self.named.push((load.history, load.record));
+                }
             }
         }
         self.note_overruled_held_rows(meta, first);
@@ -192,6 +203,33 @@ impl Amendments {
             self.of_histories.entry(history).or_default().replace(place, current.commit_time);
             self.replacements.push((history, current.record));
             self.outdated.extend(refreshes_that_missed(meta, current, place));
+            self.remove_repeated_files(meta, current, place);
+        }
+    }
+
+    /// Had a replacement come at the time `place`, later loads would have skipped its files. With `identity: row`, they would count twice.
+    fn remove_repeated_files(&mut self, meta: &Meta, replacement: &LoadState, place: TimestampUs) {
+        let view = meta.catalog().view_by_id(replacement.view);
+        if view.is_none_or(|view| view.identity != Some(EventIdentity::Row)) {
+            return;
+        }
+        let files: BTreeSet<Hash> = replacement.files.iter().flatten().copied().collect();
+        let amendment = self.of_histories.entry(replacement.history).or_default();
+        for (id, load) in meta.loads_between(replacement.history, place, replacement.commit_time) {
+            let commit = load.commit_time;
+            let repeated = load.files.iter().flatten().filter(|file| files.contains(*file)).count();
+            if repeated == 0 || load.filled_from.is_some() || amendment.covers(commit, commit) {
+                continue;
+            }
+            self.outdated.insert(load.record);
+            if repeated == load.files.len() {
+                amendment.remove([(commit, commit)]);
+            } else {
+                let title = impact::title_of_rows(meta, &WithdrawnRows::Load(id));
+                self.incomplete.insert(format!(
+                    "{title} had files of the replacement among others, so the values of its time cannot be corrected"
+                ));
+            }
         }
     }
 
