@@ -26,7 +26,7 @@ from test_console import both_ways, card, row, settled
 browser, visit = test_console.browser, test_console.visit
 Visit = Callable[..., Page]
 LIST = "Newest first"
-ODD_ID, ODD_KEY = f" {HOSTILE}\nx", "o'neil: <b>"
+ODD_ID, ODD_KEY = f" {HOSTILE}\nx", "firm's: <b>"
 DEFINITIONS = """\
 project: %s
 entities: [{name: customer, keys: [{name: id, type: string}]}]
@@ -36,14 +36,14 @@ services: [{name: scoring, features: [people.income]}]
 GATE = """\
 monitors:
   - model: risk@production
-    gate: {test: loans@v1, label: bad, expect: [auc >= 0.7], approvers: [eve]}
+    gate: {test: loans@v1, label: bad, expect: [auc >= 0.7], approvers: [cro]}
 """
 
 
 def fill(store: lineate.Store, project: str) -> None:
     """Loads some customers, and registers three versions of `risk`, of which the first is live."""
     now, day = pd.Timestamp.now("UTC").floor("s"), pd.Timedelta(days=1)
-    keys = ["ada", "bob", "gone", "leaving", "quiet", ODD_KEY]
+    keys = ["c01", "c02", "gone", "leaving", "quiet", ODD_KEY]
     store.ingest(f"{project}/people", pd.DataFrame({"id": keys, "at": now - 9 * day, "income": 30.0}))
     labels = pd.DataFrame({"id": keys[:2], "event_timestamp": now - 5 * day, "bad": [0, 1]})
     loans = store.training_set(labels, f"{project}/scoring", name=f"{project}/loans")
@@ -61,7 +61,7 @@ def score(store: lineate.Store, version: str, key: str, ids: list[str], outputs:
 
 @pytest.fixture(scope="module")
 def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SimpleNamespace]:
-    """`credit` is governed, and `lab` is not. `eve` audits `credit`, `ann` reads it, and `lee` audits `lab`."""
+    """`credit` is governed, and `lab` is not. `cro` audits `credit`, `dev` reads it, and `dpo` audits `lab`."""
     with serving(tmp_path_factory.mktemp("audit")) as server:
         client, file = server.client, server.directory / "definitions.yaml"
         with lineate.connect(server.address) as store:
@@ -72,23 +72,23 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SimpleNamespace]
             file.write_text(DEFINITIONS % "credit" + GATE)
             client.json("apply", str(file), "--yes")
             client.json("access", "govern", "credit", "--keep", "400d")
-            score(store, "credit/risk@v1", "bob", [f"b{number}" for number in range(110)], [0.0] * 110)
+            score(store, "credit/risk@v1", "c02", [f"b{number}" for number in range(110)], [0.0] * 110)
             for version, output in [(1, 0.25), (1, 0.625), (2, 0.75)]:
-                score(store, f"credit/risk@v{version}", "ada", ["again"], [output])
+                score(store, f"credit/risk@v{version}", "c01", ["again"], [output])
             score(store, "credit/risk@v1", ODD_KEY, [ODD_ID], [0.125])
-            score(store, "lab/risk@v1", "ada", ["often"] * 120, [number + 0.5 for number in range(120)])
+            score(store, "lab/risk@v1", "c01", ["often"] * 120, [number + 0.5 for number in range(120)])
         client.json("erase", "--entity", "credit/customer=gone", "--order", HOSTILE, "--yes")
         client.json("erase", "--entity", "credit/customer=leaving", "--order", "=1+1", "--within", "28d", "--yes")
         tokens = {"admin": client.json("access", "grant", "admin", "--role", "operate")["token"]}
         admin = Lineate(server.directory, ("--addr", server.address, "--token", tokens["admin"]))
-        for name, role, project in [("eve", "audit", "credit"), ("ann", "read", "credit"), ("lee", "audit", "lab")]:
+        for name, role, project in [("cro", "audit", "credit"), ("dev", "read", "credit"), ("dpo", "audit", "lab")]:
             tokens[name] = admin.json("access", "grant", name, "--role", role, "--project", project)["token"]
-        eve = Lineate(server.directory, ("--addr", server.address, "--token", tokens["eve"]))
-        eve.json("approve", "model:credit/risk@v3", "--for", "production", "--note", "fine")
-        yield SimpleNamespace(address=server.address, tokens=tokens, eve=eve)
+        cro = Lineate(server.directory, ("--addr", server.address, "--token", tokens["cro"]))
+        cro.json("approve", "model:credit/risk@v3", "--for", "production", "--note", "fine")
+        yield SimpleNamespace(address=server.address, tokens=tokens, cro=cro)
 
 
-def post(world: SimpleNamespace, path: str, caller: str = "eve", **fields: str) -> Answer:
+def post(world: SimpleNamespace, path: str, caller: str = "cro", **fields: str) -> Answer:
     return ask(world.address, path, urllib.parse.urlencode(fields).encode(), world.tokens[caller])
 
 
@@ -114,7 +114,7 @@ def of_customer(page: Page, key: str) -> Locator:
 
 @both_ways
 def test_pages_of_a_model_have_each_row_once(visit: Visit, script: bool) -> None:
-    page = visit("node?name=model:credit/risk@v1", "ann", script)
+    page = visit("node?name=model:credit/risk@v1", "dev", script)
     page.get_by_role("link", name="List its predictions").click()
     ids: list[str] = []
     for span in ("1 to 50", "51 to 100", "101 to 113"):
@@ -129,8 +129,8 @@ def test_pages_of_a_model_have_each_row_once(visit: Visit, script: bool) -> None
 
 @both_ways
 def test_repeated_id_leads_to_its_own_row(visit: Visit, script: bool, tmp_path: Path) -> None:
-    page = visit(caller="eve", script=script)
-    listed = of_customer(page, "ada")
+    page = visit(caller="cro", script=script)
+    listed = of_customer(page, "c01")
     expect(row(listed, "")).to_contain_text(["0.75", "0.625", "0.25"])
     expect(row(listed, "0.625")).to_contain_text("held")
     files = [download(row(listed, "0.625").get_by_role("button", name="Archive"), "decision.zip")]
@@ -145,18 +145,35 @@ def test_repeated_id_leads_to_its_own_row(visit: Visit, script: bool, tmp_path: 
 
 
 def test_row_is_explained_however_often_its_id_was_logged(world: SimpleNamespace) -> None:
-    listed = post(world, "/predictions", "lee", project="lab")
+    listed = post(world, "/predictions", "dpo", project="lab")
     assert "1 to 50 of 120" in listed.text
     position = list(dict.fromkeys(hidden(listed, "row")))[5]
-    explained = post(world, "/explain", "lee", project="lab", prediction="often", row=position)
+    explained = post(world, "/explain", "dpo", project="lab", prediction="often", row=position)
     assert re.search(r"Predicted(<[^>]*>|\s)*114\.5", explained.text)
-    assert post(world, "/explain", "lee", project="lab", prediction="often", row="1.0.none").status == 404
+    assert post(world, "/explain", "dpo", project="lab", prediction="often", row="1.0.none").status == 404
 
 
 def test_archive_counts_only_the_rows_after_the_chosen_one(visit: Visit) -> None:
-    chosen = row(card(visit("predictions?project=lab", "lee"), LIST), "114.5")
+    chosen = row(card(visit("predictions?project=lab", "dpo"), LIST), "114.5")
     with zipfile.ZipFile(download(chosen.get_by_role("button", name="Archive"), "decision.zip")) as archive:
         assert json.loads(archive.read("explanation.json"))["later_rows"] == 5
+
+
+def test_row_of_a_version_counts_only_the_rows_after_it(tmp_path: Path) -> None:
+    with serving(tmp_path) as server, lineate.connect(server.address) as store:
+        server.client.json("apply", "-", stdin=DEFINITIONS % "lab")
+        fill(store, "lab")
+        score(store, "lab/risk@v1", "c01", ["often"] * 120, [number + 0.5 for number in range(120)])
+        score(store, "lab/risk@v2", "c01", ["often"], [0.25])
+        assert [store.explain("often", model=f"risk@v{version}").later_rows for version in (1, 2)] == [120, 0]
+
+
+def test_form_begins_with_an_entity_of_its_project(visit: Visit) -> None:
+    expect(visit("predictions?project=lab").get_by_label("Entity")).to_have_value("lab/customer")
+
+
+def test_placeholder_of_a_time_can_be_typed(world: SimpleNamespace) -> None:
+    assert ask(world.address, "/lineage?name=model:credit/risk@v1&at=now", token=world.tokens["dev"]).status == 200
 
 
 def test_list_of_a_person_counts_predictions_without_keys_and_drops_erased_ones(tmp_path: Path) -> None:
@@ -169,32 +186,32 @@ services: [{name: screening, features: [forms.amount]}]
     with serving(tmp_path) as server, lineate.connect(server.address) as store:
         for definitions in (DEFINITIONS % "credit", applications):
             server.client.json("apply", "-", stdin=definitions)
-        for model, service, key in [("risk", "scoring", {"id": "ada"}), ("screen", "screening", {"number": 1})]:
+        for model, service, key in [("risk", "scoring", {"id": "c01"}), ("screen", "screening", {"number": 1})]:
             store.register_model(model)
             log = store.log_predictions(f"{model}@v1")
             log.add(store.get(service, key), 0.5, ids=[f"zq-{model}"])
             log.close()
 
         def listed(model: str) -> str:
-            form = f"project=credit&entity=credit/customer&key=ada&model={model}"
+            form = f"project=credit&entity=credit/customer&key=c01&model={model}"
             return ask(server.address, "/predictions", form.encode()).text
 
         assert "Not searched: 1 prediction without a key of credit/customer" in listed("")
         assert "zq-risk" in listed("risk")
         assert "Not searched" not in listed("risk")
-        server.client.json("erase", "--entity", "customer=ada", "--order", "request 1", "--yes")
+        server.client.json("erase", "--entity", "customer=c01", "--order", "request 1", "--yes")
         assert "No logged prediction matches" in listed("risk")
 
 
 def test_reads_are_a_click_away_without_a_script(visit: Visit, world: SimpleNamespace) -> None:
-    assert post(world, "/predictions", "ann", project="credit").status == 200
-    page = visit("audit", "eve", False)
+    assert post(world, "/predictions", "dev", project="credit").status == 200
+    page = visit("audit", "cro", False)
     page.get_by_role("link", name="Show the newest reads").click()
     expect(card(page, "Reads")).to_contain_text("risk_predictions")
 
 
 def test_odd_ids_and_keys_stay_text(visit: Visit) -> None:
-    page = visit(caller="eve")
+    page = visit(caller="cro")
     only = row(of_customer(page, ODD_KEY), "")
     expect(only).to_contain_text(ODD_KEY)
     with zipfile.ZipFile(download(only.get_by_role("button", name="Archive"), "decision.zip")) as archive:
@@ -206,10 +223,10 @@ def test_odd_ids_and_keys_stay_text(visit: Visit) -> None:
 
 
 def test_report_has_the_files_of_the_command(visit: Visit, world: SimpleNamespace, tmp_path: Path) -> None:
-    written = tmp_path / "ada"
-    world.eve.json("report", "--entity", "credit/customer=ada", "--output", str(written))
-    page = visit("audit", "eve")
-    page.get_by_label("Key", exact=True).fill("ada")
+    written = tmp_path / "c01"
+    world.cro.json("report", "--entity", "credit/customer=c01", "--output", str(written))
+    page = visit("audit", "cro")
+    page.get_by_label("Key", exact=True).fill("c01")
     with zipfile.ZipFile(download(page.get_by_role("button", name="Download the report"), "report.zip")) as report:
         names = [path.relative_to(written).as_posix() for path in written.rglob("*json")]
         assert sorted(report.namelist()) == sorted(names)
@@ -218,31 +235,31 @@ def test_report_has_the_files_of_the_command(visit: Visit, world: SimpleNamespac
 
 
 def test_auditor_has_one_page(visit: Visit, world: SimpleNamespace) -> None:
-    assert post(world, "/predictions", "ann", project="credit").status == 200
-    page = visit("audit", "eve")
+    assert post(world, "/predictions", "dev", project="credit").status == 200
+    page = visit("audit", "cro")
     expect(page.locator(".notice")).to_contain_text(re.compile("is governed.*400d"))
     expect(row(card(page, "Waiting approvals"), "")).to_contain_text("credit/risk@v2")
-    expect(row(card(page, "Reads"), "annqueryview:credit/risk_predictions@").first).to_contain_text("allowed")
-    expect(row(card(page, "Grants"), "ann")).to_contain_text("read")
-    expect(row(card(page, "Grants"), "lee")).to_have_count(0)
+    expect(row(card(page, "Reads"), "devqueryview:credit/risk_predictions@").first).to_contain_text("allowed")
+    expect(row(card(page, "Grants"), "dev")).to_contain_text("read")
+    expect(row(card(page, "Grants"), "dpo")).to_have_count(0)
     expect(card(page, "Erasures in the ledger")).to_contain_text(HOSTILE)
     requests = card(page, "Erasures with a deadline")
     expect(row(requests, "=1+1")).to_contain_text("waiting")
     table = download(requests.get_by_role("button", name="Download as CSV"), "result.csv").read_text()
     assert [request["reason"] for request in csv.DictReader(io.StringIO(table))] == ["'=1+1"]
-    other = visit("audit", "lee")
+    other = visit("audit", "dpo")
     expect(other.locator(".notice")).to_contain_text("is not governed")
     expect(other.locator("main")).not_to_contain_text(re.compile(r"credit|onerror|=1\+1"))
 
 
 def test_roles_decide(world: SimpleNamespace) -> None:
-    for caller in ("ann", "lee"):
+    for caller in ("dev", "dpo"):
         assert ask(world.address, "/audit?project=credit", token=world.tokens[caller]).status == 403
         assert ask(world.address, "/audit?project=credit&part=1", token=world.tokens[caller]).status == 403
         assert post(world, "/archive", caller, project="credit", prediction="again").status == 403
-        assert post(world, "/report", caller, entity="credit/customer", key="ada").status == 403
-    assert post(world, "/predictions", "lee", project="credit").status == 403
-    assert "You audit no project" in ask(world.address, "/audit", token=world.tokens["ann"]).text
+        assert post(world, "/report", caller, entity="credit/customer", key="c01").status == 403
+    assert post(world, "/predictions", "dpo", project="credit").status == 403
+    assert "You audit no project" in ask(world.address, "/audit", token=world.tokens["dev"]).text
 
 
 def test_mistake_is_never_an_empty_list(world: SimpleNamespace) -> None:
@@ -251,7 +268,7 @@ def test_mistake_is_never_an_empty_list(world: SimpleNamespace) -> None:
         {"model": "rsik"},
         {"model": "risk@production"},
         {"before": "x"},
-        {"entity": "lab/customer", "key": "ada"},
+        {"entity": "lab/customer", "key": "c01"},
     ]:
         answer = post(world, "/predictions", "admin", **{"project": "credit", **fields})
         assert answer.status in (400, 404), fields

@@ -27,7 +27,7 @@ SCREEN = {"width": 1360, "height": 900}
 CUSTOMERS = range(20)
 LOADED = ["bureau", *(f"customer_account_monthly_summary_{number}" for number in range(27))]
 FEATURE = "outstanding_balance_of_revolving_credit"
-VALIDATOR = "valerie.validator@model-risk.example.com"
+VALIDATOR = "validation.office@model-risk.example.com"
 MODEL = "node?name=model:risk@production"
 PAGES = [
     "",
@@ -204,6 +204,22 @@ def test_records_are_described_as_they_are_now_and_in_words(visit: Visit) -> Non
     page.goto("node?name=load:l1")
     expect(card(page, "Related records")).to_contain_text("Hash of the rows left after an erasure")
     expect(page.locator("main")).not_to_contain_text("remaining_rows")
+
+
+def test_erasure_says_what_has_lost_rows(visit: Visit) -> None:
+    page = visit("audit")
+    for source in ("view:credit/bureau@v1 · load:credit/l1", "dataset:credit/loans@v1"):
+        expect(row(card(page, "Erasures in the ledger"), source)).to_contain_text("1 row")
+    page.goto("node?name=dataset:loans")
+    expect(figure(page, "Rows")).to_contain_text("20 before erasures")
+    expect(card(page, "Matches")).to_contain_text("No counts are available")
+    expect(card(visit(), "Recent changes")).to_contain_text("Erasure of 1 row")
+
+
+def test_explanation_tells_files_with_similar_names_apart(visit: Visit) -> None:
+    page = visit("explain?project=credit&prediction=application-2", viewport=SCREEN)
+    for view in LOADED[:5]:
+        expect(card(page, "What the model got")).to_contain_text(f"{view}_export_from_core_banking_system.csv")
 
 
 def test_governed_log_does_not_advise_a_fill(visit: Visit) -> None:

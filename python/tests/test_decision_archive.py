@@ -132,6 +132,26 @@ services: [{name: scoring, features: [by_shop.last_all]}]
     assert "may lack records" in answers(shown(files, tmp_path))["Which decision?"]
 
 
+def test_it_has_the_withdrawal_of_the_prediction_itself(tmp_path: Path) -> None:
+    with serving(tmp_path) as server, lineate.connect(server.address) as store:
+        client = server.client
+        client.json("apply", "-", stdin=DEFINITIONS)
+        store.register_model("risk")
+        for name in ("p1", "p2"):
+            since = datetime.now(UTC).isoformat()
+            log = store.log_predictions("risk@v1")
+            log.add(store.get("scoring", {"id": KEY}), 0.875, ids=[name])
+            log.close()
+            client.json("withdraw", "view:risk_predictions", "--since", since, "--reason", f"zq-{name}", "--yes")
+        client.json("explain", "p1", "--output", "decision.zip")
+    with zipfile.ZipFile(tmp_path / "decision.zip") as archive:
+        files = {name: archive.read(name) for name in archive.namelist()}
+    assert verified(files, tmp_path).returncode == 0
+    explanation = json.loads(files["explanation.json"])
+    assert (explanation["log_withdrawn"], explanation["lacks_records"]) == (True, False)
+    assert [reason in files["evidence.cbor"] for reason in (b"zq-p1", b"zq-p2")] == [True, False]
+
+
 def test_the_script_names_the_withdrawn_values(files: Files, tmp_path: Path) -> None:
     ended = verified(files, tmp_path)
     assert ended.returncode == 0, ended.stderr

@@ -72,13 +72,25 @@ function searchWhileTyping(form) {
   });
 }
 
+/** Lets long names break after their underscores, and not in the middle of a word or number. */
+function addBreaks(element) {
+  for (const node of [...element.childNodes]) {
+    if (node.nodeType !== Node.TEXT_NODE) addBreaks(node);
+    else if (LONG_WORD.test(node.data)) {
+      const parts = node.data.match(/[^_]+_*|_+/g);
+      node.replaceWith(...parts.flatMap((part) => [document.createElement("wbr"), part]).slice(1));
+    }
+  }
+}
+
 /** Wraps long names, times and headings if a table then fits its card. A table with too many columns for that is scrolled. */
 function fitTable(table) {
   const overflows = () => table.scrollWidth > table.clientWidth;
   table.classList.remove("tight");
   if (!overflows()) return;
-  for (const cell of table.querySelectorAll("td")) {
-    cell.classList.toggle("long", [...cell.childNodes].some((node) => LONG_WORD.test(node.textContent)));
+  for (const cell of table.querySelectorAll("td:not(.long)")) {
+    const isLong = [...cell.childNodes].some((node) => LONG_WORD.test(node.textContent));
+    if (cell.classList.toggle("long", isLong)) addBreaks(cell);
   }
   table.classList.add("tight");
   if (overflows()) table.classList.remove("tight");

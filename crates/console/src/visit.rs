@@ -81,7 +81,8 @@ impl Visit {
         let time =
             ["", "Z", ":00Z", "T00:00:00Z"].iter().find_map(|end| format!("{spelled}{end}").parse().ok());
         match time {
-            None if !text.is_empty() => Err(Failure::invalid(format!(
+            // An empty field shows the word `now`.
+            None if !text.is_empty() && text != "now" => Err(Failure::invalid(format!(
                 "`{text}` is not a time; write 2026-01-31 12:00 for UTC, or 2026-01-31T12:00:00+01:00"
             ))),
             time => Ok(time),

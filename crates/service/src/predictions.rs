@@ -19,7 +19,7 @@ use lineate_node::{LogLayout, PredictionLog};
 use lineate_proto::v1::{Service, definition::Definition};
 use lineate_segment::schema::{COMMIT_TIME_COLUMN, DELETED_COLUMN, ORDINAL_COLUMN};
 use lineate_state::catalog::watches::{BROKEN_RULES, holds_rows_of};
-use lineate_types::{Name, TimestampUs, ViewDefinition};
+use lineate_types::{HistoryId, Name, TimestampUs, ViewDefinition};
 use serde_json::Value;
 
 use crate::{
@@ -55,7 +55,7 @@ pub struct LoggedRows {
     pub rows: Vec<LoggedRow>,
     /// How many are missing before the last one.
     pub left_out: u64,
-    /// How many of those are older than a row that was chosen by its position.
+    /// How many of those are older than the row that counts.
     older: u64,
 }
 
@@ -76,6 +76,8 @@ pub struct LoggedRow {
     pub counts: bool,
     /// Its values, by their names in the log.
     pub values: BTreeMap<String, Value>,
+    /// The history that has it.
+    pub(crate) history: HistoryId,
 }
 
 impl LoggedRows {
@@ -155,16 +157,16 @@ pub(crate) async fn rows_in(
     let mut rows: Vec<LoggedRow> = committed.iter().map(|row| logged_row(log, row)).collect();
     let mut exact = committed.iter().position(|row| is_at(wanted, log, row));
     let held = app.catalog().held_versions(log).pop().cloned();
-    if let Some(held) = held {
-        let (held_rows, more, older_held) = key_rows::as_committed(app, &held, &key, kept).await?;
+    if let Some(held) = &held {
+        let (held_rows, more, older_held) = key_rows::as_committed(app, held, &key, kept).await?;
         older += older_held;
         for held_row in held_rows {
-            let mut row = logged_row(&held, &held_row);
+            let mut row = logged_row(held, &held_row);
             row.values.remove(BROKEN_RULES);
             let is_released = rows.iter().any(|copy| {
                 !copy.is_held && !copy.is_deletion && copy.written > row.written && copy.values == row.values
             });
-            let is_wanted = is_at(wanted, &held, &held_row);
+            let is_wanted = is_at(wanted, held, &held_row);
             // A tombstone there only ends the holding of a row.
             if !row.is_deletion && (is_wanted || !is_released) {
                 if is_wanted {
@@ -187,6 +189,15 @@ pub(crate) async fn rows_in(
     let Some(position) = position else { return Ok(None) };
     let Some((row, chosen)) = rows.iter_mut().zip(committed).nth(position) else { return Ok(None) };
     row.counts = true;
+    // A row that was chosen by its version can be newer than omitted ones, too.
+    if wanted.is_none() && position > 0 && left_out > 0 {
+        let at = key_rows::commit_positions(&chosen.values).next();
+        older = key_rows::as_committed(app, log, &key, at).await?.2;
+        if let Some(held) = &held {
+            older += key_rows::as_committed(app, held, &key, at).await?.2;
+        }
+        older = older.min(left_out);
+    }
     // Stable, so a row of the log stays before the held ones of its own batch.
     rows.sort_by_key(|row| row.written);
     Ok(Some((chosen, LoggedRows { rows, left_out, older })))
@@ -217,6 +228,7 @@ fn logged_row(view: &ViewDefinition, row: &CommittedRow) -> LoggedRow {
         is_withdrawn: row.is_withdrawn,
         counts: false,
         values,
+        history: view.recorded_history(),
     }
 }
 

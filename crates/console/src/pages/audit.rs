@@ -136,16 +136,19 @@ fn approvals(app: &App, project: &Name) -> Result<Section> {
 
 fn erasures(app: &App, project: &Name, page: usize) -> Result<Section> {
     let (found, all) = audit::erasures(app, project, (page - 1) * SHOWN_ROWS..page * SHOWN_ROWS)?;
-    let row = |RecordedErasure { record, time, rows, reason, principal }: RecordedErasure| {
+    let row = |RecordedErasure { record, time, rows, from, reason, principal }: RecordedErasure| {
+        let from = from.iter().map(|node| Cell::link(&node.title(), links::node(&node.id.to_string())));
         vec![
             Cell::time(time),
             rows.map_or_else(|| "texts".to_owned(), |rows| words::counted(rows, "row")).into(),
+            Cell::joined(from, " · "),
             words::cut(&reason, 500).into(),
             principal.into(),
             Cell::hash(&record.to_string()).to(links::node(&record.to_string())),
         ]
     };
-    let table = Table::new(&["Time", "Erased", "Reason", "By", "Record"]).rows(found.into_iter().map(row));
+    let table =
+        Table::new(&["Time", "Erased", "From", "Reason", "By", "Record"]).rows(found.into_iter().map(row));
     let address = |page: &str| links::page("audit", &[("project", project.as_str()), ("page", page)]);
     Ok(Section::new("Erasures in the ledger", table).and_all(parts::pager(page, SHOWN_ROWS, all, address)))
 }
@@ -155,7 +158,7 @@ fn report(app: &App, project: &Name) -> Result<Option<Section>> {
     let (_, definitions) = catalog::snapshot(app, Some(project.clone()))?;
     let own = definitions.entities().filter(|entity| entity.project == *project && !entity.keys.is_empty());
     let entities: Vec<String> = own.map(|entity| format!("{project}/{}", entity.name)).collect();
-    let scored = list::entities(app, project).pop_first().unwrap_or_default();
+    let scored = list::entities(app, project).into_iter().next().unwrap_or_default();
     let form = Form::download("report", "Download the report")
         .choice(("entity", "Entity"), &scored, entities.iter().map(|name| (name, name)))
         .required("key", "Key", "", "");

@@ -97,7 +97,7 @@ fn explained(visit: &Visit, found: &Explanation) -> Page {
         .add("Time", Cell::time(found.as_of).and(past))
         .add("Logged", Cell::time(found.logged_at))
         .add("Service", Cell::node(&format!("service:{}", found.service)))
-        .add("Approved by then", Cell::joined(found.approvals.iter().map(approval), ", ").or("no"));
+        .add("Approvals at that time", Cell::joined(found.approvals.iter().map(approval), ", ").or("none"));
     let table = Table::new(&["Feature", "Value", "Status", "Age", "From", "Loads", "Files", "History"])
         .at_most(found.features.len())
         .rows(found.features.iter().map(|feature| row(found, feature)));
@@ -186,7 +186,7 @@ fn row(found: &Explanation, feature: &ExplainedFeature) -> Vec<Cell> {
     let loads = named(loads.values().rev().map(|load| Cell::node(load)));
     let files = named(files.iter().map(|(path, record)| {
         let name = path.rsplit('/').next().unwrap_or_default();
-        Cell::link(&words::cut_middle(name, 40), links::node(&record.to_string())).hint(path)
+        Cell::link(&words::cut_middle(name, 100), links::node(&record.to_string())).hint(path)
     }));
     let pushed = (!pushes.is_empty()).then(|| Cell::quiet("pushed rows"));
     let files = Cell::joined([files, pushed.into()], ", ").below(&feature.unknown.join("; "));

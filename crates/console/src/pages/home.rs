@@ -210,7 +210,7 @@ fn change(app: &App, node: &graph::Node) -> Option<(String, Cell)> {
         (Kind::Promotion, _) => {
             ("Model promoted".to_owned(), target(Role::Used)?.and(Cell::badge(&name, Tone::Accent)))
         }
-        (Kind::Erasure, _) => ("Erased".to_owned(), target(Role::About)?),
+        (Kind::Erasure, _) => (words::label(&node.title()), target(Role::About)?),
         (Kind::Assertion, Some(Assertion::APPROVAL)) => ("Approved".to_owned(), target(Role::About)?),
         (Kind::Assertion, Some(Assertion::RETIREMENT)) => ("Retired".to_owned(), target(Role::About)?),
         (Kind::Assertion, Some(Assertion::REMOVAL)) => ("Removed".to_owned(), target(Role::About)?),

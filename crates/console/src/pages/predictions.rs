@@ -26,7 +26,7 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
         return Err(Failure::not_found(format!("project `{project}` does not exist")));
     }
     let page = page
-        .about(Cell::from("Logged in").and(parts::project(project.as_str())))
+        .about(Cell::from("Project").and(parts::project(project.as_str())))
         .wide(filter(&visit, &project));
     Ok(Reply::Page(match read(&visit, &project).await {
         Ok(found) => page
@@ -67,14 +67,14 @@ fn filter(visit: &Visit, project: &Name) -> Section {
     let entities = list::entities(&visit.app, project);
     let mut form =
         Form::post("predictions", "List the predictions").primary().hidden("project", project.as_str());
-    form = form.line("model", "Model", visit.field("model"), "all, or NAME, or NAME@v1");
+    form = form.line("model", "Model", visit.field("model"), "optional: NAME or NAME@v1");
     if !entities.is_empty() {
         form = form.choice(
             ("entity", "Entity"),
             visit.field("entity"),
             entities.iter().map(|name| (name, name)),
         );
-        form = form.line("key", "Key", visit.field("key"), "all");
+        form = form.line("key", "Key", visit.field("key"), "optional");
     }
     Section::new("By model or key", form)
 }
@@ -105,9 +105,13 @@ fn section(visit: &Visit, project: &Name, found: &PredictionPage) -> Section {
         let form = Form::post("predictions", "Older").hidden("before", &last.position.to_string());
         Block::from(with_fields(form, visit, &["project", "model", "entity", "key"]))
     });
+    let held = found.predictions.iter().any(|prediction| prediction.is_held).then(|| {
+        Block::quiet("A held prediction was made like any other. The log keeps it apart because it repeats an id or breaks a rule.")
+    });
     Section::new("Newest first", table)
         .beside(count.into())
         .and_all(older)
+        .and_all(held)
         .and(Block::quiet("Predictions that were erased, or that a retention has removed, are not listed."))
 }
 

@@ -106,7 +106,7 @@ fn table(view: &ViewDefinition, found: &KeyRows, wanted: &str, marks: &Withdrawa
         });
         let file = row.file.as_ref().map(|file| {
             let name = file.path.rsplit('/').next().unwrap_or_default();
-            Cell::link(&words::cut_middle(name, 40), links::node(&file.record.to_string())).hint(&file.path)
+            Cell::link(&words::cut_middle(name, 100), links::node(&file.record.to_string())).hint(&file.path)
         });
         let origin = Cell::joined([file.into(), load.into()], " · ").or("pushed");
         let known = stored.created_time.as_ref().map(|name| time(name.as_str()));

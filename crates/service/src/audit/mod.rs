@@ -4,7 +4,11 @@ pub mod downloads;
 
 use std::collections::BTreeSet;
 
-use lineate_ledger::{Record, record::Kind};
+use lineate_ledger::{
+    Record,
+    graph::{Direction, Node},
+    record::{Kind, Role},
+};
 use lineate_state::catalog::watches::ApprovalCheck;
 use lineate_types::{DurationUs, Hash, Name, TimestampUs};
 
@@ -30,6 +34,8 @@ pub struct RecordedErasure {
     pub time: TimestampUs,
     /// How many rows one load, seal or training set has lost. `None` if only texts were erased.
     pub rows: Option<u64>,
+    /// What has lost them. A load or seal comes after its view. Empty if the name of a caller was erased.
+    pub from: Vec<Node>,
     /// Its order; empty if it has none.
     pub reason: String,
     /// Who asked for it.
@@ -98,10 +104,13 @@ pub fn erasures(
     for entry in entries.iter().rev().take(range.end).skip(range.start) {
         let record = app.node().meta().read().ledger().record_of(entry)?;
         if let Record::Erasure(erasure) = record {
+            let view = app.records().neighbour(erasure.about, Direction::Up, Role::SpecializationOf);
+            let from = view.into_iter().chain([erasure.about]).filter_map(|id| app.records().node(id));
             found.push(RecordedErasure {
                 record: entry.record,
                 time: app.time_of(entry.commit_time),
                 rows: erasure.rows,
+                from: from.filter(|node| node.kind.is_some() && app.may_see(node)).collect(),
                 reason: erasure.order.map(|order| app.node().texts().shown_text(order)).unwrap_or_default(),
                 principal: app.node().texts().shown_text(erasure.principal),
             });

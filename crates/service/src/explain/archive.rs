@@ -81,7 +81,14 @@ pub(crate) async fn archive_of_row(
 /// The ids of the loads, seals, files and withdrawals behind the values, by their sequence numbers. Also says whether some may be
 /// missing, because they are too many, the caller cannot read their project, or the rows behind a value are not known. Blocks.
 fn records_behind(app: &App, explanation: &Explanation) -> (BTreeMap<u64, Hash>, bool) {
-    let origins = explanation.features.iter().map(|one| &one.origins).fold(Origins::default(), Origins::and);
+    let mut origins =
+        explanation.features.iter().map(|one| &one.origins).fold(Origins::default(), Origins::and);
+    // The prediction itself can have been withdrawn from its log.
+    if let Some(row) = explanation.rows.rows.iter().find(|row| row.counts && row.is_withdrawn) {
+        let at = app.node().meta().read().withdrawn(row.history).at(row.written);
+        origins.withdrawal_times.extend(at);
+        origins.lacks_records |= at.is_none();
+    }
     let withdrawals = withdrawals_of(app, &origins);
     let mut is_cut = origins.left_out > 0 || origins.lacks_records || withdrawals.len() > WITHDRAWALS;
     is_cut |= explanation.features.iter().any(|one| one.matches != Some(true) || !one.unknown.is_empty());

@@ -92,16 +92,21 @@ struct Listing {
     app: App,
     filter: PredictionFilter,
     keys: Option<EntityKeys>,
+    /// Whether a row had any key of the wanted entity.
+    has_seen_entity: bool,
     cancelled: CancellationToken,
     page: PredictionPage,
 }
 
-/// The entities whose keys the logs of a project have, as `project/name`.
-pub fn entities(app: &App, project: &Name) -> BTreeSet<String> {
+/// The entities whose keys the logs of a project can have, as `project/name`. Its own come first: any service whose columns fit a log adds
+/// its entities, even if no row is from that service.
+pub fn entities(app: &App, project: &Name) -> Vec<String> {
     let keys = logs(app, project).into_iter().flat_map(|log| foreign_keys(app, &log));
-    keys.filter(|key| app.may_use(&key.project))
-        .map(|key| format!("{}/{}", key.project, key.entity))
-        .collect()
+    let sorted: BTreeSet<(bool, String)> = keys
+        .filter(|key| app.may_use(&key.project))
+        .map(|key| (key.project != *project, format!("{}/{}", key.project, key.entity)))
+        .collect();
+    sorted.into_iter().map(|(_, entity)| entity).collect()
 }
 
 /// Reads a page, and records that as a scan of each log.
@@ -137,7 +142,7 @@ pub async fn page(app: &App, filter: PredictionFilter) -> Result<PredictionPage>
     // Ends the search if the caller disconnects.
     let _guard = cancelled.clone().drop_guard();
     let page = PredictionPage { predictions: Vec::new(), total: 0, newer: 0, without_key: 0, not_searched };
-    let mut listing = Listing { app: app.clone(), filter, keys, cancelled, page };
+    let mut listing = Listing { app: app.clone(), filter, keys, has_seen_entity: false, cancelled, page };
     blocking(move || {
         let _permit = permit;
         for log in &opened {
@@ -209,6 +214,7 @@ impl Listing {
                 })?;
             }
         }
+        self.has_seen_entity |= has_keys.contains(&true);
         let deleted = batch.column(batch.schema_ref().index_of(DELETED_COLUMN)?).as_boolean();
         let model = self.filter.model.as_str();
         let is_of_model = |row: usize| {
@@ -253,9 +259,14 @@ impl Listing {
         if self.cancelled.is_cancelled() { Err(NodeError::Cancelled) } else { Ok(()) }
     }
 
-    /// Refuses a misspelled model or an alias, whose empty list would say that there were no predictions.
+    /// Refuses a misspelled model, an alias or an entity that no row has, whose empty list would say that there were no predictions.
     fn finish(self) -> Result<PredictionPage> {
         let PredictionFilter { project, model, .. } = &self.filter;
+        if self.page.without_key > 0 && !self.has_seen_entity {
+            return Err(Error::Invalid(format!(
+                "no prediction in the logs of project `{project}` has a key of this entity; choose another entity or project"
+            )));
+        }
         if self.page.total == 0 && !model.is_empty() {
             let found = self.app.model(&format!("{project}/{model}"))?;
             let (name, version) = (found.draft.name.as_str(), found.version);

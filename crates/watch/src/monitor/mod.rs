@@ -154,7 +154,7 @@ pub(crate) fn discard_if_moved(meta: &Meta, monitor: &Monitor, result: &mut Chec
     }
     let why = match &live {
         Some(title) => {
-            format!("{title} has not been checked since it got the alias; `lineate check` does it now")
+            format!("{title} got the alias after the last check; run `lineate check` to check it")
         }
         None => NO_VERSION.to_owned(),
     };

@@ -51,7 +51,7 @@ pub(super) fn open(all: &[CheckResult], now: TimestampUs) -> Option<Section> {
     let row = |result: &CheckResult| {
         vec![
             results::badge(results::state(result)),
-            results::name(result).below(results::detail(result)),
+            results::name(result).remark_below(results::detail(result)),
             results::age(result.since_us, now),
             results::at_risk(result),
         ]
@@ -81,7 +81,7 @@ pub(crate) async fn list(visit: Visit) -> Result<Reply> {
     let row = |result: &CheckResult| {
         vec![
             results::badge(results::state(result)),
-            results::name(result).below(results::detail(result)),
+            results::name(result).remark_below(results::detail(result)),
             Cell::value(&result.definition.join("\n").into()),
             results::age(result.since_us, now),
             results::age(result.checked_at_us, now),

@@ -61,13 +61,15 @@ pub(super) fn page(app: &App, subject: &Subject, detail: &Detail) -> Result<Page
             "Checks its record and what it was made from, but not its parts, which the store cannot read.",
         ),
     };
+    let recorded = subject.node.rows.filter(|rows| *rows > dataset.rows);
+    let recorded = recorded.map(|rows| format!("{} before erasures", words::grouped(rows)));
     Ok(subject
         .page(versions.newest(), Cell::default())
         .query((app.has_sql() && is_stored).then_some(table))
         .action("Lineage", links::lineage(&subject.title))
         .notices(detail.withdrawal())
         .notices(dataset.warnings.iter().map(|warning| Notice::warning(Cell::message(warning))))
-        .figure("Rows", Cell::number(dataset.rows))
+        .figure("Rows", Cell::number(dataset.rows).below(&recorded.unwrap_or_default()))
         .figure("Features", Cell::number(features))
         .figure("Size", words::bytes(bytes))
         .figure(
@@ -106,7 +108,9 @@ fn matches(subject: &Subject, dataset: &Dataset) -> Section {
             .then(|| Cell::quiet(&format!("as {}", of.alias)));
         vec![view.and(alias), of.mode.as_str().into(), share(of.filled), share(of.null), share(of.expired)]
     };
-    let table = Table::new(&["View", "Mode", "Matched", "No row", "Expired"]).numbers(2..5);
+    let table = Table::new(&["View", "Mode", "Matched", "No row", "Expired"])
+        .numbers(2..5)
+        .or("no counts are available; an erasure of rows discards them");
     Section::new("Matches", table.rows(dataset.matches.iter().map(row)))
 }
 

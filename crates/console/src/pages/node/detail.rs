@@ -95,7 +95,7 @@ impl Detail {
             .hidden("key", &new_approval_key())
             .line("note", "Note", "", "what you checked");
         let form = match self.shown.node.as_ref().is_some_and(|node| node.kind == "model") {
-            true => form.line("for", "For", "", "an alias whose gate asks for it"),
+            true => form.line("for", "For alias", "", "if a gate asks"),
             false => form,
         };
         let table =

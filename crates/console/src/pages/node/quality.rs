@@ -76,9 +76,13 @@ impl Watched {
 pub(super) fn evaluations(model: &Model, detail: &Detail) -> Option<Section> {
     let row = |one: &Evaluation| {
         let part = if one.split.is_empty() { String::new() } else { format!("part {}: ", one.split) };
-        let ranked = if one.group.is_empty() { String::new() } else { format!(" within each {}", one.group) };
+        let ranked = if one.group.is_empty() {
+            String::new()
+        } else {
+            format!(", ranked within each `{}`", one.group)
+        };
         let test = Cell::node(&format!("dataset:{}", one.test))
-            .below(&format!("{part}predicts {}{ranked}", one.label));
+            .remark_below(&format!("{part}label `{}`{ranked}", one.label));
         // A column for each metric would not fit a screen.
         let metric =
             |(name, value): (&String, &f64)| Cell::quiet(name).then("\u{a0}").then(words::rounded(*value));
@@ -100,7 +104,7 @@ pub(super) fn gates(model: &Model) -> impl Iterator<Item = Section> {
         let facts = Facts::default()
             .add(
                 "Result",
-                results::badge(results::state(report)).and(overruled).below(results::detail(report)),
+                results::badge(results::state(report)).and(overruled).remark_below(results::detail(report)),
             )
             .add("Promoted despite it", report.despite.as_str())
             .add("Promoted", report.checked_at_us.map(time));

@@ -82,7 +82,7 @@ impl Watched {
             Facts::default().add("Needs a row in", format!("the last {}", DurationUs(view.fresh_us?)));
         let Some(result) = &self.freshness else { return Some(Section::new("Freshness", facts)) };
         let facts = facts
-            .add("Result", results::badge(results::state(result)).below(results::detail(result)))
+            .add("Result", results::badge(results::state(result)).remark_below(results::detail(result)))
             .add("Since", results::age(result.since_us, now))
             .add("Checked", results::age(result.checked_at_us, now));
         Some(Section::new("Freshness", facts).beside(results::link(result)))
@@ -124,7 +124,7 @@ impl Watched {
         let section = section.beside(Cell::number(held.all()).and(Cell::quiet("in")).and(place));
         if self.is_governed_log {
             return Some(section.and(advice(
-                ". They cannot be released, because the project is governed. Only the first row of a prediction id counts.",
+                ". They cannot be released, because the project is governed. This view has the first row of each id, and the page Predictions lists the held ones too.",
             )));
         }
         let release = advice(

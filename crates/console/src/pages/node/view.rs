@@ -213,7 +213,7 @@ fn loads(visit: &Visit, subject: &Subject, view: &ViewDefinition) -> Result<Sect
 fn files(app: &App, load: &Load) -> Cell {
     let first = activity::file_of(app, load.node.id, 0);
     let first = first
-        .map(|file| Cell::link(&words::cut_middle(&file.path, 60), links::node(&file.record.to_string())));
+        .map(|file| Cell::link(&words::cut_middle(&file.path, 100), links::node(&file.record.to_string())));
     match (first, load.files as u64) {
         (first, 0 | 1) => first.into(),
         (Some(first), files) => first.and(Cell::quiet(&format!("and {} more", words::grouped(files - 1)))),
