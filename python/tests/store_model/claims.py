@@ -19,7 +19,7 @@ from program import module_of
 
 from . import experiments, periods
 from .answers import NEWEST
-from .comparisons import Difference, _query, expect, losses, rows_of, target_arguments
+from .comparisons import Difference, _query, answerable, expect, expect_unanswerable, losses, rows_of, target_arguments
 from .definitions import WRITTEN, keys_of
 from .experiments import Source
 from .model import Reading, SetInParts, TrainingSet, View, Write
@@ -125,9 +125,12 @@ def diff(session: Session, stored: TrainingSet, *, has_same_name: bool) -> Itera
     name = stored.name.partition("@")[0] if has_same_name else "again"
     labels = pa.Table.from_pylist(stored.rows, schema)
     target = target_arguments(stored.target)
-    again = store.training_set(
-        labels, service.reference, time="time", mode=stored.mode, name=name, split=stored.split, **target
-    )
+    options = {"time": "time", "mode": stored.mode, "name": name, "split": stored.split, **target}
+    kept = [row for row in stored.rows if not session.model.is_erased(row, row["time"])]
+    if answerable(session, service.read_views(), kept, stored.mode, session.now()) != kept:
+        expect_unanswerable(lambda: store.training_set(labels, service.reference, **options))
+        return
+    again = store.training_set(labels, service.reference, **options)
     rows = rows_of(again.to_arrow())
     differing = {key for key in rows[0] if [row[key] for row in rows] != [row[key] for row in stored.rows]}
 

@@ -3,7 +3,8 @@
 import contextlib
 import json
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from itertools import cycle, product
 from math import inf
 from random import Random
@@ -70,6 +71,21 @@ def expect_refusal(route: str, stored: TrainingSet) -> Iterator[None]:
         outcome = str(error)
     if stored.name.removeprefix("bank/") not in outcome or cause not in outcome:
         raise Difference(route, stored.name, outcome, f"refused as {cause}")
+
+
+def answerable(session: Session, views: list[View], labels: list[dict], mode: str, snapshot: int) -> list[dict]:
+    """The labels whose times the server must not refuse."""
+    return [one for one in labels if not session.model.is_unanswerable(views, Point(one["time"], mode, snapshot))]
+
+
+def expect_unanswerable(ask: Callable[[], object]) -> None:
+    outcome = "answered"
+    try:
+        ask()
+    except lineate.InvalidError as error:
+        outcome = str(error)
+    if "mode known cannot answer" not in outcome:
+        raise Difference("mode known", "between a load and the withdrawal of its file", outcome, "refused")
 
 
 def rows_of(table: pa.Table) -> list[dict]:
@@ -255,13 +271,15 @@ def training_set(
 ) -> None:
     """Stores one, in the server and in the model. With `gap_days`, it is split by time."""
     model, target = session.model, target_of(session, service, mode) if has_target else None
-    labels = labels_for(session, random, service, day)
-    spine, now, more = _spine(labels), session.now(), target_arguments(target)
+    drawn = labels_for(session, random, service, day)
+    now, more = session.now(), target_arguments(target)
     split = None if gap_days is None else TimeSplit(session.micros(-3), session.micros(-1), gap_days)
     more["split"] = split and split.text()
-    found = session.store.training_set(
-        spine, service.reference, time="time", mode=mode, snapshot=snapshot and from_us(snapshot), **more
-    )
+    join = partial(session.store.training_set, time="time", mode=mode, snapshot=snapshot and from_us(snapshot), **more)
+    labels = answerable(session, service.read_views(), drawn, mode, snapshot or now)
+    if labels != drawn:
+        expect_unanswerable(lambda: join(_spine(drawn), service.reference))
+    found = join(_spine(labels), service.reference)
     kept = [label for label in labels if not model.is_erased(label, label["time"])]
     rows = answers.joined(service, kept, mode, snapshot or now, target)
     if split:
@@ -303,7 +321,7 @@ def previews(session: Session, random: Random) -> None:
     path = session.directory / "idea.yaml"
     path.write_text(json.dumps(idea(model.shapes())))
     entities = zip(CARDS, [*SHOPS, None], strict=True)
-    labels = [
+    drawn = [
         {"card": card, "shop": shop, "time": at} for (card, shop), at in product(entities, _times(session, random))
     ]
     target, now = target_of(session, model.newest_services()["grades"], mode), session.now()
@@ -317,6 +335,9 @@ def previews(session: Session, random: Random) -> None:
 
     before = store.views() + store.services() + store.datasets()
     more = target_arguments(target) | ({} if mode == "default" else {"mode": mode})
+    labels = answerable(session, list(map(model.view, WRITTEN)), drawn, mode, now)
+    if labels != drawn:
+        expect_unanswerable(lambda: store.preview(_spine(drawn), path, time="time", **more).to_arrow())
     found = store.preview(_spine(labels), path, time="time", **more)
     expect_rows("preview", f"mode {mode}", rows_of(found.to_arrow()), list(map(wanted, labels)))
     expect("preview", "what the store has", store.views() + store.services() + store.datasets(), before)
@@ -386,6 +407,9 @@ def _times(session: Session, random: Random) -> list[int]:
 def _lookup(session: Session, service: Service, point: Point | None = None) -> int:
     entities = _entities(service)
     past = {"at": from_us(point.time), "mode": point.mode} if point else {}
+    if point and session.model.is_unanswerable(service.read_views(), point):
+        expect_unanswerable(lambda: session.store.get(service.reference, entities, **past))
+        return point.time
     reply = session.store.get(service.reference, entities, **past)
     point = point or Point(to_us(reply.as_of))
     found = [entity | row for entity, row in zip(entities, reply, strict=True)]

@@ -156,6 +156,12 @@ class Write:
     period: periods.Period = periods.ALWAYS
     files: dict[str, int] = field(default_factory=dict)
     """The paths of its watched files, each with the operation that has written it."""
+    remainder: Write | None = None
+    """The load with its other files, if one was withdrawn."""
+
+    def last_remainder(self, snapshot: float = inf) -> Write:
+        """The load that has what is left of its files. That can be itself."""
+        return self.remainder.last_remainder(snapshot) if self.remainder and self.withdrawn <= snapshot else self
 
     def rows(self) -> list:
         return [row for history in self.histories for row in history.rows + history.held if row.commit == self.commit]
@@ -509,6 +515,17 @@ class Model:
                 view.history.withdrawals.append((write.commit, replay.commit))
         for row in replay.rewritten_rows():
             row.withdrawn = min(row.withdrawn, replay.commit)
+
+    def is_unanswerable(self, views: list[View], point: answers.Point) -> bool:
+        """Whether mode `known` would miss the rows that stayed after the withdrawal of a file."""
+        undated = {view.history for view in views if view.shape and not view.shape.has_created}
+        ended = [write for write in self.withdrawn if write.withdrawn <= point.snapshot]
+        gone = {one for write in ended for one in (write, *write.rewritten)}
+        return point.mode == "known" and any(
+            write.commit <= point.time < write.withdrawn and write.last_remainder(point.snapshot) not in gone
+            for write in ended
+            if write.remainder and undated.intersection(write.histories)
+        )
 
     def refusal_of(self, file: WatchedFile) -> str | None:
         """Why a file is rejected as a whole, if it is."""

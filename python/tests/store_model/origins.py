@@ -24,6 +24,10 @@ class Origin:
     """If so, the server can also name loads of its own, which have only deletions."""
     elsewhere: set[int] = field(default_factory=set)
     """The writes by which events that name its shop in some version count for another one, or for none."""
+    used: tuple[Row, ...] = ()
+    """The rows behind `own`."""
+    moved: tuple[Row, ...] = ()
+    """The rows behind `elsewhere`."""
 
     @property
     def possible(self) -> set[int]:
@@ -67,7 +71,13 @@ def by_rule(model: Model, prediction: Prediction) -> dict[str, Origin]:
         used = _used_rows(prediction, column)
         moved = _rows_elsewhere(prediction) if prefix == "by_shop" else []
         copied = [earlier({name}, row.commit) for name, row in used + moved if row.original]
-        return Origin({row.commit for _, row in used}, set().union(*copied), elsewhere={row.commit for _, row in moved})
+        return Origin(
+            {row.commit for _, row in used},
+            set().union(*copied),
+            elsewhere={row.commit for _, row in moved},
+            used=tuple(row for _, row in used),
+            moved=tuple(row for _, row in moved),
+        )
 
     return {column: origin(column) for column in served(prediction)}
 

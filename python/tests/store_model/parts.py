@@ -8,6 +8,7 @@ import re
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from functools import partial
 from itertools import pairwise
 from random import Random
 
@@ -105,9 +106,16 @@ class JoinPart:
         model, making = session.model, session.making
         if not (making and making.waiting):
             return
-        labels = making.waiting.pop(0)
+        labels, begun = making.waiting.pop(0), making.begun
+        kept = [label for label in labels if not model.is_erased(label, label["time"])]
+        join = partial(making.job.join, session.store._client.connection, _spine(labels).to_batches())
+        if comparisons.answerable(session, begun.service.read_views(), kept, begun.mode, begun.snapshot) != kept:
+            if not _causes(session):
+                comparisons.expect_unanswerable(join)
+            session.making = None
+            return
         try:
-            written = making.job.join(session.store._client.connection, _spine(labels).to_batches())
+            written = join()
         except lineate.LineateError as error:
             yield _refused(session, error)
             return
@@ -116,8 +124,7 @@ class JoinPart:
         making.written += written
         making.parts += [found] * len(written)
         _check_accepted(session, "part")
-        kept = [label for label in labels if not model.is_erased(label, label["time"])]
-        expect_rows("part", making.begun.name, found, making.begun.joined(kept))
+        expect_rows("part", begun.name, found, begun.joined(kept))
         yield "joined"
 
 

@@ -175,13 +175,14 @@ def _check_origins(session: Session, prediction: Prediction, found: lineate.Expl
         feature, where = found.features[column], f"{prediction.id}, {column}"
         decisive = {commit for commit, columns in changes.items() if column in columns}
         needed = decisive | origin.own
-        is_in_doubt = prediction.precedes_erasure or column in prediction.altered
-        allowed = {True} if needed & withdrawn else {True, False} if origin.possible & withdrawn else {False}
+        certain, possible, lacks_positions = _withdrawn_for(model, origin, withdrawn)
+        is_in_doubt = prediction.precedes_erasure or column in prediction.altered or lacks_positions
+        allowed = {True} if needed & certain else {True, False} if origin.possible & possible else {False}
         # With many withdrawals behind a computed load, the server does not follow all of them.
         allowed |= {None} if is_in_doubt or len(allowed) > 1 else set()
         if prediction.precedes_erasure and feature.unknown:
             # It has used the rows that are left, which can be others.
-            if needed & withdrawn and feature.withdrawn is False:
+            if needed & certain and feature.withdrawn is False:
                 raise Difference("withdrawn", where, False, "true or unknown")
             continue
         if feature.withdrawn not in allowed:
@@ -214,6 +215,27 @@ def _check_origins(session: Session, prediction: Prediction, found: lineate.Expl
             yield from (f"through a {writes[one].kind}" for one in origin.own if writes[one].kind in COMPUTED)
         if column.startswith(LISTED):
             yield from (f"listed rows of {writes[commit].view}" for commit in decisive)
+
+
+def _withdrawn_for(model: Model, origin: origins.Origin, withdrawn: set[int]) -> tuple[set[int], set[int], bool]:
+    """The writes that must count as withdrawn for a feature, and those that may. Rows of files that stayed do not.
+
+    The third result says whether a load can lack held or erased rows, so that its files cannot be told apart.
+    """
+    certain, possible, lacks_positions = set(withdrawn), set(withdrawn), False
+    for write in model.withdrawn:
+        last = write.last_remainder()
+        rows = {row for row in origin.used + origin.moved if row.commit == write.commit}
+        if last.commit in withdrawn or not rows:
+            continue
+        gone = {row for row in rows if row.message[0] not in last.files.values()}
+        if gone != rows and gone.isdisjoint(origin.used):
+            certain.remove(write.commit)
+        if not gone and write.commit not in origin.inputs:
+            possible.remove(write.commit)
+        has_held = any(row.commit == write.commit for history in write.histories for row in history.held)
+        lacks_positions |= has_held or bool(model.erasures)
+    return certain, possible, lacks_positions
 
 
 def _check_models(model: Model, write: Write, found: lineate.RecalledPredictions):

@@ -60,7 +60,8 @@ class WithdrawFile:
         others = {path: number for path, number in write.files.items() if path != self.path}
         if record := new_loads(session).get(commit):
             session.wrote("file", write.view, commit, record, write.histories)
-            model.writes[-1].files = others
+            write.remainder = model.writes[-1]
+            write.remainder.files = others
         if kept or not others:
             expect("withdrawn file", "whether the other files have a load", bool(record), bool(others))
         yield from ["the last file"] * (not others)
