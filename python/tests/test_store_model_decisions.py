@@ -164,3 +164,23 @@ def test_withdrawn_files_meet_each_effect(view: str, times: str) -> None:
     assert [effects(run, RecallChanged)[effect] for effect in ("changed", "spared a reader")] == [1 + 2, 2 + 1]
     assert {"refused", "passed the gate"} <= effects(run, Promote).keys()
     assert "released" in effects(run, Release)
+
+
+@pytest.mark.long
+def test_files_undo_the_corrections_that_stayed() -> None:
+    operations = [
+        WriteFile("a", [paid(1, 10), paid(2, 20)], -1),
+        Pause(),
+        WriteFile("a", [paid(1, 11), paid(2, 21)], 0),
+        WriteFile("b", [paid(3, 60)], 0),
+        Resume(),
+        WithdrawFile(4, "x/b.parquet"),
+        # Each file of this load is dated by itself.
+        Pause(),
+        WriteFile("a", [paid(1, 10)], "later"),
+        WriteFile("c", [paid(2, 22)], "later"),
+        Resume(),
+        Compare(0, ["lookups", "exports"]),
+    ]
+
+    assert "won against a stated time" in effects(replay(operations, "delayed", {"view": "pay"}), Resume)
