@@ -344,6 +344,8 @@ class Model:
         self.rules = dict.fromkeys(WRITTEN, Rules())
         self.writes: list[Write] = []
         self.withdrawn: list[Write] = []
+        self.left_held_at = dict.fromkeys(WRITTEN, 0)
+        """When a release has last left out a replaced row. If it let in no other, it is not among `writes`."""
         self.erasures: list[tuple[str, int, int]] = []
         self.requests: list[ErasureRequest] = []
         self.taken: dict[tuple[str, int], set[str]] = {}

@@ -396,6 +396,7 @@ class Release:
             if _copy(session, "release", list(oldest_first.values()), model.releasable):
                 yield "released"
             if any(model.verdict(self.view, row) == "written" for row in model.waiting(self.view)):
+                model.left_held_at[self.view] = session.now()
                 yield "left a replaced row"
 
 

@@ -57,7 +57,7 @@ class SecondHistory:
         """Whether the second history can have rows or predictions that the store lacks."""
         bad = self.bad
         is_remainder = bad.files and any(one.withdrawn == bad.commit for one in self.writes)
-        is_released = any(
+        is_released = bad.commit < self.model.left_held_at[bad.view] or any(
             (one.kind, one.view) == ("release", bad.view) and bad.commit < one.commit for one in self.writes
         )
         has_other_versions = len({frozenset(one.histories) for one in self.chain}) > 1
