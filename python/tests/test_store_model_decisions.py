@@ -184,3 +184,12 @@ def test_files_undo_the_corrections_that_stayed() -> None:
     ]
 
     assert "won against a stated time" in effects(replay(operations, "delayed", {"view": "pay"}), Resume)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("read", [Join(0, "known", "both"), Explain(4, 0)], ids=["known", "explain"])
+def test_readers_know_which_files_stayed(read: object) -> None:
+    files = [WriteFile("a", [paid(1, 10)], -1), WriteFile("b", [paid(2, 60)], -1)]
+    operations = [Pause(), *files, Resume(), Predict("cards"), WithdrawFile(3, "x/b.parquet"), read]
+
+    assert "kept rows" in effects(replay(operations, "undated", {"view": "limits"}), WithdrawFile)
