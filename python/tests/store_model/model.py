@@ -576,6 +576,10 @@ class Model:
 
     def releasable(self, source: View) -> list[Row]:
         """The rows that were held for a history, pass today's rules, and were not replaced by a later write."""
+        return [row for row in self.unreplaced(source) if self.verdict(source.name, row) == "written"]
+
+    def unreplaced(self, source: View) -> list[Row]:
+        """The held rows of a history that no later write has replaced. A release gives up the others."""
         name, shape = source.name, source.shape
         written = [row for view in self.histories(name) for row in answers.history(view)]
 
@@ -592,7 +596,7 @@ class Model:
             return any(place > _place_of(held, same) for place in _places(same))
 
         rows = [row for row in self.waiting(name) if row in source.history.held]
-        return [row for row in rows if self.verdict(name, row) == "written" and not is_replaced(row)]
+        return [row for row in rows if not is_replaced(row)]
 
     # Derived views.
 

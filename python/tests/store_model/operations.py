@@ -393,10 +393,11 @@ class Release:
             yield from ChangeRules(self.view, self.hold_from, model.rules[self.view].reject_from).run(session)
             session.store.fill(self.view, from_view=f"{self.view}_held")
             oldest_first = {view.history: view for view in model.versions[self.view]}
+            if sum(len(model.unreplaced(view)) for view in oldest_first.values()) < len(model.waiting(self.view)):
+                model.left_held_at[self.view] = session.now()
             if _copy(session, "release", list(oldest_first.values()), model.releasable):
                 yield "released"
             if any(model.verdict(self.view, row) == "written" for row in model.waiting(self.view)):
-                model.left_held_at[self.view] = session.now()
                 yield "left a replaced row"
 
 
