@@ -159,6 +159,17 @@ def test_a_load_that_kept_a_held_row_from_its_release_is_not_cleared(shop: Shop)
     assert "may have released more" in str(shop.store.changed_predictions(bad).incomplete)
 
 
+def test_a_released_row_that_the_replacement_corrects_is_not_cleared(shop: Shop) -> None:
+    shop.define(HOLD % 100)
+    shop.load("v", 2, {1: 700})
+    bad = shop.load("v", 2, {3: 7})
+    shop.define(HOLD % 1000)
+    shop.store.fill("v", from_view="v_held")
+    shop.score("a")
+    shop.load("v", 2, {1: 7}, replace=bad)
+    assert shop.changed(bad) == ({}, ["a1", "a2"])
+
+
 def test_copies_in_a_later_version_are_undecided(shop: Shop) -> None:
     shop.define()
     bad = shop.load("v", 2, {1: 99})

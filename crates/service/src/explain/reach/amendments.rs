@@ -203,6 +203,7 @@ impl Amendments {
             self.of_histories.entry(history).or_default().replace(place, current.commit_time);
             self.replacements.push((history, current.record));
             self.outdated.extend(refreshes_that_missed(meta, current, place));
+            self.outdated.extend(releases_that_missed(meta, current, place));
             self.remove_repeated_files(meta, current, place);
         }
     }
@@ -262,6 +263,19 @@ impl Amendments {
             }
         }
     }
+}
+
+/// The records of the releases between `place` and a replacement. They would have left out the held rows that it corrects.
+fn releases_that_missed(meta: &Meta, replacement: &LoadState, place: TimestampUs) -> Vec<Hash> {
+    let is_release = |load: &LoadState| {
+        let from = load.filled_from.and_then(|from| meta.catalog().view_by_id(from.view));
+        from.is_some_and(|view| holds_rows_of(view).is_some())
+    };
+    meta.loads_after(replacement.history, place)
+        .take_while(|(_, load)| load.commit_time < replacement.commit_time)
+        .filter(|(_, load)| load.rows > 0 && is_release(load))
+        .map(|(_, load)| load.record)
+        .collect()
 }
 
 /// The records of the refreshes that would have read a replacement, had it been committed at the earlier time `place`.
