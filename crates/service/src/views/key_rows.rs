@@ -77,7 +77,7 @@ pub enum Usage {
 /// which rows are visible. For aggregates, they are those in the window of `feature`, or else in the longest one.
 ///
 /// # Errors
-/// The key does not fit, the caller lacks the role in the project, or a segment is damaged.
+/// The key does not fit, the caller lacks the role in the project, the mode cannot answer for that time, or a segment is damaged.
 pub async fn read(
     app: &App,
     view: &ViewDefinition,
@@ -108,6 +108,7 @@ pub async fn read(
     let (app, history) = (app.clone(), view.recorded_history());
     blocking(move || {
         let _permit = permit;
+        app.node().reads().check_known_time(&stored, at, mode, up_to)?;
         let visible = newest(&stored, order, &all.clone().seen_at(at, mode))?;
         let returned = match window {
             Some(_) => Newest::new(),

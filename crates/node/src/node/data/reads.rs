@@ -60,6 +60,20 @@ impl ReadsHandle<'_> {
         Ok(gaps)
     }
 
+    /// Refuses a time for which a view cannot answer in a mode, at a snapshot. Blocks.
+    #[doc(hidden)]
+    pub fn check_known_time(
+        self,
+        view: &ViewDefinition,
+        at: TimestampUs,
+        mode: Option<MatchMode>,
+        snapshot: TimestampUs,
+    ) -> Result<()> {
+        let mut gaps = KnownTimeGaps::default();
+        gaps.add(&self.node.inner.replica, view, mode, snapshot, at)?;
+        gaps.check(&[at])
+    }
+
     /// If one file of a load was withdrawn, returns the load with the rows of the others. Blocks.
     #[doc(hidden)]
     pub fn kept_load(self, load: &LoadState) -> Result<Option<LoadState>> {

@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use lineate_node::{Node, ServicePlan};
 use lineate_training::RepeatedLookups;
-use lineate_types::{DurationUs, MatchMode, Name, ServiceDefinition};
+use lineate_types::{DurationUs, MatchMode, Name, ServiceDefinition, TimestampUs};
 
 pub(super) use self::example::find_ids;
 use self::{feature::FeatureSkew, sample::ServiceSample};
@@ -104,7 +104,8 @@ async fn measure(
             let node = node.clone();
             let trained = trained.clone();
             let samples = samples.clone();
-            move || trained.count(&node, &repeated, &samples, features)
+            let snapshot = compared.present.up_to;
+            move || trained.count(&node, &repeated, snapshot, &samples, features)
         };
         let features = blocking(counting).await?;
         let catalog = node.catalog();
@@ -152,13 +153,16 @@ impl TrainedService {
         &self,
         node: &Node,
         repeated: &RepeatedLookups,
+        snapshot: TimestampUs,
         samples: &[ServiceSample],
         mut features: BTreeMap<String, FeatureSkew>,
     ) -> Result<BTreeMap<String, FeatureSkew>> {
+        let gaps = node.reads().known_time_gaps(&self.plan, self.mode, snapshot)?;
         for sample in samples {
             let Some(lookups) = sample.lookups(node, &self.plan, |name| features.contains_key(name))? else {
                 continue;
             };
+            gaps.check(lookups.times())?;
             for (column, field) in self.plan.output.fields().iter().enumerate() {
                 if lookups.values(column).is_some()
                     && let Some(feature) = features.get_mut(field.name())
