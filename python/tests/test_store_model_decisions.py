@@ -187,6 +187,15 @@ def test_files_undo_the_corrections_that_stayed() -> None:
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("stored", [[], [WriteFile("a", [paid(1, 10, time=-3)], -1)]], ids=["new", "stored"])
+def test_a_file_corrects_the_stated_time_of_one_that_came_with_it(stored: list[WriteFile]) -> None:
+    files = [WriteFile("b", [paid(1, 11, time=-3, created=-1)], -1), WriteFile("c", [paid(1, 12, time=-3)], 0)]
+    operations = [*stored, Pause(), *files, Resume(), Compare(0, ["lookups", "exports"])]
+
+    assert "won against a stated time" in effects(replay(operations, "delayed", {"view": "pay"}), Resume)
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("read", [Join(0, "known", "both"), Explain(4, 0)], ids=["known", "explain"])
 def test_readers_know_which_files_stayed(read: object) -> None:
     files = [WriteFile("a", [paid(1, 10)], -1), WriteFile("b", [paid(2, 60)], -1)]

@@ -2,6 +2,7 @@
 
 import os
 import shutil
+from collections.abc import Iterator
 from dataclasses import replace
 
 import pyarrow as pa
@@ -162,14 +163,42 @@ def new_loads(session: Session) -> dict[int, str]:
 
 def _follow(session: Session):
     """Lets the source and the model read what has changed, unless they are paused. Yields the effects."""
-    model, watch = session.model, session.model.watch
+    watch = session.model.watch
     if watch.is_paused or watch.changes == "mirror" or session.producer is not None:
         return
     session.store.wait_for_source(watch.view, timeout=WAIT_S)
-    rows, paths = [], []
     changed = [file for file in session.files.values() if watch.read.get(file.path) != file.operation]
     watch.rejected_after |= {file.path: session.settled for file in changed if file.path not in watch.retried}
-    for file in sorted(changed, key=lambda file: (watch.rejected_after[file.path], file.modified)):
+    changed.sort(key=lambda file: file.modified)
+    loads = new_loads(session)
+    for files in _files_by_load(session, changed):
+        files.sort(key=lambda file: watch.rejected_after[file.path])
+        yield from _follow_load(session, files, loads)
+    expect("source", "the loads that no file explains", loads, {})
+
+
+def _files_by_load(session: Session, files: list[WatchedFile]) -> list[list[WatchedFile]]:
+    """After a file that states a later time than the delay, one with rows that have the delay begins a load."""
+    shapes = [view.shape for view in session.model.receivers(session.model.watch.view)]
+    is_dated = any(shape.has_delay and shape.revision >= 6 and shape.identity != "row" for shape in shapes)
+    if session.is_earlier_release or not is_dated:
+        return [files]
+    groups, has_stated = [[]], False
+    for file in files:
+        lags = [(row.created or row.delayed) - row.delayed for row in file.rows if not file.is_broken]
+        if has_stated and 0 in lags:
+            groups.append([])
+            has_stated = False
+        groups[-1].append(file)
+        has_stated |= any(lag > 0 for lag in lags)
+    return groups
+
+
+def _follow_load(session: Session, files: list[WatchedFile], loads: dict[int, str]) -> Iterator[str]:
+    """Reads the files of one load, and removes it from `loads`."""
+    model, watch = session.model, session.model.watch
+    rows, paths = [], []
+    for file in files:
         yield from _effects(session, file)
         if model.read_file(file):
             paths.append(file.path)
@@ -179,12 +208,11 @@ def _follow(session: Session):
                 for row in file.rows
             ]
 
-    loads = new_loads(session)
-    commits = sorted(loads)
+    commits = sorted(loads)[:1] if paths else []
     if commits or any(model.verdict(watch.view, row) != "erased" for row in rows):
         expect("source", f"the number of loads for {paths}", len(commits), int(bool(paths)))
         (commit,) = commits
-        session.wrote("file", watch.view, commit, loads[commit], model.write(watch.view, rows, commit))
+        session.wrote("file", watch.view, commit, loads.pop(commit), model.write(watch.view, rows, commit))
         model.writes[-1].files = {path: watch.read[path] for path in paths}
         session.changed_at(commit)
         yield from corrections.follow(session, watch.view, commit)
