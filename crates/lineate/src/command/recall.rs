@@ -23,7 +23,7 @@ Examples:
   lineate recall load:l7                                         the rows of one load, as `ingest` names it
   lineate recall view:weather --since 2026-01-31T00:00:00Z       all rows since then
   lineate recall load:l7 --predictions                           the logged predictions that used its rows
-  lineate recall load:l7 --predictions --changed --output a.csv  those that got wrong values, with the right ones
+  lineate recall load:l7 --predictions --changed --output a.csv  those with wrong values
 
 Training sets never change. This names those in which these rows would win, with other values than the set has, if it were made \
 again with all rows up to them. It also names the models that were made with those sets. What the rows reach through a derived \
