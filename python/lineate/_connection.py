@@ -308,6 +308,8 @@ class Connection:
         # The project is that of the tables in a query. All other names are sent with theirs.
         self._about_client = Headers(access.token, [("lineate-project", project)] if project else [])
         self.addresses = [_checked(part) for part in address.split(",")]
+        self._is_cluster = len(self.addresses) > 1
+        """Whether another node may answer if one is silent."""
         self.current = 0
         self._numbers = [0] * len(self.addresses)
         """The number of the node at each address; 0 if it is unknown, or failed since."""
@@ -341,7 +343,7 @@ class Connection:
         self._process = os.getpid()
 
     def _connect(self, address: str, kept_s: float = 0.0) -> _Transport:
-        of_cluster = len(self.addresses) > 1
+        of_cluster = self._is_cluster
         channel = self._access.channel(address, of_cluster=of_cluster, files=self._tls_files)
         lookups = self._access.lookups(address, self._headers, of_cluster=of_cluster, files=self._tls_files)
         return _Transport(channel, lookups, time.monotonic() + kept_s)
@@ -383,6 +385,11 @@ class Connection:
                 if not isinstance(error, UnavailableError):
                     # The first request meets any other error, too, and says more about it.
                     self.current = node
+                    if not (failure or self._is_cluster) and call.result().node:
+                        # The address may be that of a balancer. The pings of an open channel cannot be changed.
+                        self._is_cluster = True
+                        self._open()
+                        self.wait_for_answer()
                     return
                 errors[node] = error
         where = " or ".join(self.addresses)

@@ -103,6 +103,19 @@ def test_lookups_and_writes_leave_a_leader_that_fails(cluster: Cluster, fault: s
 
 
 @pytest.mark.long
+def test_a_client_behind_a_balancer_leaves_a_node_that_hangs(cluster: Cluster) -> None:
+    first, second, _ = cluster.nodes
+    with contextlib.closing(Balancer(first.address)) as balancer:
+        # Shorter than the silence after which a single server is given up.
+        options = {"tls_ca": cluster.authority, "timeout": "25s"}
+        with lineate.connect(balancer.address, **options) as store:
+            store.get("s", {"k": 1})
+            balancer.target = second.address
+            with first.paused():
+                assert store.get("s", {"k": 1})[0] == {"v__x": 7}
+
+
+@pytest.mark.long
 def test_an_isolated_node_is_only_ready_for_stale_lookups(cluster: Cluster) -> None:
     node = cluster.nodes[0]
     cluster.isolate_first()
