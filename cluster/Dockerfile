@@ -1,4 +1,6 @@
-# docker build --tag lineate --build-arg BUILD_COMMIT=$(git rev-parse HEAD) --file cluster/Dockerfile .
+# docker build --tag lineate:VERSION --build-arg BUILD_COMMIT=$(git rev-parse HEAD) --file cluster/Dockerfile .
+#
+# The Helm chart expects the VERSION in Chart.yaml.
 
 FROM rust:1.95-slim-trixie AS build
 # Without it, the components that rust-toolchain.toml lists for development would be installed.
@@ -16,7 +18,8 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
 
 FROM debian:trixie-slim
 # Object stores and the addresses of alerts are verified with the roots of the system, and this image has none.
-RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*
+# The Jobs of the Helm chart need curl and jq.
+RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates curl jq && rm -rf /var/lib/apt/lists/*
 COPY --from=build /usr/local/bin/lineate /usr/local/bin/
 COPY --from=build /src/LICENSE /LICENSE-THIRD-PARTY.txt /usr/share/doc/lineate/
 RUN useradd --system --uid 10001 --user-group --no-create-home lineate \
@@ -26,5 +29,7 @@ USER 10001:10001
 VOLUME /var/lib/lineate
 # For clients, and for the other nodes of a cluster.
 EXPOSE 7401 7402
+# With TLS or another port, set LINEATE_TLS_CA or LINEATE_ADDR for the container.
+HEALTHCHECK --interval=10s --start-period=10m CMD ["lineate", "health"]
 ENTRYPOINT ["lineate"]
 CMD ["serve", "--data-dir", "/var/lib/lineate", "--listen", "0.0.0.0:7401", "--insecure"]

@@ -77,6 +77,25 @@ def conda(name: str, package: str) -> Path:
     return directory(name, package, install) / "prefix/bin"
 
 
+def debian(name: str, *packages: str) -> Path:
+    """Returns a directory with the files of Debian's packages, and of what they need and the machine lacks.
+
+    They are only unpacked, so none of their scripts runs, and no service starts.
+    """
+
+    def install(path: Path) -> None:
+        (path / "archives/partial").mkdir(parents=True)
+        download = ["install", "--download-only", "--reinstall", "--no-install-recommends", "--yes", "-qq"]
+        subprocess.run(
+            [required("apt-get"), *download, f"-oDir::Cache::archives={path}/archives", *packages], check=True
+        )
+        for archive in path.glob("archives/*.deb"):
+            subprocess.run(["dpkg-deb", "--extract", archive, path], check=True)
+        shutil.rmtree(path / "archives")
+
+    return directory(name, " ".join(packages), install)
+
+
 def jar(group: str, name: str, version: str) -> Path:
     """Returns a jar from Maven, without its dependencies."""
     artifact = f"{group}:{name}:{version}"

@@ -5,8 +5,10 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import chart
 import jsonschema
 import kubernetes_validate
+import lineate
 import pytest
 import yaml
 
@@ -23,9 +25,15 @@ def manifest(kind: str, name: str = "lineate") -> dict:
 # The oldest version that has all that is used, and a newer one.
 @pytest.mark.parametrize("version", ["1.31", "1.37"])
 def test_kubernetes_takes_the_manifests(version):
-    assert len(MANIFESTS) == 5
+    assert len(MANIFESTS) == 11
     for document in MANIFESTS:
         kubernetes_validate.validate(document, version, strict=True)
+
+
+def test_the_manifests_are_of_this_chart_and_release() -> None:
+    described = yaml.safe_load((CLUSTER / "Chart.yaml").read_text())
+    assert described["version"] == described["appVersion"] == lineate.__version__
+    assert chart.digest() in (CLUSTER / "kubernetes.yaml").read_text(), "run `python3 python/tests/chart.py`"
 
 
 def test_compose_takes_its_file():

@@ -1,0 +1,122 @@
+# shellcheck shell=bash
+# What the chart's Jobs run to give the StatefulSet $NAME the members 1 to $NODES. Every step can be repeated.
+#
+#   join     founds a new cluster, stores an operator's token, and adds the nodes that are not members
+#   shrink   removes the members above $NODES, while their pods still run
+#
+# It never replaces a member, because its volume may come back. Tokens pass only through pipes and variables.
+set -euo pipefail
+
+account=/var/run/secrets/kubernetes.io/serviceaccount
+namespace=namespaces/$(cat $account/namespace)
+secrets=api/v1/$namespace/secrets
+
+# Kubernetes does not retry the Job after this exit code.
+refuse() {
+  echo "error: $*" >&2
+  exit 3
+}
+
+retry() {
+  for _ in {1..200}; do
+    "$@" && return
+    sleep 3
+  done
+  return 1
+}
+
+api() {
+  curl --silent --show-error --fail --max-time 30 --cacert $account/ca.crt \
+    --header @<(echo "Authorization: Bearer $(cat $account/token)") "https://kubernetes.default.svc/$1" "${@:2}"
+}
+
+address() { echo "$NAME-$1.$NAME:7401"; }
+
+is_empty() { [[ $(lineate health --addr "$(address "$1")" 2>&1) == *"belongs to no cluster"* ]]; }
+
+has_member() { jq --exit-status "any(.members[]; .is_member and ($1))" <<<"$status" >/dev/null; }
+
+# Sets `status` to that of the leader among the first $1 nodes, and sends commands there. A follower may not know all members.
+find_leader() {
+  local node answer leaders=()
+  for node in $(seq "$1"); do
+    is_empty "$node" && continue
+    answer=$(lineate cluster status --addr "$(address "$node")" --timeout 10s --format json) || true
+    if [[ $(jq .log.leads <<<"$answer") == true ]]; then
+      leaders+=("$node")
+      status=$answer
+    fi
+  done
+  if ((${#leaders[@]} != 1)); then
+    echo "waiting for exactly one leader; nodes that lead: ${leaders[*]:-none}"
+    return 1
+  fi
+  LINEATE_ADDR=$(address "${leaders[0]}")
+  export LINEATE_ADDR
+}
+
+all_are_empty() {
+  local node
+  for node in $(seq "$NODES"); do is_empty "$node" || return; done
+}
+
+# An empty store must not take the place of one that was lost, or is being restored.
+find_or_found() {
+  local claim secret answer
+  claim=$(api "api/v1/$namespace/persistentvolumeclaims/data-$NAME-1") || return
+  secret=$(api "$secrets/$NAME-operator") || return
+  if [[ $(jq '.metadata.annotations["lineate/restored"]' <<<"$claim") != null ]]; then
+    all_are_empty && refuse "the restore has not finished; run it again"
+  elif [[ $(jq .data.store <<<"$secret") != null ]]; then
+    all_are_empty && refuse "all volumes are empty; restore a backup, or delete the Secret $NAME-operator to begin a new store"
+  elif ! answer=$(lineate cluster found --addr "$(address 1)" 2>&1); then
+    echo "$answer"
+    [[ $answer == *"exists, and the disk of node"* ]] || return 1
+  fi
+  find_leader "$NODES"
+}
+
+# Fills the Secret $NAME-$1 with a token of the role $2. This happens once for each store, so that a revocation lasts.
+store_token() {
+  local store known grant
+  store=$(jq --raw-output .store_id <<<"$status")
+  known=$(api "$secrets/$NAME-$1" | jq --raw-output '.data.store // "" | @base64d') || return
+  [[ $known == "$store" ]] && return
+  grant=$(lineate access grant "kubernetes-$1" --role "$2" --new-token --format json) || return
+  jq --arg store "$store" '{stringData: {token, $store}}' <<<"$grant" |
+    api "$secrets/$NAME-$1" --request PATCH --header "Content-Type: application/merge-patch+json" --data @- >/dev/null || return
+  echo "the token of kubernetes-$1 is in the Secret $NAME-$1"
+}
+
+# Succeeds once the node votes and has its files. The leader learns a new address only when Kubernetes updates its settings.
+add() {
+  find_leader "$NODES" || return
+  if ! has_member ".node == $1"; then
+    lineate cluster replace "$1"
+  elif is_empty "$1"; then
+    refuse "node $1 has lost its volume; if that is gone for good, run: lineate cluster replace $1"
+  elif has_member ".node == $1 and (.problem != null or .gains_vote or .missing_files > 0)"; then
+    echo "waiting for node $1"
+    return 1
+  fi
+}
+
+remove() { find_leader "$pods" && lineate cluster remove "$1"; }
+
+case $1 in
+join)
+  retry find_or_found
+  retry store_token operator operate
+  for number in $(seq "$NODES"); do retry add "$number"; done
+  has_member ".node > $NODES" && refuse "the cluster has members above $NODES; start their pods again, and remove them first"
+  echo "nodes 1 to $NODES are members"
+  ;;
+shrink)
+  pods=$(api "apis/apps/v1/$namespace/statefulsets?fieldSelector=metadata.name=$NAME" | jq '.items[0].spec.replicas // 0')
+  ((pods > NODES)) || exit 0
+  NODES=$pods all_are_empty && exit 0
+  LINEATE_TOKEN=$(api "$secrets/$NAME-operator" | jq --raw-output '.data.token // "" | @base64d')
+  export LINEATE_TOKEN
+  for number in $(seq "$pods" -1 $((NODES + 1))); do retry remove "$number"; done
+  ;;
+esac

@@ -1,0 +1,101 @@
+"""The Helm chart: what it refuses, and the drills in `deployed`, which need root on Debian."""
+
+import functools
+import os
+import subprocess
+import sys
+import sysconfig
+from pathlib import Path
+
+import chart
+import installed
+import kubernetes_validate
+import pytest
+import yaml
+from deployed.network import check_isolation, namespaces
+from program import ROOT, binary
+
+CONDA = {"kubernetes-server": "1.34.3", "kubernetes-client": "1.34.3", "etcd": "3.4.16", "seaweedfs": "4.18"}
+DEBIAN = ("bubblewrap", "dnsmasq-base", "haproxy", "iproute2", "jq", "curl", "nftables", "procps", "prometheus")
+OPERATIONS = ("placement", "scaling", "restore", "recovery", "adoption", "reapplying", "monitoring")
+FAULTS = ("rolling", "vanish", "partitions", "delay")
+
+
+@functools.cache
+def tools() -> dict[str, str]:
+    """Installs the tools, and returns the variables that find them."""
+    debian = installed.debian("drills", *DEBIAN)
+    programs = [debian / part for part in ("usr/bin", "usr/sbin", "bin")]
+    programs += [chart.helm().parent, *(installed.conda(name, f"{name}={pin}") for name, pin in CONDA.items())]
+    libraries = [debian / part / sysconfig.get_config_var("MULTIARCH") for part in ("usr/lib", "lib")]
+    return {
+        "PATH": ":".join(map(str, [*programs, os.environ["PATH"]])),
+        "LD_LIBRARY_PATH": ":".join(map(str, libraries)),
+        "CARGO_TARGET_DIR": str(installed.TOOLS.parent),
+    }
+
+
+@pytest.mark.parametrize("drill", [*map("operations.{}".format, OPERATIONS), *map("faults.{}".format, FAULTS)])
+def test_drill(drill: str, tmp_path: Path) -> None:
+    assert os.geteuid() == 0, "the drills make network namespaces, which needs root"
+    (tmp_path / "lineate").symlink_to(binary())
+    # No proxy, credential or cluster of the caller gets in.
+    env = tools() | {
+        "PATH": f"{tmp_path}:{tools()['PATH']}",
+        "HOME": str(tmp_path),
+        "PYTHONPATH": f"{ROOT}/python:{ROOT}/python/tests:{Path(__file__).parent}",
+        "LINEATE_BIN": str(binary()),
+        "LINEATE_EARLIER_BIN": os.path.abspath(os.environ.get("LINEATE_EARLIER_BIN", binary())),
+    }
+    # All processes, mounts and links end with the first process of these namespaces.
+    unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    command = [*unshare, sys.executable, "-u", "-m", "deployed", drill, *namespaces()]
+    print(f"\n{drill}", flush=True)
+    code = subprocess.run(command, cwd=tmp_path, env=env, timeout=1800, check=False).returncode
+    assert code == 0, f"the logs are in {tmp_path}"
+
+
+def test_a_drill_refuses_the_namespaces_of_its_caller() -> None:
+    with pytest.raises(SystemExit, match="its own namespaces"):
+        check_isolation(namespaces())
+
+
+def test_the_manifests_are_generated_from_the_chart() -> None:
+    assert (chart.CHART / "kubernetes.yaml").read_text() == chart.manifests()
+
+
+@pytest.mark.parametrize(
+    ("values", "reason"),
+    [
+        ("restore.from=s3://b/old", "set either"),
+        ("restore.from=s3://b/old,restore.noLaterErasures=true,restore.erasuresFrom=s3://b/old", "set either"),
+        ("restore.from=s3://b/old,restore.noLaterErasures=no", "boolean"),
+        ("restore.from=s3://b/old,restore.noLaterErasures=true,backup.target=s3://b/old/", "a new place"),
+        ("restore.form=s3://b/old", "not allowed"),
+        ("restore.noLaterErasures=true", "needs restore.from"),
+        ("recover.node=2", "recover.acceptLoss"),
+        ("recover.node=4,recover.acceptLoss=true", "one of the nodes"),
+        ("backup.target=s3://b/new", "backup.tokenSecret"),
+        ("backup.target=/tmp/backups,backup.tokenSecret=token", "pattern"),
+        ("monitoring.enabled=true", "monitoring.tokenSecret"),
+        ("settings.insecure=true", "the chart sets"),
+        ("nodes=0", "minimum"),
+    ],
+)
+def test_the_chart_refuses_unsafe_values(values: str, reason: str) -> None:
+    run = chart.template("--set", values)
+    assert run.returncode != 0 and reason in run.stderr, run.stderr
+
+
+def test_the_optional_values_give_valid_objects() -> None:
+    values = """image.pullSecrets={registry} storage.className=fast nodeSelector.pool=db tolerations[0].key=db
+        settings.cluster.copies=2 settings.cache_bytes=1073741824 envSecret=env filesSecret=files serviceAccount=own
+        clients.namespaces={shop} clients.networks={192.0.2.0/24} clients.annotations.a=b
+        backup.target=s3://b/new backup.tokenSecret=token backup.serviceAccount=own"""
+    run = chart.template(*(f"--set={value}" for value in values.split()))
+    assert run.returncode == 0, run.stderr
+    objects = {one["kind"]: one for one in yaml.safe_load_all(run.stdout)}
+    for one in objects.values():
+        kubernetes_validate.validate(one, "1.31", strict=True)
+    settings = yaml.safe_load(objects["ConfigMap"]["data"]["lineate.yaml"])
+    assert (settings["cluster"]["copies"], settings["cache_bytes"]) == (2, 1 << 30)
