@@ -9,7 +9,7 @@ set -euo pipefail
 
 account=/var/run/secrets/kubernetes.io/serviceaccount
 namespace=namespaces/$(cat $account/namespace)
-secrets=api/v1/$namespace/secrets
+secret_path=api/v1/$namespace/secrets/$NAME-operator
 
 # Kubernetes does not retry the Job after this exit code.
 refuse() {
@@ -29,6 +29,8 @@ api() {
   curl --silent --show-error --fail --max-time 30 --cacert $account/ca.crt \
     --header @<(echo "Authorization: Bearer $(cat $account/token)") "https://kubernetes.default.svc/$1" "${@:2}"
 }
+
+patch_secret() { api "$secret_path" --request PATCH --header "Content-Type: application/merge-patch+json" --data @- >/dev/null; }
 
 address() { echo "$NAME-$1.$NAME:7401"; }
 
@@ -61,31 +63,44 @@ all_are_empty() {
 }
 
 # An empty store must not take the place of one that was lost, or is being restored.
+# Sets `is_new` if the chart has made the store. The key `founding` tells that to the next Job, if this one ends before its grant.
 find_or_found() {
   local claim secret answer
   claim=$(api "api/v1/$namespace/persistentvolumeclaims/data-$NAME-1") || return
-  secret=$(api "$secrets/$NAME-operator") || return
+  secret=$(api "$secret_path") || return
+  is_new=
   if [[ $(jq '.metadata.annotations["lineate/restored"]' <<<"$claim") != null ]]; then
     all_are_empty && refuse "the restore has not finished; run it again"
+    is_new=yes
   elif [[ $(jq .data.store <<<"$secret") != null ]]; then
     all_are_empty && refuse "all volumes are empty; restore a backup, or delete the Secret $NAME-operator to begin a new store"
-  elif ! answer=$(lineate cluster found --addr "$(address 1)" 2>&1); then
-    echo "$answer"
-    [[ $answer == *"exists, and the disk of node"* ]] || return 1
+  elif [[ $(jq .data.founding <<<"$secret") != null ]] || all_are_empty; then
+    patch_secret <<<'{"stringData": {"founding": "true"}}' || return
+    is_new=yes
+    if ! answer=$(lineate cluster found --addr "$(address 1)" 2>&1); then
+      echo "$answer"
+      [[ $answer == *"exists, and the disk of node"* ]] || return 1
+    fi
   fi
   find_leader "$NODES"
 }
 
-# Fills the Secret $NAME-$1 with a token of the role $2. This happens once for each store, so that a revocation lasts.
+# Puts an operator's token into the Secret. This happens once for each store, so that a revocation lasts.
+# An existing store without grants gets none, because the first grant would lock its clients out.
 store_token() {
-  local store known grant
+  local store known access grant
   store=$(jq --raw-output .store_id <<<"$status")
-  known=$(api "$secrets/$NAME-$1" | jq --raw-output '.data.store // "" | @base64d') || return
+  known=$(api "$secret_path" | jq --raw-output '.data | select(.token) | .store // "" | @base64d') || return
   [[ $known == "$store" ]] && return
-  grant=$(lineate access grant "kubernetes-$1" --role "$2" --new-token --format json) || return
-  jq --arg store "$store" '{stringData: {token, $store}}' <<<"$grant" |
-    api "$secrets/$NAME-$1" --request PATCH --header "Content-Type: application/merge-patch+json" --data @- >/dev/null || return
-  echo "the token of kubernetes-$1 is in the Secret $NAME-$1"
+  access=$(lineate access list --format json) || return
+  if [[ ! $is_new && $(jq '.callers == []' <<<"$access") == true ]]; then
+    jq '{data: {token: null}, stringData: {store: .store_id}}' <<<"$status" | patch_secret || return
+    echo "warning: the store has no grants, and stays open to everyone who reaches it; close it with: lineate access grant"
+    return
+  fi
+  grant=$(lineate access grant kubernetes-operator --role operate --new-token --format json) || return
+  jq --arg store "$store" '{data: {founding: null}, stringData: {token, $store}}' <<<"$grant" | patch_secret || return
+  echo "the token of kubernetes-operator is in the Secret $NAME-operator"
 }
 
 # Succeeds once the node votes and has its files. The leader learns a new address only when Kubernetes updates its settings.
@@ -106,7 +121,7 @@ remove() { find_leader "$pods" && lineate cluster remove "$1"; }
 case $1 in
 join)
   retry find_or_found
-  retry store_token operator operate
+  retry store_token
   for number in $(seq "$NODES"); do retry add "$number"; done
   has_member ".node > $NODES" && refuse "the cluster has members above $NODES; start their pods again, and remove them first"
   echo "nodes 1 to $NODES are members"
@@ -115,8 +130,8 @@ shrink)
   pods=$(api "apis/apps/v1/$namespace/statefulsets?fieldSelector=metadata.name=$NAME" | jq '.items[0].spec.replicas // 0')
   ((pods > NODES)) || exit 0
   NODES=$pods all_are_empty && exit 0
-  LINEATE_TOKEN=$(api "$secrets/$NAME-operator" | jq --raw-output '.data.token // "" | @base64d')
-  export LINEATE_TOKEN
+  LINEATE_TOKEN=$(api "$secret_path" | jq --raw-output '.data.token // "" | @base64d')
+  if [[ $LINEATE_TOKEN ]]; then export LINEATE_TOKEN; fi
   for number in $(seq "$pods" -1 $((NODES + 1))); do retry remove "$number"; done
   ;;
 esac

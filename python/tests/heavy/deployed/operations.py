@@ -122,15 +122,18 @@ def recovery(release: Release) -> None:
 
 
 def adoption(release: Release) -> None:
-    with _installed_before_chart(release):
+    with _installed_before_chart(release, is_open=False):
         release.values["requireZones"] = False
         sh("kubectl delete statefulset lineate --cascade=orphan")
         release.helm("--take-ownership --force-conflicts --wait --wait-for-jobs")
+    release.sign_in()
+    sh("lineate access list")
 
 
 def reapplying(release: Release) -> None:
-    with _installed_before_chart(release):
+    with _installed_before_chart(release, is_open=True):
         sh(f"kubectl apply --filename {CHART}/kubernetes.yaml; kubectl rollout status statefulset/lineate --timeout 6m")
+    assert set(secret("lineate-operator")) == {"store"}
 
 
 def monitoring(release: Release) -> None:
@@ -169,15 +172,16 @@ def monitoring(release: Release) -> None:
 
 
 @contextmanager
-def _installed_before_chart(release: Release) -> Iterator[None]:
+def _installed_before_chart(release: Release, *, is_open: bool) -> Iterator[None]:
     release.kubelet.start()
     release.certify("--name=lineate-{1..3}.lineate")
     sh(f"kubectl apply --filename {Path(__file__).with_name('before_chart.yaml')}")
     until(lambda: sum("waiting for `lineate" in pod.log.read_text() for pod in release.kubelet.pods) == 3)
     release.pod(1).exec("lineate cluster found")
     until(release.is_ready)
-    grant = release.pod(1).exec("lineate access grant admin --role operate --format json")
-    os.environ["LINEATE_TOKEN"] = json.loads(grant)["token"]
+    if not is_open:
+        grant = release.pod(1).exec("lineate access grant admin --role operate --format json")
+        os.environ["LINEATE_TOKEN"] = json.loads(grant)["token"]
     release.define()
     volumes, clients = release.volumes(), Clients(balanced=False)
     yield
