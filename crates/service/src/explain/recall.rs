@@ -4,6 +4,7 @@
 //! number. Every row but a tombstone or the copy of a searched row is a prediction, even if its id is repeated or the row is held.
 
 mod changed;
+mod log_batches;
 mod other_modes;
 mod table;
 
@@ -13,23 +14,18 @@ use std::{
 };
 
 use arrow::{
-    array::{AsArray, BooleanArray, RecordBatch, UInt32Array},
-    compute::{concat_batches, filter_record_batch, take_record_batch},
-    error::ArrowError,
+    array::{RecordBatch, UInt32Array},
+    compute::take_record_batch,
 };
 use lineate_node::{
     Error as NodeError, LogLayout, PredictionLog, ViewRows, WantedRows, api::Freshness, impact::Verdict,
-    ranked_history_schema,
 };
 use lineate_proto::v1::{
     ChangedPredictionsPart, Piece, Progress, RecallPredictionsRequest, RecalledPredictions,
     progress::Unit,
     recalled_predictions::{Prediction, Summary},
 };
-use lineate_segment::{
-    run::batch_bytes,
-    schema::{COMMIT_TIME_COLUMN, DELETED_COLUMN},
-};
+use lineate_segment::schema::COMMIT_TIME_COLUMN;
 use lineate_state::catalog::{Catalog, watches::holds_rows_of};
 use lineate_training::{InputVerdict, LoggedLookups, LookupComparison, LookupMode, RepeatedLookups, RowLoss};
 use lineate_types::{
@@ -53,10 +49,6 @@ use crate::{
 use changed::Comparer;
 use table::{Entries, Table};
 
-/// A batch ends at so many predictions, values or bytes.
-const BATCH_ROWS: usize = 65_536;
-const BATCH_VALUES: usize = 4 << 20;
-const BATCH_BYTES: usize = 32 << 20;
 /// How much larger the batches of a search for changes are. It keeps less for each prediction, and each batch reads the views again.
 const CHANGES_BATCH_FACTOR: usize = 4;
 /// How often a batch is halved to find the predictions whose lookups cannot be repeated.
@@ -253,18 +245,6 @@ fn may_have_reached(catalog: &Catalog, reach: &Reach, view: &ViewDefinition) -> 
     })
 }
 
-/// Leaves out tombstones, and the rows with one of the commit times of `copies`.
-fn scorings(
-    rows: &RecordBatch,
-    copies: &BTreeSet<TimestampUs>,
-) -> std::result::Result<RecordBatch, ArrowError> {
-    let deleted = rows.column(rows.schema_ref().index_of(DELETED_COLUMN)?).as_boolean();
-    let committed = times_in(rows, COMMIT_TIME_COLUMN);
-    let is_copy = |row: usize| committed.get(row).is_some_and(|time| copies.contains(time));
-    let kept: Vec<bool> = (0..rows.num_rows()).map(|row| !deleted.value(row) && !is_copy(row)).collect();
-    filter_record_batch(rows, &BooleanArray::from(kept))
-}
-
 impl Search<'_> {
     /// Makes this a search for changes, and sends the columns of its table.
     fn begin_table(&mut self, mut amendments: Amendments, logs: &[(ViewDefinition, ViewRows)]) -> Result<()> {
@@ -397,36 +377,14 @@ impl Search<'_> {
     }
 
     fn read(&mut self, log: &ViewDefinition, rows: &ViewRows, copies: &BTreeSet<TimestampUs>) -> Result<()> {
-        let columns: Vec<usize> = (0..ranked_history_schema(log).fields().len()).collect();
         let factor = if self.changes.is_some() { CHANGES_BATCH_FACTOR } else { 1 };
-        let most_rows = factor * BATCH_ROWS.min(BATCH_VALUES / columns.len());
-        let mut batch = Vec::new();
-        let mut failure = None;
-        let (mut batch_rows, mut bytes) = (0, 0);
-        let read = rows.read(0..limits::BUCKETS, &columns, None, &mut |read| {
-            let scored = scorings(&read, copies)?;
-            (batch_rows, bytes) = (batch_rows + scored.num_rows(), bytes + batch_bytes(&scored));
-            batch.push(scored);
-            if batch_rows >= most_rows || bytes >= factor * BATCH_BYTES {
-                (batch_rows, bytes) = (0, 0);
-                failure = self.judge_batch(log, std::mem::take(&mut batch)).err();
-            }
-            if failure.is_some() { Err(NodeError::Cancelled) } else { Ok(()) }
-        });
-        if let Some(failure) = failure {
-            return Err(failure);
-        }
-        read?;
-        self.judge_batch(log, batch)
+        log_batches::for_each(log, rows, copies, factor, |batch| self.judge_batch(log, batch))
     }
 
-    fn judge_batch(&mut self, log: &ViewDefinition, parts: Vec<RecordBatch>) -> Result<()> {
-        let Some(first) = parts.first() else { return Ok(()) };
-        let rows = concat_batches(first.schema_ref(), &parts).map_err(NodeError::from)?;
-        drop(parts);
-        let titles = texts_in(&rows, LogLayout::SERVICE).map_err(NodeError::from)?;
+    fn judge_batch(&mut self, log: &ViewDefinition, rows: &RecordBatch) -> Result<()> {
+        let titles = texts_in(rows, LogLayout::SERVICE).map_err(NodeError::from)?;
         let (since, mut of_services) = (self.reach.since(), BTreeMap::<&str, Vec<u32>>::new());
-        for ((row, title), logged) in (0_u32..).zip(&titles).zip(times_in(&rows, COMMIT_TIME_COLUMN)) {
+        for ((row, title), logged) in (0_u32..).zip(&titles).zip(times_in(rows, COMMIT_TIME_COLUMN)) {
             if since <= logged {
                 of_services.entry(title.unwrap_or_default()).or_default().push(row);
             }
@@ -435,14 +393,14 @@ impl Search<'_> {
             let some = if some.len() == rows.num_rows() {
                 rows.clone()
             } else {
-                take_record_batch(&rows, &UInt32Array::from(some)).map_err(NodeError::from)?
+                take_record_batch(rows, &UInt32Array::from(some)).map_err(NodeError::from)?
             };
             match LoggedService::of(&self.app, &self.catalog, log, title)? {
                 Ok(service) => self.judge_service(log, &service, some)?,
                 Err(why) => self.add_undecided(log, None, &some, &why)?,
             }
         }
-        self.count_model_predictions(log, &rows)?;
+        self.count_model_predictions(log, rows)?;
         self.searched += rows.num_rows() as u64;
         let (phase, unit) = ("searching predictions".to_owned(), Unit::Rows.into());
         self.message.progress = Some(Progress { phase, done: self.searched, unit, ..Progress::default() });
