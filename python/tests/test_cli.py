@@ -50,7 +50,7 @@ SHAPES = [
     ("show service:shelf", SERVICE | {"hidden", "retired", "revision", "revision_warning"}),
     ("verify", VERDICT),
     ("verify model:late", VERDICT),
-    ("cluster status", STATUS | {"segment_bytes", "ledger_entries", "log", "disk", "clock", "members", "cluster", "level", "moved_files", "moved_bytes", "certificate_warnings", "memory_warning", "build"}),
+    ("cluster status", STATUS | {"segment_bytes", "ledger_entries", "log", "disk", "clock", "members", "cluster", "level", "moved_files", "moved_bytes", "certificate_warnings", "memory_warning", "build", "last_backup"}),
 ]
 
 
