@@ -113,11 +113,16 @@ impl SourceWriter<'_> {
     }
 
     /// Converts the rejected messages again that have a payload of text, in the order in which they were read. Returns how many fit.
-    /// `has_registry` says whether the connection has a schema registry.
     ///
     /// # Errors
     /// Those of [`Self::write`]. Some may be repaired then.
-    pub async fn retry(&mut self, has_registry: bool) -> Result<u64> {
+    pub async fn retry(&mut self) -> Result<u64> {
+        self.retry_with(false).await
+    }
+
+    /// Like [`Self::retry`]. `has_registry` says whether the connection has a schema registry. Internal.
+    #[doc(hidden)]
+    pub async fn retry_with(&mut self, has_registry: bool) -> Result<u64> {
         if !matches!(self.stored.source.origin, Origin::Topic { .. }) {
             // A column that a row of a table lacks was not read, so it is unknown, and not null.
             let mut targets = self.current_targets()?;
