@@ -3,6 +3,7 @@
 //! A caller can write a row with the same id again, delete it or withdraw it. Each row is a scoring; by default, the first one is found.
 //! In a governed project, the log only gets that row, and its view with held rows gets the later ones (`writes::governed`).
 
+pub(crate) mod cells;
 mod definition;
 #[doc(hidden)]
 pub mod list;

@@ -8,7 +8,6 @@ use arrow::{
     datatypes::{DataType, TimestampMicrosecondType},
     error::ArrowError,
 };
-use lineate_intake::values;
 use lineate_node::{LogLayout, PredictionLog, ServicePlan};
 use lineate_segment::schema::COMMIT_TIME_COLUMN;
 use lineate_state::catalog::Catalog;
@@ -16,6 +15,7 @@ use lineate_training::LoggedLookups;
 use lineate_types::{Name, TimestampUs, ViewDefinition};
 use serde_json::Value;
 
+pub(super) use crate::predictions::cells::{cell, model, model_title, text};
 use crate::{App, Result};
 
 /// A version of a service, and where a log has its columns.
@@ -106,28 +106,4 @@ pub(super) fn times_in(rows: &RecordBatch, name: &str) -> Vec<TimestampUs> {
 pub(super) fn texts_in(rows: &RecordBatch, name: &str) -> std::result::Result<StringArray, ArrowError> {
     let column = rows.column(rows.schema_ref().index_of(name)?);
     Ok(cast(column, &DataType::Utf8)?.as_string::<i32>().clone())
-}
-
-pub(super) fn cell(rows: &RecordBatch, name: &str, row: usize) -> Value {
-    let found = rows.schema_ref().column_with_name(name);
-    found.map_or(Value::Null, |(position, field)| values::json(field, rows.column(position), row))
-}
-
-/// A value as text; empty if it is null.
-pub(super) fn text(rows: &RecordBatch, name: &str, row: usize) -> String {
-    match cell(rows, name, row) {
-        Value::Null => String::new(),
-        Value::String(text) => text,
-        other => other.to_string(),
-    }
-}
-
-/// The version of the model of a row, with its project.
-pub(super) fn model(log: &ViewDefinition, rows: &RecordBatch, row: usize) -> String {
-    model_title(log, &text(rows, LogLayout::MODEL, row))
-}
-
-/// Adds the project to a logged version of a model.
-pub(super) fn model_title(log: &ViewDefinition, model: &str) -> String {
-    if model.contains('/') { model.to_owned() } else { format!("{}/{model}", log.project) }
 }

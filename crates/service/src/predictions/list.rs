@@ -12,7 +12,6 @@ use arrow::{
     array::{AsArray, RecordBatch, UInt32Array},
     compute::take_record_batch,
 };
-use lineate_intake::values;
 use lineate_node::{
     Error as NodeError, ForeignKey, LogLayout, PredictionLog, ViewRows, WantedRows,
     api::{EntityKeys, Freshness},
@@ -25,7 +24,11 @@ use lineate_types::{Name, TimestampUs, ViewDefinition, Withdrawals, limits};
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
-use super::{RowPosition, logs};
+use super::{
+    RowPosition,
+    cells::{self, cell},
+    logs,
+};
 use crate::{
     App, Error, Result, blocking, erasure, lookup, reads::Action, views::key_rows::commit_positions,
 };
@@ -303,11 +306,7 @@ impl OpenLog {
     /// Reads a batch of one row.
     fn prediction(&self, catalog: &Catalog, position: RowPosition, row: &RecordBatch) -> ListedPrediction {
         let value = |name: &str| cell(row, name, 0);
-        let text = |name: &str| match value(name) {
-            Value::Null => String::new(),
-            Value::String(text) => text,
-            other => other.to_string(),
-        };
+        let text = |name: &str| cells::text(row, name, 0);
         let log = PredictionLog::of(&self.view);
         let service = log.and_then(|log| log.service(catalog, &text(LogLayout::SERVICE)));
         let of_service = service.map(|(_, columns)| columns).unwrap_or_default();
@@ -318,11 +317,10 @@ impl OpenLog {
         let output = outputs.map(|feature| value(feature.name.as_str())).find(|output| !output.is_null());
         let past = log.map(|log| log.lookup_times(is_taken)).unwrap_or_default();
         let mut times = past.into_iter().map(Name::as_str).chain([LogLayout::TIME]);
-        let model = text(LogLayout::MODEL);
         ListedPrediction {
             position,
             id: text(LogLayout::KEY),
-            model: if model.contains('/') { model } else { format!("{}/{model}", self.view.project) },
+            model: cells::model(&self.view, row, 0),
             as_of: times.find_map(|name| text(name).parse::<TimestampUs>().ok()),
             keys: keys.map(|(name, feature)| (name.clone(), value(feature.name.as_str()))).collect(),
             output: output.unwrap_or_default(),
@@ -364,9 +362,4 @@ fn not_searched(catalog: &Catalog, project: &Name, searched: &[ViewDefinition]) 
 
 fn is_output(column: &str) -> bool {
     column == LogLayout::OUTPUT || column.starts_with("output_")
-}
-
-fn cell(rows: &RecordBatch, name: &str, row: usize) -> Value {
-    let found = rows.schema_ref().column_with_name(name);
-    found.map_or(Value::Null, |(position, field)| values::json(field, rows.column(position), row))
 }
