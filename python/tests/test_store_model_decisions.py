@@ -167,7 +167,7 @@ def test_withdrawn_files_meet_each_effect(view: str, times: str) -> None:
 
 
 @pytest.mark.long
-def test_files_undo_the_corrections_that_stayed() -> None:
+def test_a_file_beside_corrections_with_a_delay_is_not_withdrawn() -> None:
     operations = [
         WriteFile("a", [paid(1, 10), paid(2, 20)], -1),
         Pause(),
@@ -175,7 +175,6 @@ def test_files_undo_the_corrections_that_stayed() -> None:
         WriteFile("b", [paid(3, 60)], 0),
         Resume(),
         WithdrawFile(4, "x/b.parquet"),
-        # Each file of this load is dated by itself.
         Pause(),
         WriteFile("a", [paid(1, 10)], "later"),
         WriteFile("c", [paid(2, 22)], "later"),
@@ -183,7 +182,7 @@ def test_files_undo_the_corrections_that_stayed() -> None:
         Compare(0, ["lookups", "exports"]),
     ]
 
-    assert "won against a stated time" in effects(replay(operations, "delayed", {"view": "pay"}), Resume)
+    assert "refused" in effects(replay(operations, "delayed", {"view": "pay"}), WithdrawFile)
 
 
 @pytest.mark.long

@@ -117,7 +117,7 @@ def test_a_correction_that_would_lose_is_named(lake: Lake, name: str, settings: 
         assert view.history("id", "n") == [(1, 10), (2, 20)]
 
 
-def test_a_correction_that_stays_does_not_reach_earlier_labels(lake: Lake) -> None:
+def test_a_correction_with_a_delay_is_not_copied(lake: Lake) -> None:
     lake.put("late", first={1: 10})
     with lake.follow("late", created_time="at + 1d") as view:
         view.wait()
@@ -126,9 +126,13 @@ def test_a_correction_that_stays_does_not_reach_earlier_labels(lake: Lake) -> No
             lake.put("late", a={1: 11, 3: 30}, bad={2: 2000})
         load = lake.last_load(view)
         loaded = datetime.now(timezone.utc)
-        lake.store.withdraw(load, file="bad.csv", yes=True)
-        assert lake.trained(view, [1, 2, 3], before) == [10, None, 30]
-        assert lake.trained(view, [1, 2, 3], loaded) == [11, None, 30]
+        with pytest.raises(lineate.ConflictError, match="corrects or repeats"):
+            lake.store.withdraw(load, file="bad.csv", yes=True)
+        assert lake.trained(view, [1, 2, 3], before) == [10, 2000, 30]
+        assert lake.trained(view, [1, 2, 3], loaded) == [11, 2000, 30]
+        # The file with the correction can go.
+        lake.store.withdraw(load, file="a.csv", yes=True)
+        assert lake.trained(view, [1, 2, 3], loaded) == [10, 2000, None]
 
 
 def test_held_rows_of_other_files_stay_held(lake: Lake) -> None:
@@ -156,17 +160,6 @@ def test_unclear_names_and_mirrors_are_refused(lake: Lake) -> None:
         lake.store.withdraw(lake.last_load(view), file="a.csv", yes=True)
 
 
-def test_a_rewritten_file_can_undo_a_correction_that_stayed(lake: Lake) -> None:
-    lake.put("undone", a={1: 10})
-    with lake.follow("undone", created_time="at + 1d") as view:
-        view.wait()
-        with view.paused():
-            lake.put("undone", a={1: 11}, bad={2: 2000})
-        lake.store.withdraw(lake.last_load(view), file="bad.csv", yes=True)
-        lake.put("undone", a={1: 10, 3: 30})
-        assert view.values("n", [1, 2, 3]) == [10, None, 30]
-
-
 def test_a_repeated_row_that_has_lost_does_not_win_as_a_copy(lake: Lake) -> None:
     lake.put("lost", a={1: 10})
     with lake.follow("lost", created_time="at + 1d") as view:
@@ -175,8 +168,8 @@ def test_a_repeated_row_that_has_lost_does_not_win_as_a_copy(lake: Lake) -> None
         with view.paused():
             lake.put("lost", a={1: 10, 3: 30}, bad={2: 2000})
         assert view.values("n", [1, 2, 3]) == [11, 2000, 30]
-        lake.store.withdraw(lake.last_load(view), file="bad.csv", yes=True)
-        assert view.values("n", [1, 2, 3]) == [11, None, 30]
+        with pytest.raises(lineate.ConflictError, match="corrects or repeats"):
+            lake.store.withdraw(lake.last_load(view), file="bad.csv", yes=True)
 
 
 def test_a_correction_does_not_take_the_time_that_the_bad_file_states(lake: Lake) -> None:
@@ -188,18 +181,5 @@ def test_a_correction_does_not_take_the_time_that_the_bad_file_states(lake: Lake
             rows = "id,at,known_at,n\n1,2024-01-01T00:00:00Z,2024-02-01T00:00:00Z,2000\n"
             (lake.directory / "stated/bad.csv").write_text(rows)
         assert view.values("n", [1]) == [2000]
-        with pytest.raises(lineate.ConflictError, match="states the created time"):
+        with pytest.raises(lineate.ConflictError, match="corrects or repeats"):
             lake.store.withdraw(lake.last_load(view), file="bad.csv", yes=True)
-
-
-def test_a_repeated_row_loses_to_a_later_stated_correction(lake: Lake) -> None:
-    lake.put("overruled", a={1: 10})
-    with lake.follow("overruled", created_time="at + 1d") as view:
-        view.wait()
-        with view.paused():
-            lake.put("overruled", a={1: 11}, bad={2: 2000})
-        lake.store.withdraw(lake.last_load(view), file="bad.csv", yes=True)
-        correction = {"id": 1, "at": "2024-01-01T00:00:00Z", "known_at": datetime.now(timezone.utc), "n": 12}
-        lake.store.push("overruled", [correction])
-        lake.put("overruled", a={1: 11, 3: 30})
-        assert view.values("n", [1, 3]) == [12, 30]

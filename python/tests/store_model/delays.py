@@ -14,7 +14,7 @@ def needs_its_time(view, row, held: list) -> bool:
     if not answers.is_streamed_undated(view, row):
         return False
     same = _versions_of(view, row, answers.history(view))
-    if row.is_of_file and _keeps_delay(view, row, same):
+    if row.is_of_file and any(_repeats(row, one) for one in same):
         return False
     stated = [(one.commit, one.ordinal) for one in same if row.created < one.created <= row.commit]
     is_last = all(place < (row.commit, row.ordinal) for place in stated)
@@ -44,23 +44,6 @@ def holds_corrected_copy(model, source) -> bool:
         if is_early and is_held and first.created == model._created_of_copy(source, row):
             return True
     return False
-
-
-def _keeps_delay(view, row, same: list) -> bool:
-    """Whether a row of a file repeats a version, and need not undo a correction that stayed when a file was withdrawn.
-
-    Such a correction states the commit of its first load. Files can undo it, unless another writer has come since.
-    """
-    earlier = [one for one in same if one.commit < row.commit]
-    loads = {commit for commit, _ in view.history.withdrawals}
-    stayed = [replace(one, created=row.created) for one in earlier if one.created in loads]
-    if any(_repeats(row, one) for one in earlier) and all(_repeats(row, one) for one in stayed):
-        return True
-    if not any(_repeats(row, one) for one in earlier + stayed):
-        return False
-    past = [one for one in earlier if one.created <= row.commit]
-    winner = max(past, key=lambda one: (one.created, one.commit), default=row)
-    return winner.created not in loads and not (winner.is_of_file and winner.is_streamed)
 
 
 def _repeats(row, stored) -> bool:

@@ -92,8 +92,7 @@ def _copy(view: View, kept: list[Row], commit: int) -> Iterator[str]:
     for effect, rows in (("kept rows", view.history.rows), ("kept held rows", view.history.held)):
         copies = []
         for row in (row for row in rows if row in kept):
-            stated = delays.in_delta_table(view, row) if rows is view.history.rows else row
-            created = (stated.created or row.commit) if view.shape.has_created else None
+            created = (row.created or row.commit) if view.shape.has_created else None
             known = created or row.known
             copies.append(replace(row, created=created, known=known, commit=commit, is_streamed=False))
         rows.extend(copies)
@@ -120,11 +119,8 @@ def _has_tie(model: Model, write: Write, kept: list[Row]) -> bool:
     def ties(row: Row, other: Row) -> bool:
         if (row.card, row.time) != (other.card, other.time) or other.withdrawn < inf or other in kept:
             return False
-        if other.commit == row.commit:
-            # A time that the bad file states can have dated a correction in another file.
-            return shape.has_delay and other.created != other.delayed
-        if other.commit < row.commit:
-            return shape.has_delay and row in held
+        if other.commit <= row.commit:
+            return shape.has_delay and other.commit < row.commit
         return shape.has_delay or row.known == other.known or row in held or other in held
 
     return any(ties(row, other) for row, other in product(kept, experiments.rows_of(model, write.view)))

@@ -55,8 +55,6 @@ pub(super) struct Remainder {
 struct RowReader<'a> {
     load: &'a RecordedLoad,
     stored: ViewRows,
-    /// Whether its corrections count from their commit, although the view has a delay.
-    is_dated: bool,
     schema: &'a ViewSchema,
     /// The created time for rows without one. `None` if that would change their rank.
     known: Option<TimestampUs>,
@@ -109,10 +107,11 @@ impl Remainder {
         let known =
             (order == RowOrder::Events).then(|| replica.commands.clock_corrections().time_of(committed));
         let schema = ViewSchema::of(&view);
-        let reader = RowReader { load: &load, stored, is_dated, schema: &schema, known, cancellation };
-        if is_dated && reader.stored.has_times_of_other_rows(&|ordinal| reader.file_of(ordinal).is_some())? {
+        let reader = RowReader { load: &load, stored, schema: &schema, known, cancellation };
+        // The copy of a correction would have to state its time, and would then rank differently against later files.
+        if is_dated && reader.stored.has_late_change_among(&|ordinal| reader.file_of(ordinal).is_some())? {
             return Err(refusal(
-                "the file states the created time of a row that another file corrects without one; withdraw or replace the whole load",
+                "another file of the load corrects or repeats an earlier row without a created time; withdraw or replace the whole load",
             ));
         }
 
@@ -243,12 +242,7 @@ impl RowReader<'_> {
             }
             self.cancellation.check()
         };
-        if self.is_dated {
-            // With these times, a correction that has lost also loses with a new commit time.
-            self.stored.read_for_table(&self.stored, 0..limits::BUCKETS, &self.columns(), None, &mut take)?;
-        } else {
-            self.stored.read(0..limits::BUCKETS, &self.columns(), None, &mut take)?;
-        }
+        self.stored.read(0..limits::BUCKETS, &self.columns(), None, &mut take)?;
         Ok(batches)
     }
 

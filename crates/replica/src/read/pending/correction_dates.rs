@@ -168,55 +168,18 @@ impl CorrectionDates {
                 positions.entry(event(row)).or_default().push(row.row);
             }
             let mut repeated: HashSet<usize> = HashSet::new();
-            // A correction that stayed when another file was withdrawn states the time of their load. Files can still undo it.
-            let clock = replica.commands.clock_corrections();
-            let withdrawn = replica.meta().withdrawn(self.view.history);
-            let of_loads: BTreeSet<TimestampUs> =
-                withdrawn.spans().iter().map(|span| clock.time_of(span.first)).collect();
-            let mut undoing: HashSet<usize> = HashSet::new();
-            let mut restoring: HashSet<usize> = HashSet::new();
-            // For each row, the created and commit time of the version that counts now.
-            let mut winners: HashMap<usize, (Option<TimestampUs>, TimestampUs)> = HashMap::new();
-            Self::search(
-                replica,
-                &self.view,
-                &self.schema,
-                &keys,
-                &overdue,
-                |name, rank, batch, position| {
-                    let has_stayed = rank.created_time.is_some_and(|created| of_loads.contains(&created));
-                    for &row in positions.get(&Some(name)).into_iter().flatten() {
-                        // Stored rows begin with the canonical columns.
-                        let mut columns = rows.columns().iter().zip(batch.columns()).enumerate();
-                        let is_equal = columns.all(|(column, (new, old))| {
-                            (has_stayed && Some(column) == self.schema.created_time())
-                                || new.slice(row, 1).to_data() == old.slice(position, 1).to_data()
-                        });
-                        match (has_stayed, is_equal) {
-                            (false, true) => _ = repeated.insert(row),
-                            (true, true) => _ = restoring.insert(row),
-                            (true, false) => _ = undoing.insert(row),
-                            (false, false) => {}
-                        }
-                        let times = (rank.created_time, rank.commit_time);
-                        if rank.created_time <= Some(now) && winners.get(&row) < Some(&times) {
-                            winners.insert(row, times);
-                        }
+            Self::search(replica, &self.view, &self.schema, &keys, &overdue, |name, _, batch, position| {
+                for &row in positions.get(&Some(name)).into_iter().flatten() {
+                    // Stored rows begin with the canonical columns.
+                    let mut columns = rows.columns().iter().zip(batch.columns());
+                    if columns
+                        .all(|(new, old)| new.slice(row, 1).to_data() == old.slice(position, 1).to_data())
+                    {
+                        repeated.insert(row);
                     }
-                },
-            )?;
-            undoing.extend(restoring.difference(&repeated));
-            repeated.extend(restoring);
-            // A repeated row still loses to what another writer has corrected since.
-            let meta = replica.meta();
-            undoing.retain(|row| {
-                winners.get(row).is_none_or(|(created, committed)| {
-                    let load = meta.load_committed_at(self.view.history, *committed);
-                    created.is_some_and(|time| of_loads.contains(&time))
-                        || load.is_some_and(|(_, load)| load.is_of_source.is_some())
-                })
-            });
-            overdue.retain(|row| undoing.contains(&row.row) || !repeated.contains(&row.row));
+                }
+            })?;
+            overdue.retain(|row| !repeated.contains(&row.row));
         }
         for row in &mut overdue {
             row.created = now;

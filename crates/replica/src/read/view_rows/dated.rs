@@ -1,6 +1,6 @@
 //! Lets rows that leave their history state the time from which they count. Elsewhere, nothing tells that they were pushed.
 
-use std::{collections::BTreeSet, ops::Range, sync::Arc};
+use std::{ops::Range, sync::Arc};
 
 use arrow::{
     array::{ArrayRef, AsArray, RecordBatch, TimestampMicrosecondArray},
@@ -61,44 +61,29 @@ impl DatedColumns {
 }
 
 impl ViewRows {
-    /// Leaves out the rows up to a commit time. They still tell [`Self::read_for_table`] which later ones are corrections. Internal.
+    /// Leaves out the rows up to a commit time. They still tell [`Self::has_late_change_among`] which later ones are corrections. Internal.
     #[doc(hidden)]
     #[must_use]
     pub fn committed_after(self, after: TimestampUs) -> Self {
         Self { after, ..self }
     }
 
-    /// For the rows of one commit, says whether a late change among those with some ordinals may get its time from one of the others,
-    /// which outranks it. Blocks. Internal.
+    /// For the rows of one commit, says whether one of those with some ordinals is a late change. Blocks. Internal.
     ///
     /// # Errors
     /// A segment is damaged.
     #[doc(hidden)]
-    pub fn has_times_of_other_rows(&self, is_chosen: &dyn Fn(u64) -> bool) -> Result<bool> {
-        let schema = ViewSchema::of(&self.view);
-        let mut found = false;
+    pub fn has_late_change_among(&self, is_chosen: &dyn Fn(u64) -> bool) -> Result<bool> {
         for step in self.steps(0..limits::BUCKETS, None) {
             let late = self.late_changes_in(&step)?;
-            let lowered: BTreeSet<(TimestampUs, Option<TimestampUs>)> = late
+            if late
                 .ranks()
-                .filter(|rank| rank.commit_time > self.after && is_chosen(rank.ordinal.unsigned_abs()))
-                .filter(|rank| {
-                    late.time_of_copy(rank) < Some(self.visibility.corrections.time_of(rank.commit_time))
-                })
-                .map(|rank| (rank.event_time, late.time_of_copy(rank)))
-                .collect();
-            if lowered.is_empty() {
-                continue;
+                .any(|rank| rank.commit_time > self.after && is_chosen(rank.ordinal.unsigned_abs()))
+            {
+                return Ok(true);
             }
-            self.read_stored(step, &schema.stored(true), None, |batch| {
-                found |= ranks_of(batch, &schema).iter().any(|rank| {
-                    !is_chosen(rank.ordinal.unsigned_abs())
-                        && lowered.contains(&(rank.event_time, rank.created_time))
-                });
-                Ok(())
-            })?;
         }
-        Ok(found)
+        Ok(false)
     }
 
     /// Like [`Self::read`], but late changes have the created time from which they count. Internal.
