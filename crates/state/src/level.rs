@@ -51,8 +51,10 @@ impl Level {
     pub const FEEDS: Self = Self(15);
     /// Erasures that wait for a sweep, hashes of the rows that a removal leaves, and lineage that is bounded by event times.
     pub const AGEING: Self = Self(16);
+    /// The level with shared views, the roles `backup` and `metrics`, windows for each value of a column, and further pools.
+    pub const SHARES: Self = Self(17);
     /// The greatest level that this release supports.
-    pub const SUPPORTED: Self = Self::AGEING;
+    pub const SUPPORTED: Self = Self::SHARES;
 }
 
 impl fmt::Display for Level {
