@@ -7,8 +7,12 @@ use arrow::{
     buffer::BooleanBuffer,
 };
 use lineate_bulk::{RangeWriter, Screen, Screened, TakeRows};
-use lineate_intake::{Intake, Notice, NoticeKind, Read, read_ahead};
-use lineate_replica::{Cancellation, ErasedEntities, Replica, read::CorrectionDates, rules::Breaches};
+use lineate_intake::{Intake, Notice, NoticeKind, Read, read_ahead_with_state};
+use lineate_replica::{
+    Cancellation, ErasedEntities, Replica,
+    read::{CorrectionDates, EarlierBatches},
+    rules::Breaches,
+};
 use lineate_segment::{logical_hash::TableHasher, schema::ViewSchema, versions::id_fields};
 use lineate_state::command::SourceDraft;
 use lineate_types::{EventIdentity, Hash, ViewDefinition};
@@ -80,7 +84,7 @@ impl Files<'_> {
         let (mut notices, mut read_as) = (Vec::new(), Vec::with_capacity(files.len()));
         let (mut bytes_before, mut rows_before, mut of_file) = (0, 0, Counted::default());
         let (mut slicer, mut stopped) = (writer.slicer(), BooleanBufferBuilder::new(0));
-        let prepare = |mut batch: RecordBatch| -> Result<_> {
+        let prepare = |earlier: &mut EarlierBatches, mut batch: RecordBatch| -> Result<_> {
             let read = batch.num_rows() as u64;
             if let Some((dates, replica)) = dates {
                 batch = dates.without_shown_times(replica, dates.view(), &batch)?.unwrap_or(batch);
@@ -88,7 +92,7 @@ impl Files<'_> {
             let Screened { kept, held, breaches } = screen.next(batch, &mut stopped)?;
             let (mut rows, erased) = erased.leave_out(kept, schema)?;
             if let Some((dates, replica)) = dates {
-                rows = dates.dated(replica, &rows, replica.commands.now())?.unwrap_or(rows);
+                rows = dates.dated_after(earlier, replica, &rows, replica.commands.now())?.unwrap_or(rows);
             }
             hasher.update(&rows)?;
             let counted =
@@ -99,7 +103,7 @@ impl Files<'_> {
             true => intake.clone().known_at(file.known).allowing_schema_changes().open(&file.open()?),
             false => intake.open(&file.open()?),
         });
-        read_ahead(opened, prepare, |read| {
+        read_ahead_with_state(opened, prepare, |read| {
             cancellation.check()?;
             let Source { path, upload, .. } =
                 files.get(source_rows.len()).expect("invariant: a file ends once");

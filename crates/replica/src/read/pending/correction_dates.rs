@@ -1,6 +1,7 @@
 //! Gives the current time to the pushed or sourced corrections that would lose with the created time of their view's delay, or whose
 //! first version is held (`docs/design/definitions.md#created-times-that-follow-from-event-times`).
 
+mod earlier_batches;
 mod shown_times;
 
 use std::{
@@ -25,12 +26,13 @@ use lineate_segment::{
 use lineate_state::{catalog::watches::holds_rows_of, meta::Meta};
 use lineate_types::{EntityKey, EventIdentity, Feature, Name, Revision, TimestampUs, ViewDefinition, ViewId};
 
+pub use self::earlier_batches::EarlierBatches;
 use super::{
     stored_versions::{event_ids, for_each_version, schema_of_ids},
     value_files::event_name,
 };
 use crate::{
-    Result,
+    Error, Result,
     read::{ViewRows, WantedRows, late_change_rule::readers_in_use},
     replica::Replica,
     stated_times::is_beyond,
@@ -122,11 +124,28 @@ impl CorrectionDates {
         rows: &RecordBatch,
         now: TimestampUs,
     ) -> Result<Option<RecordBatch>> {
+        if !self.has_overdue(rows, now) {
+            return Ok(None);
+        }
+        self.dated_after(&mut EarlierBatches::default(), replica, rows, now)
+    }
+
+    /// Like [`Self::dated`], for the next batch of a file.
+    ///
+    /// # Errors
+    /// A segment is missing or damaged, or a row of an earlier batch got the current time and should have lost to one of this batch.
+    pub fn dated_after(
+        &self,
+        earlier: &mut EarlierBatches,
+        replica: &Replica,
+        rows: &RecordBatch,
+        now: TimestampUs,
+    ) -> Result<Option<RecordBatch>> {
         let mut overdue = self.overdue(rows, now);
         self.list_unknown_segments(replica, &overdue)?;
         let (contested, _) = self.contested_times(replica, &overdue);
         let may_be_held = !self.held_views(replica, &overdue).is_empty();
-        if overdue.is_empty() || (contested.is_empty() && !may_be_held && !self.has_stated(rows, now)) {
+        if contested.is_empty() && !may_be_held && earlier.stated.is_empty() && !self.has_stated(rows, now) {
             return Ok(None);
         }
 
@@ -139,6 +158,16 @@ impl CorrectionDates {
             self.past_rows(rows, now).filter(|row| is_beyond(self.delay, row.event_time, row.created));
         let last_stated: HashMap<Vec<u8>, usize> =
             stated.filter_map(|row| Some((event(&row)?, row.row))).collect();
+        for event in last_stated.keys() {
+            if earlier.dated.may_have(event) {
+                return Err(Error::Invalid(
+                    "the file corrects an event without a created time, and states one in a much later row; \
+                     give each correction a created time, or keep one row for each event"
+                        .to_owned(),
+                ));
+            }
+            earlier.stated.insert(event);
+        }
 
         // A row before that one is meant to lose, as in a history that is pushed again.
         let held = self.held_events(replica, &keys, &overdue)?;
@@ -146,7 +175,11 @@ impl CorrectionDates {
             let Some(event) = event(row) else { return false };
             match last_stated.get(&event) {
                 Some(last) => *last < row.row,
-                None => contested.contains(&row.event_time) || held.contains(&event),
+                None => {
+                    contested.contains(&row.event_time)
+                        || held.contains(&event)
+                        || earlier.stated.may_have(&event)
+                }
             }
         });
 
@@ -155,7 +188,7 @@ impl CorrectionDates {
         overdue.retain(|row| {
             let Some(event) = event(row) else { return false };
             match stored.get(&event) {
-                Some(last_created) => *last_created > row.created || last_stated.contains_key(&event),
+                Some(last_created) => *last_created > row.created || earlier.stated.may_have(&event),
                 None => held.contains(&event),
             }
         });
@@ -183,6 +216,9 @@ impl CorrectionDates {
         }
         for row in &mut overdue {
             row.created = now;
+            if let Some(event) = event(row) {
+                earlier.dated.insert(&event);
+            }
         }
         self.with_created_times(rows, &overdue)
     }

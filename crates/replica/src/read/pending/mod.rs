@@ -16,7 +16,7 @@ use lineate_segment::segment::{Segment, SegmentInfo};
 use lineate_types::TimestampUs;
 
 pub use changed_values::{ChangedValues, changed_values};
-pub use correction_dates::CorrectionDates;
+pub use correction_dates::{CorrectionDates, EarlierBatches};
 pub use distant_repeats::distant_repeats;
 pub use outranked_rows::outranked_rows;
 pub use stored_versions::ranks_of;
