@@ -121,6 +121,7 @@ def _part(view: Any, feature: str, found: Any, types: Mapping[str, str]) -> tupl
         found.value,
         over=[window],
         offset=[offset],
+        by=found.by or None,
         where=found.filter or None,
         for_each={column: [_value(text, types[column])] for column, text in sorted(found.bucket.items())},
         description=view.annotations.columns.get(feature),

@@ -247,6 +247,9 @@ class Aggregate:
     offset of zero gives the plain name."""
     step: Duration | None = None
     """Makes windows of whole days or hours of UTC, such as `"1d"` for daily totals. Without it, they slide."""
+    by: str | None = None
+    """For `Count`, `Sum`, `Avg`, `Min` and `Max`: a column or an expression that groups the events. The result is a map
+    with an entry for each of its values."""
     where: str | None = None
     """A condition in SQL that events must meet."""
     for_each: Mapping[str, Sequence[str | int | bool]] = field(default_factory=dict)
@@ -260,7 +263,7 @@ class Aggregate:
             raise WrongTypeError('`for_each` is a dictionary of lists, such as {"channel": ["web", "shop"]}')
         check_single(self, value="one column or expression, as text", where="one condition; join several with AND")
         check_single(self, k="one `int`", at="one `float`", half_life="one duration", description="text")
-        check_single(self, step="one duration", nulls='"keep" or "skip"')
+        check_single(self, step="one duration", nulls='"keep" or "skip"', by="one column or expression, as text")
         check_windows(self)
 
     def document(self, name: str) -> dict[str, Any]:
@@ -268,6 +271,7 @@ class Aggregate:
         fields = {
             "name": name,
             self._FUNCTION: self.value,
+            "by": self.by,
             **{parameter: getattr(self, parameter, None) for parameter in ("at", "k")},
             "unique": getattr(self, "unique", None) or None,
             "nulls": getattr(self, "nulls", None),

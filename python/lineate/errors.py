@@ -250,6 +250,7 @@ _ADVICE_IN_YAML = re.compile(
     r"|rename one of (?:them|the views) with `as`$"
 )
 _TEXT_FIELDS = {
+    "by",
     "created_time",
     "group",
     "half_life",

@@ -42,6 +42,7 @@ def test_new_aggregates_are_read_back_as_they_were_applied(shared):
         "likes": lineate.TopK("item", k=3, over=["90d"]),
         "usual": lineate.Mode("item", over=["90d"], offset=["1d"]),
         "mix": lineate.Histogram("item", k=64, over=["365d"]),
+        "bought": lineate.Count(by="item", over=["7d"]),
         "spent": lineate.Sum("amount", over=["7d", "all"]),
         "recent": lineate.LastK("item", k=5, unique=True, over=["30d"]),
         "heat": lineate.Sum("amount", half_life="14d", over=["896d"]),

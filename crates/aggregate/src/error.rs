@@ -1,6 +1,6 @@
 //! The errors of this crate.
 
-use lineate_types::{ErrorKind, HasKind};
+use lineate_types::{ErrorKind, HasKind, limits};
 
 /// Why aggregates cannot be computed.
 #[derive(Debug, thiserror::Error)]
@@ -17,6 +17,15 @@ pub enum Error {
     /// A column cannot be built.
     #[error("internal: {0}")]
     Arrow(#[from] arrow::error::ArrowError),
+    /// A window of this aggregate with `by` has too many different values.
+    #[error(
+        "`{0}` has more than {most} groups for one key; shorten the window, add a `where`, or group by a column with fewer values",
+        most = limits::AGGREGATE_GROUPS
+    )]
+    TooManyGroups(String),
+    /// The maps of one sweep take too much memory. Fewer labels may fit.
+    #[error("the maps of aggregates with `by` take too much memory; ask for fewer rows at a time")]
+    MapsTooLarge,
 }
 
 /// The result type of this crate.
@@ -26,7 +35,8 @@ impl HasKind for Error {
     fn kind(&self) -> ErrorKind {
         match self {
             Self::Mismatch(_) | Self::Arrow(_) => ErrorKind::Internal,
-            Self::ListsTooLarge => ErrorKind::Invalid,
+            Self::ListsTooLarge | Self::TooManyGroups(_) => ErrorKind::Invalid,
+            Self::MapsTooLarge => ErrorKind::ResourceExhausted,
         }
     }
 }

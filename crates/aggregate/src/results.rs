@@ -1,7 +1,7 @@
 //! The results of aggregates: single values, and the columns that they are collected in.
 
 use arrow::{
-    array::{Array, ArrayData, ArrayRef, Int64Array, NullBufferBuilder, make_array},
+    array::{Array, ArrayData, ArrayRef, NullBufferBuilder, make_array},
     buffer::{BooleanBuffer, Buffer, MutableBuffer},
     datatypes::DataType as ArrowType,
 };
@@ -12,6 +12,8 @@ use crate::{
     Error, Result,
     category::{Category, TextBuffer},
 };
+
+const MAPPED: &str = "invariant: `new` gives a column of maps a column for their values";
 
 /// The result of an aggregate, unless it is a list.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -36,8 +38,8 @@ pub(crate) struct ResultColumn {
     width: usize,
     /// The single values, the values of all lists, or the keys of all maps.
     values: MutableBuffer,
-    /// The counts of all maps.
-    counts: Vec<i64>,
+    /// The values of all maps. `None` for other types.
+    mapped: Option<Box<Self>>,
     /// Where each list or map starts among the values, and finally the end.
     list_starts: Vec<usize>,
     /// Where the bytes of each value start, and finally the end. Empty for scalars.
@@ -50,6 +52,10 @@ pub(crate) struct ResultColumn {
 impl ResultColumn {
     /// An empty column for results of a type, with room for some rows.
     pub(crate) fn new(data_type: &DataType, rows: usize) -> Self {
+        let mapped = match data_type {
+            DataType::Map(values) => Some(Box::new(Self::new(values, rows))),
+            _ => None,
+        };
         let data_type = arrow_type(data_type);
         let width = data_type.primitive_width().unwrap_or(0);
         let starts = || if width == 0 { vec![0] } else { Vec::new() };
@@ -57,7 +63,7 @@ impl ResultColumn {
             data_type,
             width,
             values: MutableBuffer::with_capacity(rows * width),
-            counts: Vec::new(),
+            mapped,
             list_starts: starts(),
             value_starts: starts(),
             nulls: NullBufferBuilder::new(rows),
@@ -101,8 +107,7 @@ impl ResultColumn {
         match &self.data_type {
             ArrowType::Map(..) => {
                 for (value, count) in counted {
-                    self.push_item(Category::Text(value.text(&mut TextBuffer::default())), false);
-                    self.counts.push(count as i64);
+                    self.push_entry(value.text(&mut TextBuffer::default()), Scalar::Integer(count as i64));
                 }
             }
             ArrowType::List(element) => {
@@ -115,10 +120,24 @@ impl ResultColumn {
         self.nulls.append(self.value_starts.len() > before);
     }
 
+    /// Adds an entry to the next map of a column of maps.
+    #[inline]
+    pub(crate) fn push_entry(&mut self, key: &[u8], value: Scalar) {
+        self.push_item(Category::Text(key), false);
+        self.mapped.as_mut().expect(MAPPED).push(value);
+    }
+
+    /// Appends a map of the entries since the last one. Without any, it is null.
+    pub(crate) fn end_map(&mut self) {
+        let end = self.value_starts.len() - 1;
+        self.nulls.append(self.list_starts.last() != Some(&end));
+        self.list_starts.push(end);
+    }
+
     /// # Errors
     /// The lists are too large, or the results do not have the type of the column.
     pub(crate) fn finish(self) -> Result<ArrayRef> {
-        let Self { data_type, values, counts, list_starts, value_starts, mut nulls, mut item_nulls, .. } =
+        let Self { data_type, values, mapped, list_starts, value_starts, mut nulls, mut item_nulls, .. } =
             self;
         let item_nulls = item_nulls.finish();
         let column = ArrayData::builder(data_type.clone()).len(nulls.len()).nulls(nulls.finish());
@@ -132,8 +151,8 @@ impl ResultColumn {
                 column.add_buffer(offsets(&list_starts)?).add_child_data(items(element.data_type(), values)?)
             }
             ArrowType::Map(entries, _) => {
-                let entries = ArrayData::builder(entries.data_type().clone()).len(counts.len());
-                let both = vec![items(&ArrowType::Utf8, values)?, Int64Array::from(counts).into_data()];
+                let entries = ArrayData::builder(entries.data_type().clone()).len(value_starts.len() - 1);
+                let both = vec![items(&ArrowType::Utf8, values)?, mapped.expect(MAPPED).finish()?.to_data()];
                 column.add_buffer(offsets(&list_starts)?).add_child_data(entries.child_data(both).build()?)
             }
             single => column.buffers(buffers(single, values, &value_starts)?),

@@ -1,5 +1,7 @@
 //! The aggregates of a view, grouped so that those with the same events and values share their work.
 
+use std::sync::Arc;
+
 use arrow::{array::ArrayRef, row::Rows};
 use lineate_segment::versions::sort_keys;
 use lineate_types::{
@@ -29,6 +31,16 @@ pub(crate) struct Treatment {
     /// For lists that keep nulls, the position of an input with the same filters and no value. That one says which events are skipped,
     /// and may have no aggregates of its own.
     pub(crate) events_input: Option<usize>,
+    pub(crate) grouping: Option<Grouping>,
+}
+
+/// How aggregates with `by` find the group of an event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Grouping {
+    /// The position of an input with the same filters and the values of `by`. It may have no aggregates of its own.
+    pub(crate) input: usize,
+    /// Whether the aggregates are `count: "*"`, which only counts the values of that input.
+    pub(crate) counts_events: bool,
 }
 
 /// The last inputs, by which `last_k` orders the events of one time. Without any, it orders them by rank.
@@ -57,6 +69,10 @@ pub(crate) struct Output {
     pub(crate) window: Window,
     /// The type of the result.
     pub(crate) data_type: DataType,
+    /// The type that the function returns. With `by`, the result is a map of it.
+    pub(crate) function_type: DataType,
+    /// The aggregate in one line, for errors.
+    pub(crate) summary: Arc<str>,
 }
 
 impl Windows {
@@ -70,10 +86,9 @@ impl Windows {
         lengths.dedup();
         let (mut treated, mut outputs) = (Vec::new(), Vec::with_capacity(aggregates.len()));
         for aggregate in aggregates {
-            let Aggregate { function, value, filter, bucket, .. } = aggregate.clone();
+            let Aggregate { function, value, filter, bucket, by, .. } = aggregate.clone();
             let input = Input { value, filter, bucket };
-            let data_type = function.result_type(input.data_type());
-            let data_type = data_type.ok_or_else(|| {
+            let function_type = function.result_type(input.data_type()).ok_or_else(|| {
                 Error::Mismatch(format!("`{aggregate}` has values of type {}", input.data_type()))
             })?;
             let window = Window::of(aggregate);
@@ -82,14 +97,29 @@ impl Windows {
                     "`{aggregate}` has a window that its function does not take"
                 )));
             }
-            let mut treatment =
-                Treatment { decay: Decay::of(function), is_lifetime: window.is_lifetime, events_input: None };
+            let mut treatment = Treatment {
+                decay: Decay::of(function),
+                is_lifetime: window.is_lifetime,
+                events_input: None,
+                grouping: None,
+            };
             if aggregate.keeps_nulls.is_some() && matches!(function, AggregateFunction::LastK { .. }) {
                 let events = Input { value: None, ..input.clone() };
                 treatment.events_input = Some(position_in(&mut treated, (events, treatment)));
             }
+            let mut data_type = function_type.clone();
+            if let Some(by) = by {
+                let has_keys = AggregateFunction::Mode.result_type(&by.data_type).is_some();
+                if !has_keys || !function.takes_groups() || window.is_lifetime {
+                    return Err(Error::Mismatch(format!("`{aggregate}` cannot have these groups")));
+                }
+                let keys = position_in(&mut treated, (Input { value: Some(by), ..input.clone() }, treatment));
+                treatment.grouping = Some(Grouping { input: keys, counts_events: input.value.is_none() });
+                data_type = DataType::Map(Box::new(data_type));
+            }
             let input = position_in(&mut treated, (input, treatment));
-            outputs.push(Output { function, input, window, data_type });
+            let summary = Arc::from(aggregate.to_string());
+            outputs.push(Output { function, input, window, data_type, function_type, summary });
         }
         let (inputs, treatments) = treated.into_iter().unzip();
         let horizon = aggregates.iter().map(Aggregate::horizon).max().unwrap_or(DurationUs(0));
@@ -116,7 +146,7 @@ impl Windows {
     }
 
     /// The inputs, in the order of their first aggregates. Any that break ties follow. One can occur again for aggregates that decay,
-    /// that keep nulls, or whose windows have no start.
+    /// that keep nulls, that have `by`, or whose windows have no start.
     pub fn inputs(&self) -> &[Input] {
         &self.inputs
     }
@@ -151,6 +181,14 @@ impl Windows {
 
     pub(crate) fn treatment(&self, input: usize) -> Treatment {
         *self.treatments.get(input).expect("invariant: callers pass the position of an aggregated input")
+    }
+
+    /// The groupings by the values of an input.
+    pub(crate) fn groupings_by(&self, input: usize) -> impl Iterator<Item = Grouping> {
+        self.treatments
+            .iter()
+            .filter_map(|treatment| treatment.grouping)
+            .filter(move |grouping| grouping.input == input)
     }
 
     /// The aggregates of an input with their positions, in the order of their windows.

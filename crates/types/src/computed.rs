@@ -80,6 +80,9 @@ pub struct Aggregate {
     /// `Some(true)` if an event without a value has a null in the list of `last_k`, and otherwise `None`. Since level 14.
     #[n(8)]
     pub keeps_nulls: Option<bool>,
+    /// If set, the result is a map from each of its values to the function of the events with that value. Since level 17.
+    #[n(9)]
+    pub by: Option<EventExpression>,
 }
 
 /// A function of the values in a window.
@@ -227,6 +230,12 @@ impl Aggregate {
         self.over_all == Some(true)
     }
 
+    /// Its value, its filter and what it groups by, as far as it has them. Internal.
+    #[doc(hidden)]
+    pub fn expressions(&self) -> impl Iterator<Item = &EventExpression> {
+        self.value.iter().chain(&self.filter).chain(&self.by)
+    }
+
     /// The first time after its window, for a label or lookup at a time. Internal.
     #[doc(hidden)]
     pub fn end(&self, at: TimestampUs) -> TimestampUs {
@@ -322,6 +331,12 @@ impl AggregateFunction {
             || self.is_last_k()
     }
 
+    /// Whether it can have `by`. Internal.
+    #[doc(hidden)]
+    pub const fn takes_groups(self) -> bool {
+        matches!(self, Self::Count | Self::Sum | Self::Avg | Self::Min | Self::Max)
+    }
+
     /// Returns the type of the result for values of a type. `None` if the function does not take them.
     pub fn result_type(self, values: &DataType) -> Option<DataType> {
         use DataType::{
@@ -378,9 +393,13 @@ impl fmt::Display for Aggregate {
             AggregateFunction::LastK { k } if self.keeps_nulls.is_some() => write!(f, ", {k}, with nulls")?,
             other => other.k().map_or(Ok(()), |k| write!(f, ", {k}"))?,
         }
+        f.write_str(")")?;
+        if let Some(by) = &self.by {
+            write!(f, " by {}", by.text)?;
+        }
         match self.is_lifetime() {
-            true => f.write_str(") over all")?,
-            false => write!(f, ") over {}", self.window)?,
+            true => f.write_str(" over all")?,
+            false => write!(f, " over {}", self.window)?,
         }
         if let Some(offset) = self.offset {
             write!(f, " before {offset}")?;

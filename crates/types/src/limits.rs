@@ -17,6 +17,8 @@ pub const FEATURES_PER_VIEW: usize = 4_096;
 pub const EVENT_COPIES: usize = 4;
 /// Buckets of one aggregate (`for_each`).
 pub const AGGREGATE_BUCKETS: usize = 64;
+/// Groups in one window of an aggregate with `by`.
+pub const AGGREGATE_GROUPS: usize = 10_000;
 /// Values of one `last_k`, `top_k` or `histogram`.
 pub const LAST_VALUES: u32 = 256;
 /// Features of one service.

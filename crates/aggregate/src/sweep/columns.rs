@@ -1,5 +1,7 @@
 //! The values of the events of many keys, in the forms that their functions need.
 
+use std::ops::Range;
+
 use arrow::{
     array::{Array, ArrayRef},
     buffer::{NullBuffer, ScalarBuffer},
@@ -13,7 +15,7 @@ use lineate_types::{
 use super::versions::TieOrder;
 use crate::{
     Error, Result, Windows,
-    category::{Category, counted_values},
+    category::{Category, TextBuffer, counted_values},
     percentile::bin_of,
     value_bytes::ValueBytes,
     words::{WordType, words_of},
@@ -37,8 +39,10 @@ pub(super) struct InputColumn {
     pub(super) words: Option<(WordType, ScalarBuffer<i64>)>,
     /// For `last_k`, and for the dictionary.
     pub(super) bytes: Option<ValueBytes>,
-    /// For `distinct`, `unique`, `top_k`, `mode` and `histogram`.
+    /// For `distinct`, `unique`, `top_k`, `mode`, `histogram` and `by`.
     pub(super) dictionary: Option<Dictionary>,
+    /// Only present if other inputs are grouped by this one.
+    pub(super) keys: Option<GroupKeys>,
     /// For percentiles: the position of the bin of each row, and the bins in ascending order.
     pub(super) bins: Option<(Vec<u32>, Vec<i64>)>,
 }
@@ -50,6 +54,14 @@ pub(super) struct Dictionary {
     pub(super) numbers: Vec<u32>,
     /// For each number, a row with its value.
     pub(super) rows: Vec<u32>,
+}
+
+/// The values of a dictionary as keys of maps. Each is formatted once, however many maps have it.
+#[derive(Debug)]
+pub(super) struct GroupKeys {
+    bytes: Vec<u8>,
+    /// The bytes of each number.
+    ranges: Vec<Range<usize>>,
 }
 
 impl EventColumns {
@@ -69,8 +81,11 @@ impl EventColumns {
         let ids = ids.map(EventIds::of).transpose().map_err(|cause| Error::Mismatch(cause.to_string()))?;
         let inputs =
             windows.aggregated_inputs().iter().zip(inputs).enumerate().map(|(position, (input, column))| {
-                let events = windows.treatment(position).events(column, inputs);
-                InputColumn::of(windows, position, input.data_type(), column, events)
+                let treatment = windows.treatment(position);
+                let without_group =
+                    treatment.grouping.and_then(|grouping| inputs.get(grouping.input)?.nulls());
+                let skipped = NullBuffer::union(treatment.events(column, inputs).nulls(), without_group);
+                InputColumn::of(windows, position, input.data_type(), column, skipped)
             });
         Ok(Self { inputs: inputs.collect::<Result<_>>()?, ids, tie_breakers })
     }
@@ -82,7 +97,7 @@ impl InputColumn {
         input: usize,
         data_type: &DataType,
         column: &dyn Array,
-        events: &dyn Array,
+        skipped: Option<NullBuffer>,
     ) -> Result<Self> {
         let functions =
             || windows.outputs().iter().filter(|output| output.input == input).map(|output| output.function);
@@ -91,7 +106,8 @@ impl InputColumn {
         });
         let word_type = WordType::of(data_type);
         let words = word_type.filter(|_| has_words).zip(has_words.then(|| words_of(column)).transpose()?);
-        let is_counted = functions().any(|function| counted_values(function).is_some());
+        let has_keys = windows.groupings_by(input).next().is_some();
+        let is_counted = has_keys || functions().any(|function| counted_values(function).is_some());
         let has_numbers =
             is_counted || functions().any(|function| matches!(function, Distinct | LastUnique { .. }));
         let has_bytes = has_numbers || functions().any(AggregateFunction::is_last_k);
@@ -103,11 +119,14 @@ impl InputColumn {
                 false => dictionary,
             }
         });
+        let keys = dictionary.as_ref().zip(bytes.as_ref()).filter(|_| has_keys).map(|(dictionary, bytes)| {
+            GroupKeys::of(dictionary.rows.iter().map(|row| Category::of(data_type, bytes.get(*row as usize))))
+        });
         let has_bins = functions().any(|function| matches!(function, Percentile { .. }));
         let bins = words.as_ref().filter(|_| has_bins).map(|(word_type, words)| bins(*word_type, words));
-        let nulls = events.nulls().filter(|nulls| nulls.null_count() > 0).cloned();
+        let nulls = skipped.filter(|nulls| nulls.null_count() > 0);
         let kept_nulls = windows.treatment(input).events_input.and(column.nulls()).cloned();
-        Ok(Self { nulls, kept_nulls, words, bytes, dictionary, bins })
+        Ok(Self { nulls, kept_nulls, words, bytes, dictionary, keys, bins })
     }
 
     /// Whether the row of an event that is not skipped has a value.
@@ -150,6 +169,23 @@ impl Dictionary {
     #[inline]
     pub(super) fn row(&self, number: u32) -> u32 {
         *self.rows.get(number as usize).expect(NUMBERED)
+    }
+}
+
+impl GroupKeys {
+    fn of<'v>(values: impl ExactSizeIterator<Item = Category<'v>>) -> Self {
+        let mut keys = Self { bytes: Vec::new(), ranges: Vec::with_capacity(values.len()) };
+        for value in values {
+            let start = keys.bytes.len();
+            keys.bytes.extend_from_slice(value.text(&mut TextBuffer::default()));
+            keys.ranges.push(start..keys.bytes.len());
+        }
+        keys
+    }
+
+    #[inline]
+    pub(super) fn get(&self, number: u32) -> &[u8] {
+        self.ranges.get(number as usize).and_then(|range| self.bytes.get(range.clone())).expect(NUMBERED)
     }
 }
 

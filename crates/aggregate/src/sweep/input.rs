@@ -56,10 +56,13 @@ pub(super) struct OutputColumn {
     pub(super) function: AggregateFunction,
     pub(super) data_type: DataType,
     pub(super) results: ResultColumn,
+    /// Only set for an aggregate with `by`.
+    grouped: Option<Box<Output>>,
 }
 
 impl InputSweep {
     pub(super) fn new(windows: &Windows, position: usize, input: &Input, labels: usize) -> Self {
+        let treatment = windows.treatment(position);
         let of_window = |outputs: &[(usize, &Output)]| {
             let (_, first) = outputs.first()?;
             let outputs = outputs.iter().map(|(position, output)| OutputColumn {
@@ -67,12 +70,13 @@ impl InputSweep {
                 function: output.function,
                 data_type: output.data_type.clone(),
                 results: ResultColumn::new(&output.data_type, labels),
+                grouped: treatment.grouping.map(|_| Box::new(Output::clone(output))),
             });
             let aggregates =
                 Aggregates { outputs: outputs.collect(), partials: Partials::default(), lasting: Vec::new() };
             Some((LabelWindows::new(first.window), aggregates))
         };
-        let (treatment, outputs) = (windows.treatment(position), windows.outputs_of(position));
+        let outputs = windows.outputs_of(position);
         let (windows, aggregates) =
             outputs.chunk_by(|(_, a), (_, b)| a.window == b.window).filter_map(of_window).unzip();
         Self { treatment, data_type: input.data_type().clone(), windows, aggregates }
@@ -85,6 +89,9 @@ impl InputSweep {
 
     /// The memory for each label in slices. `None` if a function needs all events of a window at once.
     pub(super) fn sliced_bytes(&self) -> Option<usize> {
+        if self.treatment.grouping.is_some() {
+            return None;
+        }
         let of_window = |(aggregates, window): (&Aggregates, Window)| -> Option<usize> {
             aggregates.outputs.iter().map(|output| Partials::bytes(output.function, window)).sum()
         };
@@ -139,6 +146,20 @@ impl InputSweep {
         if let Some(bytes) = &column.bytes {
             self.each(|aggregates, windows| aggregates.last_values(windows, column, bytes, buffers));
         }
+    }
+
+    /// Like [`Self::answer`], for aggregates that are grouped by another input.
+    pub(super) fn answer_groups(&mut self, column: &InputColumn, by: &InputColumn, buffers: &mut Buffers) {
+        let Buffers { timeline, numbers, groups, .. } = buffers;
+        let (dictionary, keys) = by.dictionary.as_ref().zip(by.keys.as_ref()).expect(GROUPED);
+        timeline.gather(&dictionary.numbers, numbers);
+        groups.prepare(timeline, numbers, column);
+        self.each(|aggregates, windows| {
+            for OutputColumn { grouped, results, .. } in &mut aggregates.outputs {
+                let output = grouped.as_deref().expect(GROUPED);
+                groups.answer(timeline, &windows.events, column, keys, output, results);
+            }
+        });
     }
 
     /// Prepares for slices of events.
@@ -362,4 +383,5 @@ impl Aggregates {
     }
 }
 
+const GROUPED: &str = "invariant: columns and outputs are made for the grouping of their input";
 const COUNTED: &str = "invariant: the events of each label were counted first";

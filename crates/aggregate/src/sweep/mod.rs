@@ -7,6 +7,7 @@
 
 mod accumulators;
 mod columns;
+mod groups;
 mod input;
 mod leaders;
 mod max_tree;
@@ -115,8 +116,11 @@ impl Sweep {
             versions::break_ties(events, tie_breakers);
         }
         let (part, mut has_all_events) = (self.part, false);
-        for (input, column) in
-            self.inputs.iter_mut().zip(&columns.inputs).filter(|(input, _)| part.has(input))
+        for (input, column) in self
+            .inputs
+            .iter_mut()
+            .zip(&columns.inputs)
+            .filter(|(input, _)| part.has(input) && input.windows().next().is_some())
         {
             if !has_all_events || column.nulls.is_some() {
                 self.buffers.fill(events, column.nulls.as_ref());
@@ -125,7 +129,10 @@ impl Sweep {
             input.place_windows(&mut self.buffers, labels, |label, window| {
                 Some(if window.is_lifetime { i64::MIN } else { start(window.end(label), window.length) })
             });
-            input.answer(column, labels, &mut self.buffers);
+            match input.treatment.grouping.and_then(|grouping| columns.inputs.get(grouping.input)) {
+                Some(by) => input.answer_groups(column, by, &mut self.buffers),
+                None => input.answer(column, labels, &mut self.buffers),
+            }
         }
     }
 
@@ -138,8 +145,9 @@ impl Sweep {
     /// Returns a column for each aggregate, in their order.
     ///
     /// # Errors
-    /// The lists of a column are too large.
+    /// The lists or maps are too large, or a window has too many groups.
     pub fn finish(self) -> Result<Vec<ArrayRef>> {
+        self.buffers.groups.check()?;
         let mut columns: Vec<_> = self.inputs.into_iter().flat_map(InputSweep::into_columns).collect();
         columns.sort_unstable_by_key(|(position, _)| *position);
         columns.into_iter().map(|(_, column)| column.finish()).collect()

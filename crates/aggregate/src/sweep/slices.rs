@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use super::{EventColumns, Part, Sweep, Version, partials::Partials, versions::break_ties};
+use super::{EventColumns, Part, Sweep, Version, versions::break_ties};
 use crate::{Windows, window::Window};
 
 /// Some labels of one key, while the slices of its events are added. Its memory does not depend on the number of events.
@@ -18,7 +18,7 @@ pub struct Slices<'a> {
 impl<'a> Slices<'a> {
     /// The memory for each label. `None` if a function needs all events of a window at once.
     pub fn bytes_per_label(windows: &Windows) -> Option<usize> {
-        windows.outputs().iter().map(|output| Partials::bytes(output.function, output.window)).sum()
+        Sweep::new(windows, 0).sliced_bytes()
     }
 
     /// Begins with labels in ascending order. `None` if a function needs all events of a window at once.

@@ -8,6 +8,7 @@ use lineate_types::AggregateFunction;
 use super::{
     accumulators::{Count, DistinctValues, Histogram, Sums},
     columns::InputColumn,
+    groups::GroupSweep,
     leaders::{LatestOnTime, LatestValues, Leaders},
     max_tree::{MaxTree, NONE},
     timeline::Timeline,
@@ -40,6 +41,7 @@ pub(super) struct Buffers {
     pub(super) distinct: DistinctValues,
     pub(super) histogram: Histogram,
     pub(super) frequent: Leaders,
+    pub(super) groups: GroupSweep,
     latest: LatestValues,
     latest_on_time: LatestOnTime,
     /// The number of the value of each event, with the position of the event.

@@ -3,7 +3,8 @@
 use std::ops::Range;
 
 use arrow::array::{ArrayRef, AsArray};
-use lineate_types::{DataType, TimestampUs};
+use foldhash::HashMap;
+use lineate_types::{DataType, TimestampUs, limits};
 
 use super::{
     distinct::{NewestTimes, count_in_leaf},
@@ -17,7 +18,11 @@ use super::{
     summary::Summary,
     value_counts::Tally,
 };
-use crate::{Result, Scalar, category::counted_values, results::ResultColumn};
+use crate::{
+    Error, Result, Scalar,
+    category::{Category, TextBuffer, counted_values},
+    results::ResultColumn,
+};
 
 /// The result of an aggregate.
 #[derive(Debug, Clone)]
@@ -36,7 +41,7 @@ pub enum Value {
     Decimal(i128),
     /// The items of a list, the latest first. There is at least one. Only `nulls: keep` gives null items.
     List(ArrayRef),
-    /// The result of `top_k`, `mode` or `histogram`, as a column with one row. That is not null.
+    /// The result of `top_k`, `mode`, `histogram` or `by`, as a column with one row. That is not null.
     Column(ArrayRef),
 }
 
@@ -49,8 +54,14 @@ pub(super) struct Lookup<'a> {
     pub(super) time: TimestampUs,
 }
 
-/// The events below nodes that have too many values to count them.
+/// The events below nodes that do not count their values.
 struct Uncounted(u64);
+
+/// A summary for each value of another input. Nodes have none, so it takes each event.
+struct GroupSummaries<'a> {
+    by: &'a InputShape,
+    groups: HashMap<&'a [u8], Summary>,
+}
 
 /// Collects the events of a window.
 trait Collector<'a> {
@@ -95,15 +106,49 @@ impl<'a> Lookup<'a> {
         Ok(())
     }
 
-    /// For about how many events [`Self::answer`] takes time, because their nodes do not count their values.
-    pub(super) fn uncounted_events(&self) -> u64 {
+    /// Like [`Self::answer`], for aggregates that are grouped by another input.
+    pub(super) fn answer_groups(&self, by: &'a InputShape, out: &mut impl FnMut(usize, Value)) -> Result<()> {
+        for features in self.input.features.chunk_by(|a, b| a.window.has_end_of(b.window)) {
+            let (mut tally, mut collected_from) = (Tally::default(), None);
+            let mut summaries = GroupSummaries { by, groups: HashMap::default() };
+            for feature in features {
+                let value = if self.counts_groups() {
+                    self.of_input(by).extend(&mut tally, &mut collected_from, self.times(feature));
+                    let entries = tally.counts().map(|(key, count)| (key, Scalar::Integer(count as i64)));
+                    Value::of_groups(feature, by, entries)?
+                } else {
+                    self.extend(&mut summaries, &mut collected_from, self.times(feature));
+                    let entries = summaries.groups.iter().map(|(key, summary)| {
+                        let result = summary.result(self.input, feature, self.time.0);
+                        (*key, result.expect("invariant: summaries answer all functions that take `by`"))
+                    });
+                    Value::of_groups(feature, by, entries)?
+                };
+                out(feature.position, value);
+            }
+        }
+        Ok(())
+    }
+
+    /// For about how many events a lookup takes time, because their nodes do not count their values.
+    pub(super) fn uncounted_events(&self, by: Option<&'a InputShape>) -> u64 {
+        let collected = self.of_input(by.filter(|_| self.counts_groups()).unwrap_or(self.input));
         let mut uncounted = Uncounted(0);
         for features in self.input.features.chunk_by(|a, b| a.window.has_end_of(b.window)) {
-            if let Some(longest) = features.iter().rfind(|feature| feature.is_tallied()) {
-                self.collect(self.root, &self.times(longest), &mut uncounted);
+            if let Some(longest) = features.iter().rfind(|feature| by.is_some() || feature.is_tallied()) {
+                collected.collect(self.root, &self.times(longest), &mut uncounted);
             }
         }
         uncounted.0
+    }
+
+    /// Whether the aggregates are `count: "*"` with `by`. The counts of the values of `by` answer them, as for a histogram.
+    fn counts_groups(&self) -> bool {
+        self.input.treatment.grouping.is_some_and(|grouping| grouping.counts_events)
+    }
+
+    fn of_input(&self, input: &'a InputShape) -> Self {
+        Self { input, ..*self }
     }
 
     /// The time that spans are compared with. It is before the end of those of final versions.
@@ -240,6 +285,19 @@ impl<'a> Collector<'a> for Tally<'a> {
     }
 }
 
+impl<'a> Collector<'a> for GroupSummaries<'a> {
+    #[inline]
+    fn add_row(&mut self, input: &InputShape, row: Row<'a>) {
+        if row.has(self.by.position) {
+            self.groups.entry(self.by.bytes(row)).or_insert_with(Summary::new).add(input, row, row.time());
+        }
+    }
+
+    fn add_node(&mut self, _: &InputShape, summary: &'a Summary) -> bool {
+        summary.count() == 0
+    }
+}
+
 impl<'a> Collector<'a> for Uncounted {
     fn add_row(&mut self, _: &InputShape, _: Row<'a>) {}
 
@@ -252,6 +310,29 @@ impl<'a> Collector<'a> for Uncounted {
 }
 
 impl Value {
+    /// The map of some groups, each given by its value of `by` and its result.
+    fn of_groups<'k>(
+        feature: &Feature,
+        by: &InputShape,
+        groups: impl ExactSizeIterator<Item = (&'k [u8], Scalar)>,
+    ) -> Result<Self> {
+        if groups.len() > limits::AGGREGATE_GROUPS {
+            return Err(Error::TooManyGroups(feature.summary.to_string()));
+        }
+        let mut entries: Vec<(Category<'k>, Scalar)> =
+            groups.map(|(key, result)| (Category::of(&by.data_type, key), result)).collect();
+        if entries.is_empty() {
+            return Ok(Self::Null);
+        }
+        entries.sort_unstable_by_key(|(key, _)| *key);
+        let mut column = ResultColumn::new(&feature.data_type, entries.len());
+        for (key, result) in entries {
+            column.push_entry(key.text(&mut TextBuffer::default()), result);
+        }
+        column.end_map();
+        Ok(Self::Column(column.finish()?))
+    }
+
     #[inline]
     fn of(scalar: Scalar, data_type: &DataType) -> Self {
         match (scalar, data_type) {

@@ -9,7 +9,7 @@
 //! - among the versions of an event, one of higher rank begins to count later, and ends the span of the one before it. Versions that could
 //!   never count are not kept. So the rows do not depend on the order of offers;
 //! - a lookup takes time that is logarithmic in the number of events, for each row that is not settled at its time. Functions
-//!   that count each value also take time for each of them;
+//!   that count each value also take time for each of them, and other functions with `by` for each event;
 //! - if a window has no start, old rows are not dropped but *folded* into a summary.
 //!
 //! Ids other than one integer are compared by a keyed hash of 64 bits, and only among the rows of one microsecond. `distinct` compares
@@ -115,24 +115,35 @@ impl EventTree {
     /// result at `at`. That is exact unless a window begins before the bound of [`Self::expire`].
     ///
     /// # Errors
-    /// A list is too large for Arrow.
+    /// A list is too large for Arrow, or a window has too many groups.
     pub fn read(&self, shape: &Shape, at: TimestampUs, mut out: impl FnMut(usize, Value)) -> Result<()> {
         let (layout, root) = (&shape.layout, &self.root);
         shape.inputs.iter().try_for_each(|input| {
             let fold = self.fold.as_deref().filter(|_| input.treatment.is_lifetime);
-            Lookup { layout, input, root, fold, time: at }.answer(&mut out)
+            let lookup = Lookup { layout, input, root, fold, time: at };
+            match shape.groups_of(input) {
+                Some(by) => lookup.answer_groups(by, &mut out),
+                None => lookup.answer(&mut out),
+            }
         })
     }
 
-    /// For about how many events [`Self::read`] takes time, because they have too many different values. This takes logarithmic time.
+    /// For about how many events [`Self::read`] takes time, because no summary answers for them. This takes logarithmic time.
     #[doc(hidden)]
     pub fn uncounted_events(&self, shape: &Shape, at: TimestampUs) -> u64 {
         let (layout, root) = (&shape.layout, &self.root);
         if matches!(root, Root::Small(_)) {
             return 0;
         }
-        let inputs = shape.inputs.iter().filter(|input| input.needs.counted_values > 0);
-        inputs.map(|input| Lookup { layout, input, root, fold: None, time: at }.uncounted_events()).sum()
+        let inputs = shape
+            .inputs
+            .iter()
+            .filter(|input| input.needs.counted_values > 0 || input.treatment.grouping.is_some());
+        inputs
+            .map(|input| {
+                Lookup { layout, input, root, fold: None, time: at }.uncounted_events(shape.groups_of(input))
+            })
+            .sum()
     }
 
     /// Drops the events whose time is before `before`, and ignores such events from now on. Some may stay while their leaf also has

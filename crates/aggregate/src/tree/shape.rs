@@ -1,6 +1,9 @@
 //! What the trees of one view store, and what they answer.
 
-use std::hash::{BuildHasher, RandomState};
+use std::{
+    hash::{BuildHasher, RandomState},
+    sync::Arc,
+};
 
 use arrow::datatypes::{Schema, ToByteSlice};
 use lineate_types::{AggregateFunction, DataType};
@@ -86,6 +89,10 @@ pub(super) struct Feature {
     pub(super) window: Window,
     /// The type of the result.
     pub(super) data_type: DataType,
+    /// The type that the function returns. With `by`, the result is a map of it.
+    pub(super) function_type: DataType,
+    /// The aggregate in one line, for errors.
+    pub(super) summary: Arc<str>,
 }
 
 impl Shape {
@@ -106,7 +113,13 @@ impl Shape {
         let mut inputs: Vec<InputShape> = Vec::new();
         for (position, input) in windows.aggregated_inputs().iter().enumerate() {
             let features: Vec<Feature> = windows.outputs_of(position).into_iter().map(Feature::of).collect();
-            let needs = Needs::of(&features);
+            let mut needs = Needs::of(&features);
+            for grouping in windows.groupings_by(position) {
+                needs.values = true;
+                if grouping.counts_events {
+                    needs.counted_values = MOST_VALUES;
+                }
+            }
             // Inputs that differ only in their filters or buckets store their value once.
             let mut earlier = windows.aggregated_inputs().iter().zip(&inputs).rev();
             let same_value = earlier.find(|(other, _)| other.value == input.value);
@@ -160,6 +173,11 @@ impl Shape {
         let features = self.lifetime_inputs().flat_map(|input| &input.features);
         let listed: usize = features.filter_map(|feature| feature.function.k()).map(|k| k as usize).sum();
         NODE_BYTES + self.inputs.len() * SUMMARY_BYTES + listed * self.row_bytes()
+    }
+
+    /// The input that another one is grouped by.
+    pub(super) fn groups_of(&self, input: &InputShape) -> Option<&InputShape> {
+        self.inputs.get(input.treatment.grouping?.input)
     }
 
     /// The inputs whose windows have no start.
@@ -276,6 +294,8 @@ impl Feature {
             function: output.function,
             window: output.window,
             data_type: output.data_type.clone(),
+            function_type: output.function_type.clone(),
+            summary: Arc::clone(&output.summary),
         }
     }
 

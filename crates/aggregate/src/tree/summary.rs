@@ -218,7 +218,7 @@ impl Summary {
         let costly = self.costly.as_deref();
         let result = match feature.function {
             AggregateFunction::Count => Some(Scalar::Integer(self.count as i64)),
-            AggregateFunction::Sum => Some(self.sum.total(&feature.data_type)),
+            AggregateFunction::Sum => Some(self.sum.total(&feature.function_type)),
             AggregateFunction::Avg => Some(self.sum.average(self.count)),
             AggregateFunction::Min => word_type.map(|word_type| word_type.scalar(self.least)),
             AggregateFunction::Max => word_type.map(|word_type| word_type.scalar(self.greatest)),

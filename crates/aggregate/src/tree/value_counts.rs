@@ -118,6 +118,11 @@ impl<'a> Tally<'a> {
         self.0.len()
     }
 
+    /// The values with their counts, in no particular order.
+    pub(super) fn counts(&self) -> impl ExactSizeIterator<Item = (&'a [u8], u64)> {
+        self.0.iter().map(|(value, count)| (*value, *count))
+    }
+
     /// The `k` most frequent values with their counts, in the order of `top_k`.
     pub(super) fn first(&self, data_type: &DataType, k: usize) -> Vec<(Category<'a>, u64)> {
         let counts = self.0.iter().map(|(value, count)| (Category::of(data_type, value), *count));

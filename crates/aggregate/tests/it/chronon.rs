@@ -69,6 +69,7 @@ fn the_sweep_has_the_values_of_chronon() {
             over_all: None,
             step: None,
             keeps_nulls: None,
+            by: None,
         }
     });
     let windows = Windows::new(&aggregates.collect::<Vec<_>>()).expect("valid");

@@ -56,7 +56,7 @@ enum Answer {
     Bool(bool),
     Text(String),
     List(Vec<Answer>),
-    Map(Vec<(String, i64)>),
+    Map(Vec<(String, Answer)>),
 }
 
 pub(crate) struct Random(pub(crate) u64);
@@ -81,6 +81,7 @@ fn lookups_equal_the_definition_for_any_order_of_offers() {
         let events = history(&mut random, rows, duration, seed % 3 == 0);
         let mut aggregates = all_functions(&[duration / 4, duration]);
         aggregates.extend(further_functions(duration / 2, duration / 4));
+        aggregates.extend(grouped_functions(duration / 2, duration / 4));
         let case = Case::new(aggregates, identities[seed % 4], events);
         let mut order: Vec<usize> = (0..rows).collect();
         (1..rows).for_each(|last| order.swap(last, random.below(last as i64 + 1) as usize));
@@ -106,8 +107,12 @@ fn sweeps_equal_the_definition() {
         if is_on_time {
             events.iter_mut().for_each(|event| event.visible_at = event.rank.event_time.0);
         }
-        let aggregates =
-            [all_functions(&[duration / 2]), further_functions(duration / 2, duration / 4), lifetimes(3)];
+        let aggregates = [
+            all_functions(&[duration / 2]),
+            further_functions(duration / 2, duration / 4),
+            grouped_functions(duration / 2, duration / 4),
+            lifetimes(3),
+        ];
         let identity = if is_on_time { Identity::Row } else { Identity::Integer };
         let mut labels: Vec<i64> = (0..25).map(|_| random.below(2 * duration)).collect();
         labels.sort_unstable();
@@ -219,6 +224,25 @@ fn values_are_counted_exactly_if_nodes_have_too_many() {
     let uncounted = |at: i64| tree.uncounted_events(&case.shape, TimestampUs(at));
     assert!((1000..=3000).contains(&uncounted(ROWS + 5)) && uncounted(100) == 0);
     case.check_sweep(&[ROWS / 2, ROWS, ROWS + ROWS / 2], 0);
+}
+
+#[test]
+fn more_than_10000_groups_in_a_window_are_refused() {
+    const ROWS: i64 = 10_001;
+    let event = |row: i64| Event { items: Some(row as i32 - 20), ..plain_event(row) };
+    for (function, column) in [(Count, "*"), (Max, "amount")] {
+        let aggregates = vec![grouped(function, column, "items", 2 * ROWS)];
+        let case = Case::new(aggregates, Identity::Row, (0..ROWS).map(event).collect());
+        let mut tree = EventTree::default();
+        assert!((0..ROWS as usize).all(|row| case.offer(&mut tree, row)));
+        // The last event is not known yet, and later the first one has left.
+        let allowed = [ROWS, 2 * ROWS + 1];
+        allowed.iter().for_each(|at| case.check(&tree, ROWS as usize, *at, 0));
+        case.check_sweep(&allowed, 0);
+        let online = tree.read(&case.shape, TimestampUs(ROWS + 1), |_, _| ()).unwrap_err().to_string();
+        assert!(online.contains("by items") && online.contains("more than 10000 groups"), "{online}");
+        assert_eq!(case.try_sweep(&[ROWS, ROWS + 1]).unwrap_err().to_string(), online);
+    }
 }
 
 /// The expected bits are from Python's fractions, by the definition in `docs/design/windows.md`.
@@ -423,6 +447,10 @@ impl Case {
 
     /// Returns the column of each aggregate for some ascending labels.
     fn sweep(&self, labels: &[i64]) -> Vec<ArrayRef> {
+        self.try_sweep(labels).unwrap()
+    }
+
+    fn try_sweep(&self, labels: &[i64]) -> lineate_aggregate::Result<Vec<ArrayRef>> {
         let mut rows: Vec<(&Event, u32)> = self.events.iter().zip(0..).collect();
         rows.sort_by_key(|(event, _)| order(event));
         let version = |&(event, row): &(&Event, u32)| Version {
@@ -439,7 +467,7 @@ impl Case {
             labels,
             Sweep::exact_start,
         );
-        sweep.finish().unwrap()
+        sweep.finish()
     }
 
     fn check_sweep(&self, labels: &[i64], seed: usize) {
@@ -475,8 +503,9 @@ impl Case {
             let start = if aggregate.over_all.is_some() { i64::MIN } else { end - aggregate.window.0 };
             let events = winners.iter().map(|event| (event.rank.event_time.0, *event));
             let events = events.filter(|(time, _)| (start..end).contains(time));
-            let values = events.filter_map(|(time, event)| Some((time, value_of(aggregate, event)?)));
+            let values = events.clone().filter_map(|(time, event)| Some((time, value_of(aggregate, event)?)));
             let expected = match aggregate.function {
+                _ if aggregate.by.is_some() => by_groups(aggregate, events.map(|(_, event)| event)),
                 DecayedSum { half_life } => {
                     decayed(values.map(|(time, value)| (time, number(&value))), half_life.0, at)
                 }
@@ -545,6 +574,7 @@ pub(crate) fn aggregate(function: AggregateFunction, column: &str, window: i64) 
         over_all: None,
         step: None,
         keeps_nulls: None,
+        by: None,
     }
 }
 
@@ -592,6 +622,25 @@ fn further_functions(window: i64, offset: i64) -> Vec<Aggregate> {
         (DecayedCount { half_life }, "*"),
     ];
     with_offsets(functions.map(|(function, column)| aggregate(function, column, window)), offset)
+}
+
+fn grouped(function: AggregateFunction, column: &str, by: &str, window: i64) -> Aggregate {
+    Aggregate { by: aggregate(Count, by, window).value, ..aggregate(function, column, window) }
+}
+
+fn grouped_functions(window: i64, offset: i64) -> Vec<Aggregate> {
+    let mut all =
+        Vec::from([Count, Sum, Avg, Min, Max].map(|function| grouped(function, "amount", "shop", window)));
+    let filter = aggregate(Count, "online", window).value;
+    all.extend([
+        grouped(Sum, "amount", "shop", window / 2),
+        grouped(Count, "*", "shop", window),
+        grouped(Count, "*", "shop", window / 2),
+        grouped(Min, "items", "items", window),
+        grouped(Max, "amount", "online", window),
+        Aggregate { filter, ..grouped(Count, "*", "items", window) },
+    ]);
+    with_offsets(all, offset)
 }
 
 fn lifetimes(offset: i64) -> Vec<Aggregate> {
@@ -712,7 +761,9 @@ fn answer_in(column: &dyn Array, row: usize) -> Answer {
         ArrowType::Map(..) => {
             let entries = column.as_map().value(row);
             let keys = entries.column(0).as_string::<i32>().iter().map(|key| key.unwrap().to_owned());
-            Answer::Map(keys.zip(entries.column(1).as_primitive::<Int64Type>().iter().flatten()).collect())
+            Answer::Map(
+                keys.enumerate().map(|(entry, key)| (key, answer_in(entries.column(1), entry))).collect(),
+            )
         }
         _ => list_of(&column.as_list::<i32>().value(row)),
     }
@@ -772,15 +823,34 @@ fn by_definition(function: AggregateFunction, values: Vec<Answer>) -> Answer {
         TopK { k } => Answer::List(most_frequent(&values, k).into_iter().map(|(value, _)| value).collect()),
         Mode => most_frequent(&values, 1).remove(0).0,
         Histogram { k } => {
-            let entry = |(value, count): (Answer, i64)| match value {
-                Answer::Text(text) => (text, count),
-                Answer::Int32(integer) => (integer.to_string(), count),
-                Answer::Bool(truth) => (truth.to_string(), count),
-                other => panic!("{other:?} is not counted"),
-            };
+            let entry = |(value, count): (Answer, i64)| (key_text(value), Answer::Int64(count));
             Answer::Map(most_frequent(&values, k).into_iter().map(entry).collect())
         }
         DecayedSum { .. } | DecayedCount { .. } => panic!("it needs the times"),
+    }
+}
+
+/// The map of an aggregate with `by`, given the events in its window.
+fn by_groups<'e>(aggregate: &Aggregate, events: impl Iterator<Item = &'e Event>) -> Answer {
+    let of_keys = Aggregate { value: aggregate.by.clone(), ..aggregate.clone() };
+    let mut groups: BTreeMap<Answer, Vec<Answer>> = BTreeMap::new();
+    for (key, value) in events.filter_map(|event| value_of(&of_keys, event).zip(value_of(aggregate, event))) {
+        groups.entry(key).or_default().push(value);
+    }
+    if groups.is_empty() {
+        return Answer::Null;
+    }
+    let entries =
+        groups.into_iter().map(|(key, values)| (key_text(key), by_definition(aggregate.function, values)));
+    Answer::Map(entries.collect())
+}
+
+fn key_text(value: Answer) -> String {
+    match value {
+        Answer::Text(text) => text,
+        Answer::Int32(integer) => integer.to_string(),
+        Answer::Bool(truth) => truth.to_string(),
+        other => panic!("{other:?} is no key of a map"),
     }
 }
 

@@ -75,8 +75,7 @@ fn table(view: &ViewDefinition, found: &KeyRows, wanted: &str, marks: &Withdrawa
     let features = stored.features.iter().map(|feature| feature.name.as_str());
     let is_input = |name: &str| match view.aggregate(wanted) {
         Some(aggregate) => {
-            let inputs =
-                aggregate.value.iter().chain(&aggregate.filter).flat_map(|expression| &expression.inputs);
+            let inputs = aggregate.expressions().flat_map(|expression| &expression.inputs);
             inputs.chain(aggregate.bucket.iter().map(|one| &one.column)).any(|input| input.as_str() == name)
         }
         None => name == wanted,

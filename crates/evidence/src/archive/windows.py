@@ -10,7 +10,7 @@ import decimal
 import heapq
 import math
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from fractions import Fraction
 from typing import Any
 
@@ -294,6 +294,25 @@ def aggregate(function: list[Any], values: pa.Array, windows: Windows) -> pa.Arr
         return lists(values, latest)
     millionths = details[0] if name == "percentile" else {"min": 0, "max": 1_000_000}[name]
     return values.take(pa.array(windows.results(state, lambda: state.at(millionths)), pa.int64()))
+
+
+def grouped(function: list[Any], values: pa.Array, by: list[Any], windows: Windows) -> pa.Array:
+    """Computes a feature with `by`. Each group is like a key of its own, and each entry of a map like a label of it."""
+    windows = replace(windows, is_counted=[counts and key is not None for counts, key in zip(windows.is_counted, by)])
+    state = Sorted(by)
+    keys = [found or [] for found in windows.results(state, lambda: sorted(state.counts))]
+    starts = np.cumsum([0, *map(len, keys)]).tolist()
+    groups: dict[tuple[int, Any], Timeline] = collections.defaultdict(lambda: Timeline([], []))
+    for number, timeline in enumerate(windows.timelines):
+        for row in timeline.rows:
+            groups[number, by[row[0]]].rows.append(row)
+        for time, label in timeline.labels:
+            for entry, key in enumerate(keys[label], starts[label]):
+                groups[number, key].labels.append((time, entry))
+    results = aggregate(function, values, replace(windows, timelines=list(groups.values()), labels=starts[-1]))
+    texts = pa.array([key_text(key) for found in keys for key in found], pa.string())
+    maps = pa.MapArray.from_arrays(pa.array(starts, pa.int32()), texts, results)
+    return maps.take(pa.array([label if found else None for label, found in enumerate(keys)], pa.int64()))
 
 
 def lists(values: pa.Array, listed: list[list[int] | None]) -> pa.Array:

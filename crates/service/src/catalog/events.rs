@@ -36,5 +36,6 @@ fn aggregate(aggregate: &Aggregate) -> view::Aggregate {
         half_life_us: function.half_life().map(|half_life| half_life.0),
         step_us: aggregate.step.map(|step| step.0),
         keeps_nulls: aggregate.keeps_nulls.is_some(),
+        by: aggregate.by.as_ref().map(|by| by.text.clone()).unwrap_or_default(),
     }
 }

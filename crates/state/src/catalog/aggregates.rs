@@ -85,11 +85,14 @@ pub(super) fn features(
         let is_all = authored.count.is_some() && text.trim() == ALL_EVENTS;
         let value = (!is_all).then(|| expression(text, events, check)).transpose()?;
         let of_events = if function.half_life().is_some() { DataType::Float64 } else { DataType::Int64 };
-        let data_type = value.as_ref().map_or(Ok(of_events), |value| result_type(function, value))?;
+        let of_function = value.as_ref().map_or(Ok(of_events), |value| result_type(function, value))?;
         let filter = authored.filter.as_ref().map(|text| filter(text, events, check)).transpose()?;
         let windows = windows(authored, function)?;
         let step = authored.step.as_ref().map(|text| step(text, &windows)).transpose()?;
         let keeps_nulls = keeps_nulls(authored, function)?.then_some(true);
+        let by =
+            authored.by.as_ref().map(|text| grouping(text, function, &windows, events, check)).transpose()?;
+        let data_type = if by.is_some() { DataType::Map(Box::new(of_function)) } else { of_function };
         let mut features = Vec::new();
         for bucket in buckets(authored, events)? {
             for Window { suffix, length, offset } in &windows {
@@ -104,6 +107,7 @@ pub(super) fn features(
                     over_all: length.is_none().then_some(true),
                     step,
                     keeps_nulls,
+                    by: by.clone(),
                 };
                 features.push((Feature::new(name, data_type.clone()), aggregate));
             }
@@ -234,6 +238,33 @@ fn filter(
         DataType::Bool => Ok(filter),
         other => Err(format!("where: `{text}` has type {other}; write a condition, such as `amount > 0`")),
     }
+}
+
+/// Resolves `by`, and checks that the function and the windows can have it.
+fn grouping(
+    text: &str,
+    function: AggregateFunction,
+    windows: &[Window],
+    events: &ViewDefinition,
+    check: &CheckExpression<'_>,
+) -> Result<EventExpression, String> {
+    if function.half_life().is_some() {
+        return Err("`by` does not work with `half_life`; remove one of them".into());
+    }
+    if !function.takes_groups() {
+        return Err("`by` is only for `count`, `sum`, `avg`, `min` and `max`; remove it, or list the values in `for_each`".into());
+    }
+    if windows.iter().any(|window| window.length.is_none()) {
+        return Err("`by` cannot be over `all`, since its memory would grow without end; give the window a length, such as `365d`".into());
+    }
+    let by = expression(text, events, check).map_err(|why| format!("by: {why}"))?;
+    if AggregateFunction::Mode.result_type(&by.data_type).is_none() {
+        return Err(format!(
+            "by: `{text}` has type {}, and not text, integers or booleans; write `by: CAST({text} AS VARCHAR)`",
+            by.data_type
+        ));
+    }
+    Ok(by)
 }
 
 /// Resolves a column of the events, or an expression over them.

@@ -266,6 +266,23 @@ fn steps_and_kept_nulls_are_checked_and_need_level_14() {
 }
 
 #[test]
+fn groups_are_checked_and_need_level_17() {
+    let cases = [
+        (json!({"variance": "amount", "by": "channel", "over": "7d"}), "`by` is only for"),
+        (json!({"sum": "amount", "by": "channel", "over": "7d", "half_life": "1d"}), "with `half_life`"),
+        (json!({"sum": "amount", "by": "channel", "over": "all"}), "`by` cannot be over `all`"),
+        (json!({"count": "*", "by": "amount", "over": "7d"}), "by: `amount` has type"),
+        (json!({"count": "*", "by": "chanel", "over": "7d"}), "did you mean `channel`"),
+    ];
+    for (aggregate, expected) in cases {
+        let error = error_of(delayed("1m", aggregate));
+        assert!(error.contains(expected), "{error}");
+    }
+    let new = delayed("1m", json!({"sum": "amount", "by": "channel", "over": "7d"}));
+    assert!(refusal(define(&mut upgraded(), new)).to_string().contains("need level 17"));
+}
+
+#[test]
 fn service_that_reads_the_latest_event_is_warned_of_deletions() {
     let services = json!([{"name": "latest", "features": ["payments.amount"]}]);
     let warnings = warnings_of(&Catalog::default(), file(json!([payments()]), services));

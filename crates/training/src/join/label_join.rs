@@ -206,7 +206,17 @@ impl LabelJoin {
         view: &ViewPlan,
         labels: &RecordBatch,
     ) -> Result<Vec<(usize, Option<EntityKey>)>> {
-        self.keys_in(view, labels, &Room::of_fixed_size())
+        let (rows, room) = (labels.num_rows(), Room::of(labels.num_rows()));
+        match self.keys_in(view, labels, &room) {
+            Err(error) if room.needs_halves(&error) => {
+                let half = rows / 2;
+                let mut keys = self.keys(view, &labels.slice(0, half))?;
+                let later = self.keys(view, &labels.slice(half, rows - half))?;
+                keys.extend(later.into_iter().map(|(label, key)| (half + label, key)));
+                Ok(keys)
+            }
+            keys => keys,
+        }
     }
 
     /// Like [`Self::keys`], but fails with `ResourceExhausted` if the lists of several labels take too much memory.
@@ -257,7 +267,7 @@ impl LabelJoin {
     ) -> Result<()> {
         let (rows, room) = (labels.num_rows(), room_for(labels));
         match self.joined(labels, wanted, &room) {
-            Err(_) if room.is_exceeded() => {
+            Err(error) if room.needs_halves(&error) => {
                 let half = rows / 2;
                 self.join_converted(&labels.slice(0, half), wanted, take)?;
                 self.join_converted(&labels.slice(half, rows - half), wanted, take)
@@ -271,7 +281,9 @@ impl LabelJoin {
         let (own, room) = (labels.num_columns(), room_for(labels));
         let wanted: Vec<usize> = (own..own + self.plan.output.fields().len()).collect();
         match self.joined(labels, &wanted, &room) {
-            Err(_) if room.is_exceeded() => self.features_of_first(&labels.slice(0, labels.num_rows() / 2)),
+            Err(error) if room.needs_halves(&error) => {
+                self.features_of_first(&labels.slice(0, labels.num_rows() / 2))
+            }
             joined => Ok(joined?.columns().to_vec()),
         }
     }

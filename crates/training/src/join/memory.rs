@@ -15,12 +15,14 @@ use lineate_segment::{
     row_bytes::{is_varying, least_row_bytes},
     run::RowSource,
 };
-use lineate_types::{BucketRange, Pooling, TimestampUs, limits};
+use lineate_types::{BucketRange, ErrorKind, Pooling, TimestampUs, limits};
 
 use crate::{Error, Result, worker::Worker};
 
 /// The memory budget in bytes for the views that are joined first. Windows are sized to use about half of it.
 const EARLY_BYTES: usize = 2 * limits::TRAINING_WINDOW_BYTES;
+/// The entries that are assumed for a map of `by`. If maps are larger, windows are halved.
+const USUAL_GROUPS: u32 = 16;
 /// The approximate memory for an element of a list of keys: its key, its time, its match and its place.
 pub(super) const ELEMENT_BYTES: usize = 128;
 /// The length that is assumed for a stored list of keys. If lists are longer, windows are halved.
@@ -96,7 +98,9 @@ pub(super) fn aggregate_bytes(plan: &ViewPlan, run: &dyn RowSource) -> u64 {
         plan.view.features.iter().zip(plan.view.aggregates().into_iter().flat_map(|all| &all.features));
     let wanted =
         aggregates.filter(|(feature, _)| plan.features.column_with_name(feature.column.as_str()).is_some());
-    let listed = wanted.map(|(_, aggregate)| aggregate.function.k().map_or(0, u64::from));
+    let listed = wanted.map(|(_, aggregate)| {
+        aggregate.function.k().or(aggregate.by.is_some().then_some(USUAL_GROUPS)).map_or(0, u64::from)
+    });
     let value_bytes = run.row_bytes(events.columns()).max(size_of::<u64>()) as u64;
     least_row_bytes(&plan.features).saturating_add(listed.sum::<u64>().saturating_mul(value_bytes))
 }
@@ -173,6 +177,16 @@ impl Room {
     /// Releases bytes that were reserved before.
     pub(super) fn release(&self, bytes: usize) {
         self.used.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    /// Whether a join that failed must be repeated in halves: this budget was exceeded, or that of a sweep for its maps.
+    pub(super) fn needs_halves(&self, error: &Error) -> bool {
+        let is_sweep_full = matches!(
+            error,
+            Error::Node(lineate_node::Error::Query { kind: ErrorKind::ResourceExhausted, .. })
+        );
+        // A single label has no limit, and cannot be halved.
+        self.is_exceeded() || (is_sweep_full && self.limit < usize::MAX)
     }
 
     /// Whether [`Self::take`] failed.

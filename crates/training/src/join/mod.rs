@@ -176,7 +176,7 @@ impl<'a> Join<'a> {
             let report_share = |share: f64| report(done + (labels as f64 * share) as u64);
             let room = Room::of(window.len());
             let sorted = match first.take().map_or_else(|| self.sort(&window, &room), Ok) {
-                Err(_) if room.is_exceeded() => {
+                Err(error) if room.needs_halves(&error) => {
                     waiting.extend(window.halves().into_iter().rev());
                     continue;
                 }

@@ -141,7 +141,7 @@ pub(super) fn join_window(
         false => Ok(()),
     });
     match early {
-        Err(_) if state.early_room.is_exceeded() => return Ok(None),
+        Err(error) if state.early_room.needs_halves(&error) => return Ok(None),
         outcome => outcome?,
     }
     state.inputs.values().for_each(|values| lock(values).clear());

@@ -364,6 +364,7 @@ fn aggregate_document(aggregate: &Aggregate) -> Value {
         "half_life": aggregate.half_life_us.map(duration),
         "step": aggregate.step_us.map(duration),
         "nulls": if aggregate.keeps_nulls { "keep" } else { "skip" },
+        "by": number::text_or_null(&aggregate.by),
     })
 }
 

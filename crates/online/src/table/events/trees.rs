@@ -524,6 +524,7 @@ mod tests {
             over_all,
             step: None,
             keeps_nulls: None,
+            by: None,
         };
         let windows = Windows::new(&[count]).expect("valid");
         let shape = Arc::new(Shape::new(&windows, None));

@@ -58,6 +58,9 @@ pub struct Aggregate {
     pub mode: Option<String>,
     /// A map from the `k` most frequent values to their counts.
     pub histogram: Option<String>,
+    /// For `count`, `sum`, `avg`, `min` and `max`: a column or an expression that groups the events. The result is a map with an entry
+    /// for each of its values.
+    pub by: Option<String>,
     /// For `percentile`: a number from 0 to 1, such as `0.95`.
     pub at: Option<Fraction>,
     /// For `last_k`, `top_k` and `histogram`: how many values, up to 256.

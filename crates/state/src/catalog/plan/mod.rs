@@ -85,6 +85,11 @@ impl Resolved {
 
     fn level_without_revisions(&self) -> Level {
         let mut watches = self.watches.iter().flatten().filter_map(|change| change.watch.as_ref());
+        let mut aggregates =
+            self.views.iter().filter_map(ViewDefinition::aggregates).flat_map(|of_view| &of_view.features);
+        if aggregates.any(|aggregate| aggregate.by.is_some()) {
+            return Level::SHARES;
+        }
         if watches.clone().any(|watch| matches!(watch, Watch::Source(source) if source.needs_level_15())) {
             return Level::FEEDS;
         }

@@ -149,8 +149,8 @@ pub fn column_links(view: &ViewDefinition) -> BTreeMap<ViewId, BTreeSet<ColumnLi
 }
 
 fn columns_of(aggregate: &Aggregate) -> impl Iterator<Item = &Name> {
-    let expressions = aggregate.value.iter().chain(&aggregate.filter);
-    expressions
+    aggregate
+        .expressions()
         .flat_map(|expression| &expression.inputs)
         .chain(aggregate.bucket.iter().map(|bucket| &bucket.column))
 }

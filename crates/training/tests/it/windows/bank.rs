@@ -458,6 +458,9 @@ fn aggregate(feature: &Feature) -> Value {
     if let Some(minutes) = feature.offset {
         aggregate["offset"] = json!(["0s", format!("{minutes}m")]);
     }
+    if let Some(by) = feature.by {
+        aggregate["by"] = json!(by);
+    }
     if let Some(minutes) = feature.half_life {
         aggregate["half_life"] = json!(format!("{minutes}m"));
     }

@@ -75,6 +75,7 @@ pub(super) struct Feature {
     /// In minutes.
     pub(super) half_life: Option<i64>,
     pub(super) is_unique: bool,
+    pub(super) by: Option<&'static str>,
 }
 
 /// When and how the rows are read.
@@ -185,9 +186,10 @@ pub(super) fn aggregates<'r>(
                     && (!feature.is_filtered || row.amount.is_some_and(|amount| amount > 0.0))
                     && (bucket.is_none() || row.channel == bucket)
             });
-            let values = counted.filter_map(|row| Some((row.time, row.value(feature.value)?)));
+            let values = counted.clone().filter_map(|row| Some((row.time, row.value(feature.value)?)));
             let result = match feature.half_life {
                 Some(minutes) => feature.decayed(values, minutes * MINUTE, moment.at),
+                None if feature.by.is_some() => feature.of_groups(counted.copied()),
                 None => feature.of(values.map(|(_, value)| value).collect()),
             };
             let name = [Some(feature.name), bucket, Some(window.as_str())].into_iter().flatten();
@@ -227,6 +229,19 @@ impl Feature {
         let result =
             if others.is_empty() { exact::sum(&finite) * exact::exp2(-fraction(at)) } else { sum(&others) };
         Cell::Float64(result.to_bits())
+    }
+
+    /// The map for some rows, if it has `by`.
+    fn of_groups<'r>(&self, rows: impl Iterator<Item = &'r Row>) -> Cell {
+        let mut groups: BTreeMap<Cell, Vec<Cell>> = BTreeMap::new();
+        for (key, value) in rows.filter_map(|row| row.value(self.by?).zip(row.value(self.value))) {
+            groups.entry(key).or_default().push(value);
+        }
+        let entry = |(key, values): (Cell, Vec<Cell>)| match key {
+            Cell::Integer(integer) => (Cell::Text(integer.to_string()), self.of(values)),
+            text => (text, self.of(values)),
+        };
+        if groups.is_empty() { Cell::Null } else { Cell::Map(groups.into_iter().map(entry).collect()) }
     }
 
     /// The result for some values, the latest first.

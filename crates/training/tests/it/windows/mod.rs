@@ -32,6 +32,7 @@ const fn feature(name: &'static str, function: &'static str, value: &'static str
         offset: None,
         half_life: None,
         is_unique: false,
+        by: None,
     }
 }
 
@@ -72,7 +73,7 @@ const ALL_FUNCTIONS: &[Feature] = &[
     Feature { argument: 5, is_filtered: true, ..feature("channels", "last_k", "channel") },
 ];
 
-/// Offsets, counts of values, lifetimes, unique lists and decay.
+/// Offsets, counts of values, lifetimes, unique lists, decay and groups.
 const RANKING_FUNCTIONS: &[Feature] = &[
     lifetime("paid", "count", "*"),
     lifetime("spent", "sum", "amount"),
@@ -89,6 +90,10 @@ const RANKING_FUNCTIONS: &[Feature] = &[
     Feature { argument: 2, channels: &["web"], ..lagged("mix", "histogram", "merchant_id") },
     Feature { half_life: Some(2), ..lagged("heat", "sum", "amount") },
     Feature { half_life: Some(7), ..lagged("pace", "count", "*") },
+    Feature { by: Some("merchant_id"), ..lagged("visits", "count", "*") },
+    Feature { by: Some("channel"), ..feature("baskets", "sum", "items") },
+    Feature { by: Some("100 / items"), is_filtered: true, ..feature("bills", "sum", "price") },
+    Feature { by: Some("card_id"), channels: &["web"], ..feature("smallest", "min", "share") },
 ];
 
 /// `distinct` cannot be computed in slices.
@@ -508,6 +513,16 @@ async fn the_events_of_a_large_key_are_sliced() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_lifetimes_of_a_large_key_are_sliced() {
     check_large_key(LIFETIMES, 6_000, 2).await;
+}
+
+/// Only the lifetime is swept in slices.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_groups_of_a_large_key_are_swept_whole() {
+    const FEATURES: &[Feature] = &[
+        lifetime("paid", "count", "*"),
+        Feature { by: Some("card_id"), ..feature("most", "max", "amount") },
+    ];
+    check_large_key(FEATURES, 100, 2).await;
 }
 
 async fn check_large_key(features: &'static [Feature], minutes: i64, labels: usize) {

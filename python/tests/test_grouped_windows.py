@@ -1,0 +1,65 @@
+"""Aggregates with `by`: their types, their use in expressions, and their limits."""
+
+import datetime
+from decimal import Decimal
+
+import lineate
+import pyarrow as pa
+import pytest
+
+pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+
+BUYER = lineate.Entity("buyer", {"buyer_id": "int64"})
+COLUMNS = {"invoice": "int64", "price": "float64", "tax": "decimal(9,2)"}
+LINES = lineate.View("lines", BUYER, COLUMNS, event_time="ts", created_time="ts + 1m", identity="row")
+NOW = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
+SOLD_AT = NOW - datetime.timedelta(days=1)
+
+
+def test_maps_are_the_same_in_lookups_and_training_sets(shared: lineate.Store) -> None:
+    features = {
+        "total": lineate.Sum("price", by="invoice", over="7d"),
+        "tax": lineate.Sum("tax", by="invoice", over="7d"),
+        "last": lineate.Max("ts", by="invoice", over="7d"),
+        "dear": lineate.Count(by="price > 3", over="7d"),
+    }
+    expressions = {
+        "largest": "array_max(map_values(baskets__total_7d))",
+        "second": "map_extract(baskets__total_7d, '2')[1]",
+    }
+    baskets = lineate.Aggregates("baskets", BUYER, LINES, features)
+    shared.apply(lineate.Service("spending", [baskets], on_demand=expressions), quiet=True)
+    common = {"buyer_id": 1, "ts": SOLD_AT, "tax": Decimal("0.25")}
+    lines = [(10, 4.0), (2, 1.5), (10, 2.0), (None, 9.0), (3, None)]
+    shared.ingest(LINES, [{"invoice": invoice, "price": price, **common} for invoice, price in lines])
+    expected = {
+        "baskets__total_7d": [("2", 1.5), ("10", 6.0)],
+        "baskets__tax_7d": [("2", Decimal("0.25")), ("3", Decimal("0.25")), ("10", Decimal("0.50"))],
+        "baskets__last_7d": [("2", SOLD_AT), ("3", SOLD_AT), ("10", SOLD_AT)],
+        "baskets__dear_7d": [("false", 2), ("true", 2)],
+        "largest": 6.0,
+        "second": 1.5,
+    }
+    training = shared.training_set([{"buyer_id": buyer, "event_timestamp": NOW} for buyer in (1, 2)], "spending")
+    offline = training.to_arrow(columns=training.features).to_pylist()
+    assert offline == [expected, dict.fromkeys(expected)]
+    assert [shared.get("spending", {"buyer_id": buyer})[0] for buyer in (1, 2)] == offline
+
+
+@pytest.mark.long
+def test_large_maps_are_whole_or_refused(shared: lineate.Store) -> None:
+    invoices = lineate.Aggregates("invoices", BUYER, LINES, {"lines": lineate.Count(by="invoice", over="7d")})
+    size = {"size": "CAST(cardinality(invoices__lines_7d) AS BIGINT)"}
+    shared.apply(lineate.Service("sizes", [invoices.use("lines_7d", hidden=True)], on_demand=size), quiet=True)
+    common = {"ts": SOLD_AT, "price": 1.0, "tax": Decimal("0.25")}
+    rows = [{"buyer_id": count, "invoice": one, **common} for count in (10_000, 10_001) for one in range(count)]
+    shared.ingest(LINES, pa.Table.from_pylist(rows))
+
+    # One sweep has no room for the maps of so many labels.
+    labels = [{"buyer_id": 10_000, "event_timestamp": NOW - datetime.timedelta(seconds=age)} for age in range(700)]
+    assert shared.training_set(labels, "sizes").to_arrow()["size"].to_pylist() == [10_000] * len(labels)
+    assert shared.get("sizes", {"buyer_id": 10_000})[0] == {"size": 10_000}
+    with pytest.raises(lineate.LineateError, match="more than 10000 groups"):
+        shared.get("sizes", {"buyer_id": 10_001})
+    with pytest.raises(lineate.LineateError, match="more than 10000 groups"):
+        shared.training_set([{"buyer_id": 10_001, "event_timestamp": NOW}], "sizes").to_arrow()
