@@ -57,8 +57,10 @@ impl Session {
                 let environment = |name: &str| std::env::var(name).ok();
                 let signing = signing::from_environment(&environment);
                 let objects = objects::from_environment(&environment)?;
-                let (sql, keep_for_backups) =
-                    (crate::this_build::SQL, setting::<DurationUs>("LINEATE_KEEP_FOR_BACKUPS")?);
+                let (sql, keep_for_backups) = (
+                    crate::this_build::sql(setting::<bool>("LINEATE_SCALE_SQL_MEMORY")?),
+                    setting::<DurationUs>("LINEATE_KEEP_FOR_BACKUPS")?,
+                );
                 let protect_records = setting("LINEATE_PROTECT_RECORDS")?.unwrap_or(true);
                 let opening = Embedded::open_with_cache(
                     directory,

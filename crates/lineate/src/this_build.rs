@@ -25,9 +25,22 @@ pub(crate) const IS_OPTIMISED: bool = !matches!(env!("PROGRAM_OPT_LEVEL").as_byt
 
 /// The engine for queries and on-demand features.
 #[cfg(feature = "sql")]
-pub(crate) const SQL: Option<SqlPlugin> = Some(lineate_query::PLUGIN);
+const SQL: Option<SqlPlugin> = Some(lineate_query::PLUGIN);
 #[cfg(not(feature = "sql"))]
-pub(crate) const SQL: Option<SqlPlugin> = None;
+const SQL: Option<SqlPlugin> = None;
+
+/// The same engine, whose operators get their full memory under any limit.
+#[cfg(feature = "sql")]
+const UNSCALED_SQL: Option<SqlPlugin> = Some(SqlPlugin {
+    start: |node, timeouts| {
+        let memory_bytes = lineate_types::limits::SQL_MEMORY_BYTES;
+        let resources = lineate_query::Resources { memory_bytes, ..lineate_query::Resources::default() };
+        lineate_query::start_with(node, timeouts, resources)
+    },
+    compile: lineate_query::PLUGIN.compile,
+});
+#[cfg(not(feature = "sql"))]
+const UNSCALED_SQL: Option<SqlPlugin> = None;
 
 /// Moves the tasks of joins between nodes.
 #[cfg(feature = "sql")]
@@ -41,6 +54,11 @@ pub(crate) const TASKS: Option<TaskPlugin> = None;
 pub(crate) const CONNECTORS: Option<Connectors> = Some(lineate_connectors::CONNECTORS);
 #[cfg(not(feature = "connectors"))]
 pub(crate) const CONNECTORS: Option<Connectors> = None;
+
+/// The engine for a value of `LINEATE_SCALE_SQL_MEMORY`.
+pub(crate) fn sql(scales_memory: Option<bool>) -> Option<SqlPlugin> {
+    if scales_memory == Some(false) { UNSCALED_SQL } else { SQL }
+}
 
 /// Executes queries, if a server has started this process for that.
 pub(crate) fn run_as_executor() -> Option<ExitCode> {

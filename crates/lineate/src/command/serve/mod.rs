@@ -46,6 +46,7 @@ Options override the environment, which overrides the file, which overrides the 
   keep_for_backups                 LINEATE_KEEP_FOR_BACKUPS  1d
   training_set_retention           LINEATE_TRAINING_SET_RETENTION
   protect_records                  LINEATE_PROTECT_RECORDS   true
+                                   LINEATE_SCALE_SQL_MEMORY  true
   cluster:            node --node, nodes --nodes, listen, copies, election_timeout,
                       remote_joins, spread_joins
   signing:            keys --signing-key (LINEATE_SIGNING_KEY), command, last_signed

@@ -140,7 +140,7 @@ pub(super) fn resolve(
             bounds: bounded(&bounds)?,
             cluster: clustered(arguments, cluster)?,
             signing: signing_options(arguments, signing, environment),
-            sql: crate::this_build::SQL,
+            sql: crate::this_build::sql(parsed("LINEATE_SCALE_SQL_MEMORY", environment)?),
             tasks: crate::this_build::TASKS,
             objects: objects::open(objects)?,
         },
