@@ -7,7 +7,7 @@
 #       scheme: https
 #       tls_config: {ca_file: authority.pem}
 #
-# `lineate access grant prometheus --role read` prints the token. Without it, scrapes fail once a store has a grant, and LineateStopped fires.
+# `lineate access grant prometheus --role metrics` prints the token. Without it, scrapes fail once a store has a grant, and LineateStopped fires.
 # Leave out `authorization` for a store without grants, and the last two lines for one without TLS.
 #
 # If one Prometheus scrapes several clusters, their targets must differ in the label `cluster` or `namespace`.

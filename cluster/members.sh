@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # What the chart's Jobs run to give the StatefulSet $NAME the members 1 to $NODES. Every step can be repeated.
 #
-#   join     founds a new cluster, stores an operator's token, and adds the nodes that are not members
+#   join     founds a new cluster, stores an operator's token, adds the nodes that are not members, and stores a token for each of $ROLES
 #   shrink   removes the members above $NODES, while their pods still run
 #
 # It never replaces a member, because its volume may come back. Tokens pass only through pipes and variables.
@@ -9,7 +9,8 @@ set -euo pipefail
 
 account=/var/run/secrets/kubernetes.io/serviceaccount
 namespace=namespaces/$(cat $account/namespace)
-secret_path=api/v1/$namespace/secrets/$NAME-operator
+secrets=api/v1/$namespace/secrets
+secret_path=$secrets/$NAME-operator
 
 # Kubernetes does not retry the Job after this exit code.
 refuse() {
@@ -30,7 +31,10 @@ api() {
     --header @<(echo "Authorization: Bearer $(cat $account/token)") "https://kubernetes.default.svc/$1" "${@:2}"
 }
 
-patch_secret() { api "$secret_path" --request PATCH --header "Content-Type: application/merge-patch+json" --data @- >/dev/null; }
+patch_secret() { api "${1:-$secret_path}" --request PATCH --header "Content-Type: application/merge-patch+json" --data @- >/dev/null; }
+
+# Prints the id of the store for which a Secret has a token.
+store_of() { api "$1" | jq --raw-output '.data | select(.token) | .store // "" | @base64d'; }
 
 address() { echo "$NAME-$1.$NAME:7401"; }
 
@@ -90,17 +94,38 @@ find_or_found() {
 store_token() {
   local store known access grant
   store=$(jq --raw-output .store_id <<<"$status")
-  known=$(api "$secret_path" | jq --raw-output '.data | select(.token) | .store // "" | @base64d') || return
+  known=$(store_of "$secret_path") || return
   [[ $known == "$store" ]] && return
   access=$(lineate access list --format json) || return
   if [[ ! $is_new && $(jq '.callers == []' <<<"$access") == true ]]; then
     jq '{data: {token: null}, stringData: {store: .store_id}}' <<<"$status" | patch_secret || return
-    echo "warning: the store has no grants, and stays open to everyone who reaches it; close it with: lineate access grant"
+    echo "warning: the store has no grants, and stays open to every client with a certificate; close it with: lineate access grant"
     return
   fi
   grant=$(lineate access grant kubernetes-operator --role operate --new-token --format json) || return
   jq --arg store "$store" '{data: {founding: null}, stringData: {token, $store}}' <<<"$grant" | patch_secret || return
   echo "the token of kubernetes-operator is in the Secret $NAME-operator"
+}
+
+# Puts a token with only the role $1 into its Secret, also once for each store. During an upgrade, the store refuses the role until the
+# last node runs a release that has it, and the leader changes meanwhile.
+store_token_for() {
+  local secret=$NAME-$1-token store known access grant
+  find_leader "$NODES" || return
+  store=$(jq --raw-output .store_id <<<"$status")
+  known=$(store_of "$secrets/$secret") || return
+  [[ $known == "$store" ]] && return
+  [[ $(lineate --version) == "lineate 0.16."* ]] && refuse "the role $1 needs release 0.17; use a newer image, or set tokenSecret"
+  access=$(lineate access list --format json) || return
+  if [[ $(jq '.callers == []' <<<"$access") == true ]]; then
+    refuse "the store has no grants, so it admits no token for $1; make the first one with \`lineate access grant\`, and upgrade again"
+  fi
+  if ! grant=$(lineate access grant "kubernetes-$1" --role "$1" --new-token --format json); then
+    echo "waiting to grant the role $1, which needs level 17; the store has level $(jq .level <<<"$status")"
+    return 1
+  fi
+  jq --arg store "$store" '{stringData: {token, $store}}' <<<"$grant" | patch_secret "$secrets/$secret" || return
+  echo "the token of kubernetes-$1 is in the Secret $secret"
 }
 
 # Succeeds once the node votes and has its files. The leader learns a new address only when Kubernetes updates its settings.
@@ -125,6 +150,7 @@ join)
   for number in $(seq "$NODES"); do retry add "$number"; done
   has_member ".node > $NODES" && refuse "the cluster has members above $NODES; start their pods again, and remove them first"
   echo "nodes 1 to $NODES are members"
+  for role in ${ROLES:-}; do retry store_token_for "$role"; done
   ;;
 shrink)
   pods=$(api "apis/apps/v1/$namespace/statefulsets?fieldSelector=metadata.name=$NAME" | jq '.items[0].spec.replicas // 0')

@@ -37,7 +37,7 @@ clients:                    # the Service NAME-clients, and who may connect besi
 
 backup:
   target: ""                # a URL such as s3://bucket/backups, which turns backups on
-  tokenSecret: ""           # a Secret whose key `token` has the role operate; required
+  tokenSecret: ""           # a Secret whose key `token` has the role backup; by default the chart makes one
   envSecret: ""             # a Secret with the variables for the bucket
   serviceAccount: ""        # or an existing account that may use the bucket
   schedule: "0 * * * *"     # the alert LineateBackupOld expects a backup every hour
@@ -45,7 +45,7 @@ backup:
 
 monitoring:                 # needs the Prometheus Operator
   enabled: false
-  tokenSecret: ""           # a Secret whose key `token` has the role read; required
+  tokenSecret: ""           # a Secret whose key `token` has the role metrics; by default the chart makes one
   namespace: monitoring     # where Prometheus runs; its pods may connect
   labels: {}                # by which Prometheus selects ServiceMonitors and rules
   alerts: true              # the alerts and the dashboard cover all clusters, so one release needs them

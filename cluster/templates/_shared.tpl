@@ -13,6 +13,12 @@
 {{ .Release.Revision }}-{{ list .Values .Chart.Version (.Files.Get "members.sh") | toJson | sha256sum | trunc 5 }}
 {{- end }}
 
+{{/* The roles for which the Job `join` puts a token into the Secret NAME-ROLE-token, with spaces between them. */}}
+{{- define "lineate.tokenRoles" -}}
+{{ if and .Values.backup.target (not .Values.backup.tokenSecret) }}backup {{ end }}
+{{- if and .Values.monitoring.enabled (not .Values.monitoring.tokenSecret) }}metrics{{ end }}
+{{- end }}
+
 {{- define "lineate.addresses" -}}
 {{ range $index := until (int .Values.nodes) }}{{ if $index }},{{ end }}{{ $.Release.Name }}-{{ add1 $index }}.{{ $.Release.Name }}:7401{{ end }}
 {{- end }}
@@ -118,6 +124,9 @@ template:
           - {name: NAME, value: {{ .Release.Name }}}
           - {name: NODES, value: {{ quote .Values.nodes }}}
           - {name: NODE, value: "1"}
+          {{- with include "lineate.tokenRoles" . }}
+          - {name: ROLES, value: {{ trim . | quote }}}
+          {{- end }}
           {{- include (ternary "lineate.keyEnv" "lineate.authorityEnv" $joins) . | nindent 10 }}
         resources:
           requests: {cpu: 100m, memory: 128Mi}

@@ -40,7 +40,7 @@ spec:
             {{- include "lineate.authorityVolume" . | nindent 12 }}
             - name: token
               secret:
-                secretName: {{ required "backups need backup.tokenSecret, a Secret with the key `token`" $backup.tokenSecret | quote }}
+                secretName: {{ $backup.tokenSecret | default (print .Release.Name "-backup-token") | quote }}
                 defaultMode: 0440
             - {name: tmp, emptyDir: {}}
 {{- end }}

@@ -1,12 +1,18 @@
-{{- $name := .Release.Name -}}
+{{- $name := .Release.Name }}
+{{- $secrets := list (print $name "-operator") }}
+{{- range include "lineate.tokenRoles" . | splitList " " | compact }}
+  {{- $secrets = append $secrets (printf "%s-%s-token" $name .) }}
+{{- end }}
+{{- range $secrets }}
 # The Job `join` adds the keys `token` and `store`. Like the volumes, this outlives the release.
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ $name }}-operator
-  labels: {{ include "lineate.labels" . }}
+  name: {{ . }}
+  labels: {{ include "lineate.labels" $ }}
   annotations: {helm.sh/resource-policy: keep}
 ---
+{{- end }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -19,7 +25,7 @@ metadata:
   name: {{ $name }}-members
   labels: {{ include "lineate.labels" . }}
 rules:
-  - {apiGroups: [""], resources: [secrets], resourceNames: [{{ $name }}-operator], verbs: [get, patch]}
+  - {apiGroups: [""], resources: [secrets], resourceNames: [{{ join ", " $secrets }}], verbs: [get, patch]}
   - {apiGroups: [""], resources: [persistentvolumeclaims], resourceNames: [data-{{ $name }}-1], verbs: [get]}
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ $name }}], verbs: [list]}
 ---

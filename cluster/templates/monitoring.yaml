@@ -16,7 +16,7 @@ spec:
       interval: 15s
       authorization:
         credentials:
-          name: {{ required "monitoring needs monitoring.tokenSecret, a Secret with the key `token`" $monitoring.tokenSecret | quote }}
+          name: {{ $monitoring.tokenSecret | default (print $name "-metrics-token") | quote }}
           key: token
       tlsConfig:
         # Prometheus connects to the address of a pod. The certificates of all nodes have this name.

@@ -88,6 +88,31 @@ def test_a_cluster_exports_every_metric_of_the_dashboard(tmp_path: Path) -> None
             assert Lineate(tmp_path, ("--addr", address)).json("cluster", "status")["last_backup"] == until
 
 
+@pytest.mark.long
+def test_the_roles_backup_and_metrics_do_their_job_on_every_node(tmp_path: Path) -> None:
+    with clustered(tmp_path) as addresses:
+        anyone = Lineate(tmp_path, ("--addr", ",".join(addresses)))
+        fill(anyone)
+        anyone.json("access", "govern", "p", "--keep", "1d")
+        token = anyone.json("access", "grant", "admin", "--role", "operate")["token"]
+        admin, tokens = Lineate(tmp_path, ("--addr", ",".join(addresses), "--token", token)), {}
+        for role in ("backup", "metrics"):
+            admin.json("access", "grant", role, "--role", role)
+            assert "whole store" in admin.refused("access", "grant", role, "--role", role, "--project", "p")
+            renewed = admin.json("access", "grant", role, "--new-token")
+            assert renewed["roles"] == [{"role": role, "project": None, "services": []}]
+            assert role in admin.run("sql", "SELECT role FROM system.grants", "--csv").stdout.split()
+            tokens[role] = renewed["token"]
+        for address in addresses:
+            job, scraper = (Lineate(tmp_path, ("--addr", address, "--token", token)) for token in tokens.values())
+            until = datetime.fromisoformat(job.json("backup", "backups")["until"]).timestamp()
+            job.json("backup", "prune", "backups", "--keep", "1")
+            found = metrics(address, authorization=f"Bearer {tokens['metrics']}")
+            assert found[LAST_BACKUP] == pytest.approx(until, abs=1)
+            assert "--role backup" in scraper.refused("backup", "backups", kind="permission_denied")
+            job.refused("get", "s", "--entity", "k=1", kind="permission_denied")
+
+
 def test_prometheus_takes_the_queries_of_the_dashboard(tmp_path: Path) -> None:
     if not shutil.which("promtool"):
         pytest.skip("skip[no-promtool]: needs promtool to parse the queries")
@@ -98,10 +123,10 @@ def test_prometheus_takes_the_queries_of_the_dashboard(tmp_path: Path) -> None:
     subprocess.run(["promtool", "check", "rules", tmp_path / "rules"], check=True)
 
 
-def limit_memory(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Gives the program 2 GiB from now on."""
+def limit_memory(directory: Path, monkeypatch: pytest.MonkeyPatch, mib: int = 2048) -> None:
+    """Limits the memory of the program from now on."""
     limited = directory / "limited"
-    limited.write_text(f'#!/bin/sh\nulimit -d {2 << 20}\nexec "{program.binary()}" "$@"\n')
+    limited.write_text(f'#!/bin/sh\nulimit -d {mib << 10}\nexec "{program.binary()}" "$@"\n')
     limited.chmod(0o700)
     monkeypatch.setattr(program, "binary", lambda: limited)
 
@@ -149,6 +174,17 @@ def test_the_cache_follows_the_memory_limit(tmp_path: Path, monkeypatch: pytest.
     with serving(tmp_path, LINEATE_CACHE_BYTES="8GiB"):
         pass
     assert "`cache_bytes` is 8192 MiB, but the whole server has 2048 MiB" in log.read_text()
+
+
+@pytest.mark.parametrize(("scales", "mib"), [("", 900), ("false", 1024)])
+def test_sql_can_keep_its_full_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, scales: str, mib: int) -> None:
+    limit_memory(tmp_path, monkeypatch, 1800)
+    with serving(tmp_path, LINEATE_SCALE_SQL_MEMORY=scales) as server:
+        assert server.client.run("sql", "SELECT 1").code == 0
+        children = Path(f"/proc/{server.process.pid}/task").glob("*/children")
+        executor, *_ = (child for listed in children for child in listed.read_text().split())
+        given = re.findall(r"LINEATE_EXECUTOR_MEMORY_BYTES=(\d+)", Path(f"/proc/{executor}/environ").read_text())
+        assert given == [str(mib << 20)]
 
 
 @pytest.mark.parametrize("protocol", ["http", "grpc", "resp"])

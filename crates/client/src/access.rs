@@ -47,7 +47,7 @@ impl Client {
         Ok(granted)
     }
 
-    /// Like [`Self::grant_access`], also for the roles `audit` and `serve`. Only `serve` takes `services`, and needs at least one, and a
+    /// Like [`Self::grant_access`], for a role of any kind. Only `serve` takes `services`, and needs at least one, and a
     /// client with a project. Also returns those of them that are not defined yet, as `project/name`.
     ///
     /// # Errors

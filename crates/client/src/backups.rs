@@ -39,7 +39,7 @@ impl Client {
     /// Begins to copy the store. The copy has everything that was acknowledged before.
     ///
     /// # Errors
-    /// The caller may not operate the whole store, or no server is available.
+    /// The caller may not back up the store, or no server is available.
     pub async fn copy_store(&self) -> Result<StoreCopy> {
         let mut failures = self.retry().begin();
         loop {
@@ -53,7 +53,7 @@ impl Client {
     /// Returns what was ever erased from the store.
     ///
     /// # Errors
-    /// The caller may not operate the whole store, or no server is available.
+    /// The caller may not back up the store, or no server is available.
     pub async fn erased(&self) -> Result<Erased> {
         Ok(self.erased_with_second_keys().await?.0)
     }

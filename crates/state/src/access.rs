@@ -37,7 +37,7 @@ pub struct Audits {
     pub projects: BTreeSet<Name>,
 }
 
-/// What a caller may do. The fields of level 12 are `None` instead of empty, so that a caller without them keeps its bytes.
+/// What a caller may do. The fields since level 12 are `None` instead of empty, so that a caller without them keeps its bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct CallerAccess {
     /// The role in all projects, also in those that are defined later.
@@ -67,6 +67,12 @@ pub struct CallerAccess {
     /// `Some(true)` for a user or group of an identity provider ([`Self::is_signed_in`]). Since level 12.
     #[n(8)]
     pub signed_in: Option<bool>,
+    /// `Some(true)` if it was granted the role `backup`. Since level 17.
+    #[n(9)]
+    pub backup: Option<bool>,
+    /// `Some(true)` if it was granted the role `metrics`. Since level 17.
+    #[n(10)]
+    pub metrics: Option<bool>,
 }
 
 impl CallerAccess {
@@ -82,10 +88,12 @@ impl CallerAccess {
             audit: None,
             serve: None,
             signed_in: None,
+            backup: None,
+            metrics: None,
         }
     }
 
-    /// The ordered role in a project. The roles `audit` and `serve` do not count.
+    /// The ordered role in a project. Other roles do not count.
     pub fn role_in(&self, project: &Name) -> Option<AccessRole> {
         self.everywhere.max(self.projects.get(project).copied())
     }
@@ -141,6 +149,16 @@ impl CallerAccess {
         projects.flat_map(|(project, services)| services.iter().map(move |service| (project, service)))
     }
 
+    /// Whether it has the role `backup`, or `operate` for all projects.
+    pub fn backs_up(&self) -> bool {
+        self.backup == Some(true) || self.everywhere == Some(AccessRole::Operate)
+    }
+
+    /// Whether it has the role `metrics`, or may read some project.
+    pub fn scrapes(&self) -> bool {
+        self.metrics == Some(true) || self.greatest_role().is_some() || self.audits_anywhere()
+    }
+
     /// The roles as they were granted: first those for all projects, then by project. In each place, the ordered role comes first.
     pub fn roles(&self) -> Vec<ScopedRole> {
         let scoped = |role, project: Option<&Name>| ScopedRole {
@@ -161,6 +179,11 @@ impl CallerAccess {
             services: services.iter().cloned().collect(),
             ..scoped(GrantedRole::Serve, Some(project))
         }));
+        for (role, granted) in [(GrantedRole::Backup, self.backup), (GrantedRole::Metrics, self.metrics)] {
+            if granted == Some(true) {
+                roles.push(scoped(role, None));
+            }
+        }
         roles.sort_by(|one, next| one.project.cmp(&next.project));
         roles
     }
@@ -172,11 +195,15 @@ impl CallerAccess {
             && (self.audits_everywhere() || !other.audits_everywhere())
             && other.audited().all(|project| self.audits_in(project))
             && other.served().all(|(project, service)| self.serves(project, service))
+            && (self.backs_up() || !other.backs_up())
+            && (self.scrapes() || !other.scrapes())
     }
 
     /// Adds the roles of another caller. Its token and its expiry are ignored.
     pub fn add_roles(&mut self, other: &Self) {
         self.everywhere = self.everywhere.max(other.everywhere);
+        self.backup = self.backup.max(other.backup);
+        self.metrics = self.metrics.max(other.metrics);
         for (project, role) in &other.projects {
             let known = self.projects.entry(project.clone()).or_insert(*role);
             *known = (*known).max(*role);
@@ -312,7 +339,7 @@ pub struct RoleGrant {
     /// The role.
     #[n(0)]
     pub role: GrantedRole,
-    /// The projects. None means all, also those that are defined later. The role `serve` needs one.
+    /// The projects. None means all, also those that are defined later. The role `serve` needs one; `backup` and `metrics` take none.
     #[n(1)]
     pub projects: BTreeSet<Name>,
     /// The services in these projects, for the role `serve` only.
@@ -333,13 +360,19 @@ impl RoleGrant {
     /// Checks what does not depend on the state. `signed_in` says whether the caller is a user or group of an identity provider.
     ///
     /// # Errors
-    /// The services do not fit the role, there are too many, or such a caller would get a token.
+    /// The projects or services do not fit the role, there are too many, or such a caller would get a token.
     pub fn check(&self, signed_in: bool) -> Result<()> {
         let serves = self.role == GrantedRole::Serve;
         if serves && (self.projects.is_empty() || self.services.is_empty()) {
             return Err(Error::Invalid(
                 "the role `serve` is for some services of a project; name them with `--project` and `--service`".into(),
             ));
+        }
+        if self.role.is_for_store() && !self.projects.is_empty() {
+            return Err(Error::Invalid(format!(
+                "the role `{}` is for the whole store; grant it without `--project` and LINEATE_PROJECT",
+                self.role
+            )));
         }
         if !serves && !self.services.is_empty() {
             return Err(Error::Invalid(format!(
@@ -365,6 +398,8 @@ impl RoleGrant {
                 access.projects = projects.map(|project| (project, role)).collect();
             }
             GrantedRole::Audit => access.audit = Some(Audits { everywhere, projects: projects.collect() }),
+            GrantedRole::Backup => access.backup = Some(true),
+            GrantedRole::Metrics => access.metrics = Some(true),
             GrantedRole::Serve => {
                 access.serve = Some(projects.map(|project| (project, self.services.clone())).collect());
             }

@@ -27,6 +27,10 @@ pub enum GrantedRole {
     Audit,
     /// Look up the present features of some services, pull their models, and log their predictions.
     Serve,
+    /// Copy the whole store, with all its data, for a backup. Since level 17.
+    Backup,
+    /// Scrape the metrics. Since level 17.
+    Metrics,
 }
 
 impl AccessRole {
@@ -65,15 +69,23 @@ impl GrantedRole {
             Self::Ordered(role) => role.as_str(),
             Self::Audit => "audit",
             Self::Serve => "serve",
+            Self::Backup => "backup",
+            Self::Metrics => "metrics",
         }
     }
 
-    /// The role, unless it is `audit` or `serve`.
+    /// The role, if it is `read`, `write` or `operate`.
     pub const fn ordered(self) -> Option<AccessRole> {
         match self {
             Self::Ordered(role) => Some(role),
-            Self::Audit | Self::Serve => None,
+            Self::Audit | Self::Serve | Self::Backup | Self::Metrics => None,
         }
+    }
+
+    /// Whether the role is about the whole store, and opens no project. Internal.
+    #[doc(hidden)]
+    pub const fn is_for_store(self) -> bool {
+        matches!(self, Self::Backup | Self::Metrics)
     }
 }
 
@@ -87,9 +99,12 @@ impl FromStr for GrantedRole {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let mut roles = AccessRole::ALL.into_iter().map(Self::Ordered).chain([Self::Audit, Self::Serve]);
+        let others = [Self::Audit, Self::Serve, Self::Backup, Self::Metrics];
+        let mut roles = AccessRole::ALL.into_iter().map(Self::Ordered).chain(others);
         let role = roles.find(|role| role.as_str() == text);
-        role.ok_or_else(|| format!("`{text}` is not a role; expected read, write, operate, audit or serve"))
+        role.ok_or_else(|| {
+            format!("`{text}` is not a role; expected read, write, operate, audit, serve, backup or metrics")
+        })
     }
 }
 

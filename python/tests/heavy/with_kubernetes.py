@@ -75,9 +75,7 @@ def test_the_manifests_are_generated_from_the_chart() -> None:
         ("restore.noLaterErasures=true", "needs restore.from"),
         ("recover.node=2", "recover.acceptLoss"),
         ("recover.node=4,recover.acceptLoss=true", "one of the nodes"),
-        ("backup.target=s3://b/new", "backup.tokenSecret"),
         ("backup.target=/tmp/backups,backup.tokenSecret=token", "pattern"),
-        ("monitoring.enabled=true", "monitoring.tokenSecret"),
         ("settings.insecure=true", "the chart sets"),
         ("nodes=0", "minimum"),
     ],
@@ -85,6 +83,23 @@ def test_the_manifests_are_generated_from_the_chart() -> None:
 def test_the_chart_refuses_unsafe_values(values: str, reason: str) -> None:
     run = chart.template("--set", values)
     assert run.returncode != 0 and reason in run.stderr, run.stderr
+
+
+@pytest.mark.parametrize("backup", ["", "own"])
+@pytest.mark.parametrize("metrics", ["", "own"])
+def test_the_chart_makes_only_the_tokens_that_it_is_not_given(backup: str, metrics: str) -> None:
+    values = f"backup.tokenSecret={backup},monitoring.tokenSecret={metrics}"
+    run = chart.template("--no-hooks", "--set=backup.target=s3://b/new,monitoring.enabled=true", "--set", values)
+    rendered = list(yaml.safe_load_all(run.stdout))
+    objects = {one["kind"]: one for one in rendered}
+    roles = [role for role, given in {"backup": backup, "metrics": metrics}.items() if not given]
+    secrets = ["lineate-operator", *(f"lineate-{role}-token" for role in roles)]
+    assert [one["metadata"]["name"] for one in rendered if one["kind"] == "Secret"] == secrets
+    assert objects["Role"]["rules"][0]["resourceNames"] == secrets
+    env = objects["Job"]["spec"]["template"]["spec"]["containers"][0]["env"]
+    assert {one["name"]: one["value"] for one in env}.get("ROLES", "").split() == roles
+    assert repr(backup or "lineate-backup-token") in str(objects["CronJob"])
+    assert repr(metrics or "lineate-metrics-token") in str(objects["ServiceMonitor"])
 
 
 def test_the_optional_values_give_valid_objects() -> None:

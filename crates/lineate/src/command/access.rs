@@ -34,7 +34,9 @@ Roles:
   write     read; define, load and push, create training sets, record runs and models
   serve     only look up the present in some services, pull their models, log predictions
   audit     read; approve and evaluate, and see who was granted what and who read what
-  operate   all of these; erase and remove; in all projects also grant, and run the cluster
+  backup    only back up the whole store, which reads all its data
+  metrics   only scrape /metrics
+  operate   all of these; erase and remove; in all projects also back up, grant, run the cluster
 
 Without --project the role is for all projects. A caller keeps the roles that it has.";
 
@@ -74,7 +76,7 @@ pub(crate) struct Grant {
     /// The caller: any name, the one in its certificate, user:PROVIDER:SUB or group:PROVIDER:GROUP
     #[arg(value_name = "NAME")]
     caller: String,
-    /// What it may do: read, write, serve, audit or operate [default: what it may do already; at first read]
+    /// What it may do: read, write, serve, audit, backup, metrics or operate [default: what it may do already; at first read]
     #[arg(long, value_name = "ROLE")]
     role: Option<GrantedRole>,
     /// A service that the role serve is for; required with that role, and can be repeated
@@ -232,7 +234,8 @@ fn greater_role(caller: &Caller, client: &Client, granted: GrantedRole) -> Optio
     roles.max().filter(|greatest| match granted {
         GrantedRole::Ordered(granted) => *greatest > granted,
         GrantedRole::Audit => *greatest == AccessRole::Operate,
-        GrantedRole::Serve => true,
+        GrantedRole::Backup => caller.role == AccessRole::Operate.as_str(),
+        GrantedRole::Serve | GrantedRole::Metrics => true,
     })
 }
 

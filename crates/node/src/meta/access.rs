@@ -67,7 +67,9 @@ pub(crate) async fn grant_role(
     check_name(&caller.0)?;
     grant.check(signed_in)?;
     let known_to_all_levels = grant.role.ordered().filter(|_| !signed_in);
-    if known_to_all_levels.is_none() {
+    if grant.role.is_for_store() {
+        replica.require_level(Level::SHARES).await?;
+    } else if known_to_all_levels.is_none() {
         replica.require_level(Level::GOVERNANCE).await?;
     }
     if is_repeated(replica, requester).await? {

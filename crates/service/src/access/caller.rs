@@ -167,6 +167,16 @@ impl Caller {
         self.has(CallerAccess::serves_anywhere)
     }
 
+    /// Whether it has `backup`, or `operate` for all projects.
+    pub(crate) fn backs_up(&self) -> bool {
+        self.has(CallerAccess::backs_up)
+    }
+
+    /// Whether it has `metrics`, or may read some project.
+    pub(crate) fn scrapes(&self) -> bool {
+        self.has(CallerAccess::scrapes)
+    }
+
     /// The project of each service for which it was granted `serve`.
     pub(crate) fn served_projects(&self) -> impl Iterator<Item = &Name> {
         self.access().into_iter().flat_map(|access| access.served()).map(|(project, _)| project)

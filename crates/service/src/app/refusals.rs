@@ -111,7 +111,8 @@ impl App {
         projects.for_each(|project| self.count_refusal(project, None));
     }
 
-    fn missing_grant(&self, role: &str, options: &str) -> Error {
+    /// The error that names a missing role, and the options that grant it.
+    pub(super) fn missing_grant(&self, role: &str, options: &str) -> Error {
         let caller = self.principal();
         let about_groups = if self.caller().is_signed_in_without_groups() {
             " (its token lists no group with a grant; groups that a provider moves to `_claim_names` are not read, and Entra ID does \

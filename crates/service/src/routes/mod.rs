@@ -41,6 +41,10 @@ pub enum Rule {
     Audit,
     /// This role in all projects.
     Store(AccessRole),
+    /// The role `backup`, or `operate` in all projects.
+    Backup,
+    /// The role `metrics`, or `read` in any project.
+    Metrics,
     /// No caller is admitted. One with valid credentials learns that the route does not exist.
     Denied,
 }

@@ -70,6 +70,9 @@ impl Meta {
             }
             AccessChange::GrantRole { caller, signed_in, grant } => {
                 self.check_level(Level::GOVERNANCE, "granting `serve` or `audit`, or to users and groups,")?;
+                if grant.role.is_for_store() {
+                    self.check_level(Level::SHARES, "granting `backup` or `metrics`")?;
+                }
                 grant.check(signed_in)?;
                 self.grant(origin, caller, signed_in, &grant, batch)?;
             }
@@ -214,7 +217,9 @@ impl Meta {
         let (lost, kept): (Vec<ScopedRole>, Vec<ScopedRole>) =
             access.roles().into_iter().partition(|scoped| scoped.project.as_ref() == Some(project));
         if lost.is_empty() {
-            return Err(match kept.iter().find(|scoped| scoped.project.is_none()) {
+            let everywhere =
+                kept.iter().find(|scoped| scoped.project.is_none() && !scoped.role.is_for_store());
+            return Err(match everywhere {
                 Some(ScopedRole { role, .. }) => Error::Conflict(format!(
                     "the caller has the role {role} for all projects, and `{project}` cannot be left out of it; revoke all its \
                      access, and grant it the other projects"

@@ -179,6 +179,49 @@ fn a_project_is_governed_until_that_is_stopped() {
 }
 
 #[test]
+fn backup_and_metrics_need_level_17_and_open_no_project() {
+    for role in [GrantedRole::Backup, GrantedRole::Metrics] {
+        let mut host = with_operator();
+        let for_store = RoleGrant { projects: [].into(), ..in_p(role, &[]) };
+        raise(&mut host, Level::AGEING);
+        assert_eq!(
+            refusal(grant_role(&mut host, TRAINER, false, for_store.clone())).kind(),
+            ErrorKind::Conflict
+        );
+        raise(&mut host, Level::SHARES);
+        assert_eq!(
+            refusal(grant_role(&mut host, TRAINER, false, in_p(role, &[]))).kind(),
+            ErrorKind::Invalid
+        );
+        assert_eq!(grant_role(&mut host, TRAINER, false, for_store), Reply::Done);
+        host.restart();
+        let job = access(&host, TRAINER).expect("is granted");
+        assert_eq!(
+            (job.backs_up(), job.scrapes()),
+            (role == GrantedRole::Backup, role == GrantedRole::Metrics)
+        );
+        assert!(job.greatest_role().is_none() && !job.audits_anywhere() && !job.serves_anywhere());
+        assert!(access(&host, OPERATOR).expect("is granted").includes(&job));
+        assert!(!CallerAccess::without_roles(hash(1), TimestampUs(1)).includes(&job));
+        assert_eq!(recorded(&host).pop(), Some(format!("grant 2 {role}:*")));
+    }
+}
+
+#[test]
+fn golden_bytes_of_a_caller_with_the_roles_of_level_17() {
+    let plain = CallerAccess::without_roles(hash(0x27), TimestampUs(1));
+    let fields = format!("f6a0f6f65820{}01", "27".repeat(32));
+    for (backup, metrics, expected) in [
+        (None, None, format!("86{fields}")),
+        (Some(true), None, format!("8a{fields}f6f6f6f5")),
+        (None, Some(true), format!("8b{fields}f6f6f6f6f5")),
+    ] {
+        let found = hex::encode(codec::encode(&CallerAccess { backup, metrics, ..plain.clone() }));
+        assert_eq!(found, format!("04{expected}"));
+    }
+}
+
+#[test]
 fn golden_bytes_of_the_changes_of_level_12() {
     let bytes = |change| hex::encode(codec::encode(&Command::ChangeAccess(change)));
     let grant = in_p(GrantedRole::Serve, &["s"]);

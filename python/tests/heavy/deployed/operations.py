@@ -58,9 +58,9 @@ def scaling(release: Release) -> None:
 
 
 def restore(release: Release) -> None:
-    release.install()
     with _bucket(release) as bucket:
-        release.helm()
+        release.install()
+        old_token = _limited_token("backup")
         sh("lineate push v", "\n".join(f'{{"k": {key}, "ts": "2024-01-01T00:00:00Z", "x": 1}}' for key in (1, 2)))
         backed_up = _back_up(release, "first")
         sh("lineate erase --entity u=2 --order drill --yes")
@@ -85,6 +85,7 @@ def restore(release: Release) -> None:
 
         sh("helm uninstall lineate --wait; kubectl delete pvc --selector app.kubernetes.io/name=lineate")
         api(f"{CORE}/secrets/lineate-operator", "PATCH", {"stringData": {"store": old_store, "token": "outdated"}})
+        api(f"{CORE}/secrets/lineate-backup-token", "PATCH", {"stringData": {"store": old_store, "token": old_token}})
         release.helm(f"{options} --wait --wait-for-jobs")
         release.helm()
         release.wait_until_fine()
@@ -92,6 +93,7 @@ def restore(release: Release) -> None:
         assert release.status()["store_id"] != old_store and not old_volumes & set(release.volumes().values())
         assert stored_keys() == [0, 1]
         sh("lineate access grant analyst --role read; lineate verify")
+        assert _limited_token("backup") != old_token
         _back_up(release, "third")
         sh(f"lineate backup verify {bucket}/new")
 
@@ -123,11 +125,12 @@ def recovery(release: Release) -> None:
 
 def adoption(release: Release) -> None:
     with _installed_before_chart(release, is_open=False):
-        release.values["requireZones"] = False
+        release.values |= {"requireZones": False, "monitoring": {"enabled": True}}
         sh("kubectl delete statefulset lineate --cascade=orphan")
         release.helm("--take-ownership --force-conflicts --wait --wait-for-jobs")
     release.sign_in()
     sh("lineate access list")
+    _limited_token("metrics")
 
 
 def reapplying(release: Release) -> None:
@@ -139,7 +142,7 @@ def reapplying(release: Release) -> None:
 def monitoring(release: Release) -> None:
     """Also has the one certificate that the chart asks of cert-manager."""
     release.kubelet.start()
-    release.values["tls"] = {"certManager": True}
+    release.values |= {"tls": {"certManager": True}, "monitoring": {"enabled": True}}
     release.helm("")
     wanted = _object("certificate lineate-nodes")["spec"]
     sh("lineate cluster certificates --output certs" + "".join(f" --name {name}" for name in wanted["dnsNames"]))
@@ -148,8 +151,7 @@ def monitoring(release: Release) -> None:
     release.wait_for_job("join", "complete")
     release.sign_in()
     release.define()
-    release.values["monitoring"] = {"enabled": True, "tokenSecret": release.grant("prometheus", "read")}
-    release.helm()
+    token = _limited_token("metrics")
     clients = Clients(balanced=False)
     _start_prometheus(release)
     alert = 'ALERTS{alertname="LineateBackupOld", alertstate="firing", cluster="lineate"}'
@@ -168,7 +170,23 @@ def monitoring(release: Release) -> None:
         release.helm()
         until(lambda: not _query(alert))
         assert release.status()["last_backup"]
+    assert _limited_token("metrics") == token
     clients.finish()
+
+
+def _limited_token(role: str) -> str:
+    """Returns the token that the chart has made for a role, after checking that it can do nothing else."""
+    token = secret(f"lineate-{role}-token")["token"]
+    callers = {one["caller"]: one["roles"] for one in json.loads(sh("lineate access list --format json"))["callers"]}
+    assert callers[f"kubernetes-{role}"] == [{"role": role, "project": None, "services": []}]
+    refused = ["get s --entity k=0", "sql 'SELECT 1'", "cluster status", "access grant other --role operate"]
+    refused += ["erase --entity u=0 --order drill --yes", *(["backup copy"] if role == "metrics" else [])]
+    for command in refused:
+        assert "needs the role" in sh(f"lineate {command} --token {token}", fails=True), command
+    curl = "curl --silent --cacert certs/authority.pem --output /dev/null --write-out '%{http_code}'"
+    status = sh(f"{curl} --oauth2-bearer {token} https://lineate-1.lineate:7401/metrics")
+    assert status == ("200" if role == "metrics" else "403")
+    return token
 
 
 @contextmanager
@@ -179,7 +197,10 @@ def _installed_before_chart(release: Release, *, is_open: bool) -> Iterator[None
     until(lambda: sum("waiting for `lineate" in pod.log.read_text() for pod in release.kubelet.pods) == 3)
     release.pod(1).exec("lineate cluster found")
     until(release.is_ready)
-    if not is_open:
+    if is_open:
+        # Without grants, a client on another machine needs a certificate.
+        os.environ.update(LINEATE_TLS_CERT="certs/client.pem", LINEATE_TLS_KEY="certs/client.key")
+    else:
         grant = release.pod(1).exec("lineate access grant admin --role operate --format json")
         os.environ["LINEATE_TOKEN"] = json.loads(grant)["token"]
     release.define()
@@ -199,9 +220,8 @@ def _bucket(release: Release) -> Iterator[str]:
     with patch.object(source_servers, "HOST", GATEWAY), source_servers.S3() as s3:
         os.environ.update(s3.env)
         put_secret("bucket", " ".join(f"--from-literal {name}={value}" for name, value in s3.env.items()))
-        bucket, token = s3.bucket(), release.grant("backup", "operate")
-        backup = {"target": f"{bucket}/old", "tokenSecret": token, "envSecret": "bucket", "schedule": "0 0 29 2 *"}
-        release.values["backup"] = backup
+        bucket = s3.bucket()
+        release.values["backup"] = {"target": f"{bucket}/old", "envSecret": "bucket", "schedule": "0 0 29 2 *"}
         yield bucket
 
 

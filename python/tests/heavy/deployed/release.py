@@ -53,12 +53,6 @@ class Release:
         sh("lineate apply -", VIEWS)
         sh("lineate push v", '{"k": 0, "ts": "2024-01-01T00:00:00Z", "x": 0}')
 
-    def grant(self, name: str, role: str) -> str:
-        """Returns the name of a new Secret with a token."""
-        grant = f"lineate access grant {name} --role {role} | grep -o 'lineate_[0-9a-f]*'"
-        sh(f"{grant} | kubectl create secret generic {name}-token --from-file token=/dev/stdin")
-        return f"{name}-token"
-
     def pod(self, name: int | str) -> Pod:
         return self.kubelet.newest(f"lineate-{name}")
 

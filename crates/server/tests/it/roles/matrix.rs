@@ -64,6 +64,9 @@ const AUDIT: &[&str] = &[
     "/report",
 ];
 
+/// All that the role `backup` reaches.
+const BACKUP: &[&str] = &["/lineate.v1.Backups/Copy", "/lineate.v1.Backups/ListErased"];
+
 /// Requests about something in `shop`: the method, the texts of its first fields, and the number of its flag `plan`. Those that would change
 /// it name what does not exist.
 const ABOUT_SHOP: &[(&str, &[&str], Option<u8>)] = &[
@@ -151,7 +154,7 @@ enum Who {
     Stranger,
     /// Has a valid signed token, and no grant.
     Ungranted,
-    /// Has a role in a project.
+    /// Has a role in a project, or in the whole store if that is empty.
     Granted(GrantedRole, &'static str),
     /// Operates all projects.
     Root,
@@ -180,7 +183,7 @@ struct Tester<'a> {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_role_reaches_its_routes_and_no_others() {
     let all = || [routes::METHODS, routes::PAGES].into_iter().flatten();
-    let listed = [OPEN, SERVE, AUDIT].concat().into_iter().map(str::to_owned);
+    let listed = [OPEN, SERVE, AUDIT, BACKUP].concat().into_iter().map(str::to_owned);
     let methods = ABOUT_SHOP.iter().map(|(method, ..)| format!("/lineate.v1.{method}"));
     for path in listed.chain(methods).chain(PAGES_ABOUT_SHOP.iter().map(|(path, ..)| (*path).to_owned())) {
         assert!(all().any(|route| route.path == path), "{path} is not in the table");
@@ -199,6 +202,12 @@ async fn every_role_reaches_its_routes_and_no_others() {
             callers.push((Who::Granted(role, project), token));
         }
     }
+    // One has a token of the store, and the other has the role of its group.
+    let group = "monitors".to_owned();
+    cluster.grant(&format!("group:corp:{group}"), GrantedRole::Metrics, "").await;
+    callers.push((Who::Granted(GrantedRole::Metrics, ""), Some(cluster.signed("scraper", &[group], 3_600))));
+    callers
+        .push((Who::Granted(GrantedRole::Backup, ""), cluster.grant("job", GrantedRole::Backup, "").await));
     let surprises = join_all(cluster.nodes.iter().map(|node| try_node(node, &callers))).await.concat();
     assert!(surprises.is_empty(), "{} surprises:\n{}", surprises.len(), surprises.join("\n"));
     cluster.stop().await;
@@ -223,12 +232,15 @@ async fn try_node(node: &Member, callers: &[(Who, Option<String>)]) -> Vec<Strin
 impl Who {
     /// What this caller gets on a route. Only for the ordered roles does the table say so.
     fn expects(self, route: &Route, is_about_shop: bool) -> Outcome {
-        let is_within = |role| matches!(route.rule, Rule::Project(needed) if needed <= role);
+        let is_within =
+            |role| route.path == "/metrics" || matches!(route.rule, Rule::Project(needed) if needed <= role);
         let passes = match self {
             _ if OPEN.contains(&route.path) => true,
             Self::Stranger => return Outcome::Unauthenticated,
             Self::Ungranted => false,
             Self::Root => true,
+            Self::Granted(GrantedRole::Backup, _) => BACKUP.contains(&route.path),
+            Self::Granted(GrantedRole::Metrics, _) => route.path == "/metrics",
             Self::Granted(_, project) if is_about_shop && project != "shop" => false,
             Self::Granted(GrantedRole::Serve, _) => SERVE.contains(&route.path),
             Self::Granted(GrantedRole::Audit, _) => {

@@ -137,10 +137,12 @@ impl Cluster {
         Self { nodes, root, root_token, key, stop, _directory: directory, _ports: ports }
     }
 
-    /// Grants a role in a project, and `serve` for its service `shelf`. Returns the token, unless the caller signs in.
+    /// Grants a role in a project, or in all if that is empty, and `serve` for its service `shelf`. Returns the token, unless the
+    /// caller signs in.
     async fn grant(&self, caller: &str, role: GrantedRole, project: &str) -> Option<String> {
         let services = if role == GrantedRole::Serve { vec!["shelf".to_owned()] } else { Vec::new() };
-        let root = self.root.clone().in_project(Some(Name::new(project).expect("a name")));
+        let project = (!project.is_empty()).then(|| Name::new(project).expect("a name"));
+        let root = self.root.clone().in_project(project);
         let (granted, _) =
             root.grant_role(caller, role, &services, GrantToken::IfMissing, None).await.expect("grants");
         granted.token.map(|token| token.reveal().to_owned())
