@@ -126,7 +126,7 @@ def test_changed_predictions_meet_each_effect(times: str) -> None:
 def test_withdrawn_files_meet_each_effect(view: str, times: str) -> None:
     compare = Compare(0, ["lookups", "tables", "exports", "held_rows", "training_sets"])
     operations = [
-        Push(view, [paid(1, 5)]),
+        Push(view, [paid(1, 5, time=-2)]),
         Join(0, "event", "both"),
         Pause(),
         WriteFile("a", [paid(1, 10), paid(4, 80)], -1),
