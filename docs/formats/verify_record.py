@@ -20,6 +20,7 @@ KINDS = (
 # By action: the further fields that a change of access must have, and those that it can have.
 ACCESS_FIELDS = {"grant": ({3}, {5}), "revoke": ({3}, set()), "govern": ({7}, {8}), "existing": ({3, 6}, {5})}
 ACCESS_FIELDS["reader"] = ({7}, set())
+ACCESS_FIELDS["share"] = ACCESS_FIELDS["unshare"] = ({9}, set())
 
 
 def canonical(data: bytes, version: int) -> dict:

@@ -34,7 +34,7 @@ nav:
   - Monitor: [rules.md, checks.md, promotion-gates.md, console.md]
   - Audit: [lineage.md, explain.md, proofs.md, evidence.md, audit-log.md, report.md, erasing.md]
   - Integrate: [sql.md, json-api.md, resp.md, delta.md, mlflow.md, openlineage.md, tools.md]
-  - Operate: [configuration.md, access.md, sign-in.md, cluster.md, kubernetes.md, object-stores.md, backup.md, upgrading.md, runbook.md, old-stores.md, performance.md]
+  - Operate: [configuration.md, access.md, sharing.md, sign-in.md, cluster.md, kubernetes.md, object-stores.md, backup.md, upgrading.md, runbook.md, old-stores.md, performance.md]
   - Reference:
       - reference/commands.md
       - reference/definitions.md

@@ -46,6 +46,7 @@ mod retry;
 mod route;
 mod row_ranges;
 mod runs;
+mod shares;
 mod silence;
 mod sources;
 mod spread;

@@ -40,7 +40,8 @@ pub fn of_view(app: &App, view: &ViewDefinition, feature: Option<&Name>) -> Resu
     Ok(with_doubts(app, view, feature)?.0)
 }
 
-/// Like [`of_view`], and says which users are only possible ones. Those in projects that the caller cannot read are left out.
+/// Like [`of_view`], and says which users are only possible ones. Those in projects that the caller cannot read are left out, except
+/// for the services that read a share of its project.
 ///
 /// # Errors
 /// Those of [`of_view`].
@@ -55,7 +56,10 @@ pub fn with_doubts(app: &App, view: &ViewDefinition, feature: Option<&Name>) -> 
     let views = catalog.views().filter(is_other).filter(is_reached);
     let reading: BTreeSet<String> =
         impact.of_kind(Kind::Service).iter().map(|one| one.node.title()).collect();
-    let readable = catalog.services().filter(|one| app.may_use(&one.project));
+    let readable = catalog.services().filter(|one| {
+        app.may_use(&one.project)
+            || catalog.foreign_views(one).iter().any(|shared| shared.project == view.project)
+    });
     let services = readable.map(|one| (format!("service:{}/{one}", one.project), catalog.is_retired(one)));
     let users = Users {
         views: views.map(|view| format!("view:{}/{view}", view.project)).collect(),

@@ -1,4 +1,4 @@
-//! Changes of access: roles that were granted or revoked, and governed projects.
+//! Changes of access: roles that were granted or revoked, governed projects, and shares.
 //!
 //! Only auditors may learn who has access. So these records have no edges, and no record can refer to them: no trace reaches one, and no
 //! evidence of another record contains one. Deliberately absent: the hashes of tokens.
@@ -39,6 +39,27 @@ pub struct Access {
     /// How long its reads are kept. `None` ends the governing.
     #[n(8)]
     pub keep_us: Option<i64>,
+    /// The features that are shared, or no longer. Since level 17.
+    #[n(9)]
+    pub shared: Option<SharedFeatures>,
+}
+
+/// Features of a view that another project got or lost.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct SharedFeatures {
+    /// The project of the view.
+    #[n(0)]
+    pub project: Name,
+    /// The view.
+    #[n(1)]
+    pub view: Name,
+    /// The other project.
+    #[n(2)]
+    pub with: Name,
+    /// The features, ascending.
+    #[n(3)]
+    pub features: Vec<Name>,
 }
 
 /// A role, and where it applies.
@@ -69,11 +90,16 @@ pub enum AccessAction {
     Existing,
     /// The principal has read a governed project, and no earlier record names it. No access changed.
     Reader,
+    /// A project got features of another one. Since level 17.
+    Share,
+    /// It lost them. Since level 17.
+    Unshare,
 }
 
 impl AccessAction {
     /// All actions.
-    pub const ALL: [Self; 5] = [Self::Grant, Self::Revoke, Self::Govern, Self::Existing, Self::Reader];
+    pub const ALL: [Self; 7] =
+        [Self::Grant, Self::Revoke, Self::Govern, Self::Existing, Self::Reader, Self::Share, Self::Unshare];
 
     /// Returns the name.
     pub const fn as_str(self) -> &'static str {
@@ -83,6 +109,8 @@ impl AccessAction {
             Self::Govern => "govern",
             Self::Existing => "existing",
             Self::Reader => "reader",
+            Self::Share => "share",
+            Self::Unshare => "unshare",
         }
     }
 }
@@ -102,6 +130,7 @@ impl Access {
             granted_at: None,
             governed: None,
             keep_us: None,
+            shared: None,
         }
     }
 
@@ -114,7 +143,16 @@ impl Access {
             AccessAction::Revoke => of_caller && self.expires.is_none(),
             AccessAction::Govern => of_project && self.expires.is_none(),
             AccessAction::Reader => of_project && self.expires.is_none() && self.keep_us.is_none(),
+            AccessAction::Share | AccessAction::Unshare => {
+                *self
+                    == Self {
+                        shared: self.shared.clone(),
+                        ..Self::new(self.action, self.commit_time, self.principal)
+                    }
+            }
         };
-        fits && self.granted_at.is_some() == (self.action == AccessAction::Existing)
+        let is_of_share = matches!(self.action, AccessAction::Share | AccessAction::Unshare);
+        fits && self.shared.is_some() == is_of_share
+            && self.granted_at.is_some() == (self.action == AccessAction::Existing)
     }
 }

@@ -24,7 +24,7 @@ mod model;
 mod rows;
 mod signing_key;
 
-pub use access::{Access, AccessAction, ScopedRole};
+pub use access::{Access, AccessAction, ScopedRole, SharedFeatures};
 pub use assertion::{Assertion, Review};
 pub use collection::Collection;
 pub use dataset::{Column, Dataset, File, Parts, Spine, Target};

@@ -154,6 +154,15 @@ pub fn record(record: &Record, context: RecordContext<'_>) -> Map<String, Value>
 }
 
 fn access_fields(access: &Access, context: RecordContext<'_>) -> Value {
+    if let Some(shared) = &access.shared {
+        return json!({
+            "action": access.action.as_str(),
+            "commit_time": access.commit_time.to_string(),
+            "view": format!("{}/{}", shared.project, shared.view),
+            "shared_with": shared.with.as_str(),
+            "features": shared.features.iter().map(Name::as_str).collect::<Vec<_>>(),
+        });
+    }
     let roles = access.roles.iter().map(|scoped| {
         json!({
             "role": scoped.role.as_str(),

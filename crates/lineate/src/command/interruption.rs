@@ -141,6 +141,10 @@ impl Unfinished {
             Command::Access(
                 access::Command::Grant(_) | access::Command::Revoke(_) | access::Command::Govern(_),
             ) => always("it may have taken effect; see `lineate access list`"),
+            Command::Access(
+                access::Command::Share(_)
+                | access::Command::Unshare(super::shares::Unshare { plan: false, .. }),
+            ) => always("it may have taken effect; see `lineate access shares`"),
             Command::Model(
                 model::Command::Register(_) | model::Command::Promote(_) | model::Command::RemoveAlias(_),
             ) => always("it may have taken effect; see `lineate model list`"),
@@ -156,7 +160,9 @@ impl Unfinished {
             Command::Dataset(
                 dataset::Command::List(_) | dataset::Command::Show(_) | dataset::Command::Pull(_),
             )
-            | Command::Access(access::Command::List)
+            | Command::Access(
+                access::Command::List | access::Command::Shares | access::Command::Unshare(_),
+            )
             | Command::Model(model::Command::List(_))
             | Command::Run(run::Command::List(_))
             | Command::Ledger(ledger::Command::Checkpoint | ledger::Command::Prove(_))

@@ -49,6 +49,7 @@ mod schema;
 mod search;
 mod serve;
 mod served_model;
+mod shares;
 mod show;
 mod signals;
 mod source;

@@ -10,7 +10,9 @@ mod retirement;
 mod verify;
 
 pub use access::AccessGrant;
-pub(crate) use access::{govern, grant as grant_access, grant_role, revoke as revoke_access, revoke_role};
+pub(crate) use access::{
+    change_share, govern, grant as grant_access, grant_role, revoke as revoke_access, revoke_role,
+};
 pub(crate) use clock::accept_clock;
 pub use definitions::annotations::Annotations;
 pub(crate) use definitions::annotations::annotations_of;

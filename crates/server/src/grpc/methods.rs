@@ -14,26 +14,27 @@ use lineate_proto::v1::{
     GetFeaturesRequest, GovernReply, GovernRequest, GrantAccessReply, GrantAccessRequest, HealthReply,
     HealthRequest, HoldUploadsRequest, InclusionProof, IngestEvent, IngestPlanEvent, IngestRequest, Link,
     LinkDeltaTableRequest, LinkRequest, LinkedDeltaTable, ListCallersRequest, ListCatalogRequest,
-    ListChecksRequest, ListDatasetsRequest, ListErasedRequest, ListModelsRequest, ListRunsRequest, Model,
-    ModelListing, NodeDetail, OpenSessionRequest, OpenWriterRequest, Piece, Plan, PlanEvent, PreviewEvent,
-    PromoteModelRequest, Promotion, ProveRequest, PushAck, PushRequest, RecallEvent, RecallReply,
-    RecallRequest, RefreshEvent, RefreshOutdatedEvent, RefreshOutdatedRequest, RefreshRequest,
+    ListChecksRequest, ListDatasetsRequest, ListErasedRequest, ListModelsRequest, ListRunsRequest,
+    ListSharesRequest, Model, ModelListing, NodeDetail, OpenSessionRequest, OpenWriterRequest, Piece, Plan,
+    PlanEvent, PreviewEvent, PromoteModelRequest, Promotion, ProveRequest, PushAck, PushRequest, RecallEvent,
+    RecallReply, RecallRequest, RefreshEvent, RefreshOutdatedEvent, RefreshOutdatedRequest, RefreshRequest,
     RegisterModelRequest, Removal, RemoveEvent, RemoveNodeReply, RemoveNodeRequest, RemoveRequest,
     ReplaceKeyReply, ReplaceKeyRequest, ReplaceNodeReply, ReplaceNodeRequest, RetireRequest, Retirement,
     RevokeAccessReply, RevokeAccessRequest, RevokeRoleReply, RevokeRoleRequest, RowCounts, Run,
     RunChecksEvent, RunChecksRequest, RunEventRequest, RunListing, SearchReply, SearchRequest, Session,
-    SetDefaultProjectRequest, ShowDatasetRequest, ShowModelRequest, ShowNodeRequest, SignRequest, SignedHead,
-    StartRunRequest, StatusReply, StatusRequest, TraceReply, TraceRequest, UploadHold, UploadReply,
-    UploadRequest, VerifyDatasetEvent, VerifyDatasetRequest, VerifyEvent, VerifyRequest, WithdrawEvent,
-    WithdrawRequest, Writer, access_server::Access, admin_server::Admin, backups_server::Backups,
-    catalog_server::Catalog, checks_server::Checks, datasets_server::Datasets,
-    derived_views_server::DerivedViews, governance_server::Governance, ledger_server::Ledger,
-    lineage_server::Lineage, models_server::Models, online_server::Online, roles_server::Roles,
-    runs_server::Runs, store_server::Store,
+    SetDefaultProjectRequest, ShareListing, ShareRequest, SharedView, ShowDatasetRequest, ShowModelRequest,
+    ShowNodeRequest, SignRequest, SignedHead, StartRunRequest, StatusReply, StatusRequest, TraceReply,
+    TraceRequest, UnshareReply, UnshareRequest, UploadHold, UploadReply, UploadRequest, VerifyDatasetEvent,
+    VerifyDatasetRequest, VerifyEvent, VerifyRequest, WithdrawEvent, WithdrawRequest, Writer,
+    access_server::Access, admin_server::Admin, backups_server::Backups, catalog_server::Catalog,
+    checks_server::Checks, datasets_server::Datasets, derived_views_server::DerivedViews,
+    governance_server::Governance, ledger_server::Ledger, lineage_server::Lineage, models_server::Models,
+    online_server::Online, roles_server::Roles, runs_server::Runs, shares_server::Shares,
+    store_server::Store,
 };
 use lineate_service::{
     App, Result,
-    admin::{self, backups, comparison, grants},
+    admin::{self, backups, comparison, grants, shares},
     blocking, catalog, checks, datasets, erasure, ledger,
     lineage::{self, diff, links, recall, show},
     lookup, model_files, models, preview, runs,
@@ -281,6 +282,14 @@ grpc_service! {
 grpc_service! {
     impl Governance for Service, |Service(app), request| {
         fn govern(GovernRequest) -> GovernReply = grants::govern(app, request.into_inner()).await?;
+    }
+}
+
+grpc_service! {
+    impl Shares for Service, |Service(app), request| {
+        fn share(ShareRequest) -> SharedView = shares::share(app, request.into_inner()).await?;
+        fn unshare(UnshareRequest) -> UnshareReply = shares::unshare(app, request.into_inner()).await?;
+        fn list(ListSharesRequest) -> ShareListing = read(app, request, |app, _| Ok(shares::list(app))).await?;
     }
 }
 

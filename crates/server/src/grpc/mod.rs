@@ -25,8 +25,8 @@ use lineate_proto::v1::{
     governance_server::GovernanceServer, ledger_server::LedgerServer, lineage_server::LineageServer,
     models_server::ModelsServer, online_server::OnlineServer, parts_server::PartsServer,
     reports_server::ReportsServer, roles_server::RolesServer, row_hashes_server::RowHashesServer,
-    runs_server::RunsServer, serving_server::ServingServer, sources_server::SourcesServer,
-    store_server::StoreServer,
+    runs_server::RunsServer, serving_server::ServingServer, shares_server::SharesServer,
+    sources_server::SourcesServer, store_server::StoreServer,
 };
 use lineate_service::{App, methods::PUSH};
 use lineate_types::limits;
@@ -76,6 +76,7 @@ pub(crate) fn routes(app: &App) -> Routes {
         .add_service(bounded!(BackupsServer, app))
         .add_service(bounded!(RolesServer, app))
         .add_service(bounded!(GovernanceServer, app))
+        .add_service(bounded!(SharesServer, app))
         .add_service(bounded!(AccessServer, app));
     // The generated service cannot send answers of two types.
     services.into_axum_router().route(PUSH, post(push::answer)).into()

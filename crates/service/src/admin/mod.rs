@@ -4,6 +4,8 @@ pub mod backups;
 pub mod comparison;
 pub mod grants;
 pub mod members;
+#[doc(hidden)]
+pub mod shares;
 
 use lineate_proto::v1::{
     AcceptClockReply, AcceptClockRequest, ChooseLeaderReply, ChooseLeaderRequest, FoundClusterReply,

@@ -232,7 +232,7 @@ impl<'a> Describer<'a> {
             let list = if feature.is_hidden() { &mut hidden } else { &mut features };
             list.push(Feature {
                 column: feature.column(),
-                view: view.to_string(),
+                view: Definitions::view_title(view, &service.project),
                 alias: feature.alias.to_string(),
                 feature: feature.feature.to_string(),
                 r#type: data_type.map(|data_type| data_type.to_string()).unwrap_or_default(),

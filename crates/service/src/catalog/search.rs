@@ -3,17 +3,20 @@
 //! Every word must occur somewhere. A feature also has the words of its view, but is only found if one word is its own. So an owner finds
 //! her views, and not each of their features.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use lineate_ledger::graph::counted;
 use lineate_proto::v1::{SearchReply, SearchRequest, search_reply::Hit};
 use lineate_state::catalog::{Catalog, sources::rejects_of, watches::holds_rows_of};
-use lineate_types::{Name, NodeKind};
+use lineate_types::{Name, NodeKind, ViewDefinition};
 
 use super::{governed::log_named, results::has_results};
 use crate::{
     App, Error, Result,
-    app::catalog_cache::{DefinitionName, Indexed, IndexedFeature},
+    app::catalog_cache::{DefinitionName, Index, Indexed, IndexedFeature},
 };
 
 /// The kinds of results. This is their order if they fit equally well.
@@ -45,7 +48,8 @@ struct Trained {
 /// The words of a search, in lowercase.
 struct Words(Vec<String>);
 
-/// Searches the projects that the caller may see. Reads from disk, so it must run on a blocking thread.
+/// Searches the projects that the caller may see, and the features that are shared with them.
+/// Reads from disk, so it must run on a blocking thread.
 ///
 /// # Errors
 /// The text is too long, or the kind is unknown.
@@ -95,6 +99,16 @@ fn search_among(
             found.extend(score.map(|score| (score, Candidate::Feature(name, indexed, feature))));
         }
     }
+    let catalog = app.catalog();
+    let offered = catalog.offered_features(|share| {
+        let is_asked_for = ["", share.project.as_str(), share.with.as_str()].contains(&project.as_str());
+        is_asked_for && app.may_use(&share.with) && !is_wanted(&share.project)
+    });
+    for (view, features) in &offered {
+        if let Some(view) = catalog.view_by_id(*view) {
+            found.extend(shared(&index, view, features, &words));
+        }
+    }
     for one in trained.iter().filter(|one| is_wanted(&one.project)) {
         let score = total(words.scores(one.name.as_str(), &one.text).into_iter());
         found.extend(score.map(|score| (score, Candidate::Trained(one))));
@@ -108,6 +122,28 @@ fn search_among(
     let limit = if *limit == 0 { USUAL_HITS } else { MOST_HITS.min(*limit as usize) };
     let hits = found.iter().skip(*offset as usize).take(limit).map(|(_, one)| one.hit());
     Ok(SearchReply { hits: hits.collect(), counts })
+}
+
+/// Finds shared features. Their view is no result, so its name and owner find them, too. Its description is private.
+fn shared<'a>(
+    index: &'a Index,
+    view: &ViewDefinition,
+    features: &BTreeSet<&Name>,
+    words: &Words,
+) -> Vec<(u32, Candidate<'a>)> {
+    let entry = index.definitions.get_key_value(&(view.project.clone(), NodeKind::View, view.name.clone()));
+    let Some((name, indexed)) = entry.filter(|(_, indexed)| indexed.version == view.version) else {
+        return Vec::new();
+    };
+    let owner = indexed.annotations.owner.as_deref().unwrap_or_default().to_lowercase();
+    let mut found = Vec::new();
+    for feature in indexed.features.iter().filter(|feature| features.contains(&feature.name)) {
+        let text = format!("{}\n{}\n{owner}\n{}", view.project, view.name, feature.text);
+        if let Some(score) = total(words.scores(feature.name.as_str(), &text).into_iter()) {
+            found.push((score, Candidate::Feature(name, indexed, feature)));
+        }
+    }
+    found
 }
 
 /// The newest version of each training set and model, or the version whose alias is among the words.

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lineate_types::{DurationUs, HistoryId, ServiceDefinition, ServiceFeature, ViewDefinition};
+use lineate_types::{DurationUs, HistoryId, Name, ServiceDefinition, ServiceFeature, ViewDefinition};
 
 use super::{Catalog, Reviewer, on_demand, revisions};
 
@@ -37,7 +37,7 @@ pub(super) fn changed(
             // The expressions that used it have changed, too.
             None if feature.is_hidden() => differences.extend(of_key_source(catalog, feature, new)),
             None => differences.push(format!("{} is gone", column(feature))),
-            Some(other) => differences.extend(difference(catalog, feature, other)),
+            Some(other) => differences.extend(difference(catalog, &new.project, feature, other)),
         }
     }
     differences.extend(on_demand::changed_answers(old, new));
@@ -90,11 +90,11 @@ fn of_key_source(catalog: &Catalog, was: &ServiceFeature, new: &ServiceDefinitio
     let is_source = sources.any(|from| from.alias == was.alias && from.feature == was.feature);
     let of_alias = new.features.iter().find(|other| is_source && other.alias == was.alias);
     let same = of_alias.map(|other| ServiceFeature { feature: was.feature.clone(), ..other.clone() });
-    same.map_or_else(Vec::new, |is| difference(catalog, was, &is))
+    same.map_or_else(Vec::new, |is| difference(catalog, &new.project, was, &is))
 }
 
 /// Why a column would have other values.
-fn difference(catalog: &Catalog, was: &ServiceFeature, is: &ServiceFeature) -> Vec<String> {
+fn difference(catalog: &Catalog, project: &Name, was: &ServiceFeature, is: &ServiceFeature) -> Vec<String> {
     let mut lines = Vec::new();
     if was.keys != is.keys {
         lines.push(format!("{} is looked up by other keys", was.alias));
@@ -105,13 +105,20 @@ fn difference(catalog: &Catalog, was: &ServiceFeature, is: &ServiceFeature) -> V
         return lines;
     };
     if old.aggregates().is_some() && new.aggregates().is_some() {
-        lines.extend(other_aggregate(catalog, was, old, new));
+        // The events and expressions behind a shared aggregate are private.
+        let is_own = old.project == *project && new.project == *project;
+        let shown =
+            |why: String| if is_own { why } else { format!("{} is aggregated differently", column(was)) };
+        lines.extend(other_aggregate(catalog, was, old, new).map(shown));
         return lines;
     }
     if old.history != new.history {
         let earlier = catalog.views_in(new.history).filter(|view| view.version < new.version);
         lines.push(match earlier.max_by_key(|view| view.version) {
             _ if new.aggregates().is_some() => format!("{} has aggregates instead of rows", was.alias),
+            _ if old.project != new.project => {
+                format!("{} has the rows of {}", was.alias, Catalog::view_title(new, project))
+            }
             Some(earlier) => format!("{} has the rows of {earlier} again", was.alias),
             None => format!("{} is null until {new} has rows", was.alias),
         });

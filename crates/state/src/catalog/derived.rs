@@ -43,7 +43,8 @@ impl Catalog {
         let effect = |view: &ViewDefinition| {
             let input = self.with_inputs(view).into_iter().find(|input| input.history == history)?;
             let is_newest = self.is_newest(view) && !added.contains(&view.name);
-            match reader(view.history).or(of_input.filter(|_| is_newest)) {
+            let service = reader(view.history).or(of_input.filter(|_| is_newest));
+            match service.map(|service| Self::service_title(service, &view.project)) {
                 Some(service) => Some(format!("{view} is computed from {input}, which keeps getting rows while {service} reads it")),
                 None => is_newest.then(|| {
                     format!("{view} is computed from {input}, which gets no more rows; apply the definition of `{}` again", view.name)

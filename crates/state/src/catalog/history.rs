@@ -326,7 +326,7 @@ pub(super) fn moved_writes(
         let wanted = VersionedName { name: view.name.clone(), version: None };
         let receivers = after.receivers(&view.project, &wanted)?;
         let also = receivers.into_iter().filter_map(|receiver| {
-            let read_by = receiver.read_by?.to_string();
+            let read_by = Catalog::service_title(receiver.read_by?, &view.project);
             Some(AlsoWritten { view: receiver.view.to_string(), history: receiver.view.history, read_by })
         });
         moved.push(MovedWrites {

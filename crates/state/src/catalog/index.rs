@@ -109,13 +109,17 @@ impl Catalog {
         found.into_values().collect()
     }
 
-    /// The live services that have a feature of one of these view versions, by project, name and version.
+    /// The live services that have a feature of one of these view versions, by project, name and version. Those of other projects only count
+    /// while the version shares anything with them.
     pub(super) fn live_readers<'v>(
         &self,
         views: impl IntoIterator<Item = &'v ViewDefinition>,
     ) -> Vec<&ServiceDefinition> {
-        let readers: BTreeSet<_> =
-            views.into_iter().filter_map(|view| self.index.services.get(&view.id)).flatten().collect();
+        let mut readers: BTreeSet<&(Name, Name, u32)> = BTreeSet::new();
+        for view in views {
+            let all = self.index.services.get(&view.id).into_iter().flatten();
+            readers.extend(all.filter(|(project, ..)| self.is_open_to(view, project)));
+        }
         let readers = readers.into_iter().filter_map(|(project, name, version)| {
             self.versions_of_service(project, name).iter().rfind(|service| service.version == *version)
         });

@@ -15,6 +15,7 @@ mod retired;
 mod revised_queries;
 mod revisions;
 mod service_change;
+mod shares;
 #[doc(hidden)]
 pub mod sources;
 pub mod watches;
@@ -38,6 +39,8 @@ pub use on_demand::{CheckExpression, CheckedExpression};
 pub use plan::{Change, ChangeKind, Note, Plan, PlanQuery, QueryOutcome, Resolved};
 pub use retention::ShorterRetention;
 pub use revisions::{ExpressionEngine, Reviewer, Revising};
+#[doc(hidden)]
+pub use shares::Share;
 
 /// Names that no project can have: in SQL, a project is a schema, and these schemas are about the store itself.
 pub const RESERVED_PROJECTS: [&str; 2] = ["information_schema", "system"];
@@ -64,6 +67,8 @@ pub struct Catalog {
     incomplete_copies: BTreeMap<HistoryId, TimestampUs>,
     /// Rules, checks and monitors, by project and name.
     watches: BTreeMap<(Name, String), watches::DefinedWatch>,
+    /// By project, view and consumer.
+    shares: BTreeMap<(Name, Name, Name), Share>,
     index: Index,
 }
 

@@ -23,12 +23,15 @@ pub struct ShorterRetention {
 
 impl Catalog {
     /// How long the rows of a history are kept after their event time: as long as the newest version of the view says, and as long
-    /// as a service can return them. `None` means forever.
+    /// as a service of its project can return them. `None` means forever.
     pub fn kept_for(&self, history: HistoryId) -> Option<DurationUs> {
         // A copy of events keeps what its original keeps.
         let history = self.copy_in(history).map_or(history, ViewDefinition::recorded_history);
         let mut kept_for = self.views_in(history).max_by_key(|view| view.version)?.retention?;
-        for view in self.recorded_in(history).filter(|view| !self.live_readers([*view]).is_empty()) {
+        let is_served = |view: &&ViewDefinition| {
+            self.live_readers([*view]).iter().any(|service| service.project == view.project)
+        };
+        for view in self.recorded_in(history).filter(is_served) {
             kept_for = kept_for.max(view.reach()?);
         }
         Some(kept_for)
@@ -61,7 +64,7 @@ pub(super) fn delayed_by(catalog: &Catalog, view: &ViewDefinition) -> Option<Str
         read.recorded_history() == view.history && read.reach().is_none_or(|reach| reach > retention)
     };
     catalog.live_readers(catalog.recorded_in(view.history)).into_iter().find_map(|service| {
-        let read = catalog.views_of(service).find(needs_longer)?;
+        let read = catalog.views_of(service).find(needs_longer).filter(|_| service.project == view.project)?;
         let ttl = read.reach().map_or_else(|| "for ever".to_owned(), |ttl| format!("for {ttl}"));
         Some(format!(
             "rows are kept {ttl} while service {service} reads {read}; `lineate retire service:{service}` ends that"
@@ -114,22 +117,29 @@ fn add_readers(
     let is_derived = |service: &ServiceDefinition| before.views_of(service).any(|read| queries(&read));
     for service in before.live_readers(before.with_dependents(before.recorded_in(*history))) {
         let newer = before.newest_live(service).filter(|other| other.version != service.version);
-        if newer.is_some_and(|newer| is_derived(newer) || !is_derived(service)) {
+        let is_refused = before.check_shares(service).is_ok() && after.check_shares(service).is_err();
+        if !is_refused && newer.is_some_and(|newer| is_derived(newer) || !is_derived(service)) {
             continue;
         }
         let lacking = match before.views_of(service).find(queries) {
             Some(derived) => format!("later refreshes of {derived}"),
             None => "answers about earlier times".to_owned(),
         };
-        let difference = format!("rows of {view} older than {kept_for} are removed, so {lacking} lack them");
-        let from = service.to_string();
+        let effect =
+            if is_refused { "it no longer answers".to_owned() } else { format!("{lacking} lack them") };
+        let difference = format!("rows of {view} older than {kept_for} are removed, so {effect}");
+        let owner =
+            before.every_view_in(*history).next().map_or(&service.project, |version| &version.project);
+        let from = Catalog::service_title(service, owner);
         if let Some(known) = positions.get(&from).and_then(|position| changed.get_mut(*position)) {
             known.differences.push(difference);
             known.histories.insert(*history);
             continue;
         }
         let name = VersionedName { name: service.name.clone(), version: newer.map(|_| service.version) };
-        let to = after.service(&service.project, &name).map_or_else(|_| from.clone(), ToString::to_string);
+        let to = after
+            .service(&service.project, &name)
+            .map_or_else(|_| from.clone(), |to| Catalog::service_title(to, owner));
         let (differences, histories) = (vec![difference], [*history].into());
         positions.insert(from.clone(), changed.len());
         changed.push(ChangedAnswers { from, to, differences, histories });

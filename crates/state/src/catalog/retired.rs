@@ -17,8 +17,19 @@ impl Catalog {
     /// Like [`Self::service`], for lookups and new training sets.
     ///
     /// # Errors
-    /// It does not exist, or is retired.
+    /// It does not exist, is retired, or reads features that are no longer shared.
     pub fn live_service(&self, project: &Name, wanted: &VersionedName) -> Result<&ServiceDefinition, Error> {
+        let service = self.unretired_service(project, wanted)?;
+        self.check_shares(service)?;
+        Ok(service)
+    }
+
+    /// Like [`Self::service`], but refuses a retired one.
+    pub(crate) fn unretired_service(
+        &self,
+        project: &Name,
+        wanted: &VersionedName,
+    ) -> Result<&ServiceDefinition, Error> {
         let service = self.service(project, wanted)?;
         if !self.is_retired(service) {
             return Ok(service);
@@ -41,7 +52,7 @@ impl Catalog {
     /// The live services that read the rows of an earlier version of a view, also through aggregates and derived views.
     ///
     /// # Errors
-    /// The newest version of the view has the same rows.
+    /// The newest version of the view has the same rows, or another project reads them through a share.
     pub fn readers_of_earlier(&self, view: &ViewDefinition) -> Result<Vec<&ServiceDefinition>, Error> {
         let newest = self.view(&view.project, &VersionedName { name: view.name.clone(), version: None })?;
         if newest.history == view.history {
@@ -53,14 +64,26 @@ impl Catalog {
         }
         let has_rows =
             |read: &ViewDefinition| [read.history, read.recorded_history()].contains(&view.history);
-        Ok(self.live_services().filter(|service| self.inputs_of(service).any(has_rows)).collect())
+        let readers = self.live_readers(self.with_dependents(self.every_view_in(view.history)));
+        if let Some(consumer) = readers.into_iter().find(|service| service.project != view.project) {
+            return Err(Error::Conflict(format!(
+                "{view} cannot be retired: service:{}/{consumer} reads it; ask that project to retire its service, or end the share \
+                 with `lineate access unshare`",
+                consumer.project
+            )));
+        }
+        let own = self.live_services().filter(|service| service.project == view.project);
+        Ok(own.filter(|service| self.inputs_of(service).any(has_rows)).collect())
     }
 
     /// Says what changes for views if some services are retired.
     pub fn effects_of_retiring(&self, services: &[&ServiceDefinition]) -> Vec<String> {
         let mut after = self.clone();
         services.iter().for_each(|service| after.retire_service(service));
-        let read = services.iter().flat_map(|service| self.inputs_of(service));
+        // The inputs of a shared view are private.
+        let read = services
+            .iter()
+            .flat_map(|service| self.inputs_of(service).filter(move |view| view.project == service.project));
         let read: BTreeSet<HistoryId> = read.map(ViewDefinition::recorded_history).collect();
         let mut effects = Vec::new();
         for history in read {
@@ -73,6 +96,12 @@ impl Catalog {
             {
                 effects
                     .push(format!("rows of {view} older than {kept_for} are removed, as its retention says"));
+            }
+        }
+        for consumer in self.live_services() {
+            if after.check_shares(consumer).is_err() && self.check_shares(consumer).is_ok() {
+                let project = &consumer.project;
+                effects.push(format!("service {project}/{consumer} needs these rows, and no longer answers"));
             }
         }
         effects

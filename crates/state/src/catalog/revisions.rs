@@ -185,7 +185,10 @@ impl Reviewer<'_> {
     /// Warns if a correction could change the values of a service.
     pub fn outdated_service(self, service: &ServiceDefinition) -> Option<String> {
         match self.corrected_in_service(service) {
-            corrected if corrected.is_empty() => self.outdated_inputs(self.catalog.views_of(service)),
+            corrected if corrected.is_empty() => {
+                let own = self.catalog.views_of(service).filter(|view| view.project == service.project);
+                self.outdated_inputs(own).or_else(|| self.outdated_share(service))
+            }
             corrected => {
                 let columns = on_demand::columns(self.catalog, service);
                 let why = computes_wrongly(&corrected, |name| {
@@ -345,6 +348,16 @@ impl Reviewer<'_> {
             Revision::FIRST => self.engine.differs_only(text, columns),
             _ => self.engine.difference_since(revision, text, columns),
         }
+    }
+
+    /// Warns of a shared view without naming its inputs, which are private.
+    fn outdated_share(self, service: &ServiceDefinition) -> Option<String> {
+        let mut shared = self.catalog.foreign_views(service).into_iter();
+        let view = shared.find(|view| self.outdated_inputs(std::iter::once(*view)).is_some())?;
+        let owner = &view.project;
+        Some(format!(
+            "it reads {owner}/{view}, whose values can be wrong; apply it again after project `{owner}` has run `lineate apply --upgrade`"
+        ))
     }
 
     fn outdated_inputs<'v>(self, inputs: impl Iterator<Item = &'v ViewDefinition>) -> Option<String> {

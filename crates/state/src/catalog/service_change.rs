@@ -17,7 +17,9 @@ pub(super) fn differences(
     for (alias, feature) in &is {
         let Some(before) = was.get(alias) else { continue };
         let view = |feature: &ServiceFeature| {
-            catalog.view_by_id(feature.view).map_or_else(|| feature.view.to_string(), ToString::to_string)
+            catalog
+                .view_by_id(feature.view)
+                .map_or_else(|| feature.view.to_string(), |view| Catalog::view_title(view, &new.project))
         };
         if before.view != feature.view {
             lines.push(format!("{alias}: {} -> {}", view(before), view(feature)));

@@ -41,6 +41,8 @@ pub(super) const FORMER_ID: u8 = b'F';
 pub(super) const CALLER: u8 = b'u';
 /// `G` project → how it is governed.
 pub(super) const GOVERNED: u8 = b'G';
+/// `Y` project `/` view `/` consumer → the features that are shared.
+pub(super) const SHARE: u8 = b'Y';
 /// `o` term, id → an object in an object store.
 pub(super) const OBJECT: u8 = b'o';
 /// `O` term → the last name of an object that was announced in it.
@@ -201,6 +203,10 @@ pub(super) fn caller(agent: &Hash) -> Vec<u8> {
 
 pub(super) fn governed(project: &Name) -> Vec<u8> {
     text(GOVERNED, project.as_str())
+}
+
+pub(super) fn share(project: &Name, view: &Name, with: &Name) -> Vec<u8> {
+    text(SHARE, &format!("{project}/{view}/{with}"))
 }
 
 pub(super) fn object(ObjectName { term, id }: &ObjectName) -> Vec<u8> {

@@ -13,6 +13,7 @@ mod objects;
 mod refreshes;
 mod removal;
 mod restore;
+mod shares;
 mod sources;
 mod texts;
 
@@ -61,6 +62,8 @@ pub use removal::remaining_rows::RowsHash;
 pub use removal::row_tables::RowArrival;
 pub use removal::withdrawals::Withdrawal;
 use removal::withdrawals::WithdrawalIndex;
+#[doc(hidden)]
+pub use shares::Unsharing;
 #[doc(hidden)]
 pub use sources::StoredSource;
 pub use texts::{SpillFile, SpillWriter, Texts};

@@ -192,6 +192,10 @@ impl Meta {
             self.catalog.insert_service(codec::decode("service", value)?);
             Ok(())
         })?;
+        scan_kind(kv, tree, layout::SHARE, |_, value| {
+            self.catalog.set_share(codec::decode("share", value)?);
+            Ok(())
+        })?;
         scan_kind(kv, tree, layout::CATALOG, |_, value| {
             let StoredCatalog { version, default_project } = codec::decode("catalog", value)?;
             self.catalog.restore(version, default_project);

@@ -31,6 +31,7 @@ mod retirement;
 mod row_erasure;
 mod row_tables;
 mod runs;
+mod shares;
 mod signing_key;
 mod sources;
 mod splits;

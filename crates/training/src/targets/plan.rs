@@ -77,6 +77,13 @@ impl Target {
         }
         let used = service.features.iter().find(|feature| feature.alias == self.view.name);
         let view = match used.and_then(|used| catalog.view_by_id(used.view)) {
+            Some(view) if view.project != service.project => {
+                let why = format!(
+                    "`{}` is shared by another project; a target needs a view of `{}`",
+                    self.view.name, service.project
+                );
+                return Err(self.invalid(&why));
+            }
             Some(view) if self.view.version.is_none() && view.feature(self.feature.as_str()).is_some() => {
                 view
             }

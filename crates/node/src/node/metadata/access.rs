@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use lineate_state::access::{Callers, GovernedProjects, RoleGrant};
+use lineate_state::access::{AccessChange, Callers, GovernedProjects, RoleGrant, ShareChange};
 use lineate_types::{Hash, Name, Principal, Requester};
 
 use crate::{
@@ -52,6 +52,30 @@ impl AccessHandle<'_> {
             .change(
                 |node| async move { meta::govern(&node.inner.replica, &requester, project, keep_us).await },
             )
+            .await
+    }
+
+    /// Shares features with another project. Internal.
+    ///
+    /// # Errors
+    /// Returns an error if they do not exist, or if a node runs a release that cannot do this.
+    #[doc(hidden)]
+    pub async fn share(self, requester: Requester, change: ShareChange) -> Result<()> {
+        let change = AccessChange::Share(change);
+        self.node
+            .change(|node| async move { meta::change_share(&node.inner.replica, &requester, change).await })
+            .await
+    }
+
+    /// Revokes shared features. Internal.
+    ///
+    /// # Errors
+    /// Returns an error if they are not shared, or if a node runs a release that cannot do this.
+    #[doc(hidden)]
+    pub async fn unshare(self, requester: Requester, change: ShareChange) -> Result<()> {
+        let change = AccessChange::Unshare(change);
+        self.node
+            .change(|node| async move { meta::change_share(&node.inner.replica, &requester, change).await })
             .await
     }
 

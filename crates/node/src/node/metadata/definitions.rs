@@ -255,8 +255,8 @@ impl DefinitionsHandle<'_> {
         self.node.inner.online.catalog_version()
     }
 
-    /// Returns the resolved plan of a service, for training sets. It is computed once per catalog version. A retired service has one,
-    /// too, for the training sets that it has made: see [`Self::live_service_plan`].
+    /// Returns the resolved plan of a service, for training sets. It is computed once per catalog version. A service that is retired or
+    /// has lost a share has one, too, for the training sets that it has made: see [`Self::live_service_plan`].
     ///
     /// # Errors
     /// Returns an error if the service does not exist. The message suggests the nearest name.
@@ -266,7 +266,7 @@ impl DefinitionsHandle<'_> {
             let meta = replica.meta();
             let catalog = meta.catalog();
             match catalog.project(project).and_then(|project| catalog.service(&project, service)) {
-                Ok(service) if catalog.is_retired(service) => {
+                Ok(service) if catalog.is_retired(service) || catalog.check_shares(service).is_err() => {
                     Ok(Arc::new(ServicePlan::of(catalog, service, replica.expressions)?))
                 }
                 _ => Err(error),
@@ -277,7 +277,7 @@ impl DefinitionsHandle<'_> {
     /// Like [`Self::service_plan`], for new answers.
     ///
     /// # Errors
-    /// The service does not exist, or is retired.
+    /// The service does not exist, is retired, or has lost a share.
     pub fn live_service_plan(
         self,
         project: Option<&Name>,

@@ -218,7 +218,8 @@ pub struct Service {
     /// The name.
     #[cfg_attr(test, schemars(with = "schema::Name"))]
     pub name: Name,
-    /// The features, in the order of the output columns: `sales.amount`, `sales.*`, `sales@v2.amount`, or a selection.
+    /// The features, in the order of the output columns: `sales.amount`, `sales.*`, `sales@v2.amount`, the shared `crm/profile.tenure`,
+    /// or a selection.
     pub features: Vec<Selection>,
     /// Columns that requests and labels must have beside the keys, for use in `on_demand`.
     #[serde(default)]
@@ -281,7 +282,7 @@ pub struct Selection {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Selection"))]
 #[serde(deny_unknown_fields)]
 struct SelectionMap {
-    /// The view. `sales@v2` selects a version other than the newest.
+    /// The view. `sales@v2` selects a version other than the newest, and `crm/profile` a view that another project shares.
     view: String,
     /// The features to take. Default: all.
     #[cfg_attr(test, schemars(with = "Option<Vec<schema::Name>>"))]

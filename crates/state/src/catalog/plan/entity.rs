@@ -9,8 +9,15 @@ use crate::{Error, catalog::authored};
 const GLOBAL: &str = "global";
 
 impl Planner<'_> {
-    /// Defines [`GLOBAL`] if a view of the file needs it.
+    /// Defines [`GLOBAL`] if a view of the file needs it. A project exists as long as it has an entity, so one that only selects shared
+    /// features gets it, too.
     pub(super) fn global_entity(&mut self) -> Result<(), Error> {
+        if !self.file.services.is_empty()
+            && self.file.views.is_empty()
+            && !self.catalog.projects().contains(&&self.project)
+        {
+            return self.entity(&authored::Entity { name: global(), keys: Vec::new(), description: None });
+        }
         let Some(view) = self.file.views.iter().find(|view| view.entity.is_none()) else { return Ok(()) };
         match self.catalog.entity(&self.project, &global()) {
             Ok(present) if present.keys.is_empty() => Ok(()),

@@ -10,7 +10,9 @@ use lineate_types::{
 use super::{ChangeKind, Planner, check_limit, count, entity::show_keys, event_warnings};
 use crate::{
     Error,
-    catalog::{answers, authored, on_demand, service_change, sources::rejects_of, watches::holds_rows_of},
+    catalog::{
+        Catalog, answers, authored, on_demand, service_change, sources::rejects_of, watches::holds_rows_of,
+    },
 };
 
 impl Planner<'_> {
@@ -44,8 +46,9 @@ impl Planner<'_> {
         // A retired service that is defined again gets a new version.
         let next = self.catalog.versions_of_service(&self.project, &authored.name).len() as u32 + 1;
         // The error for an unknown name would compare it with all others.
-        let present =
-            (next > 1).then(|| self.catalog.live_service(&self.project, &wanted).ok().cloned()).flatten();
+        let present = (next > 1)
+            .then(|| self.catalog.unretired_service(&self.project, &wanted).ok().cloned())
+            .flatten();
         let is_unchanged = |present: &ServiceDefinition| {
             (&present.features, &present.on_demand) == (&features, &on_demand)
                 && (present.revision == revision || self.reviewer().corrected_in_service(present).is_empty())
@@ -63,6 +66,7 @@ impl Planner<'_> {
             on_demand,
             revision,
         };
+        self.catalog.check_shares(&service)?;
         let mut details = vec![self.describe(&service)];
         details.extend(key_features(&service));
         details.extend(on_demand::describe(&service));
@@ -84,16 +88,26 @@ impl Planner<'_> {
         self.size.check(&self.resolved)
     }
 
+    /// Finds the view of a selection, which is `project/name` if it is shared.
+    fn selected_view(&self, text: &str) -> Result<&ViewDefinition, Error> {
+        let invalid = |cause: lineate_types::NameError| Error::Invalid(cause.to_string());
+        let (owner, name) = text.split_once('/').unwrap_or((self.project.as_str(), text));
+        let owner = Name::new(owner).map_err(invalid)?;
+        let wanted: VersionedName = name.parse().map_err(invalid)?;
+        if owner == self.project {
+            self.catalog.view(&owner, &wanted)
+        } else {
+            self.catalog.shared_view(&owner, &wanted, &self.project)
+        }
+    }
+
     fn select(
         &self,
         selection: &authored::Selection,
         features: &mut Vec<ServiceFeature>,
     ) -> Result<(), Error> {
-        let wanted: VersionedName = selection
-            .view
-            .parse()
-            .map_err(|cause: lineate_types::NameError| Error::Invalid(cause.to_string()))?;
-        let view = self.catalog.view(&self.project, &wanted)?;
+        let visible = self.catalog.as_seen_from(self.selected_view(&selection.view)?, &self.project);
+        let view: &ViewDefinition = &visible;
         let mut inputs = self.catalog.with_inputs(view).into_iter();
         if let Some((view, original)) = inputs.find_map(|input| Some((input, holds_rows_of(input)?))) {
             return Err(Error::Invalid(format!(
@@ -246,6 +260,9 @@ impl Planner<'_> {
             )));
         }
         let view = self.catalog.view_by_id(source.view).ok_or_else(|| Error::no_view(source.view))?;
+        if !self.catalog.is_shared(view, feature, &self.project) {
+            return Err(unknown_feature(&self.catalog.as_seen_from(view, &self.project), feature));
+        }
         let (_, found) = view.feature(feature.as_str()).ok_or_else(|| unknown_feature(view, feature))?;
         let (element, is_list) = match &found.data_type {
             DataType::List(element) => (&**element, true),
@@ -266,8 +283,8 @@ impl Planner<'_> {
             .iter()
             .filter_map(|feature| self.catalog.view_by_id(feature.view).map(|view| (feature, view)))
             .map(|(feature, view)| match feature.alias == view.name {
-                true => view.to_string(),
-                false => format!("{view} as {}", feature.alias),
+                true => Catalog::view_title(view, &self.project),
+                false => format!("{} as {}", Catalog::view_title(view, &self.project), feature.alias),
             })
             .collect();
         format!("{} of {}", count(&service.features), views.into_iter().collect::<Vec<_>>().join(", "))

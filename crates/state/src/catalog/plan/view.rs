@@ -11,7 +11,7 @@ use super::{
 use crate::{
     Error,
     catalog::{
-        aggregates,
+        Catalog, aggregates,
         authored::{self, CreatedTime},
         history, retention,
     },
@@ -187,7 +187,9 @@ impl Planner<'_> {
         services.retain(|service| {
             before.newest_live(service).is_some_and(|newest| newest.version == service.version)
         });
-        let services = services.into_iter().map(|service| format!("service {service} stays on {view}"));
+        let services = services.into_iter().map(|service| {
+            format!("service {} stays on {view}", Catalog::service_title(service, &view.project))
+        });
         let computed = before.computed_from(view.id).filter(|other| before.is_newest(other));
         let computed = computed.map(|other| (&other.name, other)).collect::<BTreeMap<_, _>>().into_values();
         services.chain(computed.map(|other| format!("view {other} stays on {view}"))).collect()

@@ -100,8 +100,9 @@ struct ServiceForm<'a> {
 
 #[derive(Encode)]
 struct ServiceFeatureForm<'a> {
+    /// `project/name` if it belongs to another project.
     #[n(0)]
-    view: &'a Name,
+    view: String,
     #[n(1)]
     view_version: u32,
     #[n(2)]
@@ -174,7 +175,11 @@ pub(in crate::meta) fn form_of_service(catalog: &Catalog, service: &ServiceDefin
         let view = catalog.view_by_id(feature.view);
         let view = view.expect("invariant: a service is defined after its views");
         ServiceFeatureForm {
-            view: &view.name,
+            view: if view.project == service.project {
+                view.name.to_string()
+            } else {
+                format!("{}/{}", view.project, view.name)
+            },
             view_version: view.version,
             alias: &feature.alias,
             feature: &feature.feature,

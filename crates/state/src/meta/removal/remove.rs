@@ -75,7 +75,7 @@ impl Meta {
         }
     }
 
-    /// The records of the views of an entity, or without one those of all views and models of a project. Once they are removed with
+    /// The records of the views of an entity, or without one those of all views, services and models of a project. Once they are removed with
     /// their users, the entity or the project can be.
     ///
     /// # Errors
@@ -91,9 +91,13 @@ impl Meta {
         let views = self.catalog.views().filter(|view| view.project == *project);
         let views = views.filter(|view| entity.is_none_or(|entity| view.entity == *entity));
         let models = self.models().filter(|model| entity.is_none() && model.draft.project == *project);
+        // A service can read only views of other projects.
+        let services =
+            self.catalog.services().filter(|service| entity.is_none() && service.project == *project);
         Ok(views
             .filter_map(|view| self.view_record(view.id))
             .chain(models.map(|model| model.record))
+            .chain(services.filter_map(|service| self.service_record(service)))
             .collect())
     }
 
@@ -174,6 +178,7 @@ impl Meta {
         }
         self.forget_orphaned_watches(batch);
         self.forget_orphaned_sources(batch);
+        self.forget_orphaned_shares(batch);
         self.catalog.changed();
         self.put_catalog(batch);
         Ok(Removed { reply: Reply::Recorded { record: last }, histories: unread })
@@ -313,6 +318,7 @@ impl Meta {
             Record::View(_) => {
                 let Some(view) = self.view_of_record(id) else { return Err(unrecorded(title)) };
                 self.check_newest_view(view, &stays)?;
+                self.check_no_consumer(view, &title)?;
                 let reads = |service: &&ServiceDefinition| {
                     service.features.iter().any(|feature| feature.view == view.id)
                 };
@@ -433,6 +439,26 @@ impl Meta {
         titles.extend(titles_of_models.into_iter().chain(titles_of_datasets).chain(titles_of_services));
         titles.extend(titles_of_views);
         titles
+    }
+
+    /// Checks that no service of another project reads a view version, or one that is computed from it.
+    fn check_no_consumer(&self, view: &ViewDefinition, title: &str) -> Result<()> {
+        let reads = |service: &&ServiceDefinition| {
+            let shared = self.catalog.foreign_views(service).into_iter();
+            shared.flat_map(|read| self.catalog.with_inputs(read)).any(|input| input.id == view.id)
+        };
+        let services =
+            self.catalog.services().filter(|service| service.project != view.project).filter(reads);
+        let users: Vec<String> =
+            services.map(|service| format!("service:{}/{service}", service.project)).collect();
+        if users.is_empty() {
+            return Ok(());
+        }
+        Err(Error::Conflict(format!(
+            "{title} cannot be removed: it is used by {}; `--cascade` removes nothing in other projects, so ask their operators to \
+             remove these services",
+            list(users)
+        )))
     }
 
     /// Checks that an alias was not moved after a promotion.

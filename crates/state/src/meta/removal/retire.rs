@@ -84,13 +84,13 @@ impl Meta {
                 name: Some(name),
                 version,
                 ..
-            }) => self.catalog.live_service(&project, &VersionedName { name, version }),
+            }) => self.catalog.unretired_service(&project, &VersionedName { name, version }),
             _ => Err(Error::Invalid(format!("{record} is not the record of a service"))),
         }
     }
 
     /// The records of the services of the training sets that the run of a model had read.
-    fn services_of_model(&self, model: &ModelState) -> Result<BTreeSet<Hash>> {
+    pub(in crate::meta) fn services_of_model(&self, model: &ModelState) -> Result<BTreeSet<Hash>> {
         let Some(Record::Model(record)) = self.ledger.record(&model.record)? else {
             return Ok(BTreeSet::new());
         };

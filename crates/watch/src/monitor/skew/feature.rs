@@ -125,6 +125,8 @@ impl FeatureSkew {
         for (position, plan) in trained.plan.views.iter().enumerate() {
             // The times of aggregates are those of their events.
             let events = plan.view.aggregates().and_then(|aggregates| catalog.view_by_id(aggregates.events));
+            // The events behind a shared view are private.
+            let events = events.filter(|events| events.project == trained.plan.service.project);
             let view: &ViewDefinition = events.unwrap_or(plan.view.as_ref());
             if let Some(delays) = self.delays.get(&position) {
                 causes.push(late_rows(view, delays.clone()));

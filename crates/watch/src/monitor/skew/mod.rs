@@ -90,6 +90,10 @@ async fn measure(
     }
     let mut all: BTreeMap<String, FeatureSkew> = BTreeMap::new();
     for join in joins {
+        if let Err(refusal) = node.catalog().check_shares(&join.0) {
+            report.add_gap(limit, format!("skew is not measured: {refusal}"));
+            continue;
+        }
         let trained = TrainedService::of(node.clone(), join.clone()).await?;
         let names = trained.plan.output.fields().iter().map(|field| field.name().clone());
         let features: BTreeMap<String, FeatureSkew> = names

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{Error, Result, host::session::Session};
 
-/// One row for each role that was granted or revoked, and for each change of how a project is governed.
+/// One row for each role that was granted or revoked, and for each change of a share or of how a project is governed.
 pub(super) const GRANTS: SystemTable = SystemTable {
     name: "grants",
     columns: &[
@@ -33,6 +33,9 @@ pub(super) const GRANTS: SystemTable = SystemTable {
         ("expires", Time),
         ("keep", Text),
         ("record", Text),
+        ("view", Text),
+        ("shared_with", Text),
+        ("features", Text),
     ],
     read: |session, node| grants(session, node, None),
 };
@@ -89,18 +92,22 @@ fn rows(session: &Session, node: &Node, changes: &[Change]) -> Vec<Row> {
         |agent: Commitment| names.entry(agent).or_insert_with(|| node.texts().shown_text(agent)).clone();
     let mut rows = Vec::new();
     for Change { record, time, access } in changes {
+        let shared = access.shared.as_ref();
+        let about = shared.map(|shared| &shared.project).or(access.governed.as_ref());
+        let audits_consumer = shared.is_some_and(|shared| session.may_audit(Some(&shared.with)));
         let without_role = access.roles.is_empty().then_some(None);
         for scoped in access.roles.iter().map(Some).chain(without_role) {
-            let project =
-                scoped.map_or(access.governed.as_ref(), |scoped: &ScopedRole| scoped.project.as_ref());
+            let project = scoped.map_or(about, |scoped: &ScopedRole| scoped.project.as_ref());
             // A role for all projects also applies in those of this auditor.
             let is_everywhere = scoped.is_some() && project.is_none();
-            if !is_everywhere && !session.may_audit(project) {
+            if !is_everywhere && !audits_consumer && !session.may_audit(project) {
                 continue;
             }
             let services: Vec<&str> =
                 scoped.iter().flat_map(|scoped| &scoped.services).map(Name::as_str).collect();
             let (caller, changed_by) = (access.caller.map(&mut name), name(access.principal));
+            let features =
+                shared.map(|shared| shared.features.iter().map(Name::as_str).collect::<Vec<_>>().join(", "));
             rows.push(row![
                 *time,
                 caller,
@@ -112,6 +119,9 @@ fn rows(session: &Session, node: &Node, changes: &[Change]) -> Vec<Row> {
                 access.expires,
                 access.keep_us.map(DurationUs),
                 *record,
+                shared.map(|shared| &shared.view),
+                shared.map(|shared| &shared.with),
+                features,
             ]);
         }
     }

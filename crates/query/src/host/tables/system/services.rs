@@ -37,12 +37,19 @@ pub(super) const SERVICES: SystemTable = SystemTable {
             let annotations = row![said.owner.as_deref(), said.description.as_deref(), tags(&said)];
             let feature_row = |feature: &ServiceFeature| {
                 let (view, column) = (session.catalog.view_by_id(feature.view), feature.column());
+                let name = view.map(|view| {
+                    if view.project == service.project {
+                        view.name.to_string()
+                    } else {
+                        format!("{}/{}", view.project, view.name)
+                    }
+                });
                 row![
                     &service.project,
                     &service.name,
                     service.version,
                     (!feature.is_hidden()).then_some(column.as_str()),
-                    view.map(|view| &view.name),
+                    name,
                     view.map(|view| view.version),
                     &feature.feature,
                     Value::Null,
