@@ -224,6 +224,95 @@ def test_a_key_whose_event_was_erased_earlier_is_found_or_its_training_set_is_na
     assert (row["past__seen_30d"], row["movies__title"]) == (None, None)
 
 
+TICKETS = """
+project: cinema
+views:
+  - {name: tickets, entity: user, event_time: at, identity: row, features: [{name: m, type: int64}]}
+  - name: habits
+    entity: user
+    events: tickets
+    aggregates:
+      - {name: seen, count: "*", by: m, over: [9000d]}
+      - {name: mix, histogram: m, k: 2, over: [9000d]}
+      - {name: named, count: "*", by: CAST(m AS VARCHAR), over: [9000d]}
+"""
+# The pool, its feature, and the results of the users 20 to 22. No movie of user 21 has a row, and 22 has no ticket.
+POOLED = [
+    ("avg", "emb", [[2.0], None, None]),
+    ("sum", "year", [406, 0, None]),
+    ("min", "year", [100, None, None]),
+    ("max", "year", [103, None, None]),
+    ("distinct", "title", [2, 0, None]),
+    ("mode", "title", ["a", None, None]),
+    ("histogram", "year", [[("100", 2), ("103", 2)], None, None]),
+    (None, "title", [["b", "b", "a", "a", None], [None], None]),
+]
+
+
+@pytest.fixture(scope="module")
+def counted(server, store):
+    """Defines the service `counted` with all pools, and `unseen`, which hides its map. Returns the expected columns."""
+    store.apply(TICKETS, quiet=True)
+    movies = {"view": "movies", "keys": {"m": "habits.seen_9000d"}}
+    uses = [movies | {"as": pool or "each", "features": [feature], "pool": pool} for pool, feature, _ in POOLED]
+    services = [
+        {"name": "counted", "features": ["habits.seen_9000d", *uses]},
+        {"name": "unseen", "features": [{"view": "habits", "hidden": True}, *uses[:-1]]},
+    ]
+    server.client.json("apply", "-", stdin=json.dumps({"project": "cinema", "services": services}))
+    rows = [(20, "b", 103, [1.0]), (100, "a", 100, [2.0]), (101, "a", 100, [4.0]), (30, "c", 7, None)]
+    push(server, "movies", *(dict(zip(("m", "title", "year", "emb"), row, strict=True)) for row in rows))
+    tickets = {20: [100, 20, 999, 101, 20, None], 21: [999], 23: [20] * 10_001, 24: [20, 30]}
+    push(server, "tickets", *({"u": u, "m": m} for u, seen in tickets.items() for m in seen))
+    return {f"{pool or 'each'}__{feature}": values for pool, feature, values in POOLED}
+
+
+def test_pools_over_a_count_by_key_agree_everywhere(server, store, counted):
+    users = pa.table({"u": [20, 21, 22]})
+    made = store.training_set(labels(20, 21, 22), "counted", name="counted")
+    for found in (made, store.get("counted", users), store.get_batch("counted", users, at=AT)):
+        assert found.to_arrow().select(list(counted)).to_pydict() == counted
+    assert made.verify().verified
+    directory = server.directory / "counted"
+    server.client.json("dataset", "certify", "counted", "--output", directory)
+    leaks = module_of(directory / "leaks.py")
+    assert leaks.check(leaks.Evidence((directory / "evidence.cbor").read_bytes())) == 0
+
+
+@pytest.mark.usefixtures("counted")
+def test_large_counts_need_a_pool(store):
+    for ask in (lambda name: store.get(name, {"u": 23}), lambda name: store.training_set(labels(23), name, name="big")):
+        assert ask("unseen").to_arrow()["sum__year"].to_pylist() == [103 * 10_001]
+        with pytest.raises(lineate.InvalidError, match="10001 elements, but the limit is 10000; add a `pool`"):
+            ask("counted")
+
+
+@pytest.mark.usefixtures("counted")
+@pytest.mark.parametrize(("name", "why"), [("mix", "name a `count` with `by`"), ("named", "give both the same type")])
+def test_other_maps_supply_no_keys(store, name, why):
+    features = f"[habits, {{view: movies, keys: {{m: habits.{name}_9000d}}}}]"
+    with pytest.raises(lineate.InvalidError, match=why):
+        store.apply(f"project: cinema\nservices: [{{name: bad, features: {features}}}]\n", quiet=True)
+
+
+@pytest.mark.usefixtures("counted")
+def test_an_erased_key_in_a_map_takes_values_and_logged_predictions(server, store):
+    for name in ("counted", "unseen"):
+        store.training_set(labels(20, 24), name, name=f"erased_{name}")
+    store.register_model("counter", {"weights": b"2"})
+    log = store.log_predictions("counter")
+    log.add(store.get("counted", [{"u": 20}, {"u": 24}]), [0.1, 0.6], ids=["20", "24"])
+    assert log.flush(60) and log.left_out == 0
+
+    left = server.client.json("erase", "--entity", "movie=30", "--order", "case 4", "--yes")["left"]
+    assert any("cinema/tickets has keys of movie in its column m" in one for one in left)
+    for name in ("counted", "unseen"):
+        kept, cleared = store.sql(f"SELECT * FROM erased_{name}__dataset ORDER BY u").to_arrow().to_pylist()
+        assert kept["sum__year"] == 406
+        assert [column for column, value in cleared.items() if value is not None] == ["u", "event_timestamp"]
+    assert store.sql("SELECT * FROM counter_predictions").to_arrow()["prediction_id"].to_pylist() == ["20"]
+
+
 def test_a_failure_of_an_expression_that_others_use_counts_once(store):
     part = "{name: part, expression: CAST(6 AS BIGINT) / (u - 1), hidden: true}"
     fields = f"on_demand: [{part}, {{name: a, expression: part}}, {{name: b, expression: a + part}}]"
@@ -244,7 +333,8 @@ def test_too_long_a_list_is_refused(store):
     [
         ("features: [{view: users, hidden: true}]", "must return at least one"),
         ("features: [{view: movies, pool: avg}]", "none of its keys comes from a list"),
-        ("features: [{view: movies, pool: sum}]", "write `pool: avg`"),
+        ("features: [{view: movies, pool: mean}]", "write one of avg, sum"),
+        ("features: [users.seen, {view: movies, keys: {m: users.seen}, pool: max}]", "`pool: max` is for int32"),
         ("features: [users.seen, {view: movies, keys: {m: users.seen}, pool: avg}]", "`movies.title` has type string"),
         ("features: [users.seen, {view: movies, keys: {m: users.names}}]", "each element of `users.names` has string"),
         ("features: [users.seen, {view: rated, keys: {m: users.seen, u: users.seen}}]", "and only one may"),

@@ -1,41 +1,159 @@
-//! Averages the values that a list of keys has found. Each average is that of the aggregate `avg`.
+//! Combines the values that a list of keys has found. Each result is that of an aggregate whose window has these values.
 
-use std::{ops::Range, sync::Arc};
+use std::{cmp::Reverse, ops::Range, sync::Arc};
 
 use arrow::{
     array::{Array, ArrayRef, AsArray, Float64Array, Float64Builder, ListBuilder},
+    buffer::NullBuffer,
     datatypes::{DataType as ArrowType, Float32Type, Float64Type, Int32Type, Int64Type},
 };
+use lineate_segment::text_numbers::TextNumbers;
+use lineate_types::{DataType, Pooling};
 
 use crate::{
-    Scalar,
+    Error, Result, Scalar,
+    category::Category,
     exact::{Number, Sum},
+    results::ResultColumn,
+    value_bytes::ValueBytes,
+    words::{WordType, words_of},
 };
 
-/// Returns the average of each group of consecutive values, given the lengths of the groups. Null values are skipped, and a group without
-/// others has null.
+const IN_COLUMN: &str = "invariant: groups have rows of the values, and each of these has a count";
+
+/// Which rows of a column are combined.
+#[derive(Debug, Clone, Copy)]
+pub struct PooledGroups<'a> {
+    /// The rows of each group. `None` stands for a null list, whose result is null.
+    pub rows: &'a [Option<Range<usize>>],
+    /// How often each row counts, at least once. `None` means once.
+    pub counts: Option<&'a [i64]>,
+}
+
+impl PooledGroups<'_> {
+    /// Those of some rows that have a value, each with its count.
+    fn present(self, rows: Range<usize>, nulls: Option<&NullBuffer>) -> impl Iterator<Item = (usize, i64)> {
+        let counts = self.counts;
+        rows.filter(move |row| nulls.is_none_or(|nulls| nulls.is_valid(*row)))
+            .map(move |row| (row, counts.map_or(1, |counts| *counts.get(row).expect(IN_COLUMN))))
+    }
+}
+
+/// Returns the result of a pool for each group of values. Null values are skipped.
 ///
-/// Numbers have a `float64`. Vectors and lists have a list with the average of each component; it is null if their lengths differ, or if a
-/// component is null. Returns `None` for other types.
-pub fn pooled_averages(values: &ArrayRef, lengths: impl Iterator<Item = usize>) -> Option<ArrayRef> {
-    let mut end = 0;
-    let groups = lengths.map(|length| {
-        end += length;
-        (end - length..end).filter(move |row| values.is_valid(*row))
-    });
+/// # Errors
+/// The results are too large, or the pool does not take the values.
+pub fn pooled(
+    pool: Pooling,
+    data_type: &DataType,
+    values: &ArrayRef,
+    groups: PooledGroups<'_>,
+) -> Result<ArrayRef> {
+    let mismatch = || Error::Mismatch(format!("the pool `{}` does not take {data_type}", pool.as_str()));
+    let result_type = pool.result_type(data_type).ok_or_else(mismatch)?;
+    match pool {
+        Pooling::Avg => averages(values, groups).ok_or_else(mismatch),
+        Pooling::Sum | Pooling::Min | Pooling::Max => {
+            pool_words(pool, WordType::of(data_type).ok_or_else(mismatch)?, &result_type, values, groups)
+        }
+        Pooling::Distinct | Pooling::Mode | Pooling::Histogram => {
+            count_values(pool, data_type, ResultColumn::new(&result_type, groups.rows.len()), values, groups)
+        }
+        _ => Err(mismatch()),
+    }
+}
+
+/// Computes `sum`, `min` or `max`.
+fn pool_words(
+    pool: Pooling,
+    word_type: WordType,
+    result_type: &DataType,
+    values: &ArrayRef,
+    groups: PooledGroups<'_>,
+) -> Result<ArrayRef> {
+    let words = words_of(values.as_ref())?;
+    let word = |row: usize| *words.get(row).expect(IN_COLUMN);
+    let result = |rows: Range<usize>| {
+        let present = groups.present(rows, values.nulls());
+        match pool {
+            Pooling::Min => present.map(|(row, _)| word(row)).min().map(|least| word_type.scalar(least)),
+            Pooling::Max => present.map(|(row, _)| word(row)).max().map(|most| word_type.scalar(most)),
+            _ => {
+                let mut sum = Sum::default();
+                present.for_each(|(row, times)| sum.add_times(word_type.number(word(row)), times));
+                Some(sum.total(result_type))
+            }
+        }
+    };
+    let mut results = ResultColumn::new(result_type, groups.rows.len());
+    for rows in groups.rows {
+        results.push(rows.clone().and_then(result).unwrap_or(Scalar::Null));
+    }
+    results.finish()
+}
+
+/// Computes `distinct`, `mode` or `histogram`.
+fn count_values(
+    pool: Pooling,
+    data_type: &DataType,
+    mut results: ResultColumn,
+    values: &ArrayRef,
+    groups: PooledGroups<'_>,
+) -> Result<ArrayRef> {
+    const NUMBERED: &str = "invariant: each numbered value has a count";
+    let bytes = ValueBytes::of(values.as_ref())?;
+    let mut numbers = TextNumbers::<&[u8]>::default();
+    // The count of each value in the current group, by its number.
+    let mut counts: Vec<u64> = vec![0; values.len()];
+    // The number and a row of each value of the group.
+    let mut seen: Vec<(usize, usize)> = Vec::new();
+    let mut ranked: Vec<(Reverse<u64>, Category<'_>)> = Vec::new();
+    for rows in groups.rows {
+        for (row, times) in groups.present(rows.clone().unwrap_or_default(), values.nulls()) {
+            let number = numbers.number_of(bytes.get(row)) as usize;
+            let count = counts.get_mut(number).expect(NUMBERED);
+            if *count == 0 {
+                seen.push((number, row));
+            }
+            *count += times.unsigned_abs();
+        }
+        ranked.clear();
+        for (number, row) in seen.drain(..) {
+            let count = std::mem::take(counts.get_mut(number).expect(NUMBERED));
+            ranked.push((Reverse(count), Category::of(data_type, bytes.get(row))));
+        }
+        match pool {
+            Pooling::Distinct if rows.is_none() => results.push(Scalar::Null),
+            Pooling::Distinct => results.push(Scalar::Integer(ranked.len() as i64)),
+            Pooling::Mode => {
+                results.push_counted(ranked.iter().min().map(|(count, value)| (*value, count.0)).into_iter());
+            }
+            _ => {
+                ranked.sort_unstable();
+                results.push_counted(ranked.iter().map(|(count, value)| (*value, count.0)));
+            }
+        }
+    }
+    results.finish()
+}
+
+/// Computes `avg`. Numbers have a `float64`. Vectors and lists have a list with the average of each component; it is null if their lengths
+/// differ, or if a component is null. Returns `None` for other types.
+fn averages(values: &ArrayRef, all: PooledGroups<'_>) -> Option<ArrayRef> {
+    let groups = all.rows.iter().map(|rows| all.present(rows.clone().unwrap_or_default(), values.nulls()));
     let mut sums = Vec::new();
     let Some(components) = components(values) else {
         let numbers = Numbers::of(values)?;
         let mut averages = Vec::new();
         for rows in groups {
-            let count = numbers.add_up(rows.map(|row| row..row + 1), &mut sums);
+            let count = numbers.add_up(rows.map(|(row, times)| (row..row + 1, times)), &mut sums);
             averages.push(count.zip(sums.first()).and_then(|(count, sum)| average(sum, count)));
         }
         return Some(Arc::new(Float64Array::from(averages)));
     };
     let (numbers, mut averages) = (Numbers::of(components)?, ListBuilder::new(Float64Builder::new()));
     for rows in groups {
-        match numbers.add_up(rows.map(|row| components_of(values, row)), &mut sums) {
+        match numbers.add_up(rows.map(|(row, times)| (components_of(values, row), times)), &mut sums) {
             Some(count) => averages.append_value(sums.iter().map(|sum| average(sum, count))),
             None => averages.append_null(),
         }
@@ -68,11 +186,11 @@ impl<'a> Numbers<'a> {
         Some(Self { column, values })
     }
 
-    /// Replaces `sums` by those of each component of some vectors, and counts the vectors. Returns `None` if they have no average.
-    fn add_up(&self, vectors: impl Iterator<Item = Range<usize>>, sums: &mut Vec<Sum>) -> Option<u64> {
+    /// Replaces `sums` by those of each component of some repeated vectors, and counts them. Returns `None` if they have no average.
+    fn add_up(&self, vectors: impl Iterator<Item = (Range<usize>, i64)>, sums: &mut Vec<Sum>) -> Option<u64> {
         let (mut count, nulls) = (0, self.column.nulls());
         sums.clear();
-        for vector in vectors {
+        for (vector, times) in vectors {
             if count == 0 {
                 sums.resize_with(vector.len(), Sum::default);
             }
@@ -81,12 +199,16 @@ impl<'a> Numbers<'a> {
                 return None;
             }
             match self.values {
-                Values::Int32(all) => add(sums, all.get(vector)?, |value| Number::of_integer(value.into())),
-                Values::Int64(all) => add(sums, all.get(vector)?, Number::of_integer),
-                Values::Float32(all) => add(sums, all.get(vector)?, |value| Number::of_float(value.into())),
-                Values::Float64(all) => add(sums, all.get(vector)?, Number::of_float),
+                Values::Int32(all) => {
+                    add(sums, all.get(vector)?, times, |value| Number::of_integer(value.into()))
+                }
+                Values::Int64(all) => add(sums, all.get(vector)?, times, Number::of_integer),
+                Values::Float32(all) => {
+                    add(sums, all.get(vector)?, times, |value| Number::of_float(value.into()))
+                }
+                Values::Float64(all) => add(sums, all.get(vector)?, times, Number::of_float),
             }
-            count += 1;
+            count += times.unsigned_abs();
         }
         (count > 0).then_some(count)
     }
@@ -111,9 +233,9 @@ fn components_of(values: &ArrayRef, row: usize) -> Range<usize> {
     start(row)..start(row + 1)
 }
 
-fn add<T: Copy>(sums: &mut [Sum], values: &[T], number: impl Fn(T) -> Number) {
+fn add<T: Copy>(sums: &mut [Sum], values: &[T], times: i64, number: impl Fn(T) -> Number) {
     for (sum, value) in sums.iter_mut().zip(values) {
-        sum.add(number(*value));
+        sum.add_times(number(*value), times);
     }
 }
 
@@ -131,7 +253,12 @@ mod tests {
     use super::*;
 
     fn pooled(values: impl Array + 'static, lengths: &[usize]) -> Option<ArrayRef> {
-        pooled_averages(&(Arc::new(values) as ArrayRef), lengths.iter().copied())
+        let (mut rows, mut start) = (Vec::new(), 0);
+        for length in lengths {
+            rows.push(Some(start..start + length));
+            start += length;
+        }
+        averages(&(Arc::new(values) as ArrayRef), PooledGroups { rows: &rows, counts: None })
     }
 
     fn lists(rows: &[Option<&[f64]>]) -> ListArray {

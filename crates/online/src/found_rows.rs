@@ -308,7 +308,12 @@ pub(crate) fn live_column(
 ) -> Result<ArrayRef> {
     let found: Vec<FoundRow<'_>> =
         rows.iter().map(|row| FoundRow::of(row.as_ref(), visibility, at)).collect();
-    if found.is_empty() { Ok(new_empty_array(field.data_type())) } else { column_of(&found, cell, field) }
+    if found.is_empty() {
+        return Ok(new_empty_array(field.data_type()));
+    }
+    let CellKind::Nested(packer) = &cell.kind else { return column_of(&found, cell, field) };
+    let unpacked = packer.unpack(found.iter().map(|row| row.cells.varying(cell)))?;
+    unpacked.columns().first().cloned().ok_or_else(|| Error::Internal("a packed column is missing".into()))
 }
 
 fn column_of(rows: &[FoundRow<'_>], cell: &Cell, field: &FieldRef) -> Result<ArrayRef> {

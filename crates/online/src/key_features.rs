@@ -63,7 +63,9 @@ impl LookupPlan {
             element.clear();
             // An element that is null or too long is the key of no row.
             let is_key = matches!(elements.encode_into(position, &mut element), Ok(true));
-            if let Some(sent) = sent.get(entity).filter(|_| is_key) {
+            if is_key && view.definition.keys.len() == 1 {
+                keys.bytes.extend_from_slice(&element);
+            } else if let Some(sent) = sent.get(entity).filter(|_| is_key) {
                 keys.bytes.extend(build(sent, &sources, entity, &element, moment.at).into_iter().flatten());
             }
             keys.end_key(|key| self.hash(key));

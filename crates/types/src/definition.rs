@@ -8,8 +8,8 @@ use std::{collections::BTreeMap, fmt};
 use minicbor::{Decode, Encode};
 
 use crate::{
-    Aggregate, Aggregates, Computation, DataType, Derived, DurationUs, EventCopy, EventIdentity, FileOptions,
-    HistoryId, KeyType, KnownAfter, Name, Revision, ViewId,
+    Aggregate, AggregateFunction, Aggregates, Computation, DataType, Derived, DurationUs, EventCopy,
+    EventIdentity, FileOptions, HistoryId, KeyType, KnownAfter, Name, Revision, ViewId, limits,
 };
 
 /// One join key of an entity.
@@ -348,7 +348,7 @@ pub struct ServiceFeature {
     /// `Some(true)` if the service reads it, but does not return it. Never `Some(false)`. Since level 11.
     #[n(4)]
     pub hidden: Option<bool>,
-    /// Set if one of the keys comes from a list, and only then. Since level 11.
+    /// Set if one of the keys comes from a list or from a `count` with `by`, and only then. Since level 11.
     #[n(5)]
     pub pooling: Option<Pooling>,
 }
@@ -364,18 +364,63 @@ pub enum Pooling {
     /// The average of the values, or of each of their components.
     #[n(1)]
     Avg,
+    /// Their exact sum. This and the following need level 17.
+    #[n(2)]
+    Sum,
+    /// The least value.
+    #[n(3)]
+    Min,
+    /// The greatest value.
+    #[n(4)]
+    Max,
+    /// The number of distinct values.
+    #[n(5)]
+    Distinct,
+    /// The most frequent value.
+    #[n(6)]
+    Mode,
+    /// All values as text, each with its count.
+    #[n(7)]
+    Histogram,
 }
 
 impl Pooling {
-    /// `list` or `avg`.
+    /// Those that `pool` can name. Internal.
+    #[doc(hidden)]
+    pub const POOLS: [Self; 7] =
+        [Self::Avg, Self::Sum, Self::Min, Self::Max, Self::Distinct, Self::Mode, Self::Histogram];
+
+    /// `list`, or the name of the pool.
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::List => "list",
-            Self::Avg => "avg",
+        match self.function() {
+            Some(function) => function.as_str(),
+            None => "list",
         }
     }
 
-    /// The type of the result for values of a type. `None` if they have no average.
+    /// The function of windows that has the same results. `None` for a list. Internal.
+    #[doc(hidden)]
+    pub const fn function(self) -> Option<AggregateFunction> {
+        Some(match self {
+            Self::List => return None,
+            Self::Avg => AggregateFunction::Avg,
+            Self::Sum => AggregateFunction::Sum,
+            Self::Min => AggregateFunction::Min,
+            Self::Max => AggregateFunction::Max,
+            Self::Distinct => AggregateFunction::Distinct,
+            Self::Mode => AggregateFunction::Mode,
+            // Each key has one value, so none is left out.
+            Self::Histogram => AggregateFunction::Histogram { k: limits::LISTED_KEYS as u32 },
+        })
+    }
+
+    /// Whether stores below level 17 cannot have it. Internal.
+    #[doc(hidden)]
+    pub const fn needs_level_17(self) -> bool {
+        !matches!(self, Self::List | Self::Avg)
+    }
+
+    /// The type of the result for values of a type. `None` if the pool does not take them.
     pub fn result_type(self, values: &DataType) -> Option<DataType> {
         let is_number = |data_type: &DataType| {
             matches!(data_type, DataType::Int32 | DataType::Int64 | DataType::Float32 | DataType::Float64)
@@ -385,7 +430,7 @@ impl Pooling {
             (Self::List, _) => Some(DataType::List(Box::new(values.clone()))),
             (Self::Avg, DataType::Vector { .. }) => Some(components()),
             (Self::Avg, DataType::List(element)) => is_number(element).then(components),
-            (Self::Avg, _) => is_number(values).then_some(DataType::Float64),
+            _ => self.function()?.result_type(values),
         }
     }
 }

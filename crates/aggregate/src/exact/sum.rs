@@ -71,6 +71,16 @@ impl Sum {
         self.change(number, false);
     }
 
+    /// Adds a number at least once. It cannot be subtracted again.
+    #[inline]
+    pub(crate) fn add_times(&mut self, number: Number, times: i64) {
+        let Number::Finite { whole, exponent } = number else { return self.add(number) };
+        match whole.checked_mul(times) {
+            Some(whole) => self.add(Number::Finite { whole, exponent }),
+            None => self.finite.add(i128::from(whole) * i128::from(times), exponent),
+        }
+    }
+
     /// Removes a number that was added.
     #[inline]
     pub(crate) fn subtract(&mut self, number: Number) {

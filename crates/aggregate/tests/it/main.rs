@@ -3,5 +3,6 @@
 #![cfg(test)]
 
 mod chronon;
+mod pools;
 mod slices;
 mod tree;

@@ -51,13 +51,15 @@ impl Online {
         size: &Arc<Size>,
     ) -> Result<RowCopies> {
         let lookup = Arc::new(ListLookup::new(plan, view, keys, copies, moment)?);
-        let (lists, elements) =
-            if lookup.sources.iter().map(|rows| bytes_of(rows)).sum::<usize>() <= LIST_BYTES_INLINE {
-                lookup.keys(size)?
-            } else {
-                let lookup = lookup.clone();
-                self.on_blocking_thread(size, move |_, size| lookup.keys(size)).await?
-            };
+        // A small map can stand for a long list.
+        let is_small = !lookup.parts()?.1.repeats_keys()
+            && lookup.sources.iter().map(|rows| bytes_of(rows)).sum::<usize>() <= LIST_BYTES_INLINE;
+        let (lists, elements) = if is_small {
+            lookup.keys(size)?
+        } else {
+            let lookup = lookup.clone();
+            self.on_blocking_thread(size, move |_, size| lookup.keys(size)).await?
+        };
         let planned = lookup.parts()?.0;
         let found =
             self.rows_in_views(&[(planned, &elements)], moment, size).await?.pop().unwrap_or_default();
@@ -106,9 +108,9 @@ impl ListLookup {
         let ((key, from), pooling) = list.zip(view.pooling).ok_or_else(|| no_list(plan))?;
         let rows = self.sources.get(key.view).ok_or_else(|| no_list(plan))?;
         let lists = live_column(rows, &key.cell, &from.feature, &moment.visibility(&from.source), moment.at)?;
-        let lists = KeyLists::new(&lists, pooling)?;
-        lists.check_lengths(&view.alias)?;
-        size.reserve_reply(lists.elements().len().saturating_mul(self.element_bytes()?))?;
+        let lists = KeyLists::new(&lists, key.key_type, pooling)?;
+        size.reserve_reply(lists.check_lengths(&view.alias)?.saturating_mul(self.element_bytes()?))?;
+        let lists = lists.expanded()?;
         let keys = plan.listed_keys(planned, &self.sent, &self.sources, &lists, moment)?;
         Ok((lists, keys))
     }

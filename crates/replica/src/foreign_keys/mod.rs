@@ -120,7 +120,7 @@ impl ForeignKey {
 
     /// Calls `visit` with the number and the encoded key of each row that has one. No row has one if a column is missing.
     ///
-    /// If one of the columns is a list, it is called for each element. For a rejected message, it is called with each key that the message
+    /// If one of the columns is a list or a map, it is called for each key in it. For a rejected message, it is called with each key that the message
     /// may have. That is one empty key if it may have any.
     ///
     /// # Errors
@@ -141,17 +141,18 @@ impl ForeignKey {
         }
     }
 
-    /// If exactly one of the key columns is a list, returns a row for each of its elements, and the number of the row that it is from.
+    /// If exactly one of the key columns is a list or a map, returns a row for each key in it, and the number of its original row.
     fn with_elements(
         &self,
         rows: &RecordBatch,
     ) -> lineate_segment::Result<Option<(RecordBatch, Vec<usize>)>> {
         let column_of = |field: &FieldRef| Some((field.name().clone(), rows.column_by_name(field.name())?));
-        let keys = self.columns.iter().filter_map(|(field, _)| column_of(field));
-        let lists: Vec<_> =
-            keys.filter(|(_, column)| matches!(column.data_type(), ArrowType::List(_))).collect();
-        let [(list, values)] = &lists[..] else { return Ok(None) };
-        let lists = KeyLists::new(values, Pooling::List);
+        let keys = self.columns.iter().filter_map(|(field, key_type)| Some((column_of(field)?, *key_type)));
+        let lists: Vec<_> = keys
+            .filter(|((_, column), _)| matches!(column.data_type(), ArrowType::List(_) | ArrowType::Map(..)))
+            .collect();
+        let [((list, values), key_type)] = &lists[..] else { return Ok(None) };
+        let lists = KeyLists::new(values, *key_type, Pooling::List);
         let lists = lists.map_err(|cause| lineate_segment::Error::Invalid(cause.to_string()))?;
         let owners: Vec<usize> = lists.owners().collect();
         let places = UInt32Array::from_iter_values(owners.iter().map(|row| *row as u32));

@@ -71,9 +71,15 @@ pub struct KeyFromFeature {
 }
 
 impl KeyFromFeature {
-    /// Whether the feature is a list, and each of its elements a key.
+    /// Whether the feature is a list, and each of its elements a key. The map of a `count` with `by` stands for such a list.
     pub fn is_list(&self) -> bool {
-        matches!(self.feature.data_type(), ArrowType::List(_))
+        self.is_map() || matches!(self.feature.data_type(), ArrowType::List(_))
+    }
+
+    /// Whether the feature is the map of a `count` with `by`. Internal.
+    #[doc(hidden)]
+    pub fn is_map(&self) -> bool {
+        matches!(self.feature.data_type(), ArrowType::Map(..))
     }
 }
 
@@ -320,6 +326,22 @@ impl ViewPlan {
         [self].into_iter().chain(self.key_features.iter().map(|from| &*from.source))
     }
 
+    /// Whether the keys of a map are repeated by their counts, because there is no pool. Internal.
+    #[doc(hidden)]
+    pub fn repeats_keys(&self) -> bool {
+        self.pooling == Some(Pooling::List) && self.key_features.iter().any(KeyFromFeature::is_map)
+    }
+
+    /// Whether another view of the service is looked up by the same keys. Internal.
+    #[doc(hidden)]
+    pub fn has_keys_of(&self, other: &Self) -> bool {
+        let source = |from: &KeyFromFeature| (from.key, from.view, from.feature.clone());
+        self.view.keys == other.view.keys
+            && self.key_columns == other.key_columns
+            && self.key_features.iter().map(source).eq(other.key_features.iter().map(source))
+            && self.repeats_keys() == other.repeats_keys()
+    }
+
     /// The keys that callers send, each with its column.
     pub fn sent_keys(&self) -> impl Iterator<Item = (&Name, &KeyColumn)> {
         let keys = self.key_columns.iter().zip(&self.view.keys).enumerate();
@@ -353,16 +375,31 @@ impl ViewPlan {
         features: &[ArrayRef],
         lists: &KeyLists,
     ) -> Result<Vec<Option<EntityKey>>> {
-        let owners = UInt32Array::from_iter_values(lists.owners().map(|row| row as u32));
+        let parts = self.listed_parts(rows, features, lists)?;
+        let parts: Vec<_> = parts.iter().map(|(values, key_type)| (values, *key_type)).collect();
+        self.encode(&parts, lists.elements().len())
+    }
+
+    /// The columns that [`Self::listed_keys`] encodes. Internal.
+    ///
+    /// # Errors
+    /// Returns an error if a column is missing.
+    #[doc(hidden)]
+    pub fn listed_parts(
+        &self,
+        rows: &RecordBatch,
+        features: &[ArrayRef],
+        lists: &KeyLists,
+    ) -> Result<Vec<(ArrayRef, KeyType)>> {
+        let owners = || UInt32Array::from_iter_values(lists.owners().map(|row| row as u32));
         let list = self.key_features.iter().find(|from| from.is_list()).map(|from| from.key);
         let mut parts: Vec<(ArrayRef, KeyType)> = Vec::new();
         for (key, (column, key_type)) in self.key_parts(rows, features)?.into_iter().enumerate() {
             let values =
-                if list == Some(key) { lists.elements().clone() } else { take(column, &owners, None)? };
+                if list == Some(key) { lists.elements().clone() } else { take(column, &owners(), None)? };
             parts.push((values, key_type));
         }
-        let parts: Vec<_> = parts.iter().map(|(values, key_type)| (values, *key_type)).collect();
-        self.encode(&parts, owners.len())
+        Ok(parts)
     }
 
     /// The column of each key.

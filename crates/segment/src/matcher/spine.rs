@@ -48,6 +48,25 @@ impl SpineTimes {
         Ok(Self(times.iter().copied().zip(0..).collect()))
     }
 
+    /// Takes groups of consecutive rows, each as its time and its number of rows. The rows are sorted by time. Internal.
+    ///
+    /// # Errors
+    /// There are more than `u32::MAX` rows.
+    #[doc(hidden)]
+    pub fn of_groups(groups: impl Iterator<Item = (TimestampUs, usize)>) -> Result<Self> {
+        let (mut sorted, mut rows) = (Vec::new(), 0);
+        for (time, length) in groups {
+            sorted.push((time, row_number(rows)?, row_number(rows + length)?));
+            rows += length;
+        }
+        sorted.sort_unstable();
+        let mut times = Vec::with_capacity(rows);
+        for (time, start, end) in sorted {
+            times.extend((start..end).map(|row| (time, row)));
+        }
+        Ok(Self(times))
+    }
+
     /// Sorts the rows by time. This makes it quicker to sort several spines.
     pub fn sort(&mut self) {
         self.0.sort_unstable();

@@ -84,11 +84,7 @@ impl Answers {
             let of_tile = self.answered.get(element / TILE_ROWS).expect(IN_TILE);
             of_tile.as_ref().is_none_or(|answered| answered.is_valid(element % TILE_ROWS))
         };
-        let owners = self.lists.as_ref()?.owners().enumerate();
-        let mut labels: Vec<usize> =
-            owners.filter(|(element, _)| is_answered(*element)).map(|(_, label)| label).collect();
-        labels.dedup();
-        Some(labels.len() as u64)
+        Some(self.lists.as_ref()?.spans().filter(|elements| elements.clone().any(is_answered)).count() as u64)
     }
 
     /// Gathers the values of a feature for all labels. `feature` is its name and type in storage.

@@ -2,6 +2,7 @@
 //!
 //! The source of a key is matched for that feature alone, on this node. So the order and the tasks of the join need not know about it.
 //! If it is a list, the view is joined with its elements in place of the labels, and `answers` makes a value for each label of theirs.
+//! Views with the same keys share this work.
 
 use std::sync::Arc;
 
@@ -10,16 +11,19 @@ use arrow::{
     compute::concat_batches,
 };
 use lineate_node::{KeyLists, ServicePlan, ViewPlan};
-use lineate_segment::matcher::Spine;
-use lineate_types::{BucketRange, EntityKey};
+use lineate_segment::matcher::{NumberedColumn, Spine, SpineKeys, SpineTimes};
+use lineate_types::{BucketRange, EntityKey, KeyType, TimestampUs};
 
 use super::{
     answers::{Answers, Buffers},
     labels::{SortedLabels, times_of},
-    matches::RunMatches,
-    memory::{ELEMENT_BYTES, Room},
+    matches::{RunMatches, held_bytes},
+    memory::{ELEMENT_BYTES, Room, SORTED_ELEMENT_BYTES},
 };
 use crate::{Result, threads};
+
+/// The fewest elements that are worth a thread.
+const ELEMENTS_PER_THREAD: usize = 65_536;
 
 /// Matches the labels in a range of buckets with some features of a view, which is also given by its position in the service.
 pub(super) trait Matcher:
@@ -42,13 +46,24 @@ pub(super) fn sort_by_features(
     room: &Room,
 ) -> Result<()> {
     for (number, view) in plan.views.iter().enumerate().filter(|(_, view)| !view.key_features.is_empty()) {
-        let (keys, lists) = keys_of(view, labels, sorted, matcher, room)?;
-        let mut times = times_of(labels, time)?;
-        if let Some(lists) = &lists {
-            lists.check_lengths(&view.alias)?;
-            times = lists.owners().filter_map(|label| times.get(label).copied()).collect();
+        if let Some(earlier) = plan.views.iter().take(number).position(|other| other.has_keys_of(view)) {
+            sorted.share(number, earlier, view.pooling);
+            continue;
         }
-        sorted.insert(number, Spine::new(&keys, &times)?, lists.map(Arc::new));
+        let features = source_values(plan, view, labels, sorted, matcher, room)?;
+        let mut lists = lists_in(view, &features)?;
+        if let Some(unchecked) = lists.take() {
+            let element_bytes = if view.view.keys.len() == 1 { SORTED_ELEMENT_BYTES } else { ELEMENT_BYTES };
+            room.take(unchecked.check_lengths(&view.alias)?.saturating_mul(element_bytes))?;
+            lists = Some(unchecked.expanded()?);
+        }
+        let times = times_of(labels, time)?;
+        let spine = match (in_one_batch(labels)?, &lists) {
+            (None, _) => Spine::new(&[], &[])?,
+            (Some(rows), None) => Spine::new(&view.keys_with(&rows, &features)?, &times)?,
+            (Some(rows), Some(lists)) => sort_elements(view, &rows, &features, lists, &times)?,
+        };
+        sorted.insert(number, spine, lists.map(Arc::new));
     }
     Ok(())
 }
@@ -59,33 +74,111 @@ pub(super) fn sort_by_features(
 /// # Errors
 /// Those of [`sort_by_features`].
 pub(super) fn keys_of(
+    plan: &ServicePlan,
     view: &ViewPlan,
     labels: &[RecordBatch],
-    sorted: &SortedLabels,
+    sorted: &mut SortedLabels,
     matcher: &impl Matcher,
     room: &Room,
 ) -> Result<(Vec<Option<EntityKey>>, Option<KeyLists>)> {
-    let Some(first) = labels.first() else {
-        let list = view.key_features.iter().find(|from| from.is_list()).zip(view.pooling);
-        let lists =
-            list.map(|(from, pooling)| KeyLists::new(&new_empty_array(from.feature.data_type()), pooling));
-        return Ok((Vec::new(), lists.transpose()?));
+    let features = source_values(plan, view, labels, sorted, matcher, room)?;
+    let lists = lists_in(view, &features)?;
+    let keys = match (in_one_batch(labels)?, &lists) {
+        (None, _) => Vec::new(),
+        (Some(rows), None) => view.keys_with(&rows, &features)?,
+        (Some(rows), Some(lists)) => {
+            room.take(lists.elements().len().saturating_mul(ELEMENT_BYTES))?;
+            view.listed_keys(&rows, &features, lists)?
+        }
     };
-    let labels = concat_batches(first.schema_ref(), labels)?;
+    Ok((keys, lists))
+}
+
+/// Returns the values of each feature that a view takes a key from.
+fn source_values(
+    plan: &ServicePlan,
+    view: &ViewPlan,
+    labels: &[RecordBatch],
+    sorted: &mut SortedLabels,
+    matcher: &impl Matcher,
+    room: &Room,
+) -> Result<Vec<ArrayRef>> {
+    if labels.is_empty() {
+        return Ok(view.key_features.iter().map(|from| new_empty_array(from.feature.data_type())).collect());
+    }
+    let rows: usize = labels.iter().map(RecordBatch::num_rows).sum();
     let ranges: Vec<BucketRange> = BucketRange::all().collect();
     let mut features: Vec<ArrayRef> = Vec::new();
     for from in &view.key_features {
-        let of_range =
-            |range: &BucketRange| matcher(from.view, &from.source, sorted.of_view(from.view), *range);
-        let matches = threads::spread(threads::available(), &ranges, of_range)?;
-        let answers = Answers::new(matches.into_iter().flatten().collect(), labels.num_rows());
-        features.push(answers.column(&from.source.features, &Buffers::default(), room)?);
+        let spine = sorted.of_view(from.view);
+        let of_range = |range: &BucketRange| -> Result<Vec<RunMatches>> {
+            let matches = matcher(from.view, &from.source, spine, *range)?;
+            room.take(held_bytes(&matches))?;
+            Ok(matches)
+        };
+        let of_ranges = threads::spread(threads::available(), &ranges, of_range)?;
+        let matches: Vec<RunMatches> = of_ranges.into_iter().flatten().collect();
+        // Gathering counts these bytes again.
+        room.release(held_bytes(&matches));
+        let is_whole_view =
+            plan.views.get(from.view).is_some_and(|source| source.features == from.source.features);
+        if is_whole_view && from.is_list() && from.source.events.is_some() {
+            sorted.keep_swept(from.view, matches.clone());
+        }
+        features.push(Answers::new(matches, rows).column(
+            &from.source.features,
+            &Buffers::default(),
+            room,
+        )?);
     }
-    let list = view.key_features.iter().zip(&features).find(|(from, _)| from.is_list());
-    let Some(((_, list), pooling)) = list.zip(view.pooling) else {
-        return Ok((view.keys_with(&labels, &features)?, None));
-    };
-    let lists = KeyLists::new(list, pooling)?;
-    room.take(lists.elements().len().saturating_mul(ELEMENT_BYTES))?;
-    Ok((view.listed_keys(&labels, &features, &lists)?, Some(lists)))
+    Ok(features)
+}
+
+/// Returns the lists among the [`source_values`] of a view, if there are any.
+fn lists_in(view: &ViewPlan, features: &[ArrayRef]) -> Result<Option<KeyLists>> {
+    let list = view.key_features.iter().zip(features).find(|(from, _)| from.is_list());
+    let Some(((from, values), pooling)) = list.zip(view.pooling) else { return Ok(None) };
+    let key = view.view.keys.get(from.key).expect("invariant: a feature supplies a key of the view");
+    Ok(Some(KeyLists::new(values, key.key_type, pooling)?))
+}
+
+fn in_one_batch(labels: &[RecordBatch]) -> Result<Option<RecordBatch>> {
+    Ok(labels.first().map(|first| concat_batches(first.schema_ref(), labels)).transpose()?)
+}
+
+/// Sorts the elements of lists by their keys, and then by the times of their labels. Only distinct keys are encoded.
+fn sort_elements(
+    view: &ViewPlan,
+    labels: &RecordBatch,
+    features: &[ArrayRef],
+    lists: &KeyLists,
+    times: &[TimestampUs],
+) -> Result<Spine> {
+    let (columns, elements) = (view.listed_parts(labels, features, lists)?, lists.elements().len());
+    let step = elements.div_ceil(threads::available()).max(ELEMENTS_PER_THREAD);
+    let starts: Vec<usize> = (0..elements).step_by(step).collect();
+    let of_part = |start: &usize| encode(&columns, *start, step.min(elements - start));
+    let encoded = threads::spread(threads::available(), &starts, of_part)?;
+    let times = SpineTimes::of_groups(times.iter().copied().zip(lists.spans().map(|span| span.len())))?;
+    if let Some(parts) = encoded.iter().map(Option::as_ref).collect::<Option<Vec<&SpineKeys>>>() {
+        return Ok(Spine::of(&parts, &times)?);
+    }
+    // A key that is too long has no row, like a null one.
+    let mut keys = SpineKeys::default();
+    for key in view.listed_keys(labels, features, lists)? {
+        keys.push_key(key.as_ref().map(EntityKey::as_bytes))?;
+    }
+    Ok(Spine::of(&[&keys], &times)?)
+}
+
+/// Encodes the keys of some consecutive rows. Returns `None` if one is too long.
+fn encode(columns: &[(ArrayRef, KeyType)], start: usize, rows: usize) -> Result<Option<SpineKeys>> {
+    let slices: Vec<(ArrayRef, KeyType)> =
+        columns.iter().map(|(values, key_type)| (values.slice(start, rows), *key_type)).collect();
+    let numbered = slices.iter().map(|(values, key_type)| NumberedColumn::new([values], *key_type));
+    let numbered = numbered.collect::<lineate_segment::Result<Vec<_>>>()?;
+    match SpineKeys::of(&numbered.iter().collect::<Vec<_>>()) {
+        Err(lineate_segment::Error::Key(_)) => Ok(None),
+        keys => Ok(Some(keys?)),
+    }
 }

@@ -2,8 +2,8 @@
 
 use std::{
     collections::{BTreeMap, HashMap, hash_map::Entry},
-    slice,
-    sync::Arc,
+    mem, slice,
+    sync::{Arc, Mutex, PoisonError},
     thread,
 };
 
@@ -13,8 +13,9 @@ use arrow::{
 };
 use lineate_node::{KeyLists, ServicePlan};
 use lineate_segment::matcher::{NumberedColumn, Spine, SpineKeys, SpineTimes};
-use lineate_types::{KeyType, Name, TimestampUs};
+use lineate_types::{KeyType, Name, Pooling, TimestampUs};
 
+use super::matches::RunMatches;
 use crate::{Error, Result, threads};
 
 /// Why a view has a set of keys.
@@ -42,7 +43,9 @@ pub(crate) struct SortedLabels {
     /// For each view, the index of its set of keys.
     of_view: Vec<Option<usize>>,
     /// The labels sorted for each view that has keys from features, or the elements of their lists and these lists.
-    by_features: BTreeMap<usize, (Spine, Option<Arc<KeyLists>>)>,
+    by_features: BTreeMap<usize, (Arc<Spine>, Option<Arc<KeyLists>>)>,
+    /// The matches of the views whose only aggregate was already computed, because it supplies keys.
+    swept: BTreeMap<usize, Mutex<Vec<RunMatches>>>,
 }
 
 impl<'a> KeySets<'a> {
@@ -78,7 +81,12 @@ impl<'a> KeySets<'a> {
     /// A column is missing, or a key is too long.
     pub(crate) fn sort(&self, labels: &[RecordBatch], time: &str) -> Result<SortedLabels> {
         let sorted = sort(&self.sets, labels, &times_of(labels, time)?)?;
-        Ok(SortedLabels { sorted, of_view: self.of_view.clone(), by_features: BTreeMap::new() })
+        Ok(SortedLabels {
+            sorted,
+            of_view: self.of_view.clone(),
+            by_features: BTreeMap::new(),
+            swept: BTreeMap::new(),
+        })
     }
 
     /// Sorts labels by the keys of one view, as if all had this time.
@@ -97,7 +105,7 @@ impl SortedLabels {
     /// The labels, sorted by the keys of a view. If it has [lists](Self::lists), these are their elements.
     pub(crate) fn of_view(&self, view: usize) -> &Spine {
         let sorted = self.of_view.get(view).and_then(|set| self.sorted.get((*set)?));
-        sorted.or_else(|| self.by_features.get(&view).map(|(labels, _)| labels)).expect(HAS_KEYS)
+        sorted.or_else(|| self.by_features.get(&view).map(|(labels, _)| &**labels)).expect(HAS_KEYS)
     }
 
     /// The list of each label, if a key of a view comes from one.
@@ -107,7 +115,25 @@ impl SortedLabels {
 
     /// Adds the order of a view that has keys from features.
     pub(super) fn insert(&mut self, view: usize, labels: Spine, lists: Option<Arc<KeyLists>>) {
+        self.by_features.insert(view, (Arc::new(labels), lists));
+    }
+
+    /// Lets a view use the order of an earlier one with the same keys from features.
+    pub(super) fn share(&mut self, view: usize, earlier: usize, pooling: Option<Pooling>) {
+        let (labels, lists) = self.by_features.get(&earlier).expect(HAS_KEYS).clone();
+        let lists = lists.zip(pooling).map(|(lists, pooling)| Arc::new(lists.with_pooling(pooling)));
         self.by_features.insert(view, (labels, lists));
+    }
+
+    /// Keeps all matches of a view for the join.
+    pub(super) fn keep_swept(&mut self, view: usize, matches: Vec<RunMatches>) {
+        self.swept.insert(view, Mutex::new(matches));
+    }
+
+    /// Returns `None` if a view must still be matched. Otherwise the first call returns all its matches, and later calls an empty list.
+    pub(super) fn take_swept(&self, view: usize) -> Option<Vec<RunMatches>> {
+        let mut matches = self.swept.get(&view)?.lock().unwrap_or_else(PoisonError::into_inner);
+        Some(mem::take(&mut *matches))
     }
 }
 

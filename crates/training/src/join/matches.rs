@@ -21,6 +21,7 @@ use lineate_types::{BucketRange, ClockCorrections, MatchMode, PeriodFinder, Time
 use crate::{Result, worker::Worker};
 
 /// The rows of a run.
+#[derive(Clone)]
 pub(super) enum MatchedRun {
     /// All rows of a run on this node.
     Stored(Arc<dyn RowSource>),
@@ -29,6 +30,7 @@ pub(super) enum MatchedRun {
 }
 
 /// The answers of one run.
+#[derive(Clone)]
 pub(super) struct RunMatches {
     pub(super) run: MatchedRun,
     /// The row that answers each label, in ascending order. A row can answer several labels.
