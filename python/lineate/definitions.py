@@ -109,10 +109,12 @@ class _Usable:
         prefix of their columns, and `keys` maps keys of the view to columns of a request, or to features of another
         view of the service: `{"merchant_id": "cards.home_merchant"}`.
 
-        If that feature is a list, each element is looked up, and the results are lists; `pool="avg"` returns their mean
-        instead. `hidden` features are only for keys and on-demand features, and are not returned."""
-        if pool not in (None, "avg"):
-            advice = 'write `pool="avg"`, or leave it out to get a list'
+        If that feature is a list or a `Count` with `by`, each of its keys is looked up, and the results are lists.
+        `pool` combines them instead: `avg`, `sum`, `min`, `max`, `distinct`, `mode` or `histogram`. `hidden` features
+        are only for keys and on-demand features, and are not returned."""
+        pools = ("avg", "sum", "min", "max", "distinct", "mode", "histogram")
+        if pool is not None and pool not in pools:
+            advice = f"write one of {', '.join(pools)}, or leave it out to get a list"
             raise InvalidError(f"`{pool}` is not a pool for view `{self.name}`; {advice}")
         if any(isinstance(feature, list | tuple) for feature in features):
             raise WrongTypeError('`use` takes features one by one, as in `use("a", "b")`; a list needs `*` before it')

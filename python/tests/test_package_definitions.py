@@ -75,8 +75,8 @@ def test_services_and_monitors_are_printed_with_the_words_of_yaml():
 def test_an_option_that_does_not_exist_names_the_way_out():
     with pytest.raises(lineate.WrongTypeError, match="divide a `Sum` by a `Count`"):
         lineate.Avg("amount", half_life="1d", over="7d")
-    with pytest.raises(lineate.InvalidError, match='`max` is not a pool for view `vectors`; write `pool="avg"`'):
-        lineate.View("vectors", USER).use(pool="max")
+    with pytest.raises(lineate.InvalidError, match="`mean` is not a pool for view `vectors`; write one of avg, sum"):
+        lineate.View("vectors", USER).use(pool="mean")
 
 
 def test_a_wrong_argument_is_refused_where_it_is_written():

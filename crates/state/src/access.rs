@@ -308,6 +308,29 @@ pub enum AccessChange {
         #[n(1)]
         project: Name,
     },
+    /// The services of another project may select some more features of a view. Since level 17.
+    #[n(6)]
+    Share(#[n(0)] ShareChange),
+    /// They may no longer select some features, or any if none is named. Since level 17.
+    #[n(7)]
+    Unshare(#[n(0)] ShareChange),
+}
+
+/// Features of a view that another project gets or loses.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct ShareChange {
+    /// The project of the view.
+    #[n(0)]
+    pub project: Name,
+    /// The view.
+    #[n(1)]
+    pub view: Name,
+    /// The other project. It need not be defined yet.
+    #[n(2)]
+    pub with: Name,
+    /// The features, by their newest names.
+    #[n(3)]
+    pub features: BTreeSet<Name>,
 }
 
 /// An ordered role to grant.

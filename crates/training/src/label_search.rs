@@ -24,7 +24,7 @@ use lineate_node::{
 use lineate_segment::{matcher::Visibility, versions::RowOrder};
 use lineate_state::{command::CreateDataset, level::Level, meta::DatasetState};
 use lineate_types::{
-    DurationUs, EntityKey, Feature, HistoryId, MatchMode, TimestampUs, VersionedName, ViewDefinition,
+    DurationUs, EntityKey, Feature, HistoryId, MatchMode, Pooling, TimestampUs, VersionedName, ViewDefinition,
 };
 
 use crate::{
@@ -266,7 +266,9 @@ impl LabelSearch {
                 .map(|(key, wanted)| (key, wanted, Loss::of_joined(service, plan)))
                 .collect::<Vec<_>>()
         };
-        service.views.iter().flat_map(of_view).collect()
+        // A sum or a number of keys is not a key.
+        let returns_keys = |plan: &&ViewPlan| !matches!(plan.pooling, Some(Pooling::Sum | Pooling::Distinct));
+        service.views.iter().filter(returns_keys).flat_map(of_view).collect()
     }
 
     /// The foreign keys in labels that were selected from a view of the same project: they have its key, and its names for features.

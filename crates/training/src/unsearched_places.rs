@@ -147,7 +147,8 @@ fn columns_supplying_keys<'c>(
                     // An aggregate stores nothing: the keys are in the columns of events that it is computed from.
                     match supplier.aggregate(from.feature.as_str()) {
                         Some(aggregate) => {
-                            let inputs = aggregate.value.iter().flat_map(|value| &value.inputs);
+                            let keys = aggregate.by.as_ref().or(aggregate.value.as_ref());
+                            let inputs = keys.into_iter().flat_map(|keys| &keys.inputs);
                             columns.extend(inputs.map(|input| (stored, input)));
                         }
                         None => columns.push((stored, &from.feature)),

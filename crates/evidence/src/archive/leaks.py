@@ -58,8 +58,8 @@ NEVER, ALWAYS = 2**63 - 1, -(2**63)
 # Types of expressions that Arrow does not know by their names.
 ARROW_TYPES = {"bytes": pa.binary(), "timestamp": pa.timestamp("us", "UTC"), "date": pa.date32(), "uuid": pa.binary(16), "json": pa.string()}
 ARROW_TYPES["duration(us)"] = pa.duration("us")
-# What a list of keys returns, and how many fields a feature of a service has, and an on-demand one.
-POOLED_LIST, POOLED_AVG, FEATURE_FIELDS, ON_DEMAND_FIELDS = 0, 1, 7, 5
+# How many fields a feature of a service has, and an on-demand one.
+FEATURE_FIELDS, ON_DEMAND_FIELDS = 7, 5
 # What the hash in a row table proves about the time before it, by its origin.
 COMPARED = "the store says that until then they matched the hash from their arrival"
 ORIGINS = {0: COMPARED, 1: "the store once hashed them without comparing them with the hash from their arrival"}
@@ -392,32 +392,6 @@ def arrow_type(form: list) -> pa.DataType:
     return ARROW_TYPES[text] if text in ARROW_TYPES else pa.type_for_alias(text)
 
 
-def pooled(values: pa.Array, lengths: list[int | None], pooling: int) -> pa.Array:
-    """The result of each list of keys, from the value of each element. A null list has no length."""
-    starts = np.cumsum([0, *(length or 0 for length in lengths)])
-    if pooling == POOLED_LIST:
-        is_null = pa.array([length is None for length in lengths], pa.bool_())
-        return pa.ListArray.from_arrays(pa.array(starts, pa.int32()), values, mask=is_null)
-    expect(pooling == POOLED_AVG, "the pool of a list of keys is newer than this script")
-    is_vector = pa.types.is_nested(values.type)
-    units = windows.FLOAT_UNITS if pa.types.is_floating(values.type.value_type if is_vector else values.type) else 1
-
-    def average(numbers: tuple) -> float:
-        sums = windows.Sums(list(numbers), units)
-        for row in range(len(numbers)):
-            sums.change(row, 0, 1)
-        return sums.avg()
-
-    def result(start: int, end: int) -> list[float] | float | None:
-        vectors = [value if is_vector else [value] for value in values[start:end].to_pylist() if value is not None]
-        if len(set(map(len, vectors))) != 1 or any(None in vector for vector in vectors):
-            return None
-        averages = [average(component) for component in zip(*vectors)]
-        return averages if is_vector else averages[0]
-
-    return pa.array(list(map(result, starts[:-1], starts[1:])), pa.list_(pa.float64()) if is_vector else pa.float64())
-
-
 class Events:
     """The rows of a view of events, as one view of aggregates reads them."""
 
@@ -470,15 +444,18 @@ class Events:
 
     def aggregate(self, form: list, timelines: list[windows.Timeline], labels: int) -> pa.Array:
         function, value, condition, bucket, length, *bounds = form
-        expect(function[0] < len(windows.FUNCTIONS) and len(bounds) <= 4, "an aggregate is newer than this script")
+        expect(function[0] < len(windows.FUNCTIONS) and len(bounds) <= 5, "an aggregate is newer than this script")
         values = self.evaluate(value, windows.FUNCTIONS[function[0]] == "count") if value else self.column(self.view[5])
-        keeps_nulls = bounds[3:] == [True]
+        keeps_nulls = bounds[3:4] == [True]
         is_counted = pc.or_(values.is_valid(), keeps_nulls)
         if condition:
             is_counted = pc.and_(is_counted, self.evaluate(condition))
         for column, text in bucket:
             is_counted = pc.and_(is_counted, pc.equal(self.column(column).cast(pa.string()), text))
-        return windows.aggregate(function, values, windows.Windows(timelines, labels, length, is_counted.fill_null(False).to_pylist(), *bounds[:3]))
+        spans = windows.Windows(timelines, labels, length, is_counted.fill_null(False).to_pylist(), *bounds[:3])
+        if by := optional(form, 9):
+            return windows.grouped(function, values, self.evaluate(by).to_pylist(), spans)
+        return windows.aggregate(function, values, spans)
 
 
 class Expected:
@@ -551,7 +528,8 @@ class Expected:
             if (alias, None) not in self.matched:
                 self.matched[alias, None] = Elements(self, alias)
             elements = self.matched[alias, None]
-            return pooled(whole(elements.values(alias, feature)), elements.lengths, self.poolings[alias])
+            expect(self.poolings[alias] < len(windows.POOLS), "the pool of a list of keys is newer than this script")
+            return elements.pools.of(windows.POOLS[self.poolings[alias]], whole(elements.values(alias, feature)))
         place = [name for name, _, _ in view[9]].index(feature)
         aggregates = optional(view, 14)
         rows = self.rows(self.views[aggregates[0], aggregates[1]] if aggregates else view)
@@ -587,13 +565,24 @@ class Elements(Expected):
 
     def __init__(self, lists: Expected, alias: str):
         (view, keys), self.lists = lists.uses[alias], lists
-        labels, columns = lists.with_keys(keys)
-        (listed,) = (column for _, column in columns if pa.types.is_list(labels[column].type))
-        self.lengths = pc.list_value_length(labels[listed]).to_pylist()
-        owners = np.repeat(np.arange(len(labels)), [length or 0 for length in self.lengths]).astype(np.int64)
-        others = dict.fromkeys([lists.evidence.dataset[5][2], *(column for _, column in columns if column != listed)])
-        elements = labels.select(list(others)).take(owners).append_column(listed, whole(labels[listed]).flatten())
-        super().__init__(lists.evidence, elements, [None, None, None, [(view[1], view[2], alias, None, columns)]])
+        key_types = dict(columns(view))
+        labels, key_columns = lists.with_keys(keys)
+        ((key, listed),) = (pair for pair in key_columns if pa.types.is_nested(labels[pair[1]].type))
+        supplied = whole(labels[listed])
+        if pa.types.is_map(supplied.type):
+            # A count by key stands for the list in which each key occurs that often.
+            supplied = supplied.view(pa.list_(supplied.type.field(0)))
+            texts, counts = supplied.flatten().flatten()
+            found, counts = texts.cast(key_types[key]), counts.to_pylist()
+        else:
+            found = supplied.flatten()
+            counts = [1] * len(found)
+        lengths = pc.list_value_length(supplied).to_pylist()
+        self.pools = windows.Pools(lengths, counts)
+        owners = np.repeat(np.arange(len(labels)), [length or 0 for length in lengths]).astype(np.int64)
+        others = dict.fromkeys([lists.evidence.dataset[5][2], *(column for _, column in key_columns if column != listed)])
+        elements = labels.select(list(others)).take(owners).append_column(listed, found)
+        super().__init__(lists.evidence, elements, [None, None, None, [(view[1], view[2], alias, None, key_columns)]])
 
     def rows(self, view: list) -> pa.Table:
         return self.lists.rows(view)

@@ -21,6 +21,8 @@ import pyarrow as pa
 # By their numbers in definitions. The last three have `unique` or a half-life.
 FUNCTIONS = "count sum avg min max variance distinct percentile last_k top_k mode histogram last_k sum count".split()
 UNIQUE, DECAYED_SUM, DECAYED_COUNT = 12, 13, 14
+# What a list of keys returns, likewise.
+POOLS = "list avg sum min max distinct mode histogram".split()
 # Every finite float is a multiple of one over this.
 FLOAT_UNITS = 2**1074
 # After so many half-lives, any sum rounds to zero.
@@ -356,3 +358,53 @@ def arithmetic(name: str, values: pa.Array, windows: Windows) -> pa.Array:
         sums = windows.results(state, lambda: state.total if -(2**63) <= state.total < 2**63 else None)
         return pa.array(sums, pa.int64())
     return pa.array(windows.results(state, getattr(state, name)), pa.float64())
+
+
+class Pools(Windows):
+    """Lists of keys as windows, whose rows are the elements. Each row has a count. A null list has no length."""
+
+    def __init__(self, lengths: list[int | None], counts: list[int]) -> None:
+        super().__init__([], len(lengths), 0, [])
+        ends = np.cumsum([length or 0 for length in lengths]).tolist()
+        self.spans = [
+            None if length is None else range(end - length, end) for length, end in zip(lengths, ends, strict=True)
+        ]
+        self.counts = counts
+
+    def of(self, pool: str, values: pa.Array) -> pa.Array:
+        """The result of each list, from the value of each element."""
+        if pool == "list":
+            return lists(values, [None if span is None else self.repeated(span) for span in self.spans])
+        values = plain(pa.chunked_array([values]))
+        self.is_counted = values.is_valid().to_pylist()
+        if pa.types.is_nested(values.type):
+            return pa.array([self.mean_vector(values, span) for span in self.spans], pa.list_(pa.float64()))
+        return aggregate([FUNCTIONS.index(pool), [len(values)] if pool == "histogram" else []], values, self)
+
+    def repeated(self, span: range) -> list[int]:
+        return [row for row in span for _ in range(self.counts[row])]
+
+    def present(self, span: range | None) -> list[int]:
+        return [row for row in span or () if self.is_counted[row]]
+
+    def results(self, state: Any, result: Any) -> list[Any]:
+        found = []
+        for span in self.spans:
+            for row in self.present(span):
+                state.change(row, row, self.counts[row])
+            found.append(None if span is None else result())
+            for row in self.present(span):
+                state.change(row, row, -self.counts[row])
+        return found
+
+    def mean_vector(self, values: pa.Array, span: range | None) -> list[float | None] | None:
+        rows = self.present(span)
+        vectors = [values[row].as_py() for row in rows]
+        if len(set(map(len, vectors))) != 1 or any(None in vector for vector in vectors):
+            return None
+        units = FLOAT_UNITS if pa.types.is_floating(values.type.value_type) else 1
+        components = [Sums(list(numbers), units) for numbers in zip(*vectors, strict=True)]
+        for sums in components:
+            for place, row in enumerate(rows):
+                sums.change(place, 0, self.counts[row])
+        return [sums.avg() for sums in components]

@@ -10,7 +10,7 @@ use lineate_client::{
 use lineate_types::{AccessRole, DurationUs, GrantedRole, is_signed_in_name};
 use serde_json::{Value, json};
 
-use super::Outcome;
+use super::{Outcome, shares};
 use crate::{
     error::Error,
     output::{
@@ -69,6 +69,14 @@ pub(crate) enum Command {
     /// Record the reads of a project, and keep its writers from removing rows
     #[command(after_help = GOVERN_EXAMPLES)]
     Govern(Govern),
+    /// Let the services of another project select some features of a view
+    #[command(after_help = shares::EXAMPLES)]
+    Share(shares::Share),
+    /// Revoke shared features; the services that read them are refused from then on
+    #[command(after_help = shares::EXAMPLES)]
+    Unshare(shares::Unshare),
+    /// List the features that projects share with each other
+    Shares,
 }
 
 #[derive(Debug, Args)]
@@ -129,6 +137,9 @@ pub(crate) async fn run(command: Command, client: &Client, output: &mut Output) 
                 failure::warn(&text, output.format());
             }
         }
+        Command::Share(arguments) => shares::share(arguments, client, output).await?,
+        Command::Unshare(arguments) => shares::unshare(arguments, client, output).await?,
+        Command::Shares => output.report(&client.list_shares().await?)?,
         Command::List => output.report(&client.list_callers().await?)?,
         Command::Revoke(Revoke { caller, only: Some(project) }) => {
             let left = client.revoke_role(&caller, &project).await?;

@@ -103,6 +103,22 @@ pub(crate) async fn govern(
     change(replica, requester, AccessChange::Govern { project, keep_us }).await
 }
 
+/// Shares features, or revokes them.
+///
+/// # Errors
+/// There are no such features, or a node runs a release that cannot do this.
+pub(crate) async fn change_share(
+    replica: &Replica,
+    requester: &Requester,
+    wanted: AccessChange,
+) -> Result<()> {
+    replica.require_level(Level::SHARES).await?;
+    if is_repeated(replica, requester).await? {
+        return Ok(());
+    }
+    change(replica, requester, wanted).await
+}
+
 /// Revokes all roles and the token of a caller.
 ///
 /// # Errors

@@ -262,6 +262,10 @@ impl App {
             Rule::Project(_) | Rule::Audit if self.caller().meets_anywhere(self.need) => Ok(()),
             Rule::Project(_) | Rule::Audit => Err(self.missing_role(Place::SomeProject)),
             Rule::Store(_) => self.check_everywhere(),
+            Rule::Backup if self.caller().backs_up() => Ok(()),
+            Rule::Backup => Err(self.missing_grant("`backup`", "backup")),
+            Rule::Metrics if self.caller().scrapes() => Ok(()),
+            Rule::Metrics => Err(self.missing_grant("`metrics`", "metrics")),
             Rule::Denied => Err(Error::NoRoute),
         }
     }
@@ -272,6 +276,6 @@ fn need_of(rule: Rule) -> Option<Need> {
     match rule {
         Rule::Project(role) | Rule::Store(role) => Some(Need::Role(role)),
         Rule::Audit => Some(Need::Audit),
-        Rule::Open | Rule::Denied => None,
+        Rule::Open | Rule::Backup | Rule::Metrics | Rule::Denied => None,
     }
 }

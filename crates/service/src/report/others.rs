@@ -215,7 +215,9 @@ impl<'a> Others<'a> {
             let mut layouts: BTreeSet<Vec<&String>> = BTreeSet::new();
             for key in foreign.iter().filter(|key| key.entity() == (project, entity)) {
                 if key.is_in_messages()
-                    || key.fields().any(|field| matches!(field.data_type(), DataType::List(_)))
+                    || key
+                        .fields()
+                        .any(|field| matches!(field.data_type(), DataType::List(_) | DataType::Map(..)))
                 {
                     return true;
                 }

@@ -411,13 +411,9 @@ pub(super) fn difference(old: Revision, new: Revision) -> Option<String> {
     (old != new).then(|| format!("revision: {old} -> {new}"))
 }
 
-/// The value and the filter of an aggregate, unless they are plain columns.
+/// The expressions of an aggregate, unless they are plain columns.
 fn expressions_of(aggregate: &Aggregate) -> impl Iterator<Item = &EventExpression> {
-    aggregate
-        .value
-        .iter()
-        .chain(&aggregate.filter)
-        .filter(|expression| Name::new(expression.text.as_str()).is_err())
+    aggregate.expressions().filter(|expression| Name::new(expression.text.as_str()).is_err())
 }
 
 /// Names features, each with the rare cases in which it is wrong, if there are no others.

@@ -94,6 +94,10 @@ impl Meta {
                 }
             }
             AccessChange::Govern { project, keep_us } => self.govern(origin, project, keep_us, batch)?,
+            AccessChange::Share(change) => self.share(origin.record(AccessAction::Share), change, batch)?,
+            AccessChange::Unshare(change) => {
+                self.unshare(origin.record(AccessAction::Unshare), change, batch)?;
+            }
         }
         Ok(Reply::Done)
     }

@@ -235,8 +235,8 @@ impl LabelJoin {
         room: &Room,
     ) -> Result<Vec<(usize, Option<EntityKey>)>> {
         let labels = slice::from_ref(labels);
-        let sorted = KeySets::of(&self.plan).sort(labels, &self.time_column)?;
-        let (keys, lists) = keys_of(view, labels, &sorted, &self.matcher(), room)?;
+        let mut sorted = KeySets::of(&self.plan).sort(labels, &self.time_column)?;
+        let (keys, lists) = keys_of(&self.plan, view, labels, &mut sorted, &self.matcher(), room)?;
         Ok(match &lists {
             Some(lists) => lists.owners().zip(keys).collect(),
             None => keys.into_iter().enumerate().collect(),
@@ -383,7 +383,10 @@ impl LabelJoin {
                 Task::Match { view, share } => {
                     let buckets = state.shares.get(share).expect(VIEW);
                     let plan = self.plan.views.get(view).expect(VIEW);
-                    let matches = self.matches(view, plan, sorted.of_view(view), buckets)?;
+                    let matches = match sorted.take_swept(view) {
+                        Some(matches) => matches,
+                        None => self.matches(view, plan, sorted.of_view(view), buckets)?,
+                    };
                     room.take(held_bytes(&matches))?;
                     lock(&state.matches).extend(matches);
                 }

@@ -25,6 +25,10 @@ const EARLY_BYTES: usize = 2 * limits::TRAINING_WINDOW_BYTES;
 const USUAL_GROUPS: u32 = 16;
 /// The approximate memory for an element of a list of keys: its key, its time, its match and its place.
 pub(super) const ELEMENT_BYTES: usize = 128;
+/// The same if the element is the whole key, and only distinct keys are encoded.
+pub(super) const SORTED_ELEMENT_BYTES: usize = 64;
+/// The number of keys that is assumed for a map.
+const USUAL_MAP_KEYS: u64 = 32;
 /// The length that is assumed for a stored list of keys. If lists are longer, windows are halved.
 const USUAL_KEYS: u32 = 16;
 
@@ -55,7 +59,16 @@ pub(crate) fn label_bytes(worker: &Worker) -> Result<u64> {
     let waiting = waiting_bytes(&worker.plan, &of_views).saturating_add(worked_on);
     // Inputs of on-demand features are kept until these are computed.
     let kept = worker.plan.on_demand.as_ref().map_or(0, |on_demand| least_row_bytes(&on_demand.stored));
-    Ok(waiting.saturating_add(kept))
+    Ok(waiting.saturating_add(kept).saturating_add(map_key_bytes(&worker.plan)))
+}
+
+/// Bytes of the keys that one label gets from maps. Views with the same keys share them.
+fn map_key_bytes(plan: &ServicePlan) -> u64 {
+    let sorted = plan.views.iter().enumerate().filter(|(number, view)| {
+        view.key_features.iter().any(|from| from.is_map())
+            && !plan.views.iter().take(*number).any(|earlier| earlier.has_keys_of(view))
+    });
+    sorted.count() as u64 * USUAL_MAP_KEYS * SORTED_ELEMENT_BYTES as u64
 }
 
 /// The most labels that this node joins at a time. Stored windows have the same size on every node, because the hash of the spine
@@ -84,10 +97,19 @@ fn row_bytes(worker: &Worker, plan: &ViewPlan) -> Result<u64> {
         }
     }
     let Some(list) = plan.key_features.iter().find(|from| from.is_list()) else { return Ok(bytes) };
+    let has_all_values = matches!(plan.pooling, Some(Pooling::List | Pooling::Histogram));
+    if list.is_map() {
+        // Aggregates are computed for all elements before they are pooled.
+        return Ok(bytes.saturating_mul(if has_all_values || plan.events.is_some() {
+            USUAL_MAP_KEYS
+        } else {
+            2
+        }));
+    }
     let aggregate = list.source.view.aggregate(list.feature.name());
     let keys = u64::from(aggregate.and_then(|aggregate| aggregate.function.k()).unwrap_or(USUAL_KEYS));
     // An average has 64 bits, also for components with 32.
-    let values = if plan.pooling == Some(Pooling::List) { keys } else { 2 };
+    let values = if has_all_values { keys } else { 2 };
     Ok(bytes.saturating_mul(values).saturating_add(keys * ELEMENT_BYTES as u64))
 }
 

@@ -204,10 +204,7 @@ impl WindowJoin<'_> {
 
     fn perform(&self, task: Task, groups: Option<&Mutex<Vec<RowGroup<'_>>>>) -> Result<()> {
         match task {
-            Task::Match { view, share } => match *self.view(view).shares.get(share).expect(VIEW) {
-                Share::Here(range) => self.match_here(view, range),
-                Share::Elsewhere(ranges) => self.match_elsewhere(view, ranges),
-            },
+            Task::Match { view, share } => self.match_share(view, share),
             Task::Place { view } => self.place(view),
             Task::Column { column, .. } if column < self.join.spine_columns() => self.hash_labels(column),
             Task::Column { column, .. } if (self.first_on_demand()..self.columns.len()).contains(&column) => {
@@ -218,12 +215,29 @@ impl WindowJoin<'_> {
         }
     }
 
+    fn match_share(&self, view: usize, share: usize) -> Result<()> {
+        if let Some(matches) = self.labels.take_swept(view) {
+            let filled = matches.iter().map(|run| run.labels.len() as u64).sum();
+            return self.hold(view, matches, Found { filled, ..Found::default() });
+        }
+        match *self.view(view).shares.get(share).expect(VIEW) {
+            Share::Here(range) => self.match_here(view, range),
+            Share::Elsewhere(ranges) => self.match_elsewhere(view, ranges),
+        }
+    }
+
     fn match_here(&self, view: usize, range: BucketRange) -> Result<()> {
         let Join { worker, visibility, costs, .. } = self.join;
         let plan = worker.plan.views.get(view).expect(VIEW);
         let visibility = visibility.get(view).expect(VIEW);
         let (labels, cost) = (self.labels.of_view(view), costs.get(view).expect(VIEW));
         let (matches, found) = match_range(&worker.snapshot, plan, visibility, labels, range, &cost.reads)?;
+        self.hold(view, matches, found)
+    }
+
+    /// Adds matches of this node to those of a view.
+    fn hold(&self, view: usize, matches: Vec<RunMatches>, found: Found) -> Result<()> {
+        let plan = self.join.worker.plan.views.get(view).expect(VIEW);
         let bytes = held_bytes(&matches);
         self.view(view).received.fetch_add(bytes, Ordering::Relaxed);
         self.room(plan).take(bytes)?;

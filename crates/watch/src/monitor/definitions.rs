@@ -208,7 +208,7 @@ impl<'a> Source<'a> {
         let Self { view, column, .. } = self;
         let mut inputs = Vec::new();
         if let Some((aggregates, own)) = view.aggregates().zip(view.aggregate(column)) {
-            let used = own.value.iter().chain(&own.filter).flat_map(|expression| &expression.inputs);
+            let used = own.expressions().flat_map(|expression| &expression.inputs);
             let used = used.chain(own.bucket.iter().map(|bucket| &bucket.column));
             let used = used.chain(view.keys.iter().map(|key| &key.name)).map(Name::as_str);
             inputs.extend(used.chain([""]).map(|name| (aggregates.events, name)));

@@ -124,7 +124,7 @@ pub(super) fn of_aggregates<'v>(view: &'v View, events: &View, counts: Counts<'_
         events.keys.iter().chain(&events.features).map(|column| (&column.name, column.r#type.as_str()));
     let inputs = typed(columns.chain(times));
     let mut texts: BTreeSet<&str> =
-        view.aggregates.iter().flat_map(|one| [one.value.as_str(), &one.filter]).collect();
+        view.aggregates.iter().flat_map(|one| [one.value.as_str(), &one.filter, &one.by]).collect();
     let origin = Origin::Aggregates { revision: view.revision, events };
     texts.retain(|text| {
         !["", "*"].contains(text) && Name::new(*text).is_err() && is_affected(text, &inputs, origin, counts)
@@ -135,6 +135,7 @@ pub(super) fn of_aggregates<'v>(view: &'v View, events: &View, counts: Counts<'_
     let affected = view.features.iter().zip(&view.aggregates).filter(|(_, one)| {
         texts.contains(one.value.as_str())
             || texts.contains(one.filter.as_str())
+            || texts.contains(one.by.as_str())
             || (one.function == "last_k" && has_other_order)
     });
     affected.map(|(feature, _)| feature.name.as_str()).collect()

@@ -117,7 +117,7 @@ impl DefinitionsHandle<'_> {
         for view in &resolved.views {
             statements.extend(view.derived().map(|derived| derived.sql.clone()));
             for aggregate in view.aggregates().into_iter().flat_map(|aggregates| &aggregates.features) {
-                statements.extend(aggregate.value.iter().chain(&aggregate.filter).map(|it| select(&it.text)));
+                statements.extend(aggregate.expressions().map(|it| select(&it.text)));
             }
         }
         for service in &resolved.services {

@@ -112,6 +112,8 @@ const ABOUT_SHOP: &[(&str, &[&str], Option<u8>)] = &[
     ("RowHashes/Record", &["shop/none"], None),
     ("Serving/LogPredictionRows", &["shop/ranker"], None),
     ("Serving/Lookup", &["shop/shelf"], None),
+    ("Shares/Share", &["shop/none", "other"], None),
+    ("Shares/Unshare", &["shop/none", "other"], None),
     ("Sources/Pause", &["shop/none"], None),
     ("Sources/Replay", &["shop/none"], None),
     ("Sources/Resume", &["shop/none"], None),

@@ -296,12 +296,12 @@ struct SelectionMap {
     #[cfg_attr(test, schemars(with = "Option<schema::Name>"))]
     alias: Option<Name>,
     /// Where each key comes from: a column of the request, as in `{customer_id: friend_id}`, or a feature of another view of the service,
-    /// as in `{merchant_id: cards.home_merchant}`. If that feature is a list, each element is looked up. Default: the column with the
+    /// as in `{merchant_id: cards.home_merchant}`. A list, or a `count` with `by`, supplies many keys. Default: the column with the
     /// name of the key.
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "BTreeMap<String, String>"))]
     keys: BTreeMap<Name, String>,
-    /// For a list of keys: `avg` returns the average of numbers, or of each component of vectors. Default: a list of all values.
+    /// Combines the values of many keys: `avg`, `sum`, `min`, `max`, `distinct`, `mode` or `histogram`. Default: a list of all values.
     #[cfg_attr(test, schemars(example = &"avg"))]
     pool: Option<String>,
     /// Whether the features are only for keys and on-demand features, and are not returned.
@@ -357,15 +357,13 @@ impl<'de> Visitor<'de> for SelectionVisitor {
                 "`exclude` leaves features out of all of them; remove it, or remove `features`",
             ));
         }
-        let pool = match pool.as_deref() {
-            None => None,
-            Some("avg") => Some(Pooling::Avg),
-            Some(other) => {
-                let why =
-                    format!("`{other}` is not a pool; write `pool: avg`, or leave it out to get a list");
-                return Err(serde::de::Error::custom(why));
-            }
-        };
+        let pool = pool.map(|name| {
+            Pooling::POOLS.into_iter().find(|known| known.as_str() == name).ok_or_else(|| {
+                let all = Pooling::POOLS.map(Pooling::as_str).join(", ");
+                format!("`{name}` is not a pool; write one of {all}, or leave it out to get a list")
+            })
+        });
+        let pool = pool.transpose().map_err(<A::Error as serde::de::Error>::custom)?;
         let name = |text: &str| Name::new(text).map_err(serde::de::Error::custom);
         let (mut columns, mut key_features) = (BTreeMap::new(), BTreeMap::new());
         for (key, source) in keys {

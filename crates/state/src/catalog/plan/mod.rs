@@ -80,7 +80,9 @@ impl Resolved {
     pub fn level(&self) -> Level {
         let of_views = self.views.iter().map(|view| view.revision);
         let revisions = of_views.chain(self.services.iter().map(|service| service.revision));
-        revisions.map(Revising::level_of).fold(self.level_without_revisions(), Level::max)
+        let pools = self.services.iter().flat_map(|service| &service.features).filter_map(|one| one.pooling);
+        let of_pools = pools.filter(|pool| pool.needs_level_17()).map(|_| Level::SHARES);
+        revisions.map(Revising::level_of).chain(of_pools).fold(self.level_without_revisions(), Level::max)
     }
 
     fn level_without_revisions(&self) -> Level {

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_types::{
-    DataType, KeyFeature, KeyMapping, KeyType, Name, NodeKind, Pooling, ServiceDefinition, ServiceFeature,
-    VersionedName, ViewDefinition, limits,
+    AggregateFunction, DataType, KeyFeature, KeyMapping, KeyType, Name, NodeKind, Pooling, ServiceDefinition,
+    ServiceFeature, VersionedName, ViewDefinition, limits,
 };
 
 use super::{ChangeKind, Planner, check_limit, count, entity::show_keys, event_warnings};
@@ -216,7 +216,8 @@ impl Planner<'_> {
             None if !has_list => return Ok(None),
             Some(_) if !has_list => {
                 return Err(Error::Invalid(format!(
-                    "`{alias}` has `pool`, but none of its keys comes from a list; remove `pool`, or name a list in `keys`, such as a `last_k`"
+                    "`{alias}` has `pool`, but none of its keys comes from a list; remove `pool`, or name a list in `keys`, such as a `last_k`, \
+                     or a `count` with `by`"
                 )));
             }
             named => named.unwrap_or(Pooling::List),
@@ -224,10 +225,17 @@ impl Planner<'_> {
         let view = self.catalog.view_by_id(feature.view).ok_or_else(|| Error::no_view(feature.view))?;
         let (_, stored) = view.feature(name.as_str()).ok_or_else(|| unknown_feature(view, name))?;
         let result = pooling.result_type(&stored.data_type).ok_or_else(|| {
+            let types = match pooling {
+                Pooling::Sum => "int32, int64, floats, decimals of up to 18 digits and durations",
+                Pooling::Min | Pooling::Max => "int32, int64, floats, decimals of up to 18 digits, durations and times",
+                Pooling::Distinct => "single values",
+                Pooling::Mode | Pooling::Histogram => "text, integers and booleans",
+                _ => "int32, int64, floats, vectors and lists of these numbers",
+            };
             Error::Invalid(format!(
-                "`{alias}.{name}` has type {}, but `pool: avg` is for int32, int64, floats, vectors and lists of these numbers; \
-                 choose such features with `features`, or remove `pool`",
-                stored.data_type
+                "`{alias}.{name}` has type {}, but `pool: {}` is for {types}; choose such features with `features`, or remove `pool`",
+                stored.data_type,
+                pooling.as_str()
             ))
         })?;
         // Logs of predictions define a column with the text of the type.
@@ -239,7 +247,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns whether the feature is a list of keys.
+    /// Returns whether the feature is a list of keys, or a map that counts keys.
     fn check_key_feature(
         &self,
         from: &KeyFeature,
@@ -266,6 +274,7 @@ impl Planner<'_> {
         let (_, found) = view.feature(feature.as_str()).ok_or_else(|| unknown_feature(view, feature))?;
         let (element, is_list) = match &found.data_type {
             DataType::List(element) => (&**element, true),
+            DataType::Map(_) => return check_counted_keys(view, from, key_type).map(|()| true),
             single => (single, false),
         };
         match *element == key_type.data_type() {
@@ -288,6 +297,22 @@ impl Planner<'_> {
             })
             .collect();
         format!("{} of {}", count(&service.features), views.into_iter().collect::<Vec<_>>().join(", "))
+    }
+}
+
+/// Checks that a map of a view counts keys of a type. Other maps do not say which type their texts stand for, or leave keys out.
+fn check_counted_keys(view: &ViewDefinition, from: &KeyFeature, key_type: KeyType) -> Result<(), Error> {
+    let KeyFeature { alias, feature } = from;
+    let count = view.aggregate(feature.as_str()).filter(|found| found.function == AggregateFunction::Count);
+    match count.and_then(|count| count.by.as_ref()) {
+        Some(by) if KeyType::of(&by.data_type) == Some(key_type) => Ok(()),
+        Some(by) => Err(Error::Invalid(format!(
+            "it has type {key_type}, but `{alias}.{feature}` counts by `{}`, which has {}; give both the same type",
+            by.text, by.data_type
+        ))),
+        None => Err(Error::Invalid(format!(
+            "the map `{alias}.{feature}` cannot supply keys; name a `count` with `by`, or a list"
+        ))),
     }
 }
 
@@ -328,7 +353,7 @@ fn check_columns(features: &[ServiceFeature]) -> Result<(), Error> {
         let first = aliases.entry(&feature.alias).or_insert(feature);
         if first.pooling != feature.pooling {
             return Err(Error::Invalid(format!(
-                "`{}` occurs with and without `pool`; rename one of them with `as`",
+                "`{}` occurs with different pools, or with and without one; rename one of them with `as`",
                 feature.alias
             )));
         }
