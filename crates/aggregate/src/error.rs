@@ -19,7 +19,7 @@ pub enum Error {
     Arrow(#[from] arrow::error::ArrowError),
     /// A window of this aggregate with `by` has too many different values.
     #[error(
-        "`{0}` has more than {most} groups for one key; shorten the window, add a `where`, or group by a column with fewer values",
+        "the {0} with `by` has more than {most} groups for one key; shorten the window, add a `where`, or group by a column with fewer values",
         most = limits::AGGREGATE_GROUPS
     )]
     TooManyGroups(String),

@@ -118,7 +118,8 @@ impl Windows {
                 data_type = DataType::Map(Box::new(data_type));
             }
             let input = position_in(&mut treated, (input, treatment));
-            let summary = Arc::from(aggregate.to_string());
+            // It names no column, because a project that only has a share of the view can get the error.
+            let summary = Arc::from(format!("{} over {}", aggregate.function.as_str(), aggregate.window));
             outputs.push(Output { function, input, window, data_type, function_type, summary });
         }
         let (inputs, treatments) = treated.into_iter().unzip();

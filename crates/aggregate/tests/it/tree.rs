@@ -240,7 +240,7 @@ fn more_than_10000_groups_in_a_window_are_refused() {
         allowed.iter().for_each(|at| case.check(&tree, ROWS as usize, *at, 0));
         case.check_sweep(&allowed, 0);
         let online = tree.read(&case.shape, TimestampUs(ROWS + 1), |_, _| ()).unwrap_err().to_string();
-        assert!(online.contains("by items") && online.contains("more than 10000 groups"), "{online}");
+        assert!(!online.contains("items") && online.contains("more than 10000 groups"), "{online}");
         assert_eq!(case.try_sweep(&[ROWS, ROWS + 1]).unwrap_err().to_string(), online);
     }
 }

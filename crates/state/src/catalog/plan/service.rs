@@ -307,8 +307,8 @@ fn check_counted_keys(view: &ViewDefinition, from: &KeyFeature, key_type: KeyTyp
     match count.and_then(|count| count.by.as_ref()) {
         Some(by) if KeyType::of(&by.data_type) == Some(key_type) => Ok(()),
         Some(by) => Err(Error::Invalid(format!(
-            "it has type {key_type}, but `{alias}.{feature}` counts by `{}`, which has {}; give both the same type",
-            by.text, by.data_type
+            "it has type {key_type}, but `{alias}.{feature}` counts by values of type {}; give both the same type",
+            by.data_type
         ))),
         None => Err(Error::Invalid(format!(
             "the map `{alias}.{feature}` cannot supply keys; name a `count` with `by`, or a list"
