@@ -161,7 +161,16 @@ impl DatasetEvidence {
         gaps
     }
 
-    /// The column in which each feature of a view of the training set's project is stored. A renamed feature keeps its column.
+    /// The name of the file with the rows of a view, in the folder `views` of a certificate. Internal.
+    #[doc(hidden)]
+    pub fn file_of_rows(&self, project: &str, name: &str, version: u32) -> String {
+        match project == self.dataset.project.as_str() {
+            true => format!("{name}@v{version}.parquet"),
+            false => format!("{project}.{name}@v{version}.parquet"),
+        }
+    }
+
+    /// The column in which each feature of a view, `[project/]name`, is stored. A renamed feature keeps its column.
     ///
     /// # Errors
     /// The evidence lacks the definition of the view.
@@ -181,14 +190,16 @@ impl DatasetEvidence {
         read().map_err(unreadable)
     }
 
-    /// Begins to count the rows of a view of the training set's project.
+    /// Begins to count the rows of a view, `[project/]name`.
     ///
     /// # Errors
     /// The evidence lacks the hash of a load or seal of this view, or the definition that it was written to.
     pub fn tally(&self, name: &str, version: u32) -> Result<RowTally, Obstacle> {
+        let record = self.view_record(name, version)?;
+        let (project, name) = self.project_and_name(name);
         let (Self { dataset, contents }, title) = (self, format!("view {name}@v{version}"));
-        let is_wanted = |view: &View| view.project == dataset.project && view.name.as_str() == name;
-        let history = contents.history_since(self.view_record(name, version)?)?;
+        let is_wanted = |view: &View| view.project.as_str() == project && view.name.as_str() == name;
+        let history = contents.history_since(record)?;
         let (mut inputs, mut newest) = (Vec::new(), version);
         let is_first =
             |id: &Hash| contents.view(id).is_ok_and(|view| is_wanted(view) && view.version == history);
@@ -249,10 +260,16 @@ impl DatasetEvidence {
         })
     }
 
-    /// The id of a view of the training set's project.
+    /// Splits `[project/]name`. The default is the project of the training set.
+    fn project_and_name<'a>(&'a self, view: &'a str) -> (&'a str, &'a str) {
+        view.split_once('/').unwrap_or((self.dataset.project.as_str(), view))
+    }
+
+    /// The id of a view, `[project/]name`.
     fn view_record(&self, name: &str, version: u32) -> Result<&Hash, Obstacle> {
+        let (project, name) = self.project_and_name(name);
         let is_wanted = |view: &View| {
-            view.project == self.dataset.project && view.name.as_str() == name && view.version == version
+            view.project.as_str() == project && view.name.as_str() == name && view.version == version
         };
         let mut records = self.contents.records.iter();
         let found = records.find(|(_, (record, _))| matches!(record, Record::View(view) if is_wanted(view)));

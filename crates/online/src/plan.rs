@@ -75,9 +75,11 @@ pub struct LookupPlan {
 pub struct LookedUp {
     /// Such as `service:credit/scoring@v1`.
     pub title: String,
-    /// Its views.
+    /// The project that records it: that of the service, or the owner of a shared view.
+    pub project: Name,
+    /// Its views in that project.
     pub views: Vec<ViewId>,
-    /// Whether it also reads by keys that come from features.
+    /// Whether it also reads by keys that come from features, or by those of shared views.
     pub has_other_keys: bool,
     /// The entities whose keys callers send, each with the position of a way to build them.
     pub(crate) entities: BTreeSet<(Name, usize)>,
@@ -86,13 +88,17 @@ pub struct LookedUp {
 impl LookedUp {
     /// `planned` has one element per view of the service.
     fn all(service: &ServicePlan, planned: &[PlannedView]) -> Vec<Self> {
-        let of_views = |title: String, views: &[(&ViewPlan, &PlannedView)]| {
+        let of_views = |title: String, project: &Name, all: &[(&ViewPlan, &PlannedView)]| {
+            let views: Vec<_> =
+                all.iter().copied().filter(|(view, _)| view.view.project == *project).collect();
+            let is_consumer = *project == service.service.project && views.len() < all.len();
             let sent =
                 views.iter().filter(|(view, _)| view.key_features.is_empty() && !view.view.keys.is_empty());
             Self {
                 title,
+                project: project.clone(),
                 views: views.iter().map(|(view, _)| view.view.id).collect(),
-                has_other_keys: views.iter().any(|(view, _)| !view.key_features.is_empty()),
+                has_other_keys: is_consumer || views.iter().any(|(view, _)| !view.key_features.is_empty()),
                 entities: sent.map(|(view, planned)| (view.view.entity.clone(), planned.keys)).collect(),
             }
         };
@@ -100,10 +106,16 @@ impl LookedUp {
             (service.views.iter().zip(planned).collect(), &service.service.project);
         match service.service.version {
             // No service has this version.
-            0 => {
-                views.iter().map(|one| of_views(format!("view:{project}/{}", one.0.view), &[*one])).collect()
+            0 => views
+                .iter()
+                .map(|one| of_views(format!("view:{project}/{}", one.0.view), project, &[*one]))
+                .collect(),
+            _ => {
+                let title = format!("service:{project}/{}", service.service);
+                let projects: BTreeSet<&Name> =
+                    service.views.iter().map(|view| &view.view.project).chain([project]).collect();
+                projects.into_iter().map(|recording| of_views(title.clone(), recording, &views)).collect()
             }
-            _ => vec![of_views(format!("service:{project}/{}", service.service), &views)],
         }
     }
 }

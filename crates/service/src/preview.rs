@@ -28,7 +28,6 @@ use crate::{
     datasets::{self, targets},
     lookup,
     messages::{self, parse, pieces},
-    reads::Action,
     streams::{Events, read_ahead, receive, work},
     trace,
 };
@@ -81,12 +80,9 @@ pub async fn run(
     let (service, warnings) = (&plan.service().service, datasets::warnings(plan.service(), labels.mode));
     trace::about("service", service.name.as_str());
     // The service need not be applied, so it has no version.
-    app.record_scan(
-        Action::Query,
-        &service.project,
-        &format!("service:{}/{}", service.project, service.name),
-    )
-    .await?;
+    let owners = plan.service().views.iter().map(|view| view.view.project.clone()).collect();
+    app.record_query(&service.project, owners, &format!("service:{}/{}", service.project, service.name))
+        .await?;
     let listed =
         app.node().tasks().list_work("preview", Some(service.project.clone()), service.name.to_string());
     let (node, app) = (app.node().clone(), app.clone());

@@ -271,14 +271,16 @@ impl LabelSearch {
         service.views.iter().filter(returns_keys).flat_map(of_view).collect()
     }
 
-    /// The foreign keys in labels that were selected from a view of the same project: they have its key, and its names for features.
+    /// The foreign keys in labels that were selected from a view of the same project, or of the owner of a shared view: they have its key,
+    /// and its names for features.
     fn copies_in_labels(&self, draft: &CreateDataset) -> Vec<(ForeignKey, WantedEntity, Loss)> {
         let is_label = |name: &str| {
             draft.columns.iter().take(draft.spine.columns as usize).any(|column| column.name == name)
                 && draft.spine.targets().iter().all(|target| target.name.as_str() != name)
         };
+        let projects = draft.projects(self.node.meta().read().catalog());
         let is_source = |view: &&Arc<ViewDefinition>| {
-            view.project == draft.project && view.keys.iter().all(|key| is_label(key.name.as_str()))
+            projects.contains(&view.project) && view.keys.iter().all(|key| is_label(key.name.as_str()))
         };
         let mut copies: Vec<(ForeignKey, WantedEntity, Loss)> = Vec::new();
         for view in self.referring_views.iter().filter(is_source) {

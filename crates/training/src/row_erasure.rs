@@ -541,7 +541,9 @@ fn with_impact(
         !set.has_stored_rows()
             && (titles.contains(&title(set))
                 || views_of(&catalog, set).any(&could_have_keys)
-                || catalog.views().any(|view| may_be_source_of_labels(view, set) && is_referring(view)))
+                || catalog
+                    .views()
+                    .any(|view| may_be_source_of_labels(&catalog, view, set) && is_referring(view)))
     };
     let unsearched: BTreeSet<Hash> = stored.iter().filter(may_have_keys).map(|set| set.record).collect();
     let losing = stored.iter().filter(|set| {
@@ -660,13 +662,13 @@ fn views_of<'c>(
 }
 
 /// Whether the labels of a training set have the key of a view and one of its features, which can be the copy of a foreign key.
-fn may_be_source_of_labels(view: &ViewDefinition, set: &DatasetState) -> bool {
+fn may_be_source_of_labels(catalog: &Catalog, view: &ViewDefinition, set: &DatasetState) -> bool {
     let draft = &set.draft;
     let labels = || draft.columns.iter().take(draft.spine.columns as usize);
     let is_label = |name: &str| labels().any(|column| column.name == name);
-    view.project == draft.project
-        && view.keys.iter().all(|key| is_label(key.name.as_str()))
+    view.keys.iter().all(|key| is_label(key.name.as_str()))
         && view.features.iter().any(|feature| is_label(feature.name.as_str()))
+        && draft.projects(catalog).contains(&view.project)
 }
 
 fn warning_of_parts(node: &Node, set: &DatasetState, parts: &record::Parts) -> String {

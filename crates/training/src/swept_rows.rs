@@ -31,6 +31,13 @@ pub(crate) fn share_of_keys(
             projects.insert(view.project.as_str());
         }
     }
+    // So can the training sets of a service with shared views.
+    let owners = projects.clone();
+    for service in catalog.every_service() {
+        if catalog.foreign_views(service).iter().any(|view| owners.contains(view.project.as_str())) {
+            projects.insert(service.project.as_str());
+        }
+    }
     let can_have_keys =
         |title: &str| title.split_once('/').is_none_or(|(project, _)| projects.contains(project));
     erased.views.retain(|found| can_have_keys(&found.view));

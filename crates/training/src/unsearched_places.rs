@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use lineate_node::{Node, api::EntityKeys};
 use lineate_state::catalog::{Catalog, sources::Origin};
-use lineate_types::{EntityDefinition, Name, ViewDefinition};
+use lineate_types::{EntityDefinition, Name, ServiceDefinition, ServiceFeature, ViewDefinition};
 
 /// Returns the warnings for a request to erase some keys in a sweep, each with its project. Internal.
 pub fn places_that_sweeps_miss(node: &Node, keys: &EntityKeys) -> BTreeSet<(Option<Name>, String)> {
@@ -30,7 +30,7 @@ pub(crate) fn warnings(
     catalog: &Catalog,
     keys: &EntityKeys,
 ) -> BTreeSet<(Option<Name>, String)> {
-    let mut warnings = BTreeSet::new();
+    let mut warnings = warnings_across_shares(catalog, keys);
     // The projects and names of the views that can have the keys, whether they are searched or not.
     let mut with_keys: BTreeSet<(&Name, &Name)> = BTreeSet::new();
     for (project, name) in keys.keys() {
@@ -90,6 +90,49 @@ pub(crate) fn warnings(
         }
     }
     warnings
+}
+
+/// Warns if only one of two entities is erased that a consumer reads by the same columns: its own, and that of a shared view.
+fn warnings_across_shares(catalog: &Catalog, keys: &EntityKeys) -> BTreeSet<(Option<Name>, String)> {
+    let is_erased = |view: &ViewDefinition| keys.contains_key(&(view.project.clone(), view.entity.clone()));
+    let mut warnings = BTreeSet::new();
+    for service in catalog.every_service() {
+        let (consumer, mut aliases) = (&service.project, BTreeSet::new());
+        for feature in service.features.iter().filter(|feature| aliases.insert(feature.alias.clone())) {
+            let Some(shared) = catalog.view_by_id(feature.view).filter(|view| view.project != *consumer)
+            else {
+                continue;
+            };
+            let (owner, entity) = (&shared.project, &shared.entity);
+            for own in
+                catalog.views().filter(|view| view.project == *consumer && has_key_of(view, service, feature))
+            {
+                let message = match (is_erased(shared), is_erased(own)) {
+                    (true, false) => format!(
+                        "view {consumer}/{} has the key columns of {owner}/{entity}, and is not searched; if it has the same people, \
+                         erase their keys of entity {consumer}/{}, too",
+                        own.name, own.entity
+                    ),
+                    (false, true) => format!(
+                        "project {consumer} also reads {owner}/{entity} by these key columns, and what has only that entity is not \
+                         searched; if it has the same people, ask an operator of {owner} to erase them, too"
+                    ),
+                    _ => continue,
+                };
+                warnings.insert((Some(consumer.clone()), message));
+            }
+        }
+    }
+    warnings
+}
+
+/// Whether the key of a view has all key columns of a feature: by their names, or because the service reads both from the same columns.
+fn has_key_of(view: &ViewDefinition, service: &ServiceDefinition, feature: &ServiceFeature) -> bool {
+    let of_view = service.features.iter().filter(|other| other.view == view.id);
+    let sent = of_view.flat_map(|other| &other.keys).map(|key| &key.column);
+    let columns: BTreeSet<&Name> = view.keys.iter().map(|key| &key.name).chain(sent).collect();
+    !feature.keys.is_empty()
+        && feature.keys.iter().all(|key| columns.contains(&key.column) || columns.contains(&key.key))
 }
 
 /// The view with the events of a view of aggregates, and otherwise the view itself.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_proto::v1::{FeatureStatus, GetFeaturesRequest, Service, service::Feature};
 use lineate_service::{App, catalog, lineage::withdrawn::WithdrawalMarks, views::activity};
-use lineate_types::TimestampUs;
+use lineate_types::{Name, TimestampUs};
 use serde_json::Value;
 
 use super::{
@@ -101,7 +101,11 @@ impl Lookup {
             .chain(&self.service.hidden)
             .map(|feature| feature.view.as_str())
             .collect();
-        let defined = |name: &str| catalog::view_named(app, &format!("{}/{name}", self.subject.project)).ok();
+        let defined = |name: &str| match name.split_once('/') {
+            Some((owner, _)) if !Name::new(owner).is_ok_and(|owner| app.may_use(&owner)) => None,
+            Some(_) => catalog::view_named(app, name).ok(),
+            None => catalog::view_named(app, &format!("{}/{name}", self.subject.project)).ok(),
+        };
         let views: Vec<_> = names.into_iter().filter_map(defined).collect();
         let lost = views
             .iter()

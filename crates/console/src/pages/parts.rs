@@ -54,9 +54,12 @@ impl Subject {
         format!("{}/{}@v{}", self.project, self.name, self.version)
     }
 
-    /// The title of something else in its project, given as `name@vN`.
+    /// The title of something else in its project, given as `name@vN`. A shared view is given with its own project.
     pub(super) fn sibling(&self, kind: &str, version: &str) -> String {
-        format!("{kind}:{}/{version}", self.project)
+        match version.contains('/') {
+            true => format!("{kind}:{version}"),
+            false => format!("{kind}:{}/{version}", self.project),
+        }
     }
 
     /// An empty page about it. `newest` is the newest version of its name.

@@ -464,15 +464,23 @@ class Expected:
     def __init__(self, evidence: Evidence, labels: pa.Table, service: list):
         self.evidence, self.labels = evidence, labels
         forms = (form for record, form in evidence.forms.items() if evidence.records[record][0] == "view")
-        # A query can have read a view with the same name in another project.
-        self.views = {(form[1], form[2]): form for form in forms if form[0] == evidence.dataset[0]}
-        self.uses = {alias: (self.views[name, version], keys) for name, version, alias, _, keys, *_ in service[3]}
+        self.views = {tuple(form[:3]): form for form in forms}
+        self.uses = {alias: (self.named(name, version), keys) for name, version, alias, _, keys, *_ in service[3]}
         self.poolings = {feature[2]: optional(feature, 6) for feature in service[3]}
         self.checked, self.matched = {}, {}
 
+    def named(self, name: str, version: int) -> list:
+        """The definition of a view of the service. A shared one is named `project/name`."""
+        project, _, own = name.rpartition("/")
+        return self.views[project or self.evidence.dataset[0], own, version]
+
+    def file_of(self, project: str, name: str, version: int) -> str:
+        """The name of the file with the rows of a view, without its extension."""
+        return f"{name}@v{version}" if project == self.evidence.dataset[0] else f"{project}.{name}@v{version}"
+
     def rows(self, view: list) -> pa.Table:
         """The rows of a view, which are those that the ledger recorded."""
-        name = f"{view[1]}@v{view[2]}"
+        name = self.file_of(*view[:3])
         if name not in self.checked:
             rows = pq.read_table(HERE / "views" / f"{name}.parquet")
             for finding in check_rows(self.evidence, view, rows):
@@ -490,7 +498,7 @@ class Expected:
         view, keys = self.uses[alias]
         name, version = (optional(view, 14) or view[1:])[:2]
         sources = (self.needed_by(source[0]) for key in keys if (source := optional(key, 2)))
-        return {alias, f"{name}@v{version}"}.union(*sources)
+        return {alias, self.file_of(view[0], name, version)}.union(*sources)
 
     def forget(self, names: set[str]) -> None:
         """Frees the memory of these aliases and files."""
@@ -532,7 +540,7 @@ class Expected:
             return elements.pools.of(windows.POOLS[self.poolings[alias]], whole(elements.values(alias, feature)))
         place = [name for name, _, _ in view[9]].index(feature)
         aggregates = optional(view, 14)
-        rows = self.rows(self.views[aggregates[0], aggregates[1]] if aggregates else view)
+        rows = self.rows(self.views[view[0], aggregates[0], aggregates[1]] if aggregates else view)
         ends = withdrawn(rows, dataset)
         if np.all(ends == NEVER):
             return self.values_among(rows, alias, place, ALWAYS)
@@ -549,8 +557,8 @@ class Expected:
         if aggregates := optional(view, 14):
             name, version, forms = aggregates
             if (alias, period) not in self.matched:
-                rows = with_late_changes(self.evidence, self.views[name, version], rows, revision(view))
-                events = Events(self.views[name, version], rows, revision(view))
+                rows = with_late_changes(self.evidence, self.views[view[0], name, version], rows, revision(view))
+                events = Events(self.views[view[0], name, version], rows, revision(view))
                 self.matched[alias, period] = events, events.timelines(dataset, *self.with_keys(keys), events.ties(view))
             events, timelines = self.matched[alias, period]
             return events.aggregate(forms[place], timelines, len(self.labels))
@@ -582,7 +590,7 @@ class Elements(Expected):
         owners = np.repeat(np.arange(len(labels)), [length or 0 for length in lengths]).astype(np.int64)
         others = dict.fromkeys([lists.evidence.dataset[5][2], *(column for _, column in key_columns if column != listed)])
         elements = labels.select(list(others)).take(owners).append_column(listed, found)
-        super().__init__(lists.evidence, elements, [None, None, None, [(view[1], view[2], alias, None, key_columns)]])
+        super().__init__(lists.evidence, elements, [None, None, None, [(f"{view[0]}/{view[1]}", view[2], alias, None, key_columns)]])
 
     def rows(self, view: list) -> pa.Table:
         return self.lists.rows(view)

@@ -10,7 +10,9 @@ use std::{
 use lineate_online::{LookupKeys, LookupPlan};
 use lineate_replica::{CurrentCallers, Replica};
 use lineate_state::codec;
-use lineate_types::{DurationUs, EntityKey, ErrorKind, Name, Principal, TimestampUs, ViewDefinition, ViewId};
+use lineate_types::{
+    DurationUs, EntityKey, ErrorKind, Name, NodeKind, NodeRef, Principal, TimestampUs, ViewDefinition, ViewId,
+};
 use tokio::{sync::Mutex, task::spawn_blocking, time::sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -59,14 +61,47 @@ impl ReadRecorder {
         self.0.callers.governed().contains_key(project)
     }
 
+    /// The governed projects that have shared views with an object, if it is a version of a service or of a training set. Locks the
+    /// state. Internal.
+    #[doc(hidden)]
+    pub fn governed_owners(&self, object: &str) -> BTreeSet<Name> {
+        if self.0.callers.governed().is_empty() {
+            return BTreeSet::new();
+        }
+        let Ok(NodeRef::Named {
+            kind: kind @ (NodeKind::Service | NodeKind::Dataset),
+            project: Some(project),
+            name,
+        }) = object.parse::<NodeRef>()
+        else {
+            return BTreeSet::new();
+        };
+        let meta = self.0.replica.meta();
+        let catalog = meta.catalog();
+        let views = match (kind, name.version) {
+            (NodeKind::Service, Some(_)) => {
+                catalog.service(&project, &name).ok().map(|service| catalog.foreign_views(service))
+            }
+            (NodeKind::Dataset, Some(version)) => {
+                let dataset =
+                    meta.dataset_versions(&project, &name.name).iter().find(|one| one.version == version);
+                dataset.map(|dataset| dataset.draft.foreign_views(catalog))
+            }
+            _ => None,
+        };
+        views
+            .into_iter()
+            .flatten()
+            .map(|view| view.project.clone())
+            .filter(|owner| self.records(owner))
+            .collect()
+    }
+
     /// Notes a lookup. Without `keys`, it is only counted. Never waits.
     pub fn note_lookup(&self, caller: &Principal, plan: &LookupPlan, keys: Option<&LookupKeys>) {
-        let project = &plan.service().service.project;
-        if !self.records(project) {
-            return;
-        }
-        for object in plan.objects() {
-            let read = Read { caller, action: Action::Lookup, project, object: &object.title };
+        for object in plan.objects().iter().filter(|object| self.records(&object.project)) {
+            let read =
+                Read { caller, action: Action::Lookup, project: &object.project, object: &object.title };
             let kind = if object.has_other_keys { Kind::PartlyKeyed } else { Kind::Keyed };
             match keys {
                 Some(keys) => self.note(read, (kind, &object.views), keys.by_entity(object)),
@@ -112,11 +147,18 @@ impl ReadRecorder {
         }
     }
 
-    /// Commits a read that can have any entity. The read must not begin before this returns.
+    /// Commits a read that can have any entity, also for the owners of shared views. The read must not begin before this returns.
     ///
     /// # Errors
     /// It cannot be committed. The kind is always `Unavailable`.
     pub async fn record_scan(&self, read: Read<'_>) -> Result<()> {
+        for owner in self.governed_owners(read.object) {
+            self.commit_scan(Read { project: &owner, ..read }).await?;
+        }
+        self.commit_scan(read).await
+    }
+
+    async fn commit_scan(&self, read: Read<'_>) -> Result<()> {
         if !self.records(read.project) {
             return Ok(());
         }

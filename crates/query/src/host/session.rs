@@ -169,7 +169,8 @@ impl Session {
             .map_err(Error::Forbidden)
     }
 
-    /// Records that the query is about to read an input, if its project is governed. Blocks until that is committed.
+    /// Records that the query is about to read an input, if its project or the owner of a shared view is governed.
+    /// Blocks until that is committed.
     ///
     /// # Errors
     /// It cannot be committed.
@@ -178,7 +179,8 @@ impl Session {
             return Err(Error::internal("an input of a query has no project"));
         };
         let recorder = self.served.node.read_recorder();
-        let Some(caller) = self.caller.clone().filter(|_| recorder.records(&project)) else { return Ok(()) };
+        let is_governed = recorder.records(&project) || !recorder.governed_owners(&input.node).is_empty();
+        let Some(caller) = self.caller.clone().filter(|_| is_governed) else { return Ok(()) };
         let recorded = Recorded::Scan(input.node.clone());
         if self.recorded().contains(&recorded) {
             return Ok(());

@@ -1,10 +1,10 @@
 //! Authorization checks that operations run on the caller of their request.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use lineate_ledger::graph::Node;
 use lineate_state::meta::ModelState;
-use lineate_types::{AccessRole, Name, NodeRef, RunRef};
+use lineate_types::{AccessRole, Name, NodeRef, RunRef, ServiceDefinition};
 
 use super::refusals::Place;
 use crate::{
@@ -41,6 +41,29 @@ impl App {
     /// Whether the caller has the required role in a project.
     pub fn may_use(&self, project: &Name) -> bool {
         self.caller().meets_in(self.need, project)
+    }
+
+    /// The other projects whose views a service of this one selects, or once did.
+    pub(crate) fn owners_read_by(&self, project: &Name) -> BTreeSet<Name> {
+        let catalog = self.catalog();
+        let services = catalog.every_service().filter(|service| service.project == *project);
+        services.flat_map(|service| catalog.foreign_views(service)).map(|view| view.project.clone()).collect()
+    }
+
+    /// Checks that the caller may repeat the logged lookups of a service. Its writers can log any key and time, so that is a new lookup.
+    ///
+    /// # Errors
+    /// A feature is no longer shared, and the caller may not read the projects of all its views.
+    pub(crate) fn check_repeatable(&self, service: &ServiceDefinition) -> Result<()> {
+        let catalog = self.catalog();
+        if catalog
+            .foreign_views(service)
+            .iter()
+            .all(|view| self.caller().has_in(AccessRole::Read, &view.project))
+        {
+            return Ok(());
+        }
+        Ok(catalog.check_shares(service)?)
     }
 
     /// Whether the caller has the required role in all projects.

@@ -63,7 +63,7 @@ async fn run_selected(app: &App, request: RunChecksRequest, progress: OnProgress
             rows: 0,
         });
         // Its findings, and the cause of an error, can quote values.
-        app.record_scan(Action::Query, &defined.project, &title(defined)).await?;
+        app.record_query(&defined.project, app.owners_read_by(&defined.project), &title(defined)).await?;
         let mut result = app.watcher().run(&store, defined, at).await?;
         if at.is_none() && app.for_writing().is_ok_and(|writer| writer.may_use(&defined.project)) {
             // The caller gets its result even if the disk is full.

@@ -20,6 +20,7 @@ use lineate_proto::{
     },
 };
 use lineate_state::{
+    catalog::Catalog,
     command::{self, CreateDataset},
     meta::DatasetState,
 };
@@ -400,7 +401,7 @@ fn matches(plan: &ServicePlan, draft: &CreateDataset) -> Vec<ViewMatches> {
         let mode = view.map(|view| draft.mode.unwrap_or(view.view.default_mode()));
         ViewMatches {
             alias: found.alias.to_string(),
-            view: view.map(|view| view.view.to_string()).unwrap_or_default(),
+            view: view.map(|view| Catalog::view_title(&view.view, &draft.project)).unwrap_or_default(),
             mode: mode.map(|mode| mode.to_string()).unwrap_or_default(),
             filled: found.filled,
             null: draft.all_rows().saturating_sub(found.filled).saturating_sub(found.expired),
@@ -457,8 +458,11 @@ fn message(app: &App, state: &DatasetState) -> Dataset {
         Some(Record::Dataset(record)) => {
             let graph = meta.ledger().graph();
             let views = record.views.iter().map(|view| match graph.node(*view) {
-                Some(node) => match (&node.name, node.version) {
-                    (Some(name), Some(version)) => format!("{name}@v{version}"),
+                Some(node) => match (&node.project, &node.name, node.version) {
+                    (Some(owner), Some(name), Some(version)) if *owner != draft.project => {
+                        format!("{owner}/{name}@v{version}")
+                    }
+                    (_, Some(name), Some(version)) => format!("{name}@v{version}"),
                     _ => node.title(),
                 },
                 None => view.to_string(),

@@ -173,6 +173,7 @@ pub async fn prediction_at(
     let title = text(&row, LogLayout::SERVICE, 0);
     let service = LoggedService::of(app, &app.catalog(), &log, &title)?.map_err(NodeError::NotFound)?;
     app.check_project(&service.plan.service.project)?;
+    app.check_repeatable(&service.plan.service)?;
     let up_to = lookup::time(app, None, Freshness::default()).await?.read_point();
     let repeated = RepeatedLookups::open(app.node(), service.plan.clone(), up_to).await?;
     let (app, id) = (app.clone(), id.to_owned());
@@ -181,7 +182,11 @@ pub async fn prediction_at(
         let lookup = service.lookups(&app, &row)?;
         let as_of = lookup.times().first().copied().unwrap_or_default();
         let (mode, features, keys) = features(&app, &service, &repeated, &lookup)?;
-        app.note_read_of(Action::Lookup, &format!("view:{}/{log}", log.project), &keys);
+        let object = format!("view:{}/{log}", log.project);
+        app.note_read_of(Action::Lookup, &object, &keys);
+        if keys.keys().all(|(of, _)| *of != service.plan.service.project) {
+            app.note_foreign_lookup(&service.plan.service.project, &object);
+        }
         let (aliases, approvals) = standing(&app, &model, as_of)?;
         let model_warning = model_warning(&app, &model);
         let sent = |names: &[(String, Name)]| {

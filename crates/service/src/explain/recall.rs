@@ -420,6 +420,14 @@ impl Search<'_> {
             self.incomplete.insert(lineage::HIDDEN.to_owned());
             return Ok(());
         }
+        if let Err(refusal) = self.app.check_repeatable(&service.plan.service) {
+            return self.add_undecided(
+                log,
+                Some(service),
+                &rows,
+                &format!("the lookup cannot be repeated: {refusal}"),
+            );
+        }
         let open = || {
             Handle::current().block_on(RepeatedLookups::open(
                 self.app.node(),

@@ -17,7 +17,7 @@ use lineate_ledger::{
     row_table::ROW_TABLE,
 };
 use lineate_proto::v1::{CollectRequest, EvidencePart, Progress, progress::Unit};
-use lineate_types::{Hash, NodeRef, limits};
+use lineate_types::{Hash, Name, NodeRef, limits};
 
 use crate::{
     App, Error, Result, ledger, lineage,
@@ -367,14 +367,43 @@ impl Collection {
         found
     }
 
+    /// The features that the owners of shared views keep from the caller, each with its project.
+    fn private_features(&self) -> BTreeSet<(Name, String)> {
+        let (app, mut private) = (&self.app, BTreeSet::new());
+        let Some(consumer) = app.records().node(self.subject.record).and_then(|node| node.project) else {
+            return private;
+        };
+        let (catalog, owners) = (app.catalog(), app.owners_read_by(&consumer));
+        let services = catalog.every_service().filter(|service| service.project == consumer);
+        // The consumer still knows these names after a share has ended.
+        let mut known: BTreeSet<&Name> =
+            services.flat_map(|service| &service.features).map(|one| &one.feature).collect();
+        let views: Vec<_> = catalog
+            .every_view()
+            .filter(|view| owners.contains(&view.project) && !app.may_use(&view.project))
+            .collect();
+        for view in views.iter().copied() {
+            known.extend(catalog.shared_features(view, &consumer).into_iter().map(|feature| &feature.name));
+        }
+        for view in views {
+            for feature in view.features.iter().filter(|feature| !known.contains(&feature.name)) {
+                let names = [feature.name.as_str()].into_iter().chain(view.source_of(&feature.name));
+                private.extend(names.map(|name| (view.project.clone(), name.to_owned())));
+            }
+        }
+        private
+    }
+
     /// Reads the records with their texts.
     fn items(&self, selected: &BTreeSet<u64>, report: &mut Report<'_>) -> Result<Vec<Item>> {
         let (mut items, mut known, mut bytes) = (Vec::with_capacity(selected.len()), BTreeSet::new(), 0);
+        let private = self.private_features();
         for seq in selected {
             let (entry, record) = self.record(*seq)?;
+            check_reading(&record, &private)?;
             let definition = self.app.node().meta().read().definition(&record);
             // The proofs hold without what the caller may not read.
-            let is_readable = record.project().is_none_or(|project| self.app.check_project(project).is_ok());
+            let is_readable = record.project().is_none_or(|project| self.app.may_use(project));
             let definition = definition.filter(|_| is_readable);
             let texts = match is_readable && !self.without_texts {
                 true => self.texts(entry.record, &record, &mut known)?,
@@ -484,6 +513,22 @@ impl Collection {
             }
         }
         Ok(files)
+    }
+}
+
+/// Refuses the record of a file that says how a private feature was read. A proof needs all bytes of the record.
+fn check_reading(record: &Record, private: &BTreeSet<(Name, String)>) -> Result<()> {
+    let Record::Source(source) = record else { return Ok(()) };
+    let mut columns = source.read_as.iter().flatten().flat_map(|(subject, value)| {
+        let of_path = value.split(", ").filter(move |_| subject == "columns from the path");
+        subject.split('`').nth(1).into_iter().chain(of_path)
+    });
+    match columns.any(|column| private.contains(&(source.project.clone(), column.to_owned()))) {
+        true => Err(Error::Forbidden(format!(
+            "this evidence needs the role `read` in project `{}`, because the record of a file names a feature that is not shared",
+            source.project
+        ))),
+        false => Ok(()),
     }
 }
 

@@ -6,7 +6,7 @@ use lineate_proto::v1::{
     column_trace::{PossibleSource, Step},
     definition,
 };
-use lineate_types::ViewId;
+use lineate_types::{Name, ViewId};
 
 use crate::{App, Result, catalog};
 
@@ -14,7 +14,7 @@ use crate::{App, Result, catalog};
 const LISTED: usize = 10_000;
 
 /// Describes a definition. If it is a view with the column that the request names, adds the trace of that column. Like any trace, it leads
-/// into other projects. Blocks.
+/// into other projects, but not to the columns that the owner of a share keeps private. Blocks.
 ///
 /// # Errors
 /// Those of [`catalog::describe`].
@@ -33,12 +33,15 @@ pub fn describe(app: &App, request: &DescribeRequest) -> Result<Definition> {
     Ok(described)
 }
 
-fn trace(app: &App, found: impact::ColumnTrace, project: &str) -> ColumnTrace {
+fn trace(app: &App, mut found: impact::ColumnTrace, project: &str) -> ColumnTrace {
     let catalog = app.node().catalog();
     let title = |id: ViewId| match catalog.view_by_id(id) {
         Some(view) if view.project.as_str() != project => format!("{}/{view}", view.project),
         view => view.map(ToString::to_string).unwrap_or_default(),
     };
+    let has_private = Name::new(project).is_ok_and(|project| remove_private(app, &project, &mut found.steps));
+    let private =
+        has_private.then(|| "it depends on columns of another project that are not shared".to_owned());
     let is_cut = found.steps.len().max(found.possible.len()) > LISTED;
     let cut = is_cut.then(|| format!("only the first {LISTED} are listed"));
     let step = |ColumnStep { view, column, source_view, source, .. }| Step {
@@ -54,6 +57,23 @@ fn trace(app: &App, found: impact::ColumnTrace, project: &str) -> ColumnTrace {
     ColumnTrace {
         steps: found.steps.into_iter().take(LISTED).map(step).collect(),
         possible_sources: possible.take(LISTED).collect(),
-        incomplete: found.incomplete.map(|doubt| doubt.to_string()).or(cut).unwrap_or_default(),
+        incomplete: found.incomplete.map(|doubt| doubt.to_string()).or(cut).or(private).unwrap_or_default(),
     }
+}
+
+/// Removes the steps that name a feature which the owner of a share keeps from the caller. Returns whether there were any.
+fn remove_private(app: &App, consumer: &Name, steps: &mut Vec<ColumnStep>) -> bool {
+    let (catalog, owners) = (app.catalog(), app.owners_read_by(consumer));
+    let is_private = |id: ViewId, column: &str| {
+        catalog.view_by_id(id).is_some_and(|view| {
+            owners.contains(&view.project)
+                && !app.may_use(&view.project)
+                && view
+                    .feature(column)
+                    .is_some_and(|(_, feature)| !catalog.is_shared(view, &feature.name, consumer))
+        })
+    };
+    let all = steps.len();
+    steps.retain(|step| !is_private(step.view, &step.column) && !is_private(step.source_view, &step.source));
+    steps.len() < all
 }

@@ -72,6 +72,9 @@ async fn compare(app: &App, request: RecallRequest, progress: OnProgress) -> Res
     let app = app.clone();
     blocking(move || {
         let mut answer = reply(&app, view, recall, uncompared);
+        if answer.incomplete.is_empty() && is_in_unreadable_dataset(&app, &corrections) {
+            lineage::HIDDEN.clone_into(&mut answer.incomplete);
+        }
         let doubt = records
             .last()
             .and_then(|named| doubt_if_withdrawn(&app, *named))
@@ -85,6 +88,18 @@ async fn compare(app: &App, request: RecallRequest, progress: OnProgress) -> Res
         Ok(answer)
     })
     .await
+}
+
+/// Whether an earlier training set has read the view through a share, and was not compared because the caller may not read it.
+fn is_in_unreadable_dataset(app: &App, corrections: &Corrections) -> bool {
+    let meta = app.node().meta().read();
+    let catalog = meta.catalog();
+    let drafts = meta.datasets().map(|state| &state.draft);
+    let unreadable =
+        drafts.filter(|draft| !app.may_use(&draft.project) && draft.snapshot < corrections.up_to);
+    let mut read =
+        unreadable.flat_map(|draft| draft.foreign_views(catalog)).flat_map(|view| catalog.with_inputs(view));
+    read.any(|view| (&view.project, &view.name) == (&corrections.project, &corrections.view))
 }
 
 /// The rows of a withdrawn load change nothing any more. That is no all-clear, because what was made with them keeps their values.

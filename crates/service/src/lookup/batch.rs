@@ -14,7 +14,7 @@ use lineate_types::{TimestampUs, limits};
 
 use super::target::{Metadata, Planned, Target};
 use crate::{
-    App, Result,
+    App, Error, Result,
     messages::{
         self, parse,
         pieces::{self, encode, parts},
@@ -46,6 +46,9 @@ pub async fn get_batch(app: &App, request: GetBatchRequest) -> Result<Events<Get
         mode: if origin.mode == DEFAULT_MODE { None } else { match_mode("mode", &origin.mode)? },
         read_point: TimestampUs(origin.read_point_us),
     };
+    if request.entities.is_none() {
+        check_listable(app, &plan)?;
+    }
     let project = &plan.service().service.project;
     app.record_scan(Action::Lookup, project, &format!("service:{project}/{}", plan.name())).await?;
     let join = BatchJoin::open(app.node(), plan.service().clone(), time).await?;
@@ -125,4 +128,17 @@ async fn plan_of_origin(app: &App, origin: &BatchOrigin) -> Result<Arc<LookupPla
     let freshness = Freshness { seen: TimestampUs(origin.read_point_us), ..Freshness::default() };
     super::time(app, None, freshness).await?;
     super::plan(app, reference.project, &reference.name)
+}
+
+/// A share answers for the keys that its consumer has. It does not tell which keys its owner has.
+fn check_listable(app: &App, plan: &LookupPlan) -> Result<()> {
+    for read in plan.service().views.iter().filter(|read| read.sent_keys().next().is_some()) {
+        let (project, name) = (&read.view.project, &read.view.name);
+        app.check_project(project).map_err(|refusal| {
+            Error::Forbidden(format!(
+                "name the entities, because a share does not list those of {project}/{name}: {refusal}"
+            ))
+        })?;
+    }
+    Ok(())
 }

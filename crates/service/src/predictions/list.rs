@@ -105,8 +105,14 @@ struct Listing {
 /// its entities, even if no row is from that service.
 pub fn entities(app: &App, project: &Name) -> Vec<String> {
     let keys = logs(app, project).into_iter().flat_map(|log| foreign_keys(app, &log));
+    let catalog = app.catalog();
+    let services = catalog.every_service().filter(|service| service.project == *project);
+    let shared: BTreeSet<(&Name, &Name)> = services
+        .flat_map(|service| catalog.foreign_views(service))
+        .map(|view| (&view.project, &view.entity))
+        .collect();
     let sorted: BTreeSet<(bool, String)> = keys
-        .filter(|key| app.may_use(&key.project))
+        .filter(|key| app.may_use(&key.project) || shared.contains(&key.entity()))
         .map(|key| (key.project != *project, format!("{}/{}", key.project, key.entity)))
         .collect();
     sorted.into_iter().map(|(_, entity)| entity).collect()
@@ -343,9 +349,11 @@ fn foreign_keys(app: &App, log: &ViewDefinition) -> Vec<ForeignKey> {
 
 /// Encodes a key. Refuses an entity that the logs cannot be searched for.
 fn logged_keys(app: &App, project: &Name, sent: &EntityKey) -> Result<EntityKeys> {
-    let keys = erasure::rows::keys_of(app, std::slice::from_ref(sent), |of| app.check_project(of))?;
     let (of, entity) = erasure::rows::entity_of(app, sent)?;
-    match entities(app, project).contains(&format!("{of}/{entity}")) {
+    let is_logged = entities(app, project).contains(&format!("{of}/{entity}"));
+    let check_access = |of: &Name| if is_logged { Ok(()) } else { app.check_project(of) };
+    let keys = erasure::rows::keys_of(app, std::slice::from_ref(sent), check_access)?;
+    match is_logged {
         true => Ok(keys),
         false => Err(Error::Invalid(format!("no log of project `{project}` has keys of `{of}/{entity}`"))),
     }

@@ -3,7 +3,7 @@
 //! An operation records its read after it has checked the role, and before it opens a row. Queries in SQL are recorded by the query engine,
 //! which alone knows their tables.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use lineate_node::{
     LookupKeys, LookupPlan,
@@ -23,7 +23,7 @@ impl App {
     #[inline]
     pub(crate) fn note_lookup(&self, plan: &LookupPlan, keys: &LookupKeys) {
         let (recorder, project) = (self.node().read_recorder(), &plan.service().service.project);
-        if recorder.records(project) {
+        if plan.objects().iter().any(|object| recorder.records(&object.project)) {
             recorder.note_lookup(self.principal(), plan, (!self.only_serves(project)).then_some(keys));
         }
     }
@@ -37,9 +37,18 @@ impl App {
         }
     }
 
-    /// Notes a query that returns only counts or hashes of rows. Unlike a scan, it also works while the disk is full. Never waits.
+    /// Notes a query that returns only counts or hashes of rows. Unlike a scan, it also works while the disk is full. Locks the state.
     pub(crate) fn note_summary(&self, project: &Name, object: &str) {
-        self.node().read_recorder().note_without_keys(self.read_of(Action::Query, project, object));
+        let recorder = self.node().read_recorder();
+        let owners = recorder.governed_owners(object);
+        for recording in owners.iter().chain([project]) {
+            recorder.note_without_keys(self.read_of(Action::Query, recording, object));
+        }
+    }
+
+    /// Notes a lookup by keys that are all of other projects. Never waits.
+    pub(crate) fn note_foreign_lookup(&self, project: &Name, object: &str) {
+        self.node().read_recorder().note_without_keys(self.read_of(Action::Lookup, project, object));
     }
 
     /// Notes that a read was refused. Never waits.
@@ -53,6 +62,20 @@ impl App {
     /// It cannot be committed. The kind is always `Unavailable`.
     pub(crate) async fn record_scan(&self, action: Action, project: &Name, object: &str) -> Result<()> {
         Ok(self.node().read_recorder().record_scan(self.read_of(action, project, object)).await?)
+    }
+
+    /// [`Self::record_scan`] of a query whose title does not tell which shared views it reads, in its project and for their `owners`.
+    pub(crate) async fn record_query(
+        &self,
+        project: &Name,
+        mut owners: BTreeSet<Name>,
+        object: &str,
+    ) -> Result<()> {
+        owners.insert(project.clone());
+        for recording in &owners {
+            self.record_scan(Action::Query, recording, object).await?;
+        }
+        Ok(())
     }
 
     /// [`Self::record_scan`] of a view.

@@ -126,8 +126,9 @@ impl<'a> Others<'a> {
         // Labels are also found by the rows that they were joined to, or selected from.
         let features = service.into_iter().flat_map(|service| &service.features);
         read.extend(features.filter_map(|feature| catalog.view_by_id(feature.view)));
+        let projects = draft.projects(catalog);
         read.extend(catalog.views().filter(|view| {
-            view.project == draft.project && view.keys.iter().all(|key| names.contains(key.name.as_str()))
+            projects.contains(&view.project) && view.keys.iter().all(|key| names.contains(key.name.as_str()))
         }));
         let is_unambiguous = service.is_some() && !read.into_iter().any(|view| others.is_shared(view));
         let values = names.iter().filter(|name| **name != draft.spine.time_column.as_str());

@@ -127,9 +127,10 @@ pub fn serving_withdrawn(app: &App) -> Vec<(ViewDefinition, String)> {
 /// The view versions that live services read, in the projects of the caller.
 fn served(app: &App) -> Vec<ViewDefinition> {
     let catalog = app.catalog();
-    let services = catalog.services().filter(|one| app.may_use(&one.project) && !catalog.is_retired(one));
+    let services = catalog.services().filter(|one| !catalog.is_retired(one));
     let read = services.flat_map(|service| &service.features).filter_map(|one| catalog.view_by_id(one.view));
-    let read: BTreeMap<_, _> = read.map(|view| (view.id, view)).collect();
+    let read: BTreeMap<_, _> =
+        read.filter(|view| app.may_use(&view.project)).map(|view| (view.id, view)).collect();
     read.into_values().cloned().collect()
 }
 

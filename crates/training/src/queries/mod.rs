@@ -41,6 +41,8 @@ pub(crate) struct FoundQueries {
 struct Entity {
     definition: EntityDefinition,
     keys: WantedEntity,
+    /// Its project, and those whose services select its views.
+    projects: BTreeSet<Name>,
     /// The names of its views, and of the columns that services read its keys from.
     views: BTreeSet<Name>,
     columns: BTreeSet<Name>,
@@ -156,9 +158,15 @@ fn entities(node: &Node, wanted: &WantedKeys) -> Vec<Entity> {
             .filter(|(column, _)| columns.contains(*column));
         let names = sources.map(|(_, source)| source.as_str()).chain(columns.iter().map(Name::as_str));
         let names_in_data = names.map(folded).collect();
+        let readers = catalog
+            .every_service()
+            .filter(|service| service.features.iter().any(|feature| views.contains_key(&feature.view)));
+        let projects =
+            readers.map(|service| &service.project).chain([&definition.project]).cloned().collect();
         Some(Entity {
             definition: definition.clone(),
             keys,
+            projects,
             views: views.into_values().collect(),
             columns,
             names_in_data,
@@ -251,10 +259,10 @@ impl QuerySearch<'_> {
 }
 
 impl Entity {
-    /// Whether a query that was recorded in a project has a wanted key. In other projects, it must name a view of the entity.
+    /// Whether a query that was recorded in a project has a wanted key. Outside of its `projects`, it must name a view of the entity.
     fn has_key_in(&self, query: &Query, project: &Name, literals: Literals) -> bool {
         let names_project = || query.words().contains(self.definition.project.as_str());
-        if *project != self.definition.project && !(names_project() && self.has_view_in(query)) {
+        if !self.projects.contains(project) && !(names_project() && self.has_view_in(query)) {
             return false;
         }
         let types: Vec<KeyType> = self.definition.keys.iter().map(|key| key.key_type).collect();

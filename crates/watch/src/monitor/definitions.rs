@@ -73,7 +73,7 @@ impl<'a> Definitions<'a> {
     /// A failure for each view whose newest version changes a column of the model.
     pub(super) fn of_views(&mut self) -> Vec<Finding> {
         let catalog = self.reviewer.catalog;
-        let mut changed: BTreeMap<&Name, (&ViewDefinition, u32, BTreeSet<String>)> = BTreeMap::new();
+        let mut changed: BTreeMap<String, (&ViewDefinition, u32, BTreeSet<String>)> = BTreeMap::new();
         for service in self.trained {
             for column in self.columns(service) {
                 for source in self.sources(service, &column).0 {
@@ -83,19 +83,22 @@ impl<'a> Definitions<'a> {
                         continue;
                     };
                     if self.signature(source) != self.signature(Source { view: newest, ..source }) {
-                        let entry =
-                            changed.entry(&view.name).or_insert((view, newest.version, BTreeSet::new()));
+                        let name = match view.project == service.project {
+                            true => view.name.to_string(),
+                            false => format!("{}/{}", view.project, view.name),
+                        };
+                        let entry = changed.entry(name).or_insert((view, newest.version, BTreeSet::new()));
                         entry.2.insert(column.clone());
                     }
                 }
             }
         }
-        let findings = changed.into_values().map(|(view, newest, columns)| {
+        let findings = changed.into_iter().map(|(name, (view, newest, columns))| {
             let why = format!(
                 "it was trained on {view}, and v{newest} changes {}; train it again, or `ignore` what has changed",
                 listed(&columns)
             );
-            Finding::new(&format!("(view {})", view.name), State::Failed, why)
+            Finding::new(&format!("(view {name})"), State::Failed, why)
         });
         findings.collect()
     }

@@ -95,6 +95,7 @@ pub(crate) async fn run(
         let remedy = format!("`lineate dataset verify {dataset}` repeats its join");
         return Err(refusal(format!("{}; {remedy}", Obstacle::InParts)));
     }
+    check_shared_views(client, &dataset, &views).await?;
     let evidence = write_evidence(client, &dataset, part.path()).await?;
     let evidence = DatasetEvidence::read(&evidence).map_err(|obstacle| match obstacle {
         Obstacle::RowsErased { .. } => refusal(format!("{obstacle}; create it again")),
@@ -104,7 +105,7 @@ pub(crate) async fn run(
     // What the evidence lacks is found before any rows are downloaded.
     let (mut tallies, mut causes) = (Vec::new(), Vec::new());
     for view in &views {
-        match evidence.tally(&view.name, view.version) {
+        match evidence.tally(&format!("{}/{}", view.project, view.name), view.version) {
             Ok(tally) => tallies.push(tally),
             Err(obstacle) => causes.push(with_cause(&obstacle, view)),
         }
@@ -126,7 +127,8 @@ pub(crate) async fn run(
     .await?;
     let mut reads_commit_times = false;
     for (view, mut tally) in views.iter().zip(tallies) {
-        let file = part.path().join("views").join(format!("{}.parquet", title(view)));
+        let file =
+            part.path().join("views").join(evidence.file_of_rows(&view.project, &view.name, view.version));
         let lacks_created_times = write_rows(client, view, file, &mut tally).await?;
         reads_commit_times |= match if mode.is_empty() { &view.default_mode } else { &mode }.as_str() {
             // The commit time stands in for a missing created time in the order of versions, too.
@@ -135,7 +137,7 @@ pub(crate) async fn run(
             _ => true,
         };
         if let Err(obstacle) = tally.finish() {
-            let view = corrected::view(client, &project, &title(view)).await?;
+            let view = corrected::view(client, &view.project, &title(view)).await?;
             return Err(refusal(with_cause(&obstacle, &view)));
         }
     }
@@ -172,6 +174,19 @@ pub(crate) async fn run(
     };
     output.report(&report)?;
     Ok(if report.passes() { Outcome::Done } else { Outcome::NotVerified })
+}
+
+/// Refuses a caller that only has a share of a view, because the hashes of the ledger cover whole rows.
+async fn check_shared_views(client: &Client, dataset: &str, views: &[String]) -> Result<(), Error> {
+    for view in views.iter().filter(|view| view.contains('/')) {
+        if let Err(refusal) = client.describe(&format!("view:{view}")).await
+            && refusal.kind() == ErrorKind::PermissionDenied
+        {
+            let why = format!("a certificate has all rows and columns of {view}, and {refusal}");
+            return Err(Error::Uncertifiable { dataset: dataset.to_owned(), why });
+        }
+    }
+    Ok(())
 }
 
 /// The features and the targets whose corrections count.
@@ -235,7 +250,7 @@ async fn views_with_rows(client: &Client, project: &str, names: Vec<String>) -> 
     for name in names {
         let mut view = corrected::view(client, project, &name).await?;
         if !view.events.is_empty() {
-            view = corrected::view(client, project, &view.events).await?;
+            view = corrected::view(client, &view.project, &view.events).await?;
         }
         if found.iter().all(|known| known.record != view.record) {
             found.push(view);

@@ -59,7 +59,7 @@ pub(super) async fn columns(
     for (alias, name) in views {
         let view = view(client, project, name).await?;
         if !view.events.is_empty() && view.revision > Revision::FIRST.number() {
-            let events = self::view(client, project, &view.events).await?;
+            let events = self::view(client, &view.project, &view.events).await?;
             aggregates.extend(
                 of_aggregates(&view, &events, counts).iter().map(|feature| format!("{alias}.{feature}")),
             );
@@ -104,6 +104,8 @@ pub(super) async fn columns(
 
 /// Describes a view version.
 pub(super) async fn view(client: &Client, project: &str, name: &str) -> Result<View, Error> {
+    // A shared view is named with its own project.
+    let (project, name) = name.split_once('/').unwrap_or((project, name));
     match client.describe(&format!("view:{project}/{name}")).await?.definition {
         Some(Definition::View(view)) => check_known(&format!("view {name}"), view.revision).map(|()| view),
         _ => Err(lineate_client::Error::Answer(format!("{name} is not described as a view")).into()),

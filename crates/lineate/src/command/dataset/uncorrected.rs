@@ -49,8 +49,12 @@ fn check_equal(corrected: &Corrected<'_>, directory: &Path, evidence: &DatasetEv
     let (path, renamed) = match corrected.origin {
         Origin::OnDemand { .. } | Origin::Joined(_) => (directory.join("rows.parquet"), BTreeMap::new()),
         Origin::Aggregates { events, .. } => (
-            directory.join("views").join(format!("{}@v{}.parquet", events.name, events.version)),
-            evidence.stored_columns(&events.name, events.version).ok()?,
+            directory.join("views").join(evidence.file_of_rows(
+                &events.project,
+                &events.name,
+                events.version,
+            )),
+            evidence.stored_columns(&format!("{}/{}", events.project, events.name), events.version).ok()?,
         ),
     };
     let file = ParquetRecordBatchReaderBuilder::try_new(File::open(path).ok()?).ok()?;

@@ -23,7 +23,7 @@ use lineate_proto::v1::{
     diff_event::Event,
     diff_reply::{Changed, DataRemarks, Difference, Remark},
 };
-use lineate_state::meta::DatasetState;
+use lineate_state::{catalog::Catalog, meta::DatasetState};
 use lineate_training::{LabelChanges, compare_labels};
 use lineate_types::{Hash, ServiceDefinition, VersionedName, ViewDefinition, limits};
 
@@ -274,7 +274,12 @@ fn facts(app: &App, id: Hash, column_hashes: &[Hash]) -> Facts {
         Some(Record::Service(service)) => {
             let name = VersionedName { name: service.name, version: Some(service.version) };
             let catalog = app.node().catalog();
-            let of_view = |id| catalog.view_by_id(id).map(ToString::to_string).unwrap_or_default();
+            let of_view = |id| {
+                catalog
+                    .view_by_id(id)
+                    .map(|view| Catalog::view_title(view, &service.project))
+                    .unwrap_or_default()
+            };
             let found = catalog.service(&service.project, &name);
             found.map(|service| service_facts(service, of_view)).unwrap_or_default()
         }

@@ -5,10 +5,16 @@
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
 use lineate_segment::segment::TimeRange;
-use lineate_types::{DurationUs, Hash, HistoryId, MatchMode, TimestampUs, VersionedName, ViewId};
+use lineate_types::{
+    DurationUs, Hash, HistoryId, MatchMode, Name, TimestampUs, VersionedName, ViewDefinition, ViewId,
+};
 
 use super::row_index::{ALL_TIMES, overlap};
-use crate::meta::{DatasetState, Meta};
+use crate::{
+    catalog::Catalog,
+    command::CreateDataset,
+    meta::{DatasetState, Meta},
+};
 
 /// What a training set could read through one view or target. Internal.
 #[derive(Debug, Clone, Copy)]
@@ -28,6 +34,23 @@ impl DatasetReach {
     /// Whether a row with one of these event times can change a value.
     pub fn overlaps(&self, event_times: TimeRange) -> bool {
         overlap(self.event_times, event_times)
+    }
+}
+
+impl CreateDataset {
+    /// The views of other projects that its service selects, even if they are no longer shared. Internal.
+    #[doc(hidden)]
+    pub fn foreign_views<'c>(&self, catalog: &'c Catalog) -> Vec<&'c ViewDefinition> {
+        let mut versions = catalog.versions_of_service(&self.project, &self.service).iter();
+        let service = versions.find(|service| service.version == self.service_version);
+        service.map(|service| catalog.foreign_views(service)).unwrap_or_default()
+    }
+
+    /// Its own project, and those of its [foreign views](Self::foreign_views). Internal.
+    #[doc(hidden)]
+    pub fn projects(&self, catalog: &Catalog) -> BTreeSet<Name> {
+        let owners = self.foreign_views(catalog).into_iter().map(|view| &view.project);
+        owners.chain([&self.project]).cloned().collect()
     }
 }
 
