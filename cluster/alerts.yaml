@@ -179,8 +179,8 @@ groups:
           runbook_url: docs/runbook.md#lineatechecksfailing
       - alert: LineateValuesExpired
         expr: >-
-          sum by (job, cluster, namespace, service) (rate(lineate_values_looked_up_total{status="expired"}[15m]))
-          / sum by (job, cluster, namespace, service) (rate(lineate_values_looked_up_total[15m])) > 0.05
+          sum by (job, cluster, namespace, project, service) (rate(lineate_values_looked_up_total{status="expired"}[15m]))
+          / sum by (job, cluster, namespace, project, service) (rate(lineate_values_looked_up_total[15m])) > 0.05
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -188,8 +188,8 @@ groups:
           runbook_url: docs/runbook.md#lineatevaluesexpired
       - alert: LineateValuesMissing
         expr: >-
-          sum by (job, cluster, namespace, service) (rate(lineate_values_looked_up_total{status=~"null|absent"}[15m]))
-          / sum by (job, cluster, namespace, service) (rate(lineate_values_looked_up_total[15m])) > 0.2
+          sum by (job, cluster, namespace, project, service) (rate(lineate_values_looked_up_total{status=~"null|absent"}[15m]))
+          / sum by (job, cluster, namespace, project, service) (rate(lineate_values_looked_up_total[15m])) > 0.2
         for: 15m
         labels: {severity: warning}
         annotations:

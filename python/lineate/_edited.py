@@ -21,7 +21,7 @@ _MOST_REMEMBERED = 1024
 def definitions_file(definitions: Sequence[Definition], project: str) -> Any:
     """Definitions as a file of a request."""
     try:
-        # JSON is YAML.
+        # JSON is YAML. By the file's name and the indentation, the server finds the object that an error is about.
         text = json.dumps(definitions_document(definitions, project), ensure_ascii=False, indent=1)
     except (AttributeError, TypeError, ValueError) as error:
         raise WrongTypeError(f"a definition has a value of a wrong type: {error}") from error
@@ -68,7 +68,7 @@ class EditCheck:
         except (InvalidError, NotFoundError) as error:
             return [error.message]
         except LineateError:
-            # A plan needs a leader and the role `write`. The caller's own request may need neither.
+            # A plan needs a leader and the role `read`. The caller's own request may need neither.
             return []
         changed = [one for one in changes if one.kind == "changed" and not one.name.startswith("entity ")]
         return [f"{one.name.partition('@')[0]}: {', '.join(one.details)}" for one in changed]

@@ -19,6 +19,7 @@ from .files import FileOptions, _words
 
 _NO_TIME = "no column says when its row happened"
 """What the program says if it finds no time."""
+_IN_INDEX = f"{_NO_TIME}, but the index has times; {named_index('date')}, or name another one with `time`"
 _ALSO = "; also, "
 """What it says between that and a problem with the keys."""
 
@@ -38,7 +39,7 @@ def infer(
     `data` and `files` are as in `Store.ingest`. `keys` and `time` name the columns that say what a row is about and
     when it happened, if their names and values do not tell. `label` is the column that a model predicts, which does not
     become a feature. With `no_key`, all rows are about one thing. Print the view, and use `dataclasses.replace` to
-    change it. Embeddings get a vector type.
+    change it. Embeddings get a vector type. A table without times gets `event_time=""` if it has one row for each key.
 
     Raw events get an `identity`, so that all events of one key and time count, but only if some rows share their keys
     and time, or a column of ids tells them apart. Otherwise, add one before you define `Aggregates` over them:
@@ -61,18 +62,19 @@ def infer(
             document, warnings = _program.run("infer", *paths, "--view", name, *words)
         except LineateError as error:
             if _NO_TIME in error.message and has_unnamed_times(data):
-                advice = f"{named_index('date')}, or name another one with `time`"
                 _, also, about_keys = error.message.partition(_ALSO)
-                raise InvalidError(f"{_NO_TIME}, but the index has times; {advice}{also}{about_keys}") from None
+                raise InvalidError(f"{_IN_INDEX}{also}{about_keys}") from None
             # The program speaks of the temporary file.
             raise type(error)(error.message.replace(f"{directory}{os.sep}", "")) from None
-    warn((), warnings)
     (entity,), (view,), (service,) = (document[part] for part in ("entities", "views", "services"))
+    if not view["event_time"] and has_unnamed_times(data):
+        raise InvalidError(_IN_INDEX)
+    warn((), warnings)
     found = View(
         view["name"],
         Entity(entity["name"], {key["name"]: key["type"] for key in entity["keys"]}),
         {one["name"]: Feature(one["type"], one["from"]) if "from" in one else one["type"] for one in view["features"]},
-        event_time=view["event_time"],
+        event_time=view["event_time"] or "",
         created_time=view.get("created_time"),
         ttl=view.get("ttl"),
         naive_times=view.get("naive_times"),

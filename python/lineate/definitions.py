@@ -145,7 +145,7 @@ class View(_Usable):
     """None for features that are the same for every entity, such as an exchange rate."""
     features: Mapping[str, str | Feature] = field(default_factory=dict)
     event_time: str = _EVENT_TIME
-    """The column that says when it happened."""
+    """The column that says when it happened. Empty for a table without times, such as products."""
     created_time: str | None = None
     """When it was known: a column, or so long after the event time, such as `date + 1d`."""
     ttl: Duration | None = None
@@ -197,7 +197,7 @@ class View(_Usable):
             "entity": _name(self.entity),
             "sql": self.sql,
             "refresh": _schedule(self.refresh),
-            "event_time": None if self.sql and self.event_time == _EVENT_TIME else self.event_time,
+            "event_time": None if self.sql and self.event_time == _EVENT_TIME else self.event_time or None,
             "created_time": self.created_time,
             "ttl": duration_text(self.ttl),
             "retention": duration_text(self.retention),

@@ -199,6 +199,28 @@ impl Intake {
         Self { columns: columns.into(), ..self }
     }
 
+    /// Returns the same intake, whose rows get `time` if they and their view have no event time. Call it after [`Self::with_reading`],
+    /// because a column that the caller names stays required. Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn written_at(self, time: TimestampUs) -> Self {
+        let position = self.schema.event_time();
+        let is_optional = |column: &Column| {
+            column.source.as_deref() == Some(ViewDefinition::WRITE_TIME)
+                && !self.reading.columns.contains_key(&column.name)
+        };
+        if !self.columns.get(position).is_some_and(is_optional) {
+            return self;
+        }
+        let mut columns = self.columns.to_vec();
+        if let Some(column) = columns.get_mut(position) {
+            let times: ArrayRef =
+                Arc::new(TimestampMicrosecondArray::from(vec![time.0]).with_timezone("UTC"));
+            (column.is_derived, column.in_path) = (true, Some(times));
+        }
+        self.with_columns(columns)
+    }
+
     /// Returns the same intake for other data, with its own notices.
     #[must_use]
     pub fn anew(&self) -> Self {

@@ -271,6 +271,16 @@ impl ViewDefinition {
         self.files.iter().fold(requested.clone(), FileOptions::or)
     }
 
+    /// The source of an event time that the store sets when it writes a row. Internal.
+    #[doc(hidden)]
+    pub const WRITE_TIME: &str = "lineate:write_time";
+
+    /// Whether its data has no event times. Internal.
+    #[doc(hidden)]
+    pub fn is_timeless(&self) -> bool {
+        self.source_of(&self.event_time) == Some(Self::WRITE_TIME)
+    }
+
     /// The name that a column has in the data, if it differs.
     pub fn source_of(&self, column: &Name) -> Option<&str> {
         self.sources.as_ref()?.get(column).map(String::as_str)

@@ -52,7 +52,7 @@ pub struct Known {
 /// A view that the data fits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Inferred {
-    /// The columns, in file order.
+    /// The columns, in file order. In a table without times, none is the event time.
     pub columns: Vec<InferredColumn>,
     /// Whether some times of the view have no zone.
     pub has_naive_times: bool,
@@ -249,22 +249,34 @@ fn infer_partitioned(
     if let Some(time) = both.and_then(|both| columns.get_mut(both.time?)) {
         (time.found, time.is_foreign_date) = (Found::LeftOut(TIME_OF_DAY.into()), false);
     }
-    let candidates = roles::candidates(&columns, known, has_keys)?;
-    if known.event_time.is_none()
-        && dialect.stated.date_and_time.is_none()
-        && let Some((date, time)) = roles::date_and_time(&columns, candidates.event_time)
-        && !partitions.iter().any(|partition| partition == date || partition == time)
-    {
-        let mut stated = dialect.stated.clone();
-        stated.date_and_time = Some(format!("{date},{time}"));
-        let joining = dialect.stating(stated);
-        if joining.check().is_ok() && !date.contains(',') {
-            return infer_partitioned(files, (known, has_keys), &joining, partitions, on_progress);
+    let count = |candidates: &roles::Candidates| {
+        let mut keys = Pass::new("finding keys", files.len(), most_rows, on_progress);
+        rows::count((files, &options), &columns, &names, candidates, most_rows, &mut keys)
+    };
+    // The time can be in the name of a directory that is not a column yet.
+    let is_complete = files.iter().flat_map(Partition::all_of).all(|part| partitions.contains(&part.name));
+    let timeless = if has_keys && is_complete { without_times(&columns, known, &count)? } else { None };
+    let (counted, chosen) = if let Some(found) = timeless {
+        found
+    } else {
+        let candidates = roles::candidates(&columns, known, has_keys)?;
+        if known.event_time.is_none()
+            && dialect.stated.date_and_time.is_none()
+            && let Some((date, time)) =
+                candidates.event_time.and_then(|at| roles::date_and_time(&columns, at))
+            && !partitions.iter().any(|partition| partition == date || partition == time)
+        {
+            let mut stated = dialect.stated.clone();
+            stated.date_and_time = Some(format!("{date},{time}"));
+            let joining = dialect.stating(stated);
+            if joining.check().is_ok() && !date.contains(',') {
+                return infer_partitioned(files, (known, has_keys), &joining, partitions, on_progress);
+            }
         }
-    }
-    let mut keys = Pass::new("finding keys", files.len(), most_rows, on_progress);
-    let counted = rows::count((files, &options), &columns, &names, &candidates, most_rows, &mut keys)?;
-    let chosen = roles::choose(&columns, &candidates, &counted, known)?;
+        let counted = count(&candidates)?;
+        let chosen = roles::choose(&columns, &candidates, &counted, known)?;
+        (counted, chosen)
+    };
     let gaps = counted.gaps(&chosen.keys);
     let ttl = rows::time_to_live(&gaps);
     let entities = counted.complete_keys(&chosen.keys);
@@ -279,7 +291,7 @@ fn infer_partitioned(
         source: column.name.clone(),
         name,
         role: match &column.found {
-            _ if position == chosen.event_time => Role::EventTime,
+            _ if Some(position) == chosen.event_time => Role::EventTime,
             _ if Some(position) == chosen.created_time => Role::CreatedTime,
             Found::Type(data_type) if chosen.keys.contains(&position) => Role::Key(key_type(data_type)),
             _ if column.is_index => Role::LeftOut(INDEX.into()),
@@ -306,7 +318,8 @@ fn infer_partitioned(
         )
     };
     let mut times = columns.iter().zip(&inferred).filter(|(_, inferred)| is_time(inferred));
-    let is_naive = columns.get(chosen.event_time).is_some_and(|column| column.has_naive_times);
+    let is_naive =
+        chosen.event_time.and_then(|at| columns.get(at)).is_some_and(|column| column.has_naive_times);
     let is_text = |(_, inferred): &(&Column, &InferredColumn)| matches!(&inferred.role, Role::Key(of) | Role::Feature(of) if *of == DataType::String);
     let doubts = columns.iter().zip(&inferred).filter(is_text).filter_map(|(column, _)| {
         let doubt = column.doubt.as_ref().filter(|_| column.not_a_number.is_none())?;
@@ -325,6 +338,18 @@ fn infer_partitioned(
         entities,
     };
     Ok((inferred, findings))
+}
+
+/// Chooses the keys of a table that has no times, and one row for each key. Returns `None` for any other table.
+fn without_times(
+    columns: &[Column],
+    known: &Known,
+    count: &dyn Fn(&roles::Candidates) -> Result<rows::Counted>,
+) -> Result<Option<(rows::Counted, roles::Chosen)>> {
+    let Some(candidates) = roles::timeless_candidates(columns, known)? else { return Ok(None) };
+    let counted = count(&candidates)?;
+    let chosen = roles::choose(columns, &candidates, &counted, known).ok();
+    Ok(chosen.filter(|chosen| counted.repeated(&chosen.keys) == 0).map(|chosen| (counted, chosen)))
 }
 
 /// Returns the type of a key column, given the type of its values. Floats, and decimals without a fraction, become integers.

@@ -190,6 +190,11 @@ pub(super) fn is_other_time(name: &str) -> bool {
     is_created_time(name) || words(name).iter().any(|word| LIFE.contains(&word.as_str()))
 }
 
+/// Whether a name is that of a date of birth.
+pub(super) fn is_birth(name: &str) -> bool {
+    has_any(name, &["dob", "birth", "birthdate", "birthday", "born"])
+}
+
 /// Whether a name has this word.
 pub(super) fn has_word(name: &str, wanted: &str) -> bool {
     words(name).iter().any(|word| word == wanted)

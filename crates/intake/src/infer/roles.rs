@@ -30,7 +30,8 @@ pub(super) struct Candidates {
     pub(super) keys: Vec<usize>,
     /// The columns with names of keys, which may tell events apart.
     pub(super) ids: Vec<usize>,
-    pub(super) event_time: usize,
+    /// `None` for a table without times.
+    pub(super) event_time: Option<usize>,
     pub(super) created_time: Option<usize>,
 }
 
@@ -45,7 +46,7 @@ impl Candidates {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Chosen {
     pub(super) keys: Vec<usize>,
-    pub(super) event_time: usize,
+    pub(super) event_time: Option<usize>,
     pub(super) created_time: Option<usize>,
     /// `None` unless the rows are events.
     pub(super) identity: Option<Identity>,
@@ -76,7 +77,30 @@ pub(super) fn candidates(columns: &[Column], known: &Known, has_keys: bool) -> R
     if keys.is_empty() && has_keys {
         return Err(Error::Invalid(format!("{NO_KEY}; {KEY_ADVICE}")));
     }
-    Ok(Candidates { keys, ids, event_time, created_time })
+    Ok(Candidates { keys, ids, event_time: Some(event_time), created_time })
+}
+
+/// The candidates of a table without times. `None` if a column may say when a row happened, or none is named as a key.
+pub(super) fn timeless_candidates(columns: &[Column], known: &Known) -> Result<Option<Candidates>> {
+    columns.iter().try_for_each(|column| refuse_change_feed(&column.name))?;
+    let may_be_time = |column: &Column| {
+        let has_dates = has_times(column) || column.is_period || column.is_foreign_date;
+        let is_named = names::time_score(&column.name) > 0 || names::is_time_part(&column.name);
+        let spells_dates = column.digit_dates.example().is_some() && !names::is_key(&column.name);
+        (has_dates || is_named || spells_dates) && !names::is_birth(&column.name)
+    };
+    if known.event_time.is_some() || columns.iter().any(may_be_time) {
+        return Ok(None);
+    }
+    let is_named = |at: &usize| columns.get(*at).is_some_and(|column| names::is_key(&column.name));
+    let keys: Vec<usize> = match known.keys.as_slice() {
+        [] => key_candidates(columns, |_| false).into_iter().filter(is_named).collect(),
+        keys => keys.iter().map(|name| position(columns, name)).collect::<Result<_>>()?,
+    };
+    if keys.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(Candidates { keys, ids: Vec::new(), event_time: None, created_time: None }))
 }
 
 /// The names of a column with dates and of the only one that has the time of day for each of them.
@@ -203,7 +227,7 @@ pub(super) fn choose(
     let Candidates { keys, ids, event_time, created_time } = candidates.clone();
     if known.event_time.is_none()
         && counted.period().is_some()
-        && let (Some(day), Some(rest)) = (columns.get(event_time), time_of_day(columns))
+        && let (Some(day), Some(rest)) = (event_time.and_then(|at| columns.get(at)), time_of_day(columns))
     {
         return Err(with_key_advice(day_without_time(day, rest), columns, known));
     }
@@ -301,8 +325,8 @@ fn no_time(columns: &[Column]) -> Error {
             "no column says when its row happened: `{name}` is a number; convert it, in pandas `df[\"{name}\"] = \
              pd.to_datetime(df[\"{name}\"], format=\"%Y\")`, or name another column with --time"
         ),
-        None => "no column says when its row happened; name it with --time, or add one, in pandas \
-                 `df[\"event_timestamp\"] = pd.Timestamp(\"2024-01-01\", tz=\"UTC\")`"
+        None => "no column says when its row happened; name it with --time; a table with one row for each key needs none \
+                 (docs/time.md#tables-without-times)"
             .into(),
     })
 }

@@ -76,7 +76,7 @@ pub(super) fn count(
 ) -> Result<Counted> {
     let positions = candidates.counted();
     let key_types = positions.iter().map(|at| key_type_of(columns, *at)).collect::<Result<Vec<_>>>()?;
-    let intake = Intake::new(&view(columns, names, candidates, &key_types)?);
+    let intake = Intake::new(&view(columns, names, candidates, &key_types)?).written_at(TimestampUs(0));
     let intake =
         intake.with_file_options(options.clone()).with_load(Load::of(files)).allowing_absent_fields(true);
     let mut counted = Counted { is_created_later: true, ..Counted::default() };
@@ -142,8 +142,14 @@ fn view(
     let candidate = |(at, key_type): (&usize, &KeyType)| Ok(Feature::new(name(*at)?, key_type.data_type()));
     let (event_time, created_time) = (candidates.event_time, candidates.created_time);
     let positions = candidates.counted();
-    let used = positions.iter().copied().chain([event_time]).chain(created_time);
+    let used = positions.iter().copied().chain(event_time).chain(created_time);
     let fixed = |text: &str| Name::new(text).map_err(|cause| Error::Invalid(cause.to_string()));
+    let mut sources = used.map(|at| Ok((name(at)?, source(at)))).collect::<Result<BTreeMap<_, _>>>()?;
+    let event_time = match event_time {
+        Some(at) => name(at)?,
+        None => fixed("event_time")?,
+    };
+    sources.entry(event_time.clone()).or_insert_with(|| ViewDefinition::WRITE_TIME.to_owned());
     Ok(ViewDefinition {
         id: ViewId(1),
         history: HistoryId(1),
@@ -152,7 +158,7 @@ fn view(
         version: 1,
         entity: fixed("inferred")?,
         keys: Vec::new(),
-        event_time: name(event_time)?,
+        event_time,
         created_time: created_time.map(name).transpose()?,
         ttl: None,
         retention: None,
@@ -160,7 +166,7 @@ fn view(
         computation: None,
         files: None,
         naive_times_are_utc: true,
-        sources: Some(used.map(|at| Ok((name(at)?, source(at)))).collect::<Result<_>>()?),
+        sources: Some(sources),
         features: positions.iter().zip(key_types).map(candidate).collect::<Result<_>>()?,
         revision: lineate_types::Revision::FIRST,
     })

@@ -106,6 +106,12 @@ pub(crate) async fn run(
             output.format(),
         );
     }
+    if definition.is_timeless() {
+        failure::warn(
+            "the view has no event time, so labels of any time get the values of its first load; leave out columns that have changed since then",
+            output.format(),
+        );
+    }
     if let Some(time) = definition.local_time() {
         failure::warn(
             &format!(
@@ -163,6 +169,10 @@ impl Definition {
 
     fn name_of(&self, role: &Role) -> Option<&InferredColumn> {
         self.columns(|other| other == role).next()
+    }
+
+    fn is_timeless(&self) -> bool {
+        self.name_of(&Role::EventTime).is_none()
     }
 
     /// If each event time begins a period, its name, and the created time of rows with values of the whole period.
@@ -253,6 +263,7 @@ impl Report for Definition {
             (None, Some((period, created_time))) => page.line(&format!(
                 "    # created_time: {created_time}  # if a row has values of its whole {period}, which are known at its end"
             )),
+            (None, None) if self.is_timeless() => page.line("    # event_time: COLUMN  # when it happened, if the data says so"),
             (None, None) => page.line("    # created_time: COLUMN  # when it was known, if the data says so"),
         }
         if let Some(identity) = identity {
@@ -264,6 +275,7 @@ impl Report for Definition {
                 span(found.ttl),
                 span(found.usual_gap)
             )),
+            None if self.is_timeless() => {}
             None => page.line("    # ttl: 30d  # how long a row is an answer, counted from the event time; without it, for ever"),
         }
         if inferred.has_naive_times {

@@ -84,7 +84,7 @@ fn a_missing_time_and_a_missing_key_are_reported_together() {
     let place = Place::new();
     place.write("floats.csv", "petal,sepal\n1.5,3.5\n2.5,3.5\n");
     place.write("species.csv", "petal,species\n1.5,setosa\n2.5,setosa\n");
-    place.write("ids.csv", "petal,plant_id\n1.5,1\n2.5,2\n");
+    place.write("ids.csv", "petal,plant_id\n1.5,1\n2.5,1\n");
     let about_keys = |arguments: &[&str]| {
         let why = run_in(place.path(), &[&["--format", "json", "infer"], arguments].concat(), "").error().1;
         assert!(why.contains("no column says when its row happened"), "{why}");

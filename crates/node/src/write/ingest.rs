@@ -9,6 +9,7 @@ mod plan;
 mod recognition;
 mod replayed;
 mod sources;
+mod timeless;
 mod values;
 
 use std::collections::BTreeSet;
@@ -222,6 +223,13 @@ impl Loading<'_> {
             let read = if is_loaded { &[] } else { &sources.files[..] };
             return Ok((read.iter().collect(), BTreeSet::new()));
         }
+        // A table without times can return to an earlier state.
+        if view.is_timeless() {
+            let files: BTreeSet<Hash> = identities.clone().collect();
+            if known_files::has_rows_after(self.replica, view.history, &files) {
+                return Ok((sources.files.iter().collect(), files));
+            }
+        }
         let without_features = {
             let meta = self.replica.meta();
             loaded_without_features(
@@ -260,7 +268,8 @@ impl Loading<'_> {
         }
         let Receiver { view, earlier, .. } = receiver;
         let reading = EarlierVersion::reading(earlier.as_ref(), view, &self.request.reading);
-        let (intake, all, view) = (sources.intake(view, reading), sources.files.clone(), view.clone());
+        let intake = sources.intake(view, reading).written_at(self.replica.commands.now());
+        let (all, view) = (sources.files.clone(), view.clone());
         let looking = tokio::task::spawn_blocking(move || {
             let complete = all.iter().filter(|source| {
                 files.contains(&source.identity)
@@ -289,7 +298,7 @@ impl Loading<'_> {
         let Segments { own: segments, copies, held, mut rows } =
             written.map_err(|error| EarlierVersion::explain(earlier.as_ref(), error))?;
         self.replica.written.add_new(&all_segments(&segments, &copies));
-        if !self.request.again {
+        if !self.request.again && !view.is_timeless() {
             let loaded_again = read.iter().filter(|source| known.contains(&source.identity));
             rows.notices.extend(loaded_again.map(|source| loaded_for_features(view, &source.path)));
         }
@@ -412,19 +421,21 @@ impl Loading<'_> {
     ) -> Result<Segments> {
         let Receiver { view, earlier, second_keys } = receiver.clone();
         let identities: Vec<Hash> = read.iter().map(|source| source.identity).collect();
+        let erased_keys = self.erased.at_any_time(view.is_timeless());
         let screen = match stopped.as_ref().filter(|stopped| stopped.files == identities) {
             Some(stopped) => Screen::like(stopped.rows.clone()),
-            None if earlier.is_none() => Screen::of(self.replica, &view, &self.erased)?,
+            None if earlier.is_none() => Screen::of(self.replica, &view, &erased_keys)?,
             // Rows that are released only go to the newest version.
-            None => Screen::of(self.replica, &view, &self.erased)?.without_holding(),
+            None => Screen::of(self.replica, &view, &erased_keys)?.without_holding(),
         };
         let (cancellation, progress) = (self.cancellation.clone(), self.progress.clone());
         let reading = EarlierVersion::reading(earlier.as_ref(), &view, &self.request.reading);
+        let event_time = timeless::event_time(self.replica, &view, &reading, self.replaced)?;
         let blobs = self.replica.blobs.new_blobs(lease);
         // First, so that the erased keys include those of the entities of these copies.
         let copies: Vec<ViewDefinition> =
             self.replica.meta().catalog().copies_of(view.history).into_iter().cloned().collect();
-        let erased = self.erased.of_view(self.replica, &view);
+        let erased = erased_keys.of_view(self.replica, &view);
         let replica = self.replica.clone();
         let is_of_source = read.iter().any(|file| file.may_lack_created_times);
         let dates = if is_of_source { CorrectionDates::of(&replica.meta(), &view) } else { None };
@@ -435,6 +446,10 @@ impl Loading<'_> {
                 .intake(&view, reading)
                 .with_rounding(earlier.is_none())
                 .with_second_keys(&second_keys);
+            let intake = match event_time {
+                Some(time) => intake.written_at(time),
+                None => intake,
+            };
             let target_of = |view: &ViewDefinition| Target {
                 blobs: &blobs,
                 history: view.history,
@@ -468,6 +483,7 @@ impl Loading<'_> {
         if receiver.earlier.is_none() {
             let collisions = self.collisions(&receiver.view, &segments.own).await?;
             segments.rows.notices.extend(collisions);
+            segments.rows.notices.extend(event_time.and_then(|time| timeless::notice(&receiver.view, time)));
         }
         stopped.get_or_insert_with(|| Stopped { files: identities, rows: segments.rows.stopped.clone() });
         Ok(segments)

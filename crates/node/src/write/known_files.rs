@@ -128,6 +128,14 @@ pub(super) fn reloaded_table(replica: &Replica, view: &ViewDefinition, path: &st
     })
 }
 
+/// Whether a history has got other rows since it got one of these files.
+pub(super) fn has_rows_after(replica: &Replica, history: HistoryId, files: &BTreeSet<Hash>) -> bool {
+    let last_written = last_commit(replica, history);
+    let meta = replica.meta();
+    let mut loads = files.iter().filter_map(|file| meta.load(meta.load_of_file(history, file)?));
+    loads.any(|load| Some(load.commit_time) < last_written)
+}
+
 /// When the last rows of a history were committed.
 fn last_commit(replica: &Replica, history: HistoryId) -> Option<TimestampUs> {
     let rows = replica.rows();

@@ -96,6 +96,8 @@ pub struct Pusher {
     dates: Arc<[CorrectionDates]>,
     /// Whether a batch that states later times than the delay may not be applied yet.
     has_queued_stated: Arc<AtomicBool>,
+    /// See [`Self::for_next_batch`].
+    received: Option<TimestampUs>,
     /// The rules that its batches have broken so far.
     breaches: Arc<Mutex<Breaches>>,
 }
@@ -177,6 +179,7 @@ impl Pusher {
             targets: targets.into(),
             dates: dates.into(),
             has_queued_stated: Arc::default(),
+            received: None,
             breaches: Arc::default(),
         }
     }
@@ -190,6 +193,14 @@ impl Pusher {
             Target { intake: intake.allowing_absent_fields(allows_absent), ..target }
         });
         Self { targets: targets.collect(), ..self }
+    }
+
+    /// Returns a pusher for a batch that has just arrived. In a view without times, its rows count from now. So the batches of a stream
+    /// keep their order, even if they are prepared in another one. Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_next_batch(&self) -> Self {
+        Self { received: Some(self.replica.commands.now()), ..self.clone() }
     }
 
     /// The version that was asked for. Internal.
@@ -215,6 +226,7 @@ impl Pusher {
         position: Option<SessionPosition>,
     ) -> Result<Push> {
         self.check_writable()?;
+        let received = self.received.unwrap_or_else(|| self.replica.commands.now());
         let bytes = rows.bytes();
         let is_small = rows.is_small(bytes);
         let memory = if is_small { None } else { Some(self.reserve(rows.count(), bytes).await?) };
@@ -227,7 +239,9 @@ impl Pusher {
         let (screen, breaches) = (first.transpose()?.unwrap_or_default(), self.breaches.clone());
         let prepare = move || {
             let _memory = memory;
-            let rows_of = |intake: &Intake| Ok(canonical(intake, rows.clone(), first_row)?.into_batch());
+            let rows_of = |intake: &Intake| {
+                Ok(canonical(&intake.clone().written_at(received), rows.clone(), first_row)?.into_batch())
+            };
             let (prepared, notices) =
                 Batch { first_row, breaches }.prepare(targets.iter().zip(&of_views), screen, rows_of)?;
             let (mut writes, parts): (Vec<Write>, Vec<PreparedPart>) = prepared.into_iter().unzip();

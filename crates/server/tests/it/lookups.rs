@@ -80,8 +80,9 @@ async fn values_are_counted_by_their_status_in_every_protocol() {
     talk(&served, &command(&["HGET", "shelf:s0", "sales__sold"])).await;
     let counted = page(&served.address, "/metrics").await;
     for (status, count) in [("present", 3), ("null", 2), ("absent", 2), ("expired", 0)] {
-        let line =
-            format!("lineate_values_looked_up_total{{service=\"shelf@v1\",status=\"{status}\"}} {count}\n");
+        let line = format!(
+            "lineate_values_looked_up_total{{project=\"shop\",service=\"shelf@v1\",status=\"{status}\"}} {count}\n"
+        );
         assert!(counted.contains(&line), "{line}: {counted}");
     }
     served.stop().await;

@@ -12,7 +12,7 @@ use lineate_proto::v1::{
     plan_event::Event,
 };
 use lineate_state::catalog::{ChangeKind, ChangedAnswers, Revising, authored};
-use lineate_types::{Name, Requester};
+use lineate_types::{AccessRole, Name, Requester};
 
 use super::{
     first_project::{self, SecondProject},
@@ -79,6 +79,7 @@ struct Prepared {
 impl Prepared {
     async fn of(app: &App, request: ApplyRequest) -> Result<Self> {
         let ApplyRequest { files, plan_only, position, confirmed_version, upgrade } = request;
+        let app = &if plan_only { app.clone() } else { app.for_writing()? };
         let requester = parse::requester(app.principal(), position.filter(|_| !plan_only))?;
         let intent = match plan_only {
             true => Intent::Plan,
@@ -88,9 +89,16 @@ impl Prepared {
         app.check_project(&read.project)?;
         read.check_counts()?;
         results::check_definitions(app, &read)?;
-        sources::check(app, &read)?;
+        // A reader must neither learn which connections the server has, nor raise the level of the store.
+        let may_write = may_write(app, &read.project);
+        if may_write {
+            sources::check(app, &read)?;
+        }
         watches::check(app, &read).await?;
-        let revising = app.node().definitions().revising(upgrade).await?;
+        let revising = match may_write {
+            true => app.node().definitions().revising(upgrade).await?,
+            false => Revising::at(app.node().meta().read().level(), upgrade),
+        };
         let (definitions, query_warnings) = match read.views.iter().any(|view| view.derived().is_some()) {
             true => plan_queries_revising(app.node(), app.sql_engine().await?, read, revising).await?,
             false => (read, BTreeMap::new()),
@@ -112,10 +120,11 @@ impl Prepared {
         let (caller, of_governed) = (app.clone(), governed::guard(&app, &definitions));
         let guard: PlanGuard = Arc::new(move |before, plan| {
             watches::check_gates(&caller, before, plan)?;
-            // A writer may see what an operator would have to apply to views.
+            // A reader may see what an operator would have to apply to views.
             if intent == Intent::Plan { Ok(()) } else { of_governed(before, plan) }
         });
-        let second = SecondProject::of(&app, &definitions.project);
+        let may_write = may_write(&app, &definitions.project);
+        let second = SecondProject::of(&app, &definitions.project).filter(|_| may_write);
         let applying = app.node().definitions().apply_guarded(
             requester,
             definitions.clone(),
@@ -136,9 +145,13 @@ impl Prepared {
         }
         watches::warn_of_gates(&app, &definitions, &mut plan);
         watches::warn_of_approvers(&app, &definitions, &mut plan).await?;
-        sources::warn(&app, &definitions, &mut plan);
+        sources::warn(&app, &definitions, may_write, &mut plan);
         first_project::settle(&app, second, plan, intent == Intent::Plan).await
     }
+}
+
+fn may_write(app: &App, project: &Name) -> bool {
+    app.with_role(AccessRole::Write).may_use(project)
 }
 
 fn plan_message(project: &Name, applied: DefinitionChanges, revising: Revising) -> Plan {

@@ -6,6 +6,7 @@ mod events;
 mod first_project;
 pub(crate) mod governed;
 pub(crate) mod logs;
+mod python_errors;
 mod resolve;
 pub(crate) mod results;
 pub mod search;

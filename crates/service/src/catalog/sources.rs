@@ -12,6 +12,8 @@ use crate::{App, Error, Result};
 pub(crate) const NEEDS_SERVER: &str =
     "only a server follows sources; run `lineate serve` with their `connections` in its settings";
 
+const NOT_CHECKED: &str = "its connection is not checked, because that needs the role `write`";
+
 /// Checks that this server can read the sources of a file. An embedded store has no connections, and reads none.
 pub(super) fn check(app: &App, file: &Definitions) -> Result<()> {
     for view in file.views.iter().filter(|_| !app.is_embedded()) {
@@ -25,12 +27,17 @@ pub(super) fn check(app: &App, file: &Definitions) -> Result<()> {
     Ok(())
 }
 
-/// Says in the plan of an embedded store that it does not follow its sources.
-pub(super) fn warn(app: &App, file: &Definitions, plan: &mut Plan) {
-    for view in file.views.iter().filter(|view| view.source.is_some() && app.is_embedded()) {
+/// Says in a plan if its sources are not followed, or were not checked.
+pub(super) fn warn(app: &App, file: &Definitions, is_checked: bool, plan: &mut Plan) {
+    let warning = match (app.is_embedded(), is_checked) {
+        (true, _) => NEEDS_SERVER,
+        (false, false) => NOT_CHECKED,
+        (false, true) => return,
+    };
+    for view in file.views.iter().filter(|view| view.source.is_some()) {
         let changes = plan.changes.iter_mut().filter(|change| change.what == "source");
         for change in changes.filter(|change| change.name.split(' ').next() == Some(view.name.as_str())) {
-            change.consequences.push(NEEDS_SERVER.to_owned());
+            change.consequences.push(warning.to_owned());
         }
     }
 }

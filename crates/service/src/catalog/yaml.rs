@@ -7,7 +7,7 @@ use lineate_state::catalog::authored::Definitions;
 use lineate_types::{Name, limits};
 use serde::{Deserialize, de::DeserializeOwned};
 
-use super::any_case::AnyCase;
+use super::{any_case::AnyCase, python_errors};
 use crate::{Error, Result};
 
 /// The memory that the files of one request may take with their aliases expanded. The parser only limits each file.
@@ -90,11 +90,9 @@ fn parse<T: DeserializeOwned>(file: &DefinitionFile, expanded_bytes: Rc<Cell<usi
     serde_saphyr::from_str_with_options(yaml, options).map(|AnyCase(definitions)| definitions).map_err(
         |cause| {
             let why = cause.to_string();
-            Error::Invalid(format!(
-                "{}: {}",
-                file.name,
-                with_advice(why.strip_prefix("error: ").unwrap_or(&why))
-            ))
+            let why = why.strip_prefix("error: ").unwrap_or(&why);
+            let in_yaml = || format!("{}: {}", file.name, with_advice(why));
+            Error::Invalid(python_errors::rewrite(file, why).unwrap_or_else(in_yaml))
         },
     )
 }

@@ -129,7 +129,8 @@ pub async fn encoded<T: Send + 'static>(
     let (planned, metrics) = (plan.clone(), app.metrics().clone());
     let encode = move |rows: &FoundRows<'_>| -> Result<T> {
         let features = rows.encode()?;
-        metrics.lookup_counts().of(planned.name()).add(StatusCounts::of(&features.statuses));
+        let project = planned.service().service.project.as_str();
+        metrics.lookup_counts().of(project, planned.name()).add(StatusCounts::of(&features.statuses));
         Ok(reply(rows, features))
     };
     app.node().lookups().look_up(plan, keys, time, encode).await?

@@ -107,8 +107,15 @@ pub(super) const LABELLED_FIGURES: &[LabelledFigure] = &[
         name: "values_looked_up",
         help: "Feature values that lookups returned",
         of: Values::Count(|reading| {
-            let counts = reading.lookups.iter().map(|(service, status, count)| {
-                (vec![("service", service.clone()), ("status", status.as_str().to_owned())], *count)
+            let counts = reading.lookups.iter().map(|(project, service, status, count)| {
+                (
+                    vec![
+                        ("project", project.clone()),
+                        ("service", service.clone()),
+                        ("status", status.as_str().to_owned()),
+                    ],
+                    *count,
+                )
             });
             counts.collect()
         }),

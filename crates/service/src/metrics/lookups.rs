@@ -1,4 +1,4 @@
-//! Counts the values that lookups returned, by service and status.
+//! Counts the values that lookups returned, by project, service and status.
 
 use std::{
     collections::BTreeMap,
@@ -12,7 +12,7 @@ use lineate_node::api::Status;
 
 /// Services that are counted one by one. Further ones are counted together.
 const SERVICES: usize = 100;
-/// The label of further services. No service can have this name.
+/// The project and the name of further services. No definition can have this name.
 const OTHERS: &str = "(others)";
 
 /// How many values of a reply had each status, in the order of [`Status::ALL`].
@@ -23,9 +23,12 @@ pub struct StatusCounts([u64; Status::ALL.len()]);
 #[derive(Debug, Default)]
 pub struct ValueCounts([AtomicU64; Status::ALL.len()]);
 
-/// The counts of all services.
+/// The counts of the services of one project, by name and version.
+type Services = BTreeMap<String, Arc<ValueCounts>>;
+
+/// The counts of all services, by project.
 #[derive(Debug, Default)]
-pub struct LookupCounts(RwLock<BTreeMap<String, Arc<ValueCounts>>>);
+pub struct LookupCounts(RwLock<BTreeMap<String, Services>>);
 
 impl StatusCounts {
     /// Counts statuses that are given by their numbers.
@@ -59,28 +62,32 @@ impl ValueCounts {
 
 impl LookupCounts {
     /// The counts of a service version.
-    pub fn of(&self, service: &str) -> Arc<ValueCounts> {
+    pub fn of(&self, project: &str, service: &str) -> Arc<ValueCounts> {
         {
-            let services = self.0.read().unwrap_or_else(PoisonError::into_inner);
-            if let Some(counts) = services.get(service).or_else(|| services.get(OTHERS)) {
-                return counts.clone();
+            let projects = self.0.read().unwrap_or_else(PoisonError::into_inner);
+            let find = |project: &str, service: &str| projects.get(project)?.get(service).cloned();
+            if let Some(counts) = find(project, service).or_else(|| find(OTHERS, OTHERS)) {
+                return counts;
             }
         }
-        let mut services = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        let name = if services.len() < SERVICES { service } else { OTHERS };
-        services.entry(name.to_owned()).or_default().clone()
+        let mut projects = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let has_room = projects.values().map(BTreeMap::len).sum::<usize>() < SERVICES;
+        let (project, service) = if has_room { (project, service) } else { (OTHERS, OTHERS) };
+        projects.entry(project.to_owned()).or_default().entry(service.to_owned()).or_default().clone()
     }
 
-    /// The number of values of each service and status.
-    pub(super) fn all(&self) -> Vec<(String, Status, u64)> {
-        let services = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        let of_service = |(service, counts): (&String, &Arc<ValueCounts>)| {
-            let counts = Status::ALL.into_iter().zip(&counts.0);
-            let counted =
-                counts.map(|(status, count)| (service.clone(), status, count.load(Ordering::Relaxed)));
-            counted.collect::<Vec<_>>()
-        };
-        services.iter().flat_map(of_service).collect()
+    /// The number of values of each project, service and status.
+    pub(super) fn all(&self) -> Vec<(String, String, Status, u64)> {
+        let projects = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let mut all = Vec::new();
+        for (project, services) in &*projects {
+            for (service, counts) in services {
+                for (status, count) in Status::ALL.into_iter().zip(&counts.0) {
+                    all.push((project.clone(), service.clone(), status, count.load(Ordering::Relaxed)));
+                }
+            }
+        }
+        all
     }
 }
 
@@ -92,18 +99,19 @@ mod tests {
     fn values_are_counted_by_status_and_further_services_together() {
         let counts = LookupCounts::default();
         let statuses = [Status::Null, Status::Present, Status::Expired, Status::Null];
-        counts.of("a@v1").add(StatusCounts::of(&statuses.map(|status| status as u8)));
+        counts.of("p", "a@v1").add(StatusCounts::of(&statuses.map(|status| status as u8)));
         let mut one = StatusCounts::default();
         one.add(Status::Absent);
-        counts.of("a@v1").add(one);
-        let found: Vec<u64> = counts.all().into_iter().map(|(_, _, count)| count).collect();
+        counts.of("p", "a@v1").add(one);
+        let found: Vec<u64> = counts.all().into_iter().map(|(.., count)| count).collect();
         assert_eq!(found, [1, 2, 1, 1]);
         for number in 0..2 * SERVICES {
-            counts.of(&format!("s{number}@v1")).add(StatusCounts::of(&[Status::Present as u8]));
+            counts.of("p", &format!("s{number}@v1")).add(StatusCounts::of(&[Status::Present as u8]));
         }
         let all = counts.all();
         assert_eq!(all.len(), (SERVICES + 1) * Status::ALL.len());
-        let others = all.iter().find(|(service, status, _)| service == OTHERS && *status == Status::Present);
-        assert_eq!(others.map(|(_, _, count)| *count), Some(SERVICES as u64 + 1));
+        let others =
+            all.iter().find(|(_, service, status, _)| service == OTHERS && *status == Status::Present);
+        assert_eq!(others.map(|(.., count)| *count), Some(SERVICES as u64 + 1));
     }
 }

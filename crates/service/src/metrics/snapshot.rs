@@ -47,8 +47,8 @@ pub(crate) struct MetricsSnapshot {
     pub(super) ages: Vec<(String, f64)>,
     /// None if this node does not lead.
     pub(super) sources: Vec<SourceStatus>,
-    /// Values that lookups returned.
-    pub(super) lookups: Vec<(String, Status, u64)>,
+    /// Values that lookups returned, by project and service.
+    pub(super) lookups: Vec<(String, String, Status, u64)>,
     /// The seconds until the certificates of the server expire.
     pub(super) certificates: Vec<(&'static str, f64)>,
     /// The Unix time of the last complete backup, or 0.

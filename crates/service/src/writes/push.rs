@@ -78,7 +78,7 @@ where
 {
     let (preparer, comparer) = (pusher.clone(), app.clone());
     let preparing = batches.map(move |decoding| {
-        let (preparer, app) = (preparer.clone(), comparer.clone());
+        let (preparer, app) = (preparer.for_next_batch(), comparer.clone());
         async move {
             let DecodedBatch { sequence, layout, rows, rows_before, position } = decoding.await?;
             let push = preparer.prepare(rows, rows_before, position).await?;

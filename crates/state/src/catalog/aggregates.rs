@@ -217,6 +217,9 @@ fn result_type(function: AggregateFunction, value: &EventExpression) -> Result<D
             DataType::String | DataType::Json => {
                 format!("`count`, `distinct` and `last_k` take it, and for numbers, write `{name}: CAST({text} AS DOUBLE)`")
             }
+            DataType::Bool if name == "avg" => {
+                format!("for the share of true values, write `avg: CAST({text} AS INT)`")
+            }
             DataType::Bool => format!("to count where it is true, write `count: \"*\", where: {text}`"),
             DataType::List(_) | DataType::Map(_) | DataType::Struct(_) | DataType::Vector { .. } => {
                 "write an expression that returns a single value".to_owned()

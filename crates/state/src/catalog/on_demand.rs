@@ -54,10 +54,17 @@ pub(super) fn resolve(
         .map(|column| request_column(catalog, column, stored))
         .collect::<Result<Vec<_>, _>>()?;
     check_unique("request column", request.iter().map(|column| &column.name))?;
-    let is_sent = |name: &Name| {
-        let mut keys = stored.iter().flat_map(|feature| &feature.keys);
-        keys.any(|key| key.sent_column() == Some(name)) || request.iter().any(|column| column.name == *name)
+    let is_key = |name: &Name| {
+        stored.iter().flat_map(|feature| &feature.keys).any(|key| key.sent_column() == Some(name))
     };
+    if let Some(feature) = on_demand.iter().find(|feature| is_key(&feature.name)) {
+        let name = &feature.name;
+        return Err(Error::Invalid(format!(
+            "on-demand feature `{name}` cannot be a key, because it is computed after the views are read; send the key with the \
+             request, or take it from a stored feature; if it is not meant as the key, rename it"
+        )));
+    }
+    let is_sent = |name: &Name| request.iter().any(|column| column.name == *name);
     if let Some(feature) = on_demand.iter().find(|feature| is_sent(&feature.name)) {
         let name = &feature.name;
         return Err(Error::Invalid(format!(

@@ -130,7 +130,7 @@ fn errors_say_what_to_do() {
                 requests have id int64
                 ratio float64 = id / 2
                 warning: it has revision 1, which can compute ratio wrongly; `lineate apply --upgrade` makes a corrected version (docs/upgrading.md#revisions)
-            error: service `risk`: `id` is an on-demand feature and a column of requests; rename one of them
+            error: service `risk`: on-demand feature `id` cannot be a key, because it is computed after the views are read; send the key with the request, or take it from a stored feature; if it is not meant as the key, rename it
         "#]],
     );
 }

@@ -110,7 +110,7 @@ impl PythonDefinitions {
             let project = if default.is_empty() { FIRST_PROJECT } else { default.as_str() };
             document.insert("project".to_owned(), project.into());
         }
-        // JSON is YAML. The lines that an error names are those of this text.
+        // JSON is YAML. By this name and the indentation, the server finds the object that an error is about.
         Ok(DefinitionFile {
             name: format!("{name} (as YAML)"),
             yaml: format!("{:#}", Value::Object(document)),

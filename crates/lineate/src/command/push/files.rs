@@ -6,7 +6,10 @@ use std::{
     sync::Arc,
 };
 
-use arrow::{array::RecordBatch, datatypes::Schema};
+use arrow::{
+    array::{AsArray, RecordBatch, TimestampMicrosecondArray},
+    datatypes::{Schema, TimestampMicrosecondType},
+};
 use futures::{Stream, stream};
 use lineate_client::{
     Client, Rows, RowsPayload, ipc,
@@ -14,7 +17,7 @@ use lineate_client::{
 };
 use lineate_intake::{Intake, Notice, NoticeKind, Reading, folded, partitions_in};
 use lineate_types::{
-    DataType, ErrorCode, EventIdentity, Feature, HasKind, HistoryId, KeyColumn, KeyType, Name,
+    DataType, ErrorCode, EventIdentity, Feature, HasKind, HistoryId, KeyColumn, KeyType, Name, TimestampUs,
     ViewDefinition, ViewId, limits,
 };
 use tokio::sync::mpsc;
@@ -25,6 +28,8 @@ use crate::{error::Error, inputs::Inputs, output::progress};
 const BATCH_BYTES: usize = limits::PUSH_BYTES / 4;
 /// The most earlier versions of a view whose columns are looked for in the files.
 const EARLIER_VERSIONS: usize = 100;
+/// Stands for an event time that the server sets. It is sent as null.
+const NO_TIME: TimestampUs = TimestampUs(i64::MIN);
 
 /// Files, and how they become rows of a view.
 #[derive(Clone)]
@@ -86,6 +91,7 @@ impl PushedFiles {
             .with_file_options(view.file_options(&stated))
             .for_load(inputs.files().len(), move |position| files.open(position))
             .for_pushes()
+            .written_at(NO_TIME)
             .without_deriving_created_times()
             .allowing_absent_fields(open.allow_absent);
         let derived = view.created_time.as_ref().filter(|_| view.known_after().is_some());
@@ -96,6 +102,10 @@ impl PushedFiles {
         let fields = intake.schema().arrow().fields().iter();
         let fields = fields
             .map(|field| field.as_ref().clone().with_name(names.get(field.name()).unwrap_or(field.name())));
+        let fields = fields.map(|field| match field.name() == ViewDefinition::WRITE_TIME {
+            true => field.with_name(view.event_time.as_str()).with_nullable(true),
+            false => field,
+        });
         let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
         Ok(Self { inputs, view: Arc::new(view), intake, schema })
     }
@@ -224,7 +234,15 @@ impl PushedFiles {
         for position in 0..self.inputs.files().len() {
             let batches = self.inputs.open(position).and_then(|file| self.intake.open(&file));
             for batch in batches.map_err(io::Error::other)? {
-                let columns = batch.map_err(io::Error::other)?.columns().to_vec();
+                let mut columns = batch.map_err(io::Error::other)?.columns().to_vec();
+                if self.view.is_timeless()
+                    && let Some(column) = columns.get_mut(self.intake.schema().event_time())
+                {
+                    let times = column.as_primitive::<TimestampMicrosecondType>().iter();
+                    let stated: TimestampMicrosecondArray =
+                        times.map(|time| time.filter(|time| *time != NO_TIME.0)).collect();
+                    *column = Arc::new(stated.with_timezone("UTC"));
+                }
                 let batch = RecordBatch::try_new(self.schema.clone(), columns).map_err(io::Error::other)?;
                 send_in_parts(&batch, first_row, send)?;
                 first_row += batch.num_rows() as u64;

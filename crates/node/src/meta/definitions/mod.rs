@@ -2,6 +2,7 @@
 
 pub(super) mod annotations;
 mod approvers;
+mod deprecated_views;
 pub(super) mod engine;
 mod identity;
 mod new_copies;
@@ -361,6 +362,7 @@ fn planned(
     plan.changed_answers.extend(new_positions(replica, &plan.resolved));
     let updates = annotation_updates(replica, &file.project, &plan.changes, &plan.notes);
     add_to_plan(&mut plan.changes, &updates);
+    deprecated_views::warn(replica, &catalog, file, &mut plan);
     let mut old_rows = Vec::new();
     if !matches!(intent, Intent::ApplyConfirmed(_)) {
         let counted =

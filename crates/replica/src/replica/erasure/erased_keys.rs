@@ -35,6 +35,8 @@ pub struct ErasedKeys {
     erasures: Arc<RowErasures>,
     /// The secret of the store. `None` if nothing was erased.
     secret: Option<[u8; 32]>,
+    /// See [`Self::at_any_time`].
+    ignores_times: bool,
 }
 
 /// The erased keys of an entity at some time.
@@ -45,6 +47,8 @@ pub struct ErasedEntities {
     tags: Option<KeyTags>,
     /// If it is for the rows of a view: the foreign keys of the view, with the tags of their entities.
     foreign_keys: Vec<(ForeignKey, KeyTags)>,
+    /// See [`ErasedKeys::at_any_time`].
+    ignores_times: bool,
 }
 
 impl ForeignKey {
@@ -92,7 +96,7 @@ impl Replica {
     pub async fn erased_keys(&self) -> Result<ErasedKeys> {
         let erasures = self.rows().erasures().clone();
         let secret = if erasures.begun() == 0 { None } else { Some(self.commands.agents.secret().await?) };
-        Ok(ErasedKeys { erasures, secret })
+        Ok(ErasedKeys { erasures, secret, ignores_times: false })
     }
 
     /// As [`Self::erased_keys`], on any node. Reads from disk unless this node led before, or nothing was erased.
@@ -102,7 +106,7 @@ impl Replica {
     pub fn read_erased_keys(&self) -> Result<ErasedKeys> {
         let erasures = self.rows().erasures().clone();
         let secret = if erasures.begun() == 0 { None } else { Some(self.known_secret()?) };
-        Ok(ErasedKeys { erasures, secret })
+        Ok(ErasedKeys { erasures, secret, ignores_times: false })
     }
 
     /// Returns a function from a project and an entity to the tags of its keys, on any node. May read from disk. Internal.
@@ -125,6 +129,13 @@ impl Replica {
 }
 
 impl ErasedKeys {
+    /// With `ignores_times`, no new row of an erased key may be written, because it can be older than its event time. Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn at_any_time(&self, ignores_times: bool) -> Self {
+        Self { ignores_times, ..self.clone() }
+    }
+
     /// The erasures.
     pub fn erasures(&self) -> &RowErasures {
         &self.erasures
@@ -145,7 +156,12 @@ impl ErasedKeys {
     /// The erased keys of an entity.
     pub fn of_entity(&self, project: &Name, entity: &Name) -> ErasedEntities {
         let tags = self.secret.map(|secret| KeyTags::of_entity(&secret, project, entity));
-        ErasedEntities { erasures: self.erasures.clone(), tags, foreign_keys: Vec::new() }
+        ErasedEntities {
+            erasures: self.erasures.clone(),
+            tags,
+            foreign_keys: Vec::new(),
+            ignores_times: self.ignores_times,
+        }
     }
 
     /// The erased keys that rows of a view can have: those of its entity, and those to which its foreign keys refer.
@@ -264,11 +280,13 @@ impl ErasedEntities {
         let keys = EncodedKeys::of(rows, schema)?;
         let times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
         let stays = keys.iter().zip(times.values()).map(|(key, event_time)| {
-            !self.get(key.bytes).is_some_and(|erased| erased.covers_late(TimestampUs(*event_time)))
+            !self
+                .get(key.bytes)
+                .is_some_and(|erased| self.ignores_times || erased.covers_late(TimestampUs(*event_time)))
         });
         let mut stays: Vec<bool> = stays.collect();
         self.unmark_referring(rows, &mut stays, |erased, row| {
-            erased.covers_late(TimestampUs(times.value(row)))
+            self.ignores_times || erased.covers_late(TimestampUs(times.value(row)))
         })?;
         Ok(stays.contains(&false).then(|| stays.into()))
     }

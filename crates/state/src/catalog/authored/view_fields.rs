@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use lineate_types::Name;
+use lineate_types::{Name, ViewDefinition};
 use serde::Deserialize;
 
 use super::{
@@ -10,10 +10,10 @@ use super::{
     Source, View, files::FileFields,
 };
 
-/// The event time of a computed view that names none.
+/// The event time of a view that names none.
 const EVENT_TIME: &str = "event_time";
 
-/// A feature view. It has `event_time` and `features` if you write its rows, `events` and `aggregates` if it computes windows,
+/// A feature view. It has `features` if you write its rows, `events` and `aggregates` if it computes windows,
 /// or `sql` if it is derived.
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "View"))]
@@ -25,7 +25,7 @@ pub(super) struct ViewFields {
     /// The entity that its rows describe. Without one, every lookup and label gets the same values.
     #[cfg_attr(test, schemars(with = "Option<super::schema::Name>"))]
     entity: Option<Name>,
-    /// The column that says when a row happened.
+    /// The column that says when a row happened. Leave it out for a table without times, such as products.
     #[cfg_attr(test, schemars(with = "Option<super::schema::Name>"))]
     event_time: Option<Name>,
     /// When a row became known: a column, or the event time plus a delay, such as `date + 1d`. Without it, training sets assume that a
@@ -84,6 +84,9 @@ impl TryFrom<ViewFields> for View {
         let files = files.map_err(|why| format!("view `{}`: files: {why}", fields.name))?;
         let default_time =
             || Name::new(EVENT_TIME).expect("invariant: lower-case letters and `_` are a name");
+        if computation.is_none() && fields.event_time.is_none() {
+            fields.from.insert(default_time(), ViewDefinition::WRITE_TIME.to_owned());
+        }
         Ok(Self {
             name: fields.name,
             entity: fields.entity,
@@ -117,9 +120,8 @@ impl ViewFields {
             return Err("`refresh` says when the query in `sql` runs; add one, or remove `refresh`".into());
         }
         match (self.events.take(), self.aggregates.take()) {
-            (None, None) if self.event_time.is_none() => Err("missing field `event_time`".into()),
             (None, None) if self.features.is_none() => Err("missing field `features`".into()),
-            (None, None) => Ok(None),
+            (None, None) => self.check_timeless().map(|()| None),
             (Some(_), None) => {
                 Err("missing field `aggregates`, which says what is computed from `events`".into())
             }
@@ -130,6 +132,34 @@ impl ViewFields {
                 )),
                 None => Ok(Some(Computation::Aggregates(Aggregates { events, aggregates }))),
             },
+        }
+    }
+
+    /// Checks that a view without an event time has no field that needs one.
+    fn check_timeless(&self) -> Result<(), String> {
+        let is_write_time =
+            |time: &Name| self.from.get(time).is_some_and(|from| from == ViewDefinition::WRITE_TIME);
+        if !self.event_time.as_ref().is_none_or(is_write_time) {
+            return Ok(());
+        }
+        if self.source.is_some() {
+            return Err("missing field `event_time`; if the data of its source has no times, take one from `__timestamp` (docs/mirrors.md)".into());
+        }
+        let names_time =
+            self.event_time.is_none() && self.from.keys().any(|name| name.as_str() == EVENT_TIME);
+        let fields = [
+            ("created_time", self.created_time.is_some()),
+            ("ttl", self.ttl.is_some()),
+            ("retention", self.retention.is_some()),
+            ("identity", self.identity.is_some()),
+            ("fresh", self.fresh.is_some()),
+            ("from", names_time),
+        ];
+        match fields.into_iter().find(|(_, is_given)| *is_given) {
+            Some((field, _)) => Err(format!(
+                "`{field}` needs an `event_time`; name the column that says when a row happened, or remove `{field}`"
+            )),
+            None => Ok(()),
         }
     }
 

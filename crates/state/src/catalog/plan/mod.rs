@@ -89,7 +89,9 @@ impl Resolved {
         let mut watches = self.watches.iter().flatten().filter_map(|change| change.watch.as_ref());
         let mut aggregates =
             self.views.iter().filter_map(ViewDefinition::aggregates).flat_map(|of_view| &of_view.features);
-        if aggregates.any(|aggregate| aggregate.by.is_some()) {
+        if aggregates.any(|aggregate| aggregate.by.is_some())
+            || self.views.iter().any(ViewDefinition::is_timeless)
+        {
             return Level::SHARES;
         }
         if watches.clone().any(|watch| matches!(watch, Watch::Source(source) if source.needs_level_15())) {

@@ -175,6 +175,9 @@ impl Planner<'_> {
     ) {
         details.extend(view.ttl.and_then(surprising_ttl));
         details.extend(early_expiry(&view));
+        details.extend(view.is_timeless().then(|| {
+            "no `event_time`: its first load counts for all labels, and later rows from when they are written".to_owned()
+        }));
         self.push_change(kind, "view", view.to_string(), details, breaks);
         self.insert_view(view.clone());
         self.extend_copies(&view);
