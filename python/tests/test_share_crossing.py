@@ -77,6 +77,9 @@ def test_traces_certificates_recalls_and_withdrawals_reach_the_consumer(teams: T
     teams.unshare()
     assert "no longer shares" in consumer.refused(*explain, kind="conflict")
     assert admin.json(*explain)["features"]["profile__tenure"]["matches"]
+    recalled = consumer.json("recall", own)
+    assert "no longer shares" in recalled["incomplete"] and not recalled["datasets"]
+    assert admin.json("recall", own)["datasets"]
 
 
 def test_each_side_erases_only_its_own_entity_and_is_told_of_the_other(teams: Teams) -> None:

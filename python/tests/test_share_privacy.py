@@ -9,6 +9,7 @@ import urllib.parse
 import urllib.request
 import zipfile
 from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
 
 import adbc_driver_flightsql.dbapi as adbc
 import grpc
@@ -301,3 +302,54 @@ def test_certificates_and_evidence_that_would_have_private_features_are_refused(
     with zipfile.ZipFile(teams.admin.directory / "ages.zip") as archive:
         assert PRIVATE.encode() in b"".join(map(archive.read, archive.namelist()))
     assert_private(teams.consumer.refused(*export[:-1], "refused.zip", kind="permission_denied"))
+
+
+def test_the_console_offers_only_the_views_that_the_caller_may_open(server: Server, teams: Teams) -> None:
+    url, request, encode = f"http://{server.address}", urllib.request.Request, urllib.parse.urlencode
+    for path in ("/lookup", "/explain"):
+        form = encode(each(FORMS)[path][0]).encode()
+        for token, is_offered in ((teams.token, False), (teams.admin.target[-1], True)):
+            page = urllib.parse.unquote(fetch(request(url + path, form), token)[1].decode())
+            assert 'value="view:fraud/profile@v1"' in page
+            assert ('value="view:crm/profile@v1"' in page) == ("feature?view=view:crm/" in page) == is_offered
+
+
+def test_revoking_reaches_open_connections_and_the_skew_monitor(
+    server: Server, teams: Teams, request: pytest.FixtureRequest
+) -> None:
+    def feast() -> tuple[int, bytes]:
+        path = "/feast/fraud/get-online-features"
+        body, as_json = json.dumps(DOCUMENTS[path][0]).encode(), {"content-type": "application/json"}
+        return fetch(urllib.request.Request(f"http://{server.address}{path}", body, as_json), teams.token)
+
+    def skew() -> str:
+        (result,) = teams.store.check("model:risk@production", at=datetime.now(UTC) + timedelta(days=1)).results
+        return " ".join(one.detail for one in result.findings)
+
+    revoked, keys = "no longer shares", LABELS.select(["id"])
+    teams.store.apply("project: fraud\nmonitors: [{model: risk@production, max_skew: 0}]", quiet=True)
+    assert feast()[0] == 200 and revoked not in skew()
+    host, port = server.resp.rsplit(":", 1)
+    options = flight.FlightCallOptions(headers=[(b"authorization", f"Bearer {teams.token}".encode())], timeout=60)
+    share = ("access", "share", "crm/profile", "--with", "fraud", "--features", "tenure")
+    request.addfinalizer(lambda: teams.owner.json(*share))
+    with (
+        redis.Redis(host, int(port), password=teams.token) as resp,
+        flight.connect(f"grpc://{server.address}") as client,
+    ):
+        assert resp.hget("fraud/risk:101", "profile__tenure") == b"7"
+        writer, reader = client.do_exchange(flight.FlightDescriptor.for_path("service", "fraud/risk"), options)
+        writer.begin(keys.schema)
+        writer.write_table(keys)
+        assert reader.read_chunk().data["profile__tenure"].to_pylist() == [7] * 3
+        teams.unshare()
+        with pytest.raises(Exception, match=revoked), writer:
+            writer.write_table(keys)
+            reader.read_chunk()
+        with pytest.raises(redis.ResponseError, match=revoked):
+            resp.hget("fraud/risk:101", "profile__tenure")
+    status, answer = feast()
+    assert status >= 400 and revoked in answer.decode()
+    assert revoked in skew()
+    with pytest.raises(lineate.LineateError, match=revoked):
+        teams.store.sql(JOIN).to_arrow()

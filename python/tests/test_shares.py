@@ -33,6 +33,14 @@ class Teams:
         text = f"project: {self.crm}\nentities: [{entity}]\nviews: [{view}]"
         return str(self.admin.json("apply", "-", "--yes", stdin=text))
 
+    def aggregate(self, aggregate: str) -> None:
+        """Defines a view with the feature `n_90d`, over one event."""
+        events = f"{{name: calls, entity: customer, event_time: at, identity: row, features: [{TENURE}, {SECRET}]}}"
+        view = f"{{name: sums, entity: customer, events: calls, aggregates: [{{name: n, {aggregate}, over: [90d]}}]}}"
+        self.admin.json("apply", "-", "--yes", stdin=f"project: {self.crm}\nviews: [{events}, {view}]")
+        self.admin.json("ingest", f"{self.crm}/calls", "profile.csv")
+        self.view = f"{self.crm}/sums"
+
     def service(self, features: str) -> str:
         return f"project: {self.fraud}\nservices: [{{name: risk, features: [{features.replace('crm', self.crm)}]}}]"
 
@@ -163,6 +171,42 @@ def test_a_share_follows_a_rename_but_not_a_reused_name(admin: Lineate) -> None:
     teams.define(months, SEGMENT)
     assert "is not in view" in teams.refused_selection("crm/profile.segment")
     assert len(teams.unshare("--features", "months")["services"]) == 2
+
+
+def test_sharing_again_opens_no_aggregate_that_was_defined_meanwhile(admin: Lineate) -> None:
+    teams = Teams(admin, "meanwhile")
+    teams.aggregate("sum: tenure")
+    teams.share("n_90d")
+    teams.select("crm/sums.n_90d")
+    teams.unshare()
+    teams.aggregate("sum: secret")
+    teams.aggregate("sum: tenure")
+    teams.share("n_90d")
+    assert "does not exist" in teams.refused_selection("crm/sums@v2.n_90d")
+    teams.select("crm/sums.n_90d")
+
+
+def test_a_failed_expression_of_a_shared_aggregate_is_not_quoted(admin: Lineate) -> None:
+    teams = Teams(admin, "failed")
+    teams.aggregate("sum: secret * 9223372036854775807")
+    teams.share("n_90d")
+    teams.select("crm/sums.n_90d")
+    with connected(admin, teams.fraud) as store, pytest.warns(lineate.DataWarning) as warned:
+        store.training_set(LABELS, "risk", time="time")
+    said = " ".join(str(one.message) for one in warned)
+    assert "was null instead" in said and "secret" not in said, said
+
+
+def test_a_consumer_cannot_make_the_owner_write_to_an_unused_version(admin: Lineate) -> None:
+    teams = Teams(admin, "unused")
+    teams.select("crm/profile.tenure")
+    teams.define(TENURE, SEGMENT, "{name: secret, type: string}")
+    teams.select("crm/profile@v1.*")
+    rows = admin.write("texts.csv", "id,at,tenure,segment,secret\n7,2024-01-02T00:00:00Z,13,7,text\n")
+    assert f"while {teams.risk}@v1 reads it" in admin.refused("ingest", teams.view, rows)
+    admin.json("retire", f"service:{teams.risk}", "--yes")
+    assert "no longer in use" in teams.refused_selection("crm/profile@v1.tenure")
+    admin.json("ingest", teams.view, rows)
 
 
 def test_removals_stay_in_their_project(admin: Lineate) -> None:

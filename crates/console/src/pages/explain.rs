@@ -15,7 +15,7 @@ use lineate_service::{
 use lineate_types::{Name, TimestampUs};
 use serde_json::{Map, Value};
 
-use super::{downloads, logged_rows};
+use super::{downloads, logged_rows, parts};
 use crate::{
     failure::{Failure, Result, blocking},
     html::{Block, Cell, Facts, Form, Notice, Page, Section, Table, Tone, links, words},
@@ -100,7 +100,7 @@ fn explained(visit: &Visit, found: &Explanation) -> Page {
         .add("Approvals at that time", Cell::joined(found.approvals.iter().map(approval), ", ").or("none"));
     let table = Table::new(&["Feature", "Value", "Status", "Age", "From", "Loads", "Files", "History"])
         .at_most(found.features.len())
-        .rows(found.features.iter().map(|feature| row(found, feature)));
+        .rows(found.features.iter().map(|feature| row(&visit.app, found, feature)));
     let withdrawn: BTreeSet<&str> =
         found.features.iter().flat_map(|feature| &feature.origins.withdrawn_in).map(String::as_str).collect();
     let withdrawn = (!withdrawn.is_empty()).then(|| {
@@ -130,7 +130,7 @@ fn explained(visit: &Visit, found: &Explanation) -> Page {
     let is_same = visit.field("row").is_empty() || first.is_some_and(|row| row.counts);
     let python = format!("store.explain({}{argument})", words::for_python(id));
     Page::new(&words::cut(id, 80))
-        .about(Cell::from("Prediction in").and(super::parts::project(project.as_str())))
+        .about(Cell::from("Prediction in").and(parts::project(project.as_str())))
         .place("predictions")
         .notices(withdrawn)
         .notices(found.model_warning.as_ref().map(|why| Notice::warning(format!("The version {why}."))))
@@ -148,7 +148,7 @@ fn approval(approval: &RecordedApproval) -> Cell {
     Cell::from(approval.principal.as_str()).and(purpose).and(remark)
 }
 
-fn row(found: &Explanation, feature: &ExplainedFeature) -> Vec<Cell> {
+fn row(app: &App, found: &Explanation, feature: &ExplainedFeature) -> Vec<Cell> {
     let value = Cell::value(&feature.value);
     let value = match &feature.repeated {
         Some(now) => value
@@ -166,12 +166,14 @@ fn row(found: &Explanation, feature: &ExplainedFeature) -> Vec<Cell> {
         .map(|time| Cell::from(words::span(found.as_of.0.abs_diff(time.0))).hint(&time.to_string()));
     let stored = feature.view.as_deref().zip(feature.feature.as_ref());
     let (name, from) = match stored {
-        Some((view, name)) => {
-            (Cell::link(&feature.name, links::feature(view, name.as_str())), Cell::node(view))
-        }
+        Some((view, name)) => (
+            parts::feature_link(app, &feature.name, view, name.as_str()),
+            parts::node_link(app, view.trim_start_matches("view:"), view),
+        ),
         None => (feature.name.as_str().into(), Cell::code(feature.expression.as_deref().unwrap_or_default())),
     };
-    let history = stored.zip(feature.key.clone()).map(|((view, name), key)| {
+    let readable = stored.filter(|(view, _)| parts::may_open(app, view));
+    let history = readable.zip(feature.key.clone()).map(|((view, name), key)| {
         let form = Form::post("rows", "Rows").small().hidden("name", view).hidden("feature", name.as_str());
         // As JSON, because browsers change the ends of lines in a field.
         let form = form.hidden("key", &Value::from(key).to_string()).hidden("at", &found.as_of.to_string());

@@ -10,12 +10,12 @@ use serde_json::Value;
 use super::{
     explain,
     node::service::{self, KEY_FIELD, LookedUp},
-    parts::Subject,
+    parts::{self, Subject},
 };
 use crate::{
     answer::{Answer, FeatureValue},
     failure::{Result, blocking},
-    html::{Block, Cell, Facts, Form, Notice, Section, Table, Tone, links, words},
+    html::{Block, Cell, Facts, Form, Notice, Section, Table, Tone, words},
     visit::{Reply, Visit},
 };
 
@@ -37,7 +37,7 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
     let mut lookup = blocking(move || Lookup::of(&asking)).await?;
     let answer = lookup.ask(&visit).await;
     blocking(move || {
-        let looked_up = answer.as_ref().ok().map(|answer| lookup.shown(answer));
+        let looked_up = answer.as_ref().ok().map(|answer| lookup.shown(&visit.app, answer));
         let page = service::page(&visit, &lookup.subject, looked_up)?.notices(lookup.withdrawals(&visit.app));
         Ok(Reply::Page(match &answer {
             Ok(_) => page,
@@ -67,11 +67,11 @@ impl Lookup {
         Answer::get(&visit.app, request, columns.collect(), 1).await
     }
 
-    fn shown(&self, answer: &Answer) -> LookedUp {
+    fn shown(&self, app: &App, answer: &Answer) -> LookedUp {
         let (at, mode) = (self.at.unwrap_or(TimestampUs(answer.reply.as_of_us)), answer.reply.mode.as_str());
         let found: BTreeMap<&str, FeatureValue<'_>> =
             answer.of_entity(0).map(|value| (value.name, value)).collect();
-        let rows = self.service.features.iter().map(|feature| self.row(feature, &found, at, mode));
+        let rows = self.service.features.iter().map(|feature| self.row(app, feature, &found, at, mode));
         let table = Table::new(&["Feature", "Value", "Status", "Age", "From", "History"])
             .at_most(self.service.features.len());
         let sent = self
@@ -125,6 +125,7 @@ impl Lookup {
 
     fn row(
         &self,
+        app: &App,
         feature: &Feature,
         found: &BTreeMap<&str, FeatureValue<'_>>,
         at: TimestampUs,
@@ -153,20 +154,21 @@ impl Lookup {
             ];
         }
         // A list of keys has no single history.
-        let history = self.key_of(feature, found).filter(|_| feature.pool.is_empty()).map(|key| {
+        let has_history = feature.pool.is_empty() && parts::may_open(app, &view);
+        let history = self.key_of(feature, found).filter(|_| has_history).map(|key| {
             let form =
                 Form::post("rows", "Rows").small().hidden("name", &view).hidden("feature", &feature.feature);
             // As JSON, because browsers change the ends of lines in a field.
             let form = form.hidden("key", &Value::from(key).to_string()).hidden("at", &at.to_string());
             Cell::button(form.hidden("mode", if mode.is_empty() { "served" } else { mode }))
         });
-        let name = Cell::link(&feature.column, links::feature(&view, &feature.feature));
+        let name = parts::feature_link(app, &feature.column, &view, &feature.feature);
         vec![
             name,
             value,
             status.into(),
             age.into(),
-            Cell::link(&feature.view, links::node(&view)),
+            parts::node_link(app, &feature.view, &view),
             history.into(),
         ]
     }

@@ -25,6 +25,22 @@ const LISTED_METRICS: usize = 3;
 /// Describes metrics that the server did not compute.
 pub(super) const REPORTED: &str = "reported by the trainer";
 
+/// Whether the caller may read the project of a node, given by its title. The consumer of a shared view may not.
+pub(super) fn may_open(app: &App, node: &str) -> bool {
+    let named = node.split_once(':').and_then(|(_, reference)| reference.split_once('/'));
+    named.and_then(|(project, _)| Name::new(project).ok()).is_none_or(|project| app.may_use(&project))
+}
+
+/// A link to a node, or only its text if the caller may not open it.
+pub(super) fn node_link(app: &App, text: &str, node: &str) -> Cell {
+    if may_open(app, node) { Cell::link(text, links::node(node)) } else { text.into() }
+}
+
+/// Like [`node_link`], for a feature of a view.
+pub(super) fn feature_link(app: &App, text: &str, view: &str, feature: &str) -> Cell {
+    if may_open(app, view) { Cell::link(text, links::feature(view, feature)) } else { text.into() }
+}
+
 /// A version of a view, service, training set or model.
 #[derive(Clone)]
 pub(super) struct Subject {

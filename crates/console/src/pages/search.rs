@@ -1,9 +1,12 @@
 //! The catalog: what some words find, or everything.
 
 use lineate_proto::v1::{SearchReply, SearchRequest, search_reply::Hit};
-use lineate_service::catalog::{
-    self,
-    search::{search, without_internal_views},
+use lineate_service::{
+    App,
+    catalog::{
+        self,
+        search::{search, without_internal_views},
+    },
 };
 
 use super::{explain, parts};
@@ -37,7 +40,7 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
     blocking(move || {
         let (found, switch) = find(&visit, &request)?;
         match visit.wants_part() {
-            true => Ok(Reply::Part(suggestions(&request, &found))),
+            true => Ok(Reply::Part(suggestions(&visit.app, &request, &found))),
             false => results(&visit, &request, &found, switch).map(Reply::Page),
         }
     })
@@ -74,10 +77,10 @@ fn count(found: &SearchReply, kind: &str) -> u64 {
         .sum()
 }
 
-fn suggestions(request: &SearchRequest, found: &SearchReply) -> Vec<Block> {
+fn suggestions(app: &App, request: &SearchRequest, found: &SearchReply) -> Vec<Block> {
     let all = count(found, "");
     let row =
-        |hit: &Hit| vec![name(hit).and(Cell::quiet(&place(hit))), Cell::quiet(&words::label(&hit.kind))];
+        |hit: &Hit| vec![name(app, hit).and(Cell::quiet(&place(hit))), Cell::quiet(&words::label(&hit.kind))];
     let table = (all > 0).then(|| Table::new(&["Name", "Kind"]).rows(found.hits.iter().map(row)).into());
     let last = Block::text(Cell::link(&words::counted(all, "result"), links::search(&request.text, "")));
     table.into_iter().chain([last]).collect()
@@ -101,7 +104,7 @@ fn results(
         let description = words::cut(hit.description.lines().next().unwrap_or_default(), 160);
         let about = Cell::quiet(&hit.summary);
         vec![
-            name(hit).and(Cell::quiet(&place(hit))).below(&description),
+            name(&visit.app, hit).and(Cell::quiet(&place(hit))).below(&description),
             Cell::from(words::label(&hit.kind)),
             about,
             hit.owner.as_str().into(),
@@ -149,9 +152,9 @@ fn results(
         .elsewhere(commands(request, visit.app.has_sql())))
 }
 
-fn name(hit: &Hit) -> Cell {
+fn name(app: &App, hit: &Hit) -> Cell {
     match hit.kind == "feature" && hit.node.starts_with("view:") {
-        true => Cell::link(&hit.name, links::feature(&hit.node, &hit.name)),
+        true => parts::feature_link(app, &hit.name, &hit.node, &hit.name),
         false => Cell::link(&hit.name, links::node(&hit.node)),
     }
 }

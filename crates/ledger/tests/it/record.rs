@@ -6,7 +6,7 @@ use expect_test::{expect, expect_file};
 use lineate_ledger::{
     Commitment, Entry, Error, MerkleLog, Record, SealedText,
     document::{ArtifactFile, ArtifactManifest, ContentHashes},
-    record::{Artifact, File, Foreign, Kind, MetricValue, Parts, Role},
+    record::{Access, AccessAction, Artifact, File, Foreign, Kind, MetricValue, Parts, Role, SharedFeatures},
 };
 use lineate_types::{ErrorKind, HasKind, Hash, TimestampUs, limits};
 
@@ -80,6 +80,25 @@ fn samples_of_every_kind_survive_a_round_trip() {
     let kinds: BTreeSet<Kind> = records.iter().map(Record::kind).collect();
     assert_eq!(kinds, BTreeSet::from(Kind::ALL));
     for record in records {
+        assert_eq!(Record::decode(&record.encode()), Ok(record));
+    }
+}
+
+#[test]
+fn the_bytes_of_a_share_are_pinned() {
+    let [project, view, with, feature] = ["p", "v", "q", "x"].map(samples::name);
+    let shared = Some(SharedFeatures { project, view, with, features: vec![feature] });
+    let grace = "d173a903430c36284bdd84918442572c2384907c2020001f98e15c7db5ca1884";
+    for (action, word) in [(AccessAction::Share, "657368617265"), (AccessAction::Unshare, "67756e7368617265")]
+    {
+        let plain = Access::new(action, TimestampUs(1_000), samples::sealed("grace"));
+        let record = Record::Access(Access { shared: shared.clone(), ..plain });
+        assert_eq!(
+            hex(&record.encode()),
+            format!(
+                "a30002016661636365737302a500{word}011903e8025820{grace}048009a400617001617602617103816178"
+            )
+        );
         assert_eq!(Record::decode(&record.encode()), Ok(record));
     }
 }

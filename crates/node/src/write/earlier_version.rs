@@ -50,7 +50,7 @@ pub(crate) fn receivers(
             earlier: receiver.read_by.map(|service| EarlierVersion {
                 view: receiver.view.to_string(),
                 name: receiver.view.name.to_string(),
-                read_by: service.to_string(),
+                read_by: Catalog::service_title(service, &receiver.view.project),
             }),
             view: with_rules_of_aggregates(meta.catalog(), receiver.view),
             second_keys: second_keys(meta.catalog(), receiver.view),

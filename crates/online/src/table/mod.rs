@@ -175,8 +175,7 @@ impl HotTable {
         if self.known.read().catalog_version == catalog.version() {
             return;
         }
-        let features = catalog.live_services().flat_map(|service| &service.features);
-        let views = features.filter_map(|feature| catalog.view_by_id(feature.view));
+        let views = catalog.served_views().into_iter();
         let (aggregates, stored): (Vec<_>, Vec<_>) = views.partition(|view| view.aggregates().is_some());
         self.follow_aggregates(catalog, &aggregates);
         let served: BTreeSet<TableId> = stored.iter().map(|view| TableId::of(view)).collect();

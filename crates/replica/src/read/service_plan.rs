@@ -242,11 +242,24 @@ impl ServicePlan {
         Ok(columns)
     }
 
-    /// A notice for each expression that has failed since this plan was resolved.
+    /// A notice for each expression that has failed since this plan was resolved. Those of shared views are private, and not quoted.
     #[doc(hidden)]
     pub fn failure_notices(&self) -> Vec<lineate_intake::Notice> {
-        let of_windows = self.views.iter().flat_map(|view| &view.events).flat_map(|events| events.failures());
-        of_windows.chain(self.on_demand.iter().flat_map(|features| features.failures())).collect()
+        let mut notices = Vec::new();
+        for ViewPlan { view, events, .. } in &self.views {
+            let mut failures = events.iter().flat_map(|events| events.failures());
+            let owner = &view.project;
+            if *owner == self.service.project {
+                notices.extend(failures);
+            } else if let Some(mut notice) = failures.next() {
+                notice.message = format!(
+                    "an expression in the aggregates of {owner}/{view} failed and was null instead; ask project `{owner}` to check them"
+                );
+                notices.push(notice);
+            }
+        }
+        notices.extend(self.on_demand.iter().flat_map(|features| features.failures()));
+        notices
     }
 
     /// The key of one of its views, as columns of its training sets. `None` if a part comes from a feature that it does not return.

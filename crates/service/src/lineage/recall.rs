@@ -21,14 +21,54 @@ use lineate_proto::v1::{
 };
 use lineate_state::{LoadId, catalog::sources::rejects_of, meta::DatasetState};
 use lineate_training::{Corrections, Recall, Uncompared};
-use lineate_types::{Hash, TimestampUs, VersionedName};
+use lineate_types::{Hash, Name, TimestampUs, VersionedName};
 
 use crate::{
     App, Error, Result, blocking, lineage,
     messages::{self, parse},
-    reads::Action,
     streams::{Events, work},
 };
+
+/// The training sets that a recall may join again. That reads the present rows of their shared views, too.
+#[derive(Default)]
+struct Comparable {
+    datasets: Vec<DatasetState>,
+    /// The projects of these shared views.
+    owners: BTreeSet<Name>,
+    /// Why a training set that has read the corrected view is left out.
+    refusal: Option<String>,
+}
+
+impl Comparable {
+    fn of(app: &App, corrections: &Corrections) -> Self {
+        let readable: Vec<DatasetState> = {
+            let meta = app.node().meta().read();
+            meta.datasets().filter(|state| app.may_use(&state.draft.project)).cloned().collect()
+        };
+        let (catalog, mut found) = (app.catalog(), Self::default());
+        for state in readable {
+            let draft = &state.draft;
+            let name = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
+            let shared = draft.foreign_views(&catalog);
+            if !shared.is_empty()
+                && draft.snapshot < corrections.up_to
+                && let Ok(service) = catalog.service(&draft.project, &name)
+            {
+                let views = service.features.iter().filter_map(|feature| catalog.view_by_id(feature.view));
+                let mut read = views.flat_map(|view| catalog.with_inputs(view));
+                if read.any(|view| (&view.project, &view.name) == (&corrections.project, &corrections.view)) {
+                    if let Err(why) = app.check_repeatable(service) {
+                        found.refusal = Some(format!("some training sets were not compared: {why}"));
+                        continue;
+                    }
+                    found.owners.extend(shared.iter().map(|view| view.project.clone()));
+                }
+            }
+            found.datasets.push(state);
+        }
+        found
+    }
+}
 
 /// Compares the training sets that the caller may read with the rows of a load, or with those of a view since a time.
 ///
@@ -56,15 +96,14 @@ pub fn with_progress(app: &App, request: RecallRequest) -> Result<Events<RecallE
 async fn compare(app: &App, request: RecallRequest, progress: OnProgress) -> Result<RecallReply> {
     let now = app.node().lookups().lookup_time(None, Freshness::default()).await?.read_point();
     let asking = app.clone();
-    let ((corrections, records), datasets) = blocking(move || {
+    let ((corrections, records), Comparable { datasets, owners, refusal }) = blocking(move || {
         let corrections = corrections(&asking, &request, now)?;
-        let meta = asking.node().meta().read();
-        let readable = meta.datasets().filter(|state| asking.may_use(&state.draft.project));
-        Ok((corrections, readable.cloned().collect::<Vec<DatasetState>>()))
+        let comparable = Comparable::of(&asking, &corrections.0);
+        Ok((corrections, comparable))
     })
     .await?;
     let view = format!("{}/{}", corrections.project, corrections.view);
-    app.record_scan(Action::Query, &corrections.project, &format!("view:{view}")).await?;
+    app.record_query(&corrections.project, owners, &format!("view:{view}")).await?;
     let recall = lineate_training::recall(app.node(), corrections.clone(), datasets, progress).await?;
     let changed = recall.changed.iter().map(|changed| changed.dataset.record).collect();
     let uncompared =
@@ -80,7 +119,7 @@ async fn compare(app: &App, request: RecallRequest, progress: OnProgress) -> Res
             .and_then(|named| doubt_if_withdrawn(&app, *named))
             .or_else(|| records.iter().rev().find_map(|record| doubt_about_seal(&app, *record)))
             .or_else(|| doubt_if_rejected(&app, &corrections));
-        if let Some(doubt) = doubt {
+        for doubt in refusal.into_iter().chain(doubt) {
             let others = Some(answer.incomplete).filter(|others| !others.is_empty());
             answer.incomplete =
                 others.map_or_else(|| doubt.clone(), |others| format!("{doubt}; also, {others}"));

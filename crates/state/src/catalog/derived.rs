@@ -72,7 +72,7 @@ impl Catalog {
             return Vec::new();
         }
         let of_names: BTreeMap<_, _> = derived().map(|view| ((&view.project, &view.name), view)).collect();
-        let served = self.live_services().flat_map(|service| self.inputs_of(service));
+        let served = self.served_views().into_iter().flat_map(|view| self.with_inputs(view));
         let used: BTreeSet<HistoryId> =
             served.chain(of_names.into_values()).map(|view| view.history).collect();
         let is_scheduled = |view: &&ViewDefinition| {

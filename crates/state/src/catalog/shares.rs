@@ -125,13 +125,38 @@ impl Catalog {
         Ok(())
     }
 
+    /// Checks that a service puts no earlier rows of another project back into use. The owner's writes would have to fit them again.
+    pub(super) fn check_shared_versions(&self, service: &ServiceDefinition) -> Result<(), Error> {
+        for view in self.foreign_views(service) {
+            let (owner, name) = (&view.project, &view.name);
+            let newest = self.view_versions(owner, name).pop().unwrap_or(view);
+            if newest.recorded_history() != view.recorded_history() && self.live_readers([view]).is_empty() {
+                return Err(Error::Invalid(format!(
+                    "{owner}/{view} is no longer in use, and the newest version has other rows; select `{owner}/{name}`"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// The view versions that live services read, some more than once. A service does not count for one that it has lost the share of.
+    pub fn served_views(&self) -> Vec<&ViewDefinition> {
+        let mut served = Vec::new();
+        for service in self.live_services() {
+            let mut seen = BTreeSet::new();
+            let read = self.views_of(service).filter(|view| seen.insert(view.id));
+            served.extend(read.filter(|view| self.is_open_to(view, &service.project)));
+        }
+        served
+    }
+
     /// How a project names a view version: `profile@v1`, or `crm/profile@v1` if it belongs to another one.
     pub fn view_title(view: &ViewDefinition, seen_from: &Name) -> String {
         title(&view.project, view, seen_from)
     }
 
     /// Like [`Self::view_title`], for a service version.
-    pub(crate) fn service_title(service: &ServiceDefinition, seen_from: &Name) -> String {
+    pub fn service_title(service: &ServiceDefinition, seen_from: &Name) -> String {
         title(&service.project, service, seen_from)
     }
 
@@ -304,8 +329,13 @@ impl Catalog {
             let read: BTreeSet<&Name> = services.flat_map(|service| read_columns(service, view)).collect();
             for column in read {
                 let last = self.last_with(&versions, column, view.version);
+                // The share also opens the versions between them.
+                let mut opened = versions.iter().filter(|later| later.version >= view.version);
                 if last.is_some_and(|(last, _)| last == newest.version)
-                    && view.aggregate(column.as_str()) == newest.aggregate(column.as_str())
+                    && opened.all(|later| {
+                        later.entity == newest.entity
+                            && later.aggregate(column.as_str()) == newest.aggregate(column.as_str())
+                    })
                 {
                     first.insert(column.clone(), view.version);
                 }

@@ -78,7 +78,7 @@ pub(super) fn page(app: &App, subject: &Subject, detail: &Detail) -> Result<Page
         )
         .wide(is_stored.then(|| Section::new("Profiles", profiles)))
         .main(dataset.parts.as_ref().map(files_of_parts))
-        .main(matches(subject, &dataset))
+        .main(matches(app, subject, &dataset))
         .main(used_by(app, &models, &doubts))
         .main(hashes(&dataset))
         .side(Section::new("How it was made", facts(app, subject, &dataset, detail)))
@@ -100,10 +100,10 @@ fn files_of_parts(outside: &DatasetParts) -> Section {
     Section::new("Parts", facts).and(Block::quiet(why))
 }
 
-fn matches(subject: &Subject, dataset: &Dataset) -> Section {
+fn matches(app: &App, subject: &Subject, dataset: &Dataset) -> Section {
     let share = |rows: u64| Cell::from(words::percent(rows, dataset.rows)).hint(&words::counted(rows, "row"));
     let row = |of: &ViewMatches| {
-        let view = Cell::link(&of.view, links::node(&subject.sibling("view", &of.view)));
+        let view = parts::node_link(app, &of.view, &subject.sibling("view", &of.view));
         let alias = (!of.view.starts_with(&format!("{}@", of.alias)))
             .then(|| Cell::quiet(&format!("as {}", of.alias)));
         vec![view.and(alias), of.mode.as_str().into(), share(of.filled), share(of.null), share(of.expired)]

@@ -1,7 +1,7 @@
 //! The page of a service, with the form for lookups.
 
 use lineate_proto::v1::{Column, Service, service::Feature};
-use lineate_service::predictions;
+use lineate_service::{App, predictions};
 
 use crate::{
     failure::Result,
@@ -58,7 +58,7 @@ pub(in crate::pages) fn page(visit: &Visit, subject: &Subject, looked_up: Option
         .notices(service.revision_warning.as_deref().map(|why| Notice::warning(Cell::message(why))))
         .wide(found)
         .main(forms(visit, subject, &service).filter(|_| can_compute))
-        .main(features(subject, &service))
+        .main(features(app, subject, &service))
         .side(Section::new("Definition", facts))
         .side(versions.section())
         .elsewhere(can_compute.then_some(commands))
@@ -122,15 +122,15 @@ fn forms(visit: &Visit, subject: &Subject, service: &Service) -> Option<Section>
     (!forms.is_empty()).then(|| Section::of("Look up", forms))
 }
 
-fn features(subject: &Subject, service: &Service) -> Section {
+fn features(app: &App, subject: &Subject, service: &Service) -> Section {
     let row = |feature: &Feature| {
         let view = subject.sibling("view", &feature.view);
         let described =
             service.annotations.as_ref().and_then(|annotations| annotations.columns.get(&feature.column));
         let (name, from) = match feature.expression.as_str() {
             "" => (
-                Cell::link(&feature.column, links::feature(&view, &feature.feature)),
-                Cell::link(&feature.view, links::node(&view)),
+                parts::feature_link(app, &feature.column, &view, &feature.feature),
+                parts::node_link(app, &feature.view, &view),
             ),
             expression => (
                 Cell::from(feature.column.as_str()).below(described.map_or("", String::as_str)),

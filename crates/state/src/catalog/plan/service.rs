@@ -67,6 +67,7 @@ impl Planner<'_> {
             revision,
         };
         self.catalog.check_shares(&service)?;
+        self.catalog.check_shared_versions(&service)?;
         let mut details = vec![self.describe(&service)];
         details.extend(key_features(&service));
         details.extend(on_demand::describe(&service));
