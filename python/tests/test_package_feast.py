@@ -6,17 +6,16 @@ from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import feast_packages
+import lineate
+import lineate.feast
 import pyarrow as pa
 import pyarrow.flight as flight
 import pyarrow.parquet as pq
 import pytest
-from program import serving
-
-import lineate
-import lineate.feast
 from lineate._client import Client
 from lineate._connection import Access
 from lineate.feast import sources, views
+from program import serving
 
 
 @pytest.mark.long
@@ -78,11 +77,12 @@ def test_a_lookup_does_not_wait_for_an_upload(tmp_path, monkeypatch):
     store = lineate.Store(Client(address, "shop", Access()))
     monkeypatch.setitem(views._stores, (address, "shop"), store)
     has_begun, may_end = threading.Event(), threading.Event()
-    monkeypatch.setattr(store, "ingest", lambda *_, **__: has_begun.set() or may_end.wait(60))
+    monkeypatch.setattr(sources, "_send", lambda *_, **__: has_begun.set() or may_end.wait(60))
     pq.write_table(pa.table({"k": [1], "x": [2]}), tmp_path / "rows.parquet")
     view = lineate.View("v", lineate.Entity("e", {"k": "int64"}), {"x": "int64"})
     with ThreadPoolExecutor() as threads:
-        upload = threads.submit(sources._load, store, sources._Part(str(tmp_path / "rows.parquet")), view, None)
+        files = sources._Files("rows", [sources._Part(str(tmp_path / "rows.parquet"))])
+        upload = threads.submit(sources._load, store, files, view, None)
         try:
             assert has_begun.wait(60)
             assert threads.submit(views.store_of, config, address).result(10) is store

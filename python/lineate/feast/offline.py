@@ -33,7 +33,7 @@ from .. import _wire
 from .._local import local_path
 from .._names import names
 from .._rows import to_arrow
-from ..definitions import Service
+from ..definitions import Entity, Service, View
 from ..errors import InvalidError, MissingColumnError, MissingKeyError, UnsupportedError, WrongTypeError
 from ..rows import to_pandas, without_extensions
 from ..store import Store
@@ -265,7 +265,7 @@ class HistoricalFeatures(Rows):
         found = []
         for table in self._tables:
             columns = [*(table.columns[key] for key in keys), table.view.event_time]
-            rows = self._store.history(table.view).to_arrow(columns=columns)
+            rows = _standing_rows(self._store, table.view, columns)
             found.append(_between(rows, table.view.event_time, start, end).rename_columns([*keys, _TIME]))
         rows = pa.concat_tables(found).group_by([*keys, _TIME]).aggregate([])
         return to_pandas(rows.sort_by([(name, "ascending") for name in [_TIME, *keys]]))
@@ -356,7 +356,7 @@ def _source(config: Any, source: Any, columns: list[str] | None) -> pa.Table:
                             ) from error
                         _log.warning("%s is read without the rows of %s: %s", source.name, view.name, error)
                         continue
-                rows = store.history(whole).to_arrow(columns=[in_source[column] for column in columns])
+                rows = _standing_rows(store, whole, [in_source[column] for column in columns])
                 return without_extensions(rows).rename_columns(columns)
             if any(view.sources.get(feature.name, feature.name) in columns for feature in view.features):
                 incomplete[view.name] = next(column for column in columns if column not in in_source)
@@ -367,6 +367,17 @@ def _source(config: Any, source: Any, columns: list[str] | None) -> pa.Table:
                 "if another feature view of this source is meant, ask for the historical features of that one"
             )
     return _of_files(config, source, columns)
+
+
+def _standing_rows(store: Store, view: View, columns: list[str]) -> pa.Table:
+    """Columns of the history of a view, without deletions and the rows that were replaced."""
+    assert isinstance(view.entity, Entity)
+    identity = [*view.entity.keys, view.event_time, *([view.created_time] if view.created_time else [])]
+    rows = store.history(view).to_arrow(columns=[*dict.fromkeys([*columns, *identity]), "__deleted", "__commit_time"])
+    order = pc.sort_indices(rows["__commit_time"])
+    in_order = without_extensions(rows.select(identity)).take(order).append_column("__row", order)
+    rows = rows.take(in_order.group_by(identity, use_threads=False).aggregate([("__row", "last")])["__row_last"])
+    return rows.filter(pc.invert(rows["__deleted"])).select(columns)
 
 
 def _of_files(config: Any, source: Any, columns: list[str] | None) -> pa.Table:

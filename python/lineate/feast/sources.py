@@ -1,8 +1,8 @@
-"""Loads the files of Feast's sources into views.
+"""Loads the files of Feast's sources into views. The server compares them with the view, and stores the differences.
 
 Lookups must not return a row of a source before it is materialized. So the view of a feature view only gets the rows up
-to the end of its materializations. If historical features need later ones, they are read from its offline copy: a second
-view that no lookup reads, with the whole source and all rows of the first one (`docs/design/apis.md#feast`).
+to the end of its materializations. If historical features need later ones, they are read from its offline copy:
+a second view that no lookup reads, with the whole source and all rows of the first one (`docs/design/apis.md#feast`).
 
 One view is not enough. Lookups as of the materialized end would miss pushed rows, and only the plug-ins know that end.
 If only the rows that labels need were loaded, later labels would still change what is served.
@@ -12,11 +12,13 @@ from __future__ import annotations
 
 import functools
 import glob
-import hashlib
+import itertools
 import logging
-import threading
+import os
+import re
 import warnings
 import weakref
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import Path
@@ -30,15 +32,19 @@ from .. import _wire
 from .._client import DataWarning
 from .._names import name
 from .._paths import refuse_parts_of_tables
+from .._rows import TableSource
+from .._upload import FileSource, Source
 from .._values import text
 from ..definitions import View
-from ..errors import InvalidError, MissingColumnError, NotFoundError, WrongTypeError
+from ..errors import InvalidError, MissingColumnError, NotFoundError, ServerTooOldError, WrongTypeError
 from ..lineage import _DIRECTION_UP
-from ..store import Store
+from ..store import Store, _send_files
 from .views import (
+    _SERVED,
     NO_ENTITY,
     SOURCE,
     Table,
+    _service_tags,
     check_sources,
     define_if_only_offline,
     define_offline_copy,
@@ -51,6 +57,10 @@ from .views import (
 
 _UTC = pa.timestamp("us", "UTC")
 _REMEMBERED_FILES = 4096
+_MOST_FILES = 4000
+"""Of one comparison. The server takes 4,096."""
+_MARK = ", from Feast"
+"""Ends the names of the loads whose rows go when the source loses them."""
 _ENDINGS = (".parquet", ".parq", ".pq")
 """Of the files that Feast reads in a directory."""
 
@@ -58,10 +68,8 @@ _PARQUET = ds.ParquetFileFormat(read_options=ds.ParquetReadOptions(coerce_int96_
 """As nanoseconds, the times of Spark would wrap outside of the years 1677 to 2262."""
 
 _log = logging.getLogger("lineate")
-_loading = threading.Lock()
-_loaded: weakref.WeakKeyDictionary[Store, dict[tuple[str, str], tuple[View, _Part, datetime | None]]]
-_loaded = weakref.WeakKeyDictionary()
-"""What was loaded last, by the name of a view and the path of a file."""
+_equal: weakref.WeakKeyDictionary[Store, dict[str, object]] = weakref.WeakKeyDictionary()
+"""By the name of a view: its definition, files and loads when a comparison last found no difference."""
 
 
 @dataclass(frozen=True)
@@ -76,11 +84,51 @@ class _Part:
         return ds.dataset(self.path, format=_PARQUET)
 
 
+@dataclass(frozen=True)
+class _Files:
+    """All files of a source."""
+
+    name: str
+    parts: Sequence[_Part]
+    places: Sequence[str] = ()
+    """Parts of their paths. Releases up to 0.16 named each load after its file, and so does `lineate ingest`."""
+
+
+@dataclass(frozen=True)
+class _FittedFiles:
+    """An upload of files as a view takes them. They are only opened while they are sent."""
+
+    name: str
+    paths: str | list[str]
+    view: View
+    end: datetime | None
+    size: None = None
+
+    def chunks(self) -> Iterator[bytes]:
+        files = ds.dataset(self.paths, format=_PARQUET)
+        return TableSource(self.name, _rows(files.scanner().to_reader(), self.view, self.end)).chunks()
+
+
+def copy_range(
+    store: Store,
+    view: View,
+    rows: pa.Table | pa.RecordBatchReader,
+    *,
+    name: str,
+    start: datetime | None = None,
+    end: datetime | None = None,
+) -> int:
+    """Makes a view answer like the rows of its source from `start` to before `end`. Returns how many rows that took."""
+    upload = TableSource(name, fitted(rows, view) if isinstance(rows, pa.Table) else _rows(rows, view, None))
+    last_us = None if end is None else _us(end) - 1
+    request = _wire.IngestDifferencesRequest(first_us=None if start is None else _us(start), last_us=last_us)
+    return _send(store, view, name, request, [upload])
+
+
 def materialize(store: Store, config: Any, feature_view: Any, view: View, end: datetime) -> None:
     """Loads the rows of the source up to an event time, inclusive."""
     check_sources([feature_view])
-    for part in _parts(config, feature_view.batch_source, may_be_empty=_is_streamed(feature_view)):
-        _load(store, part, view, end)
+    _load(store, _files_of(config, feature_view.batch_source, may_be_empty=_is_streamed(feature_view)), view, end)
 
 
 def with_all_rows(store: Store, config: Any, feature_view: Any, table: Table) -> Table:
@@ -92,69 +140,58 @@ def with_all_rows(store: Store, config: Any, feature_view: Any, table: Table) ->
     if not has_files(feature_view):
         return table
     source, end = feature_view.batch_source, feature_view.most_recent_end_time
-    parts = _parts(config, source, may_be_empty=_is_streamed(feature_view))
-    if any(end is None or _has_rows_after(part, table.view, end) for part in parts):
+    files = _files_of(config, source, may_be_empty=_is_streamed(feature_view))
+    if any(end is None or _has_rows_after(part, table.view, end) for part in files.parts):
         return replace(table, view=offline_copy(store, config, source, table.view))
-    materialize(store, config, feature_view, table.view, end)
+    # The files of a notebook can lack rows that production serves.
+    is_served = _SERVED in (_service_tags(store, stored.name) or {})
+    if _load_if_changed(store, files, table.view, end, plan=is_served) and is_served:
+        return replace(table, view=_copy_for_definition(store, config, feature_view, table.view, stored))
     return table
 
 
 def _copy_for_definition(store: Store, config: Any, feature_view: Any, wanted: View, stored: View) -> View:
-    """Brings the offline copy for a definition that differs from the stored one up to date, and returns it."""
-    parts = []
+    """Brings the offline copy for a definition or files that differ from the stored ones up to date, and returns it."""
+    files = _Files(wanted.name, [])
     if has_files(feature_view):
-        parts = _parts(config, feature_view.batch_source, may_be_empty=_is_streamed(feature_view))
+        files = _files_of(config, feature_view.batch_source, may_be_empty=_is_streamed(feature_view))
     # Rules only check new rows, so other rules need another copy.
     digest = fingerprint(wanted, *map(repr, stored.rules))
     copy = define_offline_copy(store, replace(wanted, name=f"{wanted.name}_{digest}", rules=stored.rules))
-    _log.warning("the store defines %s differently, so %s is read; it can have withdrawn rows", stored.name, copy.name)
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DataWarning)
-        # Pushed rows are only in the stored view.
-        if stored.tags.get(SOURCE) == wanted.tags.get(SOURCE) and _has_rows(store, stored):
-            _fill_below_files(store, copy, stored, parts, is_streamed=_is_streamed(feature_view))
-    for part in parts:
-        _load(store, part, copy, None)
+    _log.warning(
+        "%s has another definition or other rows, so %s is read; it can have withdrawn rows", stored.name, copy.name
+    )
+    # Pushed rows are only in the stored view.
+    if stored.tags.get(SOURCE) == wanted.tags.get(SOURCE) and _has_rows(store, stored):
+        try:
+            _fill(store, copy, stored)
+        except InvalidError as error:
+            lost = f"this definition cannot read the rows that were pushed to {stored.name}"
+            if _is_streamed(feature_view) or not files.parts or has_pushed_rows(store, stored):
+                advice = "use the served definition, or another name for the view"
+                raise InvalidError(f"{lost} ({error}); {advice}") from error
+            _log.warning("this definition reads only its files, and not the rows of %s: %s", stored.name, error)
+    _load_if_changed(store, files, copy, None)
     return copy
 
 
-def _fill_below_files(store: Store, copy: View, stored: View, parts: list[_Part], *, is_streamed: bool) -> None:
-    """Copies the rows of a view, so that they hide no feature that only the files have."""
-    before_us = _last_commit_us(store, stored)
-    try:
-        store.fill(copy.name, from_view=stored.name)
-    except InvalidError as error:
-        lost = f"this definition cannot read the rows that were pushed to {stored.name}"
-        if is_streamed or not parts or has_pushed_rows(store, stored):
-            raise InvalidError(f"{lost} ({error}); use the served definition, or another name for the view") from error
-        _log.warning("this definition reads only its files, and not the rows of %s: %s", stored.name, error)
-        return
-    if copy.features.items() <= stored.features.items() and copy.created_time == stored.created_time:
-        return
-    # The copied rows have nulls for other features, and the later of two rows wins. So each file is loaded once more
-    # for each state of the view. A named load is also made up for after a crash.
-    after_us = _last_commit_us(store, stored)
-    for part in parts:
-        once = hashlib.sha256(f"{part.path} {before_us} {after_us}".encode()).hexdigest()
-        store.ingest(copy.name, _rows(part.open(), copy, None), name=part.path, once=once)
-
-
-def _last_commit_us(store: Store, view: View) -> int:
-    batches = store.history(view).batches(columns=["__commit_time"])
-    return max((pc.max(batch.column(0)).value for batch in batches if batch.num_rows), default=0)
+def _fill(store: Store, copy: View, view: View) -> None:
+    """Copies the rows of a view. They can be outdated or lack features, so the files must be compared afterwards."""
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", DataWarning)
+        store.fill(copy.name, from_view=view.name)
 
 
 def offline_copy(store: Store, config: Any, source: Any, view: View) -> View:
     """Brings the offline copy of a view up to date, and returns it."""
-    # Only a feature view says whether rows are pushed to its source. If they were, the view has some.
-    parts = _parts(config, source, may_be_empty=True) or _parts(config, source, may_be_empty=_has_rows(store, view))
+    files = _files_of(config, source, may_be_empty=True)
+    if not files.parts:
+        # Only a feature view says whether rows are pushed to its source. If they were, the view has some.
+        files = _files_of(config, source, may_be_empty=_has_rows(store, view))
     copy = define_offline_copy(store, view)
-    for part in parts:
-        _load(store, part, copy, None)
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DataWarning)
-        # Pushed rows are only written to the view, whichever client sends them.
-        store.fill(copy.name, from_view=view)
+    # Pushed rows are only written to the view, whichever client sends them.
+    _fill(store, copy, view)
+    _load_if_changed(store, files, copy, None)
     return copy
 
 
@@ -162,6 +199,20 @@ def dataset(config: Any, source: Any) -> ds.Dataset:
     """All files of a source."""
     paths = [part.path for part in _parts(config, source, may_be_empty=False)]
     return ds.dataset(paths[0] if "://" in paths[0] else paths, format=_PARQUET)
+
+
+def _files_of(config: Any, source: Any, *, may_be_empty: bool) -> _Files:
+    uri = source.get_uri_for_file_path(config.repo_path, source.path).removeprefix("file://")
+    places = [uri]
+    if "://" not in uri:
+        # The second one also fits if the repository was in another directory.
+        places = [str(Path(uri)), os.sep + os.path.normpath(source.path).lstrip(f".{os.sep}")]
+        if Path(uri).is_dir():
+            places = [place + os.sep for place in places]
+        elif not Path(uri).exists():
+            places = [re.split(r"[*?\[]", place)[0] for place in places]
+    parts = _parts(config, source, may_be_empty=may_be_empty)
+    return _Files(source.name, parts, [place for place in places if place.strip(os.sep)])
 
 
 def _parts(config: Any, source: Any, *, may_be_empty: bool) -> list[_Part]:
@@ -210,25 +261,60 @@ def has_pushed_rows(store: Store, view: View) -> bool:
         request = _wire.TraceRequest(cursor=page.cursor)
 
 
-def _load(store: Store, part: _Part, view: View, end: datetime | None) -> None:
-    """Loads the rows up to an event time, or all of them. The server skips data that the view has already."""
-    if end is not None and not _has_rows_after(part, view, end):
+def _load_if_changed(store: Store, files: _Files, view: View, end: datetime | None, *, plan: bool = False) -> int:
+    """Like `_load`, but spares repeated requests for historical features the upload."""
+    of_view = f"project = '{store._client.project}' AND view = '{view.name}'"
+    query = store.sql(f"SELECT max(committed), count(withdrawn) FROM system.loads WHERE {of_view}")
+    state = (view, files, end, [batch.to_pylist() for batch in query._unrecorded_batches()])
+    equal = _equal.setdefault(store, {})
+    if equal.get(view.name) == state:
+        return 0
+    differences = _load(store, files, view, end, plan=plan)
+    if not differences and all(part.version for part in files.parts):
+        equal[view.name] = state
+    return differences
+
+
+def _load(store: Store, files: _Files, view: View, end: datetime | None, *, plan: bool = False) -> int:
+    """Stores the differences up to an event time, or all of them, and returns their number. A plan only counts them."""
+    if not files.parts:
+        return 0
+    if end is not None and not any(_has_rows_after(part, view, end) for part in files.parts):
         end = None
-    with _loading, warnings.catch_warnings():
-        # A feature view has as many columns of its source as it needs, and files are offered again and again.
-        warnings.simplefilter("ignore", DataWarning)
-        loaded = _loaded.setdefault(store, {})
-        if part.version and loaded.get((view.name, part.path)) == (view, part, end):
-            return
-        files = part.open()
-        if part.version and end is None and _fits(files.schema, view):
-            store.ingest(view.name, part.path)
+    last_us = None if end is None else _us(end)
+    request = _wire.IngestDifferencesRequest(last_us=last_us, earlier_names=files.places, plan=plan)
+    return _send(store, view, files.name, request, list(_uploads(files.parts, view, end)))
+
+
+def _uploads(parts: Sequence[_Part], view: View, end: datetime | None) -> Iterator[Source]:
+    """Files are sent as they are where that is possible, so that the lineage has their hashes."""
+    if len(parts) > _MOST_FILES:
+        for _, alike in itertools.groupby(parts, lambda part: part.open().schema):
+            paths = [part.path for part in alike]
+            yield _FittedFiles(f"{len(paths):,} files from {Path(paths[0]).name} on", paths, view, end)
+        return
+    for part in parts:
+        if part.version and (end is None or not _has_rows_after(part, view, end)) and _fits(part.open().schema, view):
+            yield FileSource(Path(part.path))
         else:
-            store.ingest(view.name, _rows(files, view, end), name=part.path)
-        loaded[view.name, part.path] = (view, part, end)
+            yield _FittedFiles(part.path, part.path, view, end)
 
 
-def _rows(files: ds.Dataset, view: View, end: datetime | None) -> pa.RecordBatchReader:
+def _send(store: Store, view: View, source: str, request: Any, uploads: Sequence[Source]) -> int:
+    request.view, request.name = store._client.reference(view.name), source + _MARK
+    request.run = store._run_id()
+    request.earlier_names.append(_MARK)
+    try:
+        return int(_send_files(store._client, "Store.IngestDifferences", request, uploads, None).rows)
+    except ServerTooOldError:
+        raise ServerTooOldError("the server is too old to compare a source with its view; upgrade it") from None
+
+
+def _us(time: datetime) -> int:
+    return int(pa.scalar(time, _UTC).value)
+
+
+def _rows(batches: pa.RecordBatchReader, view: View, end: datetime | None) -> pa.RecordBatchReader:
     """Streams the rows up to an event time, or all of them, as the view takes them."""
 
     def chosen(rows: pa.Table) -> pa.Table:
@@ -237,14 +323,14 @@ def _rows(files: ds.Dataset, view: View, end: datetime | None) -> pa.RecordBatch
             rows = rows.filter(pc.less_equal(_times(rows[_time_column(view)]), pa.scalar(end, _UTC)).fill_null(True))
         return fitted(rows, view)
 
-    tables = (chosen(pa.Table.from_batches([batch])) for batch in files.to_batches())
-    schema = fitted(files.schema.empty_table(), view).schema
+    tables = (chosen(pa.Table.from_batches([batch])) for batch in batches)
+    schema = fitted(batches.schema.empty_table(), view).schema
     return pa.RecordBatchReader.from_batches(schema, (batch for rows in tables for batch in rows.to_batches()))
 
 
 def _has_rows_after(part: _Part, view: View, end: datetime) -> bool:
     newest_us = (_remembered_newest_us if part.version else _newest_us)(part, _time_column(view))
-    return newest_us is not None and newest_us > pa.scalar(end, _UTC).value
+    return newest_us is not None and newest_us > _us(end)
 
 
 def _newest_us(part: _Part, column: str) -> int | None:

@@ -117,6 +117,7 @@ type Events = Pin<Box<dyn Stream<Item = Result<v1::IngestEvent, Status>> + Send>
 impl store_server::Store for FakeStore {
     type IngestStream = Events;
     type FillStream = Pin<Box<dyn Stream<Item = Result<v1::FillEvent, Status>> + Send>>;
+    type IngestDifferencesStream = Self::IngestStream;
     type PlanIngestStream = Pin<Box<dyn Stream<Item = Result<v1::IngestPlanEvent, Status>> + Send>>;
     type FillValuesStream = Pin<Box<dyn Stream<Item = Result<v1::FillValuesEvent, Status>> + Send>>;
     type RefreshStream = Pin<Box<dyn Stream<Item = Result<v1::RefreshEvent, Status>> + Send>>;
@@ -183,6 +184,13 @@ impl store_server::Store for FakeStore {
 
     async fn fill(&self, _: Request<v1::FillRequest>) -> Result<Response<Self::FillStream>, Status> {
         Err(Status::unimplemented("no test fills a view"))
+    }
+
+    async fn ingest_differences(
+        &self,
+        _: Request<v1::IngestDifferencesRequest>,
+    ) -> Result<Response<Self::IngestDifferencesStream>, Status> {
+        Err(Status::unimplemented("no test loads differences"))
     }
 
     async fn plan_ingest(

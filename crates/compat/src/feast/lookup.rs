@@ -15,14 +15,15 @@ use lineate_node::{
 };
 use lineate_segment::ipc::{IpcLimits, decode_ipc_stream};
 use lineate_service::{
-    App, Error, Result, blocking, bodies::JsonDocument, http::HttpError, json_size, lookup, trace,
+    App, Error, Result, blocking, bodies::JsonDocument, catalog, http::HttpError, json_size, lookup, trace,
 };
-use lineate_types::{Name, TimestampUs, VersionedName, limits};
+use lineate_types::{Name, NodeKind, TimestampUs, VersionedName, limits};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
-    check_distinct, features, name, project, read,
+    ViewFeature, check_distinct, features, name, project, read,
+    tags::spellings,
     values::{Encoding, Raw, decoded},
 };
 
@@ -103,7 +104,7 @@ pub(super) async fn answer(
 
 async fn look_up(app: &App, project: Option<Name>, request: OnlineRequest) -> Result<JsonDocument> {
     let time = lookup::time(app, None, Freshness::default()).await?;
-    let (plan, shown) = request.plan(app, project)?;
+    let (plan, shown) = request.plan(app, project).await?;
     trace::about("service", plan.name());
     let (rows, columns) = (request.entities.values().map(Vec::len).max().unwrap_or(1), shown.len());
     if rows > limits::LOOKUP_ENTITIES || rows * columns > limits::FEAST_VALUES {
@@ -134,9 +135,10 @@ impl OnlineRequest {
     ///
     /// # Errors
     /// The caller may not look it up, there is no such service or feature, or two features have the same name.
-    fn plan(&self, app: &App, project: Option<Name>) -> Result<(Arc<LookupPlan>, Vec<String>)> {
+    async fn plan(&self, app: &App, project: Option<Name>) -> Result<(Arc<LookupPlan>, Vec<String>)> {
         let Some(service) = self.feature_service.as_deref().filter(|service| !service.is_empty()) else {
-            let (wanted, shown) = features(&self.features, self.full_feature_names)?;
+            let (mut wanted, shown) = features(&self.features, self.full_feature_names)?;
+            self.find_columns(app, project.clone(), &mut wanted).await?;
             return Ok((lookup::plan_of(app, project, &wanted)?, shown));
         };
         // A name of a version, such as `model@v2`, has no counterpart in Feast.
@@ -144,14 +146,42 @@ impl OnlineRequest {
         let service = version.unwrap_or_else(|| VersionedName { name: name(service), version: None });
         let plan = lookup::plan(app, project, &service)?;
         let definition = &plan.service().service;
-        let stored = definition.returned_features().map(|stored| match self.full_feature_names {
-            true => format!("{}__{}", stored.alias, stored.feature),
-            false => stored.feature.to_string(),
+        let spelled = spellings(app, NodeKind::Service, &definition.project, &definition.name).await?;
+        let in_answer = |(view, feature): (&str, &str)| match self.full_feature_names {
+            true => format!("{view}__{feature}"),
+            false => feature.to_owned(),
+        };
+        let in_feast =
+            |column: &str| spelled.get(column).and_then(|text| text.split_once(':')).map(in_answer);
+        let stored = definition.returned_features().map(|stored| {
+            in_feast(&format!("{}__{}", stored.alias, stored.feature))
+                .unwrap_or_else(|| in_answer((stored.alias.as_str(), stored.feature.as_str())))
         });
-        let computed = definition.returned_on_demand().map(|computed| computed.name.to_string());
+        let computed = definition.returned_on_demand().map(|computed| {
+            let column = computed.name.to_string();
+            in_feast(&column).unwrap_or(column)
+        });
         let shown: Vec<String> = stored.chain(computed).collect();
         check_distinct(&shown)?;
         Ok((plan, shown))
+    }
+
+    /// Corrects the features whose columns do not follow from their names, such as one of `Score` and `score`.
+    async fn find_columns(&self, app: &App, project: Option<Name>, wanted: &mut [ViewFeature]) -> Result<()> {
+        let project = catalog::project(app, project)?;
+        let mut of_view: Option<Name> = None;
+        let mut spelled: BTreeMap<String, String> = BTreeMap::new();
+        for ((view, feature), sent) in wanted.iter_mut().zip(&self.features) {
+            if of_view.as_ref() != Some(&*view) {
+                spelled = spellings(app, NodeKind::View, &project, view).await?;
+                of_view = Some(view.clone());
+            }
+            let sent = sent.split_once(':').map(|(_, feature)| feature);
+            if let Some((column, _)) = spelled.iter().find(|(_, spelling)| Some(spelling.as_str()) == sent) {
+                *feature = name(column);
+            }
+        }
+        Ok(())
     }
 
     /// The columns that the lookup needs, as texts: the node reads them as the types of the keys. As in Feast, others are ignored.

@@ -4,11 +4,12 @@
 //! - The routes are about the default project; below `/feast/PROJECT`, about that one.
 //! - In a cluster, any node answers lookups.
 //!
-//! Deliberately absent: push sources, what Feast computes in Python, and its search for vectors.
+//! Deliberately absent: what Feast computes in Python, and its search for vectors.
 
 mod lookup;
 pub mod offline;
 mod rows;
+mod tags;
 mod values;
 
 use std::collections::BTreeSet;

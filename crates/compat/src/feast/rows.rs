@@ -1,6 +1,6 @@
 //! `POST /write-to-online-store` and `POST /push`: rows of a view. Feast's two stores are the same rows here, so they go to both.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use axum::{
     Extension,
@@ -11,11 +11,11 @@ use axum::{
 use lineate_intake::{Intake, TYPED_LINE};
 use lineate_node::{InputRows, RequestMemory, api::Reading};
 use lineate_service::{App, Error, Result, blocking, catalog, http::HttpError, trace, writes::push};
-use lineate_types::{Name, VersionedName, ViewDefinition, limits};
+use lineate_types::{Name, NodeKind, VersionedName, ViewDefinition, limits};
 use serde::{Deserialize, de::IgnoredAny};
 
 use super::{
-    name, project, read,
+    name, project, read, tags,
     values::{self, Encoding, Raw},
 };
 
@@ -38,9 +38,9 @@ struct DecodedColumn {
 /// The rows that a client writes.
 #[derive(Deserialize)]
 struct Sent {
-    /// A push source of Feast is not known here, so a push names the view instead.
-    #[serde(rename = "feature_view_name", alias = "push_source_name")]
-    view: String,
+    feature_view_name: Option<String>,
+    /// A push source, or else a view.
+    push_source_name: Option<String>,
     df: Columns,
 }
 
@@ -53,18 +53,54 @@ pub(super) async fn write(
 ) -> Result<StatusCode, HttpError> {
     let app = app.for_writing()?;
     // Its columns stay text, and are counted one by one.
-    let sent = read(&headers, body, |_| Ok(())).await?;
-    push(&app, project(path), sent).await?;
+    let sent: Sent = read(&headers, body, |_| Ok(())).await?;
+    let project = catalog::project(&app, project(path))?;
+    let views = sent.views(&app, &project).await?;
+    let df = Arc::new(sent.df);
+    for view in views {
+        push(&app, &project, view, df.clone()).await?;
+    }
     Ok(StatusCode::OK)
 }
 
-async fn push(app: &App, project: Option<Name>, Sent { view, df }: Sent) -> Result<()> {
-    trace::about("view", &view);
-    let (project, view) = (app.project(project)?, VersionedName { name: name(&view), version: None });
-    let definition = catalog::view(app, project.as_ref(), &view)?;
+impl Sent {
+    /// The views that get the rows.
+    async fn views(&self, app: &App, project: &Name) -> Result<Vec<Name>> {
+        match (&self.feature_view_name, &self.push_source_name) {
+            (Some(view), None) => Ok(vec![name(view)]),
+            (None, Some(source)) => {
+                let views = tags::views_of_push_source(app, project, source).await?;
+                Ok(if views.is_empty() { vec![name(source)] } else { views })
+            }
+            _ => Err(Error::Invalid(
+                "the body is not what Feast sends: it needs either `feature_view_name` or `push_source_name`"
+                    .to_owned(),
+            )),
+        }
+    }
+}
+
+async fn push(app: &App, project: &Name, view: Name, mut df: Arc<Columns>) -> Result<()> {
+    trace::about("view", view.as_str());
+    let view = VersionedName { name: view, version: None };
+    let definition = catalog::view(app, Some(project), &view)?;
     let (columns, intake) = (time_columns(&definition, &df), Intake::new(&definition));
-    let reading = Reading { columns: columns.clone(), is_strict: false };
-    let pusher = push::open_view(app, project, &view, &reading)?;
+    let mut reading = Reading { columns: columns.clone(), is_strict: false };
+    for (column, spelling) in tags::spellings(app, NodeKind::View, project, &view.name).await? {
+        let is_key = definition.keys.iter().any(|key| key.name.as_str() == column);
+        let is_stored = is_key || definition.feature(&column).is_some();
+        if !is_stored || !df.contains_key(&spelling) {
+            continue;
+        }
+        if columns.values().any(|time| *time == spelling) {
+            // A time that is also a feature is stored twice.
+            let times = df[&spelling].clone();
+            Arc::make_mut(&mut df).entry(column).or_insert(times);
+        } else {
+            reading.columns.insert(column, spelling);
+        }
+    }
+    let pusher = push::open_view(app, Some(project.clone()), &view, &reading)?;
     let decoding = blocking(move || {
         let names: Vec<&str> = df.keys().map(String::as_str).collect();
         let types = intake.with_reading(reading).types_of(&names)?;

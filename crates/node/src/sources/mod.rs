@@ -46,6 +46,7 @@ pub use crate::{
     write::{ComparedFile, SourceFile},
 };
 pub use batches::ConvertedBatch;
+pub use comparison::UploadComparison;
 pub use lingering_keys::SurveyNeed;
 pub use replay::{HistoryReplay, ReplayOptions, ReplayedRows, StateReplay};
 pub use retry::Retried;

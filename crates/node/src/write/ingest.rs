@@ -3,6 +3,7 @@
 //! their segments from the same reading of the files.
 
 mod collisions;
+mod differences;
 mod files;
 mod of_source;
 mod plan;
@@ -30,16 +31,17 @@ use lineate_types::{EventIdentity, Hash, Requester, SessionPosition, ViewDefinit
 
 pub(super) use self::files::without_created_time;
 pub use self::of_source::{ComparedFile, SourceFile};
-use self::{
-    files::{Files, LoadedRows},
-    recognition::recognise,
-    sources::{Source, Sources},
-};
 pub(crate) use self::{
+    differences::UploadedTable,
     of_source::{SourceLoad, SourceRows},
     plan::plan,
     replayed::ReplayLoad,
     values::{ValueFill, is_read_without_ids},
+};
+use self::{
+    files::{Files, LoadedRows},
+    recognition::recognise,
+    sources::{Source, Sources},
 };
 use super::{
     copy_guard::LastCopies,

@@ -28,7 +28,9 @@ pub(crate) use file_withdrawal::FileWithdrawal;
 pub use file_withdrawal::{FileWithdrawalRequest, WithdrawnFile};
 pub(crate) use fill::{Versions, event_origins, fill};
 pub use ingest::{ComparedFile, SourceFile};
-pub(crate) use ingest::{ReplayLoad, SourceLoad, SourceRows, ValueFill, ingest, is_read_without_ids, plan};
+pub(crate) use ingest::{
+    ReplayLoad, SourceLoad, SourceRows, UploadedTable, ValueFill, ingest, is_read_without_ids, plan,
+};
 pub(crate) use lineate_replica::fair_queue::FairQueue;
 pub(crate) use pauses::Pauses;
 pub(crate) use push::KeyClaims;

@@ -74,6 +74,7 @@ grpc_service! {
     impl Store for Service, |Service(app), request| {
         type HoldUploadsStream = Events<UploadHold>;
         type IngestStream = Events<IngestEvent>;
+        type IngestDifferencesStream = Events<IngestEvent>;
         type PlanIngestStream = Events<IngestPlanEvent>;
         type FillValuesStream = Events<FillValuesEvent>;
         type FillStream = Events<FillEvent>;
@@ -89,6 +90,8 @@ grpc_service! {
         fn check_file_options(FileOptions) -> CheckFileOptionsReply =
             loads::check_file_options(app, request.into_inner()).await?;
         fn ingest(IngestRequest) -> Events<IngestEvent> = loads::ingest(app, request.into_inner())?;
+        fn ingest_differences(lineate_proto::v1::IngestDifferencesRequest) -> Events<IngestEvent> =
+            lineate_service::writes::differences::ingest(app, request.into_inner())?;
         fn plan_ingest(IngestRequest) -> Events<IngestPlanEvent> = loads::plan(app, request.into_inner())?;
         fn fill_values(FillValuesRequest) -> Events<FillValuesEvent> =
             loads::fill_values(app, request.into_inner())?;

@@ -11,6 +11,7 @@ mod refusals;
 mod roles;
 pub(crate) mod served_models;
 mod slots;
+mod tag_cache;
 mod watch;
 
 use std::{
@@ -45,6 +46,7 @@ use catalog_cache::CatalogCache;
 use queries::Sql;
 use refreshes::Refreshes;
 use served_models::ServedModels;
+use tag_cache::TagCache;
 
 pub use login::Login;
 pub use queries::RunningQueries;
@@ -78,6 +80,7 @@ struct Shared {
     node: Node,
     admission: Admission,
     known_callers: KnownCallers,
+    tags: TagCache,
     /// Not set if the server has no identity provider.
     providers: OnceLock<Arc<Providers>>,
     catch_up: CatchUp,
@@ -165,6 +168,7 @@ impl App {
             node,
             admission,
             known_callers,
+            tags: TagCache::default(),
             providers: OnceLock::new(),
             catch_up: CatchUp::default(),
             anyone: Arc::new(Caller::before_grants(anonymous.clone())),

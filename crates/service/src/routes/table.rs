@@ -134,6 +134,7 @@ pub static METHODS: &[Route] = &[
     route("/lineate.v1.Store/FillValues", WRITE, Leader),
     route("/lineate.v1.Store/HoldUploads", WRITE, Leader).or_audit(),
     route("/lineate.v1.Store/Ingest", WRITE, Leader),
+    route("/lineate.v1.Store/IngestDifferences", WRITE, Leader),
     route("/lineate.v1.Store/LinkDeltaTable", OPERATE, Leader),
     route("/lineate.v1.Store/OpenSession", WRITE, Leader).or_serve().or_audit(),
     route("/lineate.v1.Store/OpenWriter", WRITE, Leader),

@@ -211,7 +211,7 @@ fn name_of_load(once: String, again: bool, replace: &str) -> Result<Option<Strin
 }
 
 /// Checks the parts of a request with files, and the role of the caller in its project.
-fn load_request(
+pub(super) fn load_request(
     app: &App,
     view: &str,
     files: &[v1::IngestFile],

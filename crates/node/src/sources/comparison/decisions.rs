@@ -116,6 +116,7 @@ impl DifferenceFinder {
                 self.slot.held_rows += 1;
             }
             RowSide::Table => self.push_table_row(row),
+            RowSide::Origin => {}
         }
     }
 

@@ -35,6 +35,8 @@ pub(super) enum RowSide {
     View,
     HeldView,
     Table,
+    /// A version from which the view was filled.
+    Origin,
 }
 
 /// What a comparison needs of a row. Digests are sorted by their fields in this order. Times are in microseconds.
@@ -86,6 +88,8 @@ pub(super) struct RowDigester {
     is_timed_by_source: bool,
     /// With a cursor, `__timestamp` is its value. Only rows without one have the time of the comparison.
     has_cursor: bool,
+    /// Whether a slot has the created time in place of the key.
+    is_of_history: bool,
     at: i64,
 }
 
@@ -111,7 +115,8 @@ impl RowDigest {
             side: match words[4] {
                 0 => RowSide::View,
                 1 => RowSide::HeldView,
-                _ => RowSide::Table,
+                2 => RowSide::Table,
+                _ => RowSide::Origin,
             },
             rank: [words[5], words[6], words[7]],
             position,
@@ -178,8 +183,15 @@ impl RowDigester {
             ranks_undated_lowest: view.identity.is_none() && RowOrder::of(view) == RowOrder::Stored,
             is_timed_by_source: is_timed_by_source(view),
             has_cursor,
+            is_of_history: false,
             at: at.0,
         }
+    }
+
+    /// Groups rows by key, and gives each created time its own slot. Held rows and those of origins are in the first one.
+    pub(super) fn of_history(catalog: &Catalog, view: &ViewDefinition) -> Self {
+        let plain = Self::new(catalog, view, false, TimestampUs::MAX);
+        Self { identity: None, ids: Vec::new(), is_timed_by_source: false, is_of_history: true, ..plain }
     }
 
     /// Returns a digest for each row, from the position `first` on. Stored rows must end with their commit times and ordinals.
@@ -235,9 +247,15 @@ impl RowDigester {
                 let undated = if self.ranks_undated_lowest { i64::MIN } else { commit };
                 ([created.unwrap_or(undated), commit, ordinal], created.unwrap_or(commit))
             };
+            let within_time = match side {
+                _ if !self.is_of_history => key[0],
+                RowSide::View => rank[0],
+                RowSide::Table => known,
+                RowSide::HeldView | RowSide::Origin => i64::MIN,
+            };
             digests.push(RowDigest {
                 group,
-                slot: [if is_present { PRESENT } else { event_time }, key[0]],
+                slot: [if is_present { PRESENT } else { event_time }, within_time],
                 side,
                 rank,
                 position: first + row as i64,

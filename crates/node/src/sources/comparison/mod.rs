@@ -5,8 +5,10 @@
 
 mod decisions;
 mod digests;
+mod history;
 mod rejections;
 mod sorter;
+mod uploaded;
 mod version;
 
 use std::sync::Arc;
@@ -22,6 +24,7 @@ use lineate_types::{DurationUs, TimestampUs, VersionedName, ViewDefinition, limi
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::digests::RejectedKeys;
+pub use self::uploaded::UploadComparison;
 use self::{
     decisions::DecisionRules,
     digests::RowDigester,

@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     decisions::{DecisionRules, DifferenceFinder, OWN_TIME},
     digests::{DIGEST_WORDS, RejectedKeys, RowDigest, RowDigester, RowSide},
+    history::{HistoryFinder, HistoryRules},
     sorter::{RecordSorter, SortedRecords, open_upload},
 };
 use crate::{
@@ -108,9 +109,91 @@ impl VersionComparison {
             self.add_digests(rows, &schema, (RowSide::View, first), None, &mut digests)
         })?;
 
-        let (mut writes, mut deletions, finder) = self.decide(digests.finish()?)?;
+        let (writes, deletions, finder) = self.decide(digests.finish()?)?;
+        let copies = RecordSorter::<3>::new(&self.node).finish()?;
+        let (file, written) = self.spool(&stored, &schema, [writes, copies, deletions])?;
+        Ok((file, written, finder))
+    }
 
-        // Read each side again if something is taken from it. Its rows come in the same order.
+    /// Like [`Self::run`], for a table that has the whole history of some event times. `origins` have filled the view.
+    pub(super) fn run_on_history(
+        &self,
+        rules: &HistoryRules,
+        origins: &[ViewDefinition],
+    ) -> Result<(Option<SourceFile>, u64)> {
+        let schema = ViewSchema::of(&self.view);
+        let range = TimeRange { min: TimestampUs(rules.first), max: TimestampUs(rules.last) };
+        let mut times = range;
+        // Earlier rows are seldom needed, so only a second and last round reads them.
+        loop {
+            let mut digests = DigestSorter::new(&self.node);
+            self.digest_table(&schema, &mut digests)?;
+            self.digest_held(&schema, None, range, &mut digests)?;
+            for origin in origins {
+                self.digest_origin(origin, range, &mut digests)?;
+            }
+            let stored = self.open(&self.view, WantedVersions::All, None, times)?;
+            self.read_stored(&stored, &schema, |rows, first| {
+                self.add_digests(rows, &schema, (RowSide::View, first), None, &mut digests)
+            })?;
+            let mut finder = HistoryFinder::new(rules);
+            let planned = self.decide_history(digests.finish()?, &mut finder)?;
+            if !finder.needs_earlier_rows || times.min == TimestampUs::MIN {
+                return self.spool(&stored, &schema, planned);
+            }
+            times.min = TimestampUs::MIN;
+        }
+    }
+
+    fn digest_origin(
+        &self,
+        origin: &ViewDefinition,
+        times: TimeRange,
+        digests: &mut DigestSorter<'_>,
+    ) -> Result<()> {
+        let digester = RowDigester::of_history(self.node.meta().read().catalog(), origin);
+        let stored = self.open(origin, WantedVersions::All, None, times)?;
+        self.read_stored(&stored, &ViewSchema::of(origin), |rows, first| {
+            for digest in digester.digests(rows, RowSide::Origin, first, &self.rejected)? {
+                digests.push(digest.to_words())?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Returns the rows of the table to write, those of the view to copy, and those to delete.
+    fn decide_history(
+        &self,
+        mut digests: SortedRecords<DIGEST_WORDS>,
+        finder: &mut HistoryFinder<'_>,
+    ) -> Result<[SortedWrites; 3]> {
+        let mut writes = RecordSorter::<3>::new(&self.node);
+        let mut copies = RecordSorter::<3>::new(&self.node);
+        let mut deletions = RecordSorter::<3>::new(&self.node);
+        while let Some(words) = digests.pop()? {
+            self.check_running()?;
+            finder.push(RowDigest::from_words(words));
+            if digests.is_empty() {
+                finder.end_key();
+            }
+            for write in finder.writes.drain(..) {
+                let sorter = if write.side == RowSide::Table { &mut writes } else { &mut copies };
+                sorter.push([write.position, write.least_event_time, write.least_created_time])?;
+            }
+            for write in finder.deletions.drain(..) {
+                deletions.push([write.position, write.least_event_time, write.least_created_time])?;
+            }
+        }
+        Ok([writes.finish()?, copies.finish()?, deletions.finish()?])
+    }
+
+    /// Reads each side again if something is taken from it. Its rows come in the same order.
+    fn spool(
+        &self,
+        stored: &ViewRows,
+        schema: &ViewSchema,
+        [mut writes, mut copies, mut deletions]: [SortedWrites; 3],
+    ) -> Result<(Option<SourceFile>, u64)> {
         let mut spool = Spool::new(&self.node, &self.view)?;
         let runtime = Handle::current();
         let mut written = 0;
@@ -118,22 +201,23 @@ impl VersionComparison {
             written += rows.num_rows() as u64;
             runtime.block_on(spool.add(&rows))
         };
-        if !deletions.is_empty() {
-            self.read_stored(&stored, &schema, |rows, first| {
-                add(self.as_deletions(&planned_rows(rows, &schema, first, &mut deletions)?, &schema)?)
+        if !deletions.is_empty() || !copies.is_empty() {
+            self.read_stored(stored, schema, |rows, first| {
+                add(planned_rows(rows, schema, first, &mut copies)?)?;
+                add(self.as_deletions(&planned_rows(rows, schema, first, &mut deletions)?, schema)?)
             })?;
         }
-        let mut table = SpoolReader::open(self.table.as_ref(), &schema)?;
+        let mut table = SpoolReader::open(self.table.as_ref(), schema)?;
         let mut first = 0;
         while !writes.is_empty()
             && let Some(rows) = table.next_batch()?
         {
             self.check_running()?;
-            add(planned_rows(&rows, &schema, first, &mut writes)?)?;
+            add(planned_rows(&rows, schema, first, &mut writes)?)?;
             first += rows.num_rows() as i64;
         }
         let file = runtime.block_on(spool.finish(self.origin.clone()))?;
-        Ok((file, written, finder))
+        Ok((file, written))
     }
 
     /// Returns the keys whose stored rows are needed, or `None` for all, and the event times of these rows.

@@ -1,0 +1,178 @@
+"""A view follows the files of its source, and stores only what has changed."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import lineate
+import pandas as pd
+import pyarrow as pa
+import pytest
+import requests
+from feast import Entity, FeatureService, FeatureStore, FeatureView, Field, FileSource, PushSource, ValueType
+from feast.repo_config import RepoConfig
+from feast.types import Float64, Int64, UnixTimestamp
+from lineate.feast import sources, views
+from program import serving
+
+NOW = pd.Timestamp.now("UTC").floor("s")
+HOUR = pd.Timedelta("1h")
+user = Entity(name="user", join_keys=["id"], value_type=ValueType.INT64)
+Row = tuple[int, int, int, float]
+"""A key, the ages of the event time and the created time in hours, and a value."""
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
+    with serving(tmp_path_factory.mktemp("server")) as running:
+        yield running
+        for opened in views._stores.values():
+            opened.close()
+
+
+def frame(*rows: Row) -> pd.DataFrame:
+    timed = [(key, NOW - event * HOUR, NOW - created * HOUR, x) for key, event, created, x in rows]
+    return pd.DataFrame(timed, columns=["id", "ts", "created", "x"])
+
+
+class Repository:
+    """A project with the feature view `v`, whose source is one file."""
+
+    def __init__(self, root: Path, server: Any, project: str, dtype: Any = Float64) -> None:
+        self.path = root / "rows.parquet"
+        config = RepoConfig(
+            project=project,
+            provider="local",
+            registry=str(root / "registry.db"),
+            entity_key_serialization_version=3,
+            offline_store={"type": "lineate.feast.OfflineStore", "store": server.address},
+            online_store={"type": "lineate.feast.OnlineStore", "store": server.address},
+            batch_engine={"type": "lineate.feast.ComputeEngine"},
+        )
+        self.feast, self.store = FeatureStore(config=config), views.store_of(config, server.address)
+        files = FileSource(name="rows", path=str(self.path), timestamp_field="ts", created_timestamp_column="created")
+        self.source = PushSource(name="stream", batch_source=files)
+        self.define("v", x=dtype)
+
+    def define(self, name: str, **features: Any) -> FeatureView:
+        schema = [Field(name=feature, dtype=dtype) for feature, dtype in features.items()]
+        view = FeatureView(name=name, entities=[user], schema=schema, source=self.source, ttl=10 * HOUR)
+        self.feast.apply([user, view])
+        return view
+
+    def publish(self, *rows: Row) -> int:
+        """Materializes a file with these rows, and returns how many were stored."""
+        frame(*rows).to_parquet(self.path)
+        before = self.store.history("v").to_arrow().num_rows
+        self.feast.materialize(NOW - 99 * HOUR, NOW)
+        return self.store.history("v").to_arrow().num_rows - before
+
+    def online(self, *keys: int) -> list[Any]:
+        return self.feast.get_online_features(["v:x"], {"id": list(keys)}).to_dict()["x"]
+
+    def historical(self, key: int, *ages: int, **options: Any) -> list[Any]:
+        labels = pd.DataFrame({"id": key, "event_timestamp": [NOW - age * HOUR for age in ages]})
+        return self.feast.get_historical_features(labels, ["v:x"], **options).to_arrow()["x"].to_pylist()
+
+
+def test_a_restored_file_gives_its_earlier_answers(tmp_path: Path, server: Any) -> None:
+    repository = Repository(tmp_path, server, "restored")
+    good = [(1, 8, 8, 1.0), (1, 8, 6, 2.0), (1, 2, 2, 3.0), (2, 12, 12, 4.0), (3, 5, 5, 5.0)]
+    bad = [*good[:-1], (1, 8, 5, 99.0), (1, 4, 4, 99.0), (2, 5, 5, 99.0), (3, 5, 5, 99.0), (4, 1, 1, 99.0)]
+    assert repository.publish(*good) == 5
+    for _ in range(2):
+        repository.publish(*bad)
+        assert repository.online(1, 2, 3, 4) == [3.0, 99.0, 99.0, 99.0]
+        assert repository.publish(*good) == 6
+        assert repository.online(1, 2, 3, 4) == [3.0, None, 5.0, None]
+    assert repository.historical(1, 7, 5, 3, 0) == [2.0, 2.0, 2.0, 3.0]
+    assert repository.historical(1, 7, 5, 3, filter_by_created_timestamp=True) == [1.0, 2.0, 2.0]
+    assert repository.historical(2, 4, 2, 1) == [4.0, 4.0, None], "the TTL counts from the remaining row"
+    assert repository.publish(*reversed(good)) == 0
+    assert repository.publish(*good, (3, 1, 1, 6.0)) == 1
+
+
+def test_pushed_rows_stay_also_in_a_new_version(tmp_path: Path, server: Any) -> None:
+    repository = Repository(tmp_path, server, "pushed", Int64)
+    kept, lost_later = (1, 5, 5, 1), (4, 1, 1, 99)
+    repository.publish(kept, (2, 1, 1, 99), lost_later)
+    repository.feast.push("stream", frame((1, 5, 5, 6), (2, 3, 3, 7), (3, 3, 3, 8)))
+    assert repository.publish(kept, lost_later) == 1
+    assert repository.online(1, 2, 3, 4) == [6, 7, 8, 99]
+    repository.define("v", x=Float64)
+    repository.publish(kept)
+    assert repository.online(2, 3, 4) == [7.0, 8.0, None]
+
+
+def test_loads_of_whole_files_are_repaired_but_not_by_training(tmp_path: Path, server: Any) -> None:
+    repository = Repository(tmp_path, server, "repaired")
+    good = (1, 5, 5, 1.0)
+    repository.publish(good)
+    frame(good, (1, 1, 1, 99.0)).to_parquet(repository.path)
+    repository.store.ingest("v", repository.path)
+    repository.store.ingest("v", frame((2, 1, 1, 2.0)), name="a backfill")
+    frame(good).to_parquet(repository.path)
+    assert repository.historical(1, 0) == [1.0] and repository.online(1) == [99.0]
+    assert repository.publish(good) == 1 and repository.online(1, 2) == [1.0, 2.0]
+
+
+def test_erased_and_held_rows_are_not_stored_again(tmp_path: Path, server: Any) -> None:
+    repository = Repository(tmp_path, server, "erased")
+    store, rows = repository.store, [(1, 5, 5, 1.0), (2, 5, 5, 2.0), (3, 5, 5, -3.0)]
+    view = replace(store.view("v"), rules=[lineate.Rule("positive", "x > 0", "hold")])
+    store.apply(view, yes=True, quiet=True)
+    repository.publish(*rows, (4, 5, 5, 4.0))
+    server.client.json("erase", "--entity", f"erased/{view.entity.name}=2", "--order", "a request", "--yes")
+    assert repository.publish(*rows) == 1
+    assert repository.online(1, 2, 3, 4) == [1.0, None, None, None]
+    assert store.history("v_held").to_arrow().num_rows == 1
+
+
+def test_a_range_changes_no_other_times(tmp_path: Path, server: Any) -> None:
+    repository = Repository(tmp_path, server, "ranges")
+    store, view = repository.store, repository.store.view("v")
+    rows = pa.table(frame((1, 8, 8, 1.0), (1, 6, 6, 2.0), (2, 4, 4, 3.0)))
+    middle = {"name": "middle", "start": NOW - 6 * HOUR, "end": NOW - 4 * HOUR}
+    assert sources.copy_range(store, view, rows, **middle) == 1
+    assert sources.copy_range(store, view, rows.to_reader(), name="all") == 2
+    assert [sources.copy_range(store, view, rows.slice(0, 0), **middle) for _ in range(2)] == [1, 0]
+    assert repository.online(1, 2) == [1.0, 3.0]
+
+
+def test_the_server_knows_spellings_and_push_sources(tmp_path: Path, server: Any) -> None:
+    repository = Repository(tmp_path, server, "spelled")
+    scores = repository.define("Scores", CreditScore=Float64, ts=UnixTimestamp)
+    repository.feast.apply([FeatureService(name="risk", features=[scores[["CreditScore"]]])])
+    repository.feast.materialize(NOW - HOUR, NOW)
+
+    def post(route: str, **body: Any) -> Any:
+        answer = requests.post(f"http://{server.address}/feast/spelled/{route}", json=body, timeout=60)
+        assert answer.ok, answer.text
+        return answer
+
+    def get(**body: Any) -> dict[str, Any]:
+        answer = post("get-online-features", entities={"id": [1]}, **body).json()
+        values = [column["values"][0] for column in answer["results"]]
+        return dict(zip(answer["metadata"]["feature_names"], values, strict=True))
+
+    times = dict.fromkeys(["ts", "created"], [NOW.isoformat()])
+    post("push", push_source_name="stream", df={"id": [1], "x": [1.0], "CreditScore": [2.0], **times})
+    assert get(feature_service="risk") == {"id": 1, "CreditScore": 2.0}
+    assert get(feature_service="risk", full_feature_names=True) == {"id": 1, "Scores__CreditScore": 2.0}
+    assert get(features=["v:x", "Scores:ts"]) == {"id": 1, "x": 1.0, "ts": NOW.timestamp()}
+
+
+def test_an_earlier_model_passes_its_gate_in_a_governed_project(tmp_path: Path, server: Any) -> None:
+    repository = Repository(tmp_path, server, "governed")
+    store = repository.store
+    server.client.json("access", "govern", "governed", "--keep", "400d")
+    repository.publish(*((key, 5, 5, float(key)) for key in range(4)))
+    labels = pd.DataFrame({"id": range(4), "event_timestamp": NOW, "label": [0, 1, 0, 1]})
+    training, test = store.training_set(labels[:2], "v", name="train"), store.training_set(labels[2:], "v", name="test")
+    gate = lineate.Gate(test, label="label", expect="auc >= 0.9")
+    store.apply(lineate.Monitor("risk@production", gate=gate), yes=True, quiet=True)
+    model = store.register_model("risk", datasets=[training])
+    store.evaluate(model, test, [0.1, 0.9], label="label")
+    assert repository.publish((0, 5, 5, 7.0), (2, 5, 5, 2.0)) == 3
+    store.promote(model, "production")
