@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 import pyarrow as pa
 
 from . import _wire
-from ._client import Client
+from ._client import Client, warn
 from ._connection import Retry
 from ._progress import Progress, shown
 from ._times import Time, from_us, to_us
@@ -139,6 +139,8 @@ class ChangedPredictions:
     """How many predictions were searched."""
     incomplete: list[str]
     """Why further predictions may have been different, such as a model that learned from the rows."""
+    warnings: list[str] = dataclasses.field(default_factory=list)
+    """What was assumed about the replacement, such as that there is none. Each is also shown as a `DataWarning`."""
 
     @property
     def all_clear(self) -> bool:
@@ -212,7 +214,9 @@ def _receive_changed(client: Client, request: Any, report: Progress) -> ChangedP
             report(part.progress.phase, part.progress.done, None)
         if part.HasField("summary"):
             tables = (pa.concat_tables(sure), pa.concat_tables(undecided))
-            return ChangedPredictions(*tables, part.summary.searched, list(part.summary.incomplete))
+            summary = part.summary
+            warn((), summary.warnings)
+            return ChangedPredictions(*tables, summary.searched, list(summary.incomplete), list(summary.warnings))
     raise UnavailableError("the list of predictions has ended early")
 
 

@@ -54,6 +54,7 @@ pub mod profile;
 pub mod reads;
 mod receipt;
 pub mod records;
+mod replacements;
 #[doc(hidden)]
 pub mod report;
 #[doc(hidden)]

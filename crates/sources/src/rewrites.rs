@@ -5,7 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use lineate_node::sources::{SourceFile, SourceWriter};
+use lineate_node::{
+    sources::{SourceFile, SourceWriter},
+    watched_path,
+};
 use lineate_state::LoadId;
 use lineate_types::{EventIdentity, Hash};
 
@@ -64,7 +67,7 @@ pub(crate) fn is_output_of_job(path: &str) -> bool {
 
 /// Whether a load had files in a directory, and none of them is listed. Their names are `CONNECTION/PATH (VERSION)`.
 fn have_vanished(names: &[String], connection: &str, directory: &str, listed: &BTreeSet<String>) -> bool {
-    let paths = names.iter().filter_map(|name| Some(name.strip_prefix(connection)?.rsplit_once(" (")?.0));
+    let paths = names.iter().filter_map(|name| watched_path(name.strip_prefix(connection)?));
     let paths: Vec<&str> = paths.filter(|path| directory_of(path) == directory).collect();
     !paths.is_empty() && paths.into_iter().all(|path| !listed.contains(path))
 }

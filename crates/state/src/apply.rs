@@ -369,6 +369,9 @@ fn execute(
         Command::RecordExplanation { model, hash } => {
             parts.meta().record_explanation(at, agent, model, hash, batch)
         }
+        Command::RecordReplacement { load, note } => {
+            parts.meta().record_replacement(at, agent, load, note, batch)
+        }
         Command::Evaluate(evaluate) => parts.meta().evaluate(at, agent, evaluate, batch),
         Command::Erase(erase) => parts.meta().erase(at, agent, erase, batch),
         Command::PruneTexts(rewritten) => {

@@ -281,6 +281,16 @@ pub enum Command {
     /// Adds tombstones for committed versions of events to a copy with an identity. Since level 14.
     #[n(43)]
     AddTombstones(#[n(0)] CopiedRows),
+    /// Records that other loads replace a withdrawn one. Since level 17.
+    #[n(44)]
+    RecordReplacement {
+        /// The record of the withdrawn load.
+        #[n(0)]
+        load: Hash,
+        /// The commitment to the text that names the others.
+        #[n(1)]
+        note: Hash,
+    },
 }
 
 impl Command {
@@ -389,6 +399,7 @@ impl Request {
             Command::Approve { note, .. }
             | Command::ApproveFor(ApproveFor { note, .. })
             | Command::Retire { note, .. }
+            | Command::RecordReplacement { note, .. }
             | Command::Remove(Remove { note, .. })
             | Command::RemoveEntity(RemoveEntity { note, .. }) => vec![*note],
             Command::RemoveOldRows(RemoveOldRows { note, table, .. }) => {

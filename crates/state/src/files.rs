@@ -177,6 +177,7 @@ impl Command {
             | Self::Retire { .. }
             | Self::CollectRows { .. }
             | Self::RecordExplanation { .. }
+            | Self::RecordReplacement { .. }
             | Self::EraseRows(_) => Vec::new(),
         }
     }
@@ -220,6 +221,7 @@ impl Command {
                 | Self::Retire { .. }
                 | Self::CollectRows { .. }
                 | Self::RecordExplanation { .. }
+                | Self::RecordReplacement { .. }
         )
     }
 }

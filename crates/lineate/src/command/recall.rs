@@ -33,8 +33,9 @@ With --predictions, it lists those that depend on the rows by the rule of `linea
 store cannot tell follow, each with the reason.
 
 With --changed, it repeats their lookups as if the rows had never come, and their replacement had come in their place. --output writes \
-the keys, outputs, and served and corrected features of the changed and the undecided predictions. Only `ingest --replace` makes a \
-replacement. Without one, the corrected values also lack the right rows of the load.";
+the keys, outputs, and served and corrected features of the changed and the undecided predictions. `ingest --replace` names a \
+replacement, also after a withdrawal. So does a source that reads the repair of a withdrawn file from the same path. \
+Without one, the corrected values also lack the right rows of the load.";
 
 /// Shows which training sets, columns and models late rows would change
 #[derive(Debug, Args)]

@@ -92,10 +92,15 @@ async fn print(
     waiting.rewind()?;
     io::copy(&mut waiting, output.stream())?;
     if is_json {
-        let (Summary { searched, incomplete }, is_all_clear) = (&totals.summary, totals.is_all_clear());
+        let (Summary { searched, incomplete, warnings }, is_all_clear) =
+            (&totals.summary, totals.is_all_clear());
         let (closing, incomplete) = (undecided.closing(), json_text(&json!(incomplete), false));
+        let warnings = match warnings.is_empty() {
+            true => String::new(),
+            false => format!(",\n  \"warnings\": {}", json_text(&json!(warnings), false)),
+        };
         return output.text(&format!(
-            "{closing},\n  \"searched\": {searched},\n  \"incomplete\": {incomplete},\n  \"all_clear\": {is_all_clear}\n}}\n"
+            "{closing},\n  \"searched\": {searched},\n  \"incomplete\": {incomplete}{warnings},\n  \"all_clear\": {is_all_clear}\n}}\n"
         ));
     }
     output.text(totals.page(finding, "").as_str())
@@ -118,6 +123,7 @@ impl Totals {
         }
         page.verdict(self.is_all_clear(), &title, beside);
         self.summary.incomplete.iter().for_each(|why| page.line(&format!("incomplete: {why}")));
+        self.summary.warnings.iter().for_each(|warning| page.line(&format!("warning: {warning}")));
         page
     }
 }

@@ -25,7 +25,7 @@ mod withdraw;
 pub(crate) use copy_guard::CopyGuard;
 pub(crate) use earlier_version::{Receiver, receivers};
 pub(crate) use file_withdrawal::FileWithdrawal;
-pub use file_withdrawal::{FileWithdrawalRequest, WithdrawnFile};
+pub use file_withdrawal::{FileWithdrawalRequest, WithdrawnFile, watched_path};
 pub(crate) use fill::{Versions, event_origins, fill};
 pub use ingest::{ComparedFile, SourceFile};
 pub(crate) use ingest::{

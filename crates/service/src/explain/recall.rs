@@ -206,7 +206,9 @@ async fn start_search<T: Send + 'static>(
         }
         search.note_models();
         let incomplete = std::mem::take(&mut search.incomplete).into_iter().collect();
-        search.message.summary = Some(Summary { searched: search.searched, incomplete });
+        let warnings: Vec<String> =
+            search.changes.iter().flat_map(|(found, _)| &found.warnings).cloned().collect();
+        search.message.summary = Some(Summary { searched: search.searched, incomplete, warnings });
         search.flush()
     }))
 }

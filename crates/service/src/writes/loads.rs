@@ -6,6 +6,7 @@ use lineate_proto::v1::{
     IngestEvent, IngestPlan, IngestPlanEvent, IngestRequest, fill_event, fill_report, fill_values_event,
     ingest_event::Event, ingest_plan, ingest_plan_event, load_report::Source,
 };
+use lineate_state::command::WithdrawnRows;
 use lineate_types::{NameError, VersionedName};
 
 use super::{
@@ -20,6 +21,7 @@ use crate::{
         notices,
         parse::{self, upload_id},
     },
+    replacements,
     streams::{Events, work},
     trace,
 };
@@ -76,8 +78,11 @@ pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> 
             };
             let already_withdrawn = !is_replacing && !report.repeated;
             let withdrawal = withdrawal.map(|done| v1::WithdrawalReport { already_withdrawn, ..done });
-            let Readers { models, warnings, .. } =
+            let Readers { models, mut warnings, .. } =
                 live_models::of_view(&worker, project, view, Written::of(report.rows, &report.notices)).await;
+            if let Some(WithdrawnRows::Load(load)) = replaced.map(|load| load.rows) {
+                warnings.extend(replacements::record(&worker, load, report.files.clone()).await?);
+            }
             Ok(v1::LoadReport { live_models: models, warnings, withdrawal, ..message(&worker, report) })
         },
         |progress| IngestEvent { event: Some(Event::Progress(progress)) },

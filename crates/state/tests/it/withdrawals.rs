@@ -127,3 +127,10 @@ fn golden_bytes_of_withdrawals() {
     );
     assert_eq!(hex::encode(codec::encode(&stored)), format!("04840982018381030507a1048183050709{note}"));
 }
+
+#[test]
+fn golden_bytes_of_a_recorded_replacement() {
+    let (load, note) = (hash(1), hash(2));
+    let expected = format!("command 0482182c825820{}5820{}\n", load.to_hex(), note.to_hex());
+    assert_eq!(crate::golden::line("command", &Command::RecordReplacement { load, note }), expected);
+}

@@ -1,4 +1,4 @@
-//! Reads runs as if two loads had each other's commit times.
+//! Reads runs as if a load and its replacement had each other's commit times.
 //!
 //! That can change the order of the rows of one key and event time. A sweep over windows sorts such rows itself. The matcher expects them
 //! in order, so the rows of the keys that it asks for get new numbers, which hold for all later calls.
@@ -23,9 +23,12 @@ use lineate_segment::{
 };
 use lineate_types::TimestampUs;
 
-/// Two commit times of a history.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct SwappedCommits(pub(crate) TimestampUs, pub(crate) TimestampUs);
+/// More than the rows of any load.
+const ORDINALS_PER_LOAD: i64 = 1 << 40;
+
+/// The commit time of a load, and those of the parts of its replacement in ascending order. The parts are read as one load.
+#[derive(Debug, Clone)]
+pub(crate) struct SwappedCommits(pub(crate) TimestampUs, pub(crate) Arc<[TimestampUs]>);
 
 struct SwappedRun {
     stored: Arc<dyn RowSource>,
@@ -36,29 +39,38 @@ struct SwappedRun {
 
 impl SwappedCommits {
     /// The returned runs are for one match or one sweep.
-    pub(crate) fn in_runs(self, runs: HistoryRuns) -> HistoryRuns {
+    pub(crate) fn in_runs(&self, runs: HistoryRuns) -> HistoryRuns {
         let swapped = |stored: Arc<dyn RowSource>| -> Arc<dyn RowSource> {
-            Arc::new(SwappedRun { stored, commits: self, renumbered: Mutex::default() })
+            Arc::new(SwappedRun { stored, commits: self.clone(), renumbered: Mutex::default() })
         };
         runs.into_iter().map(swapped).collect()
     }
 
-    fn of(self, commit_time: TimestampUs) -> TimestampUs {
+    fn of(&self, commit_time: TimestampUs) -> TimestampUs {
         match commit_time {
-            time if time == self.0 => self.1,
-            time if time == self.1 => self.0,
+            time if time == self.0 => self.1.first().copied().unwrap_or(time),
+            time if self.1.contains(&time) => self.0,
             time => time,
         }
     }
 
-    fn in_times(self, times: RowTimes) -> RowTimes {
+    fn in_times(&self, times: RowTimes) -> RowTimes {
         let commit = match &times.commit {
             CommitTimes::Constant(time) => CommitTimes::Constant(self.of(*time)),
             CommitTimes::Column(column) => {
                 CommitTimes::Column(column.iter().map(|time| self.of(TimestampUs(*time)).0).collect())
             }
         };
-        RowTimes { commit, ..times }
+        if self.1.len() < 2 {
+            return RowTimes { commit, ..times };
+        }
+        let renumbered = |entry: usize| {
+            let rank = times.rank(entry);
+            rank.ordinal + self.1.binary_search(&rank.commit_time).unwrap_or(0) as i64 * ORDINALS_PER_LOAD
+        };
+        let ordinal: Option<ScalarBuffer<i64>> =
+            times.ordinal.as_ref().map(|all| (0..all.len()).map(renumbered).collect());
+        RowTimes { commit, ordinal, ..times }
     }
 }
 
@@ -229,13 +241,22 @@ mod tests {
         };
         let stored: Arc<dyn RowSource> =
             Arc::new(NumberedRows(Arc::new(RunKeys::new(keys, vec![0, 4], times)?)));
-        let run = SwappedCommits(TimestampUs(10), TimestampUs(30)).in_runs(vec![stored]).remove(0);
+        let run = SwappedCommits(TimestampUs(10), Arc::from([TimestampUs(30)]))
+            .in_runs(vec![stored.clone()])
+            .remove(0);
 
         let read = run.keys_for(&[key], WantedTimes::All)?;
         assert_eq!(read.times().commit, CommitTimes::Column(vec![10_i64, 10, 20, 30].into()));
         assert_eq!(&run.row_times(&[0..1, 1..4], WantedTimes::All)?, read.times());
         let rows = run.gather(&[0, 1, 1, 2, 3], &Arc::new(Schema::new(run.columns())))?;
         assert_eq!(rows.column(0).as_primitive::<UInt32Type>().values().to_vec(), [2, 3, 3, 1, 0]);
+
+        let parts = SwappedCommits(TimestampUs(10), Arc::from([TimestampUs(20), TimestampUs(30)]));
+        let run = parts.in_runs(vec![stored]).remove(0);
+        let read = run.keys_for(&[key], WantedTimes::All)?;
+        assert_eq!(read.times().commit, CommitTimes::Column(vec![10_i64, 10, 10, 20].into()));
+        let rows = run.gather(&[0, 1, 2, 3], &Arc::new(Schema::new(run.columns())))?;
+        assert_eq!(rows.column(0).as_primitive::<UInt32Type>().values().to_vec(), [1, 2, 3, 0]);
         Ok(())
     }
 }

@@ -32,10 +32,10 @@ impl Amendment {
         self.removed = self.removed.with(spans.flat_map(|span| self.removed.rest_of(span)));
     }
 
-    /// Leaves out the rows of one commit, and gives its time to those of a later one.
-    pub fn replace(&mut self, load: TimestampUs, replacement: TimestampUs) {
-        self.remove([(load, load), (replacement, replacement)]);
-        self.swap = Some(SwappedCommits(load, replacement));
+    /// Leaves out the rows of one commit, and gives its time to those of some later ones, which must ascend.
+    pub fn replace(&mut self, load: TimestampUs, parts: &[TimestampUs]) {
+        self.remove(parts.iter().copied().chain([load]).map(|time| (time, time)));
+        self.swap = Some(SwappedCommits(load, parts.into()));
     }
 
     /// Whether it leaves out or moves all rows with the commit times from `first` to `last`.
@@ -46,12 +46,13 @@ impl Amendment {
     /// The rows to hide once the commit times are swapped.
     fn withdrawals(&self, real: &Withdrawals) -> Withdrawals {
         let all = self.removed.with(real.spans().iter().flat_map(|span| self.removed.rest_of(*span)));
-        let Some(SwappedCommits(load, replacement)) = self.swap else { return all };
+        let Some(SwappedCommits(load, parts)) = self.swap.clone() else { return all };
         // The time of the load now stands for the replacement, which a replay may have hidden.
         let moved = |at: TimestampUs| WithdrawnSpan { first: load, last: load, at };
         let kept = Withdrawals::default().with([moved(load)]);
         let others = all.spans().iter().flat_map(|span| kept.rest_of(*span));
-        Withdrawals::default().with(others.chain(real.at(replacement).map(moved)))
+        let hidden = parts.iter().filter_map(|part| real.at(*part)).min();
+        Withdrawals::default().with(others.chain(hidden.map(moved)))
     }
 }
 
@@ -64,10 +65,10 @@ impl RepeatedLookups {
         for (plan, open) in self.plan.views.iter().zip(&mut self.views) {
             if let Some(amendment) = of_view(plan) {
                 open.visibility.withdrawals = amendment.withdrawals(&open.visibility.withdrawals);
-                open.swap = amendment.swap;
+                open.swap.clone_from(&amendment.swap);
             }
         }
-        self.join.swap_commits(self.views.iter().map(|open| open.swap));
+        self.join.swap_commits(self.views.iter().map(|open| open.swap.clone()));
         self
     }
 

@@ -431,7 +431,7 @@ impl RepeatedLookups {
         let parts = BucketRange::all().map(|range| (range.buckets(), probes.spine.buckets(range.buckets())));
         for (buckets, part) in parts.filter(|(_, part)| !part.probes().is_empty()) {
             let mut runs = open.rows.runs_in(&buckets);
-            if let Some(commits) = open.swap {
+            if let Some(commits) = &open.swap {
                 runs = commits.in_runs(runs);
             }
             match (&plan.events, &mut used) {

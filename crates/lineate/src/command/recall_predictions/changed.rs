@@ -97,6 +97,7 @@ async fn write(
             "undecided": undecided,
             "searched": totals.summary.searched,
             "incomplete": totals.summary.incomplete,
+            "warnings": totals.summary.warnings,
             "all_clear": totals.is_all_clear(),
         }));
     }

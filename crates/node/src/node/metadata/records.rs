@@ -225,15 +225,37 @@ impl RecordsHandle<'_> {
     /// A node runs an earlier release, the command is rejected, or its outcome is unknown.
     #[doc(hidden)]
     pub async fn record_explanation(self, principal: &Principal, model: Hash, hash: Hash) -> Result<Hash> {
-        let (principal, text) = (principal.clone(), hash.to_string());
+        let command = move |hash: Hash| Command::RecordExplanation { model, hash };
+        self.record_text(principal, Level::GOVERNANCE, hash.to_string(), command).await
+    }
+
+    /// Records a text that names the replacements of a load. Returns the id of the record. Internal.
+    ///
+    /// # Errors
+    /// A node runs an earlier release, the command is rejected, or its outcome is unknown.
+    #[doc(hidden)]
+    pub async fn record_replacement(self, principal: &Principal, load: Hash, text: String) -> Result<Hash> {
+        let command = move |note: Hash| Command::RecordReplacement { load, note };
+        self.record_text(principal, Level::SHARES, text, command).await
+    }
+
+    /// `command` gets the commitment to the text.
+    async fn record_text(
+        self,
+        principal: &Principal,
+        level: Level,
+        text: String,
+        command: impl FnOnce(Hash) -> Command + Send + 'static,
+    ) -> Result<Hash> {
+        let principal = principal.clone();
         let record = move |node: Node| async move {
             let replica = &node.inner.replica;
-            replica.require_level(Level::GOVERNANCE).await?;
+            replica.require_level(level).await?;
             let texts = replica.commands.store_texts(&principal, &[text.as_bytes()]).await?;
             let [hash] = *texts.commitments() else {
                 return Err(crate::Error::Internal("a text has no commitment".into()));
             };
-            let command = Command::RecordExplanation { model, hash };
+            let command = command(hash);
             match replica.commands.propose_with_texts(texts, None, command).await?.reply {
                 Reply::Recorded { record } => Ok(record),
                 other => Err(crate::Error::Internal(format!("unexpected reply {other:?}"))),

@@ -32,6 +32,13 @@ pub(super) struct RecordedFile {
     pub(super) ordinals: Range<u64>,
 }
 
+/// The path in the name of a file that a source has read, without its version. `None` for other files. Internal.
+#[doc(hidden)]
+pub fn watched_path(name: &str) -> Option<&str> {
+    let (path, version) = name.rsplit_once(" (")?;
+    version.contains(" bytes, ").then_some(path)
+}
+
 impl RecordedFile {
     /// Each load has a record of its own for the same file.
     pub(super) fn is_same(&self, other: &Self) -> bool {
@@ -43,9 +50,8 @@ impl RecordedFile {
         let is_end_of = |path: &str| {
             path.strip_suffix(name).is_some_and(|rest| rest.is_empty() || rest.ends_with(['/', '\\']))
         };
-        let versioned = self.path.rsplit_once(" (").filter(|(_, version)| version.contains(" bytes, "));
         is_end_of(&self.path)
-            || versioned.is_some_and(|(path, _)| is_end_of(path))
+            || watched_path(&self.path).is_some_and(is_end_of)
             || self.record.to_string() == name
     }
 }

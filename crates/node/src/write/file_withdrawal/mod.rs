@@ -23,6 +23,7 @@ use lineate_storage::blob::Lease;
 use lineate_types::{HistoryId, Principal, TimestampUs, ViewDefinition};
 use tokio::{task::spawn_blocking, time::timeout};
 
+pub use self::files::watched_path;
 use self::{
     files::{RecordedFile, RecordedLoad, refusal},
     remainder::Remainder,

@@ -10,6 +10,7 @@ use std::{
 use lineate_node::impact::{self, Verdict};
 use lineate_proto::v1::RecallPredictionsRequest;
 use lineate_state::{
+    LoadId,
     catalog::watches::holds_rows_of,
     command::WithdrawnRows,
     meta::{LoadState, Meta},
@@ -17,6 +18,7 @@ use lineate_state::{
 use lineate_training::Amendment;
 use lineate_types::{EventIdentity, Hash, HistoryId, TimestampUs, Withdrawals, WithdrawnSpan};
 
+use self::repairs::Repairs;
 use super::{Reach, Start};
 use crate::{App, Result};
 
@@ -30,12 +32,12 @@ pub(in crate::explain) struct Amendments {
     pub(in crate::explain) uncertain: BTreeMap<HistoryId, Range<TimestampUs>>,
     /// Why further predictions may have changed.
     pub(in crate::explain) incomplete: BTreeSet<String>,
+    /// What was assumed about the replacement.
+    pub(in crate::explain) warnings: BTreeSet<String>,
     /// Further loads that would have been different, though the lineage may not lead to them.
     outdated: BTreeSet<Hash>,
     /// The history and the record of each replacement.
     replacements: Vec<(HistoryId, Hash)>,
-    /// The same for each named load, except those of held rows.
-    named: Vec<(HistoryId, Hash)>,
 }
 
 impl Amendments {
@@ -48,11 +50,14 @@ impl Amendments {
         let mut start = Start::of_request(app, request, now)?;
         let mut reach = Reach::from_start(app, &start)?;
         let mut amendments = Self::default();
-        amendments.add_named_rows(&app.node().meta().read(), &start, now);
-        for (history, load) in &amendments.named {
-            let replacement = amendments.replacements.iter().find(|(other, _)| other == history);
-            amendments.incomplete.extend(repairs::note(app, *load, replacement.map(|(_, record)| *record))?);
+        let replays = replays(&app.node().meta().read());
+        let loads = amendments.remove_named_rows(&app.node().meta().read(), &start, &replays, now);
+        // Held rows can be withdrawn alone, so each history has its own replacements.
+        for (id, load) in loads {
+            let repairs = Repairs::of(app, id, &load, &replays, now)?;
+            amendments.add_repairs(&app.node().meta().read(), &load, repairs);
         }
+        amendments.add_later_copies(&app.node().meta().read(), &replays, *start.commits.start());
         if !amendments.outdated.is_subset(&start.records) {
             start.records.extend(amendments.outdated.iter().copied());
             // The models of these loads have not learned from the named rows.
@@ -70,10 +75,14 @@ impl Amendments {
         Ok((reach, amendments))
     }
 
-    fn add_named_rows(&mut self, meta: &Meta, start: &Start, now: TimestampUs) {
-        let rewrites =
-            meta.withdrawals().iter().filter(|one| matches!(one.rows, WithdrawnRows::Rewritten { .. }));
-        let replays: BTreeSet<TimestampUs> = rewrites.map(|one| one.at).collect();
+    /// Returns the loads that can have a replacement.
+    fn remove_named_rows(
+        &mut self,
+        meta: &Meta,
+        start: &Start,
+        replays: &BTreeSet<TimestampUs>,
+        now: TimestampUs,
+    ) -> Vec<(LoadId, LoadState)> {
         // A refresh and a replay also take earlier rows away, so hiding their rows does not undo them.
         let derived = meta.catalog().every_view().filter(|view| view.derived().is_some());
         let derived: BTreeSet<HistoryId> = derived.map(|view| view.history).collect();
@@ -93,25 +102,21 @@ impl Amendments {
                 .or_default()
                 .remove(spans.iter().map(|span| (span.first, span.last)));
         }
-        if start.pushed_to.is_empty() {
-            let loads = start.records.iter().filter_map(|record| impact::load_of(meta, *record));
-            let loads: Vec<&LoadState> =
-                loads.map(|(_, load)| load).filter(|load| is_removed(load)).collect();
-            for load in &loads {
-                self.of_histories
-                    .entry(load.history)
-                    .or_default()
-                    .remove([(load.commit_time, load.commit_time)]);
-            }
-            self.note_earlier_copies(meta, &loads);
-            // Held rows can be withdrawn alone, so each history has its own replacements.
-            for load in loads {
-                self.follow_replacements(meta, load, &replays, now);
-                if meta.catalog().view_by_id(load.view).is_some_and(|view| holds_rows_of(view).is_none()) {
-                    self.named.push((load.history, load.record));
-                }
-            }
+        if !start.pushed_to.is_empty() {
+            return Vec::new();
         }
+        let loads = start.records.iter().filter_map(|record| impact::load_of(meta, *record));
+        let loads: Vec<(LoadId, LoadState)> =
+            loads.filter(|(_, load)| is_removed(load)).map(|(id, load)| (id, load.clone())).collect();
+        for (_, load) in &loads {
+            self.of_histories.entry(load.history).or_default().remove([(load.commit_time, load.commit_time)]);
+        }
+        self.note_earlier_copies(meta, &loads);
+        loads
+    }
+
+    /// Notes the releases and replays from the commit time `first` on.
+    fn add_later_copies(&mut self, meta: &Meta, replays: &BTreeSet<TimestampUs>, first: TimestampUs) {
         self.note_overruled_held_rows(meta, first);
         // A later replay has copies of the rows.
         for history in self.of_histories.keys() {
@@ -121,8 +126,8 @@ impl Amendments {
     }
 
     /// When one file is withdrawn, the others get a new load. Lookups before then saw them in the old one.
-    fn note_earlier_copies(&mut self, meta: &Meta, loads: &[&LoadState]) {
-        for load in loads {
+    fn note_earlier_copies(&mut self, meta: &Meta, loads: &[(LoadId, LoadState)]) {
+        for (_, load) in loads {
             let has_its_files =
                 |old: &LoadState| old.files.iter().any(|file| file.is_some() && load.files.contains(file));
             let replaced = meta.withdrawals().iter().find(|one| one.at == load.commit_time);
@@ -159,52 +164,24 @@ impl Amendments {
         }
     }
 
-    /// Notes a load whose replacement, committed `at` a time, has not written to its version of the view.
-    fn note_replacement_elsewhere(&mut self, meta: &Meta, load: &LoadState, at: TimestampUs) {
-        let catalog = meta.catalog();
-        let Some(view) = catalog.view_by_id(load.view).filter(|view| holds_rows_of(view).is_none()) else {
-            return;
-        };
-        let mut versions =
-            catalog.every_view().filter(|other| other.project == view.project && other.name == view.name);
-        if versions.any(|other| meta.load_committed_at(other.history, at).is_some()) {
-            self.incomplete
-                .insert(format!("the replacement was not written to {view}, whose corrected values lack it"));
-        }
-    }
-
-    /// Puts the last replacement of a load in its place, and leaves out those in between.
-    fn follow_replacements(
-        &mut self,
-        meta: &Meta,
-        load: &LoadState,
-        replays: &BTreeSet<TimestampUs>,
-        now: TimestampUs,
-    ) {
+    /// Puts the last replacements of a load in its place, and leaves out those in between.
+    fn add_repairs(&mut self, meta: &Meta, load: &LoadState, repairs: Repairs) {
+        let Repairs { withdrawn, parts, incomplete, warnings } = repairs;
         let (history, place) = (load.history, load.commit_time);
-        let withdrawn = meta.withdrawn(history);
-        let mut current = load;
-        // A replacement has the commit time of the withdrawal, which is later than that of the load. So this ends.
-        while let Some(at) =
-            withdrawn.at(current.commit_time).filter(|at| *at <= now && !replays.contains(at))
-        {
-            self.outdated.insert(current.record);
-            self.of_histories
-                .entry(history)
-                .or_default()
-                .remove([(current.commit_time, current.commit_time)]);
-            let Some((_, next)) = meta.load_committed_at(history, at) else {
-                self.note_replacement_elsewhere(meta, current, at);
-                return;
-            };
-            current = next;
+        self.incomplete.extend(incomplete);
+        self.warnings.extend(warnings);
+        self.outdated.extend(withdrawn.values().map(|load| load.record));
+        let amendment = self.of_histories.entry(history).or_default();
+        amendment.remove(withdrawn.keys().map(|time| (*time, *time)));
+        if !parts.is_empty() {
+            amendment.replace(place, &parts.keys().copied().collect::<Vec<_>>());
         }
-        if current.commit_time > place {
-            self.of_histories.entry(history).or_default().replace(place, current.commit_time);
-            self.replacements.push((history, current.record));
-            self.outdated.extend(refreshes_that_missed(meta, current, place));
-            self.outdated.extend(releases_that_missed(meta, current, place));
-            self.remove_repeated_files(meta, current, place);
+        for part in parts.values() {
+            self.replacements.push((history, part.record));
+            self.outdated.extend(refreshes_that_missed(meta, part, place));
+            self.outdated.extend(releases_that_missed(meta, part, place));
+            self.outdated.extend(fills_that_missed(meta, part, place));
+            self.remove_repeated_files(meta, part, place);
         }
     }
 
@@ -263,6 +240,23 @@ impl Amendments {
             }
         }
     }
+}
+
+/// The commit times of all replays.
+fn replays(meta: &Meta) -> BTreeSet<TimestampUs> {
+    let rewrites =
+        meta.withdrawals().iter().filter(|one| matches!(one.rows, WithdrawnRows::Rewritten { .. }));
+    rewrites.map(|one| one.at).collect()
+}
+
+/// The records of the fills between `place` and a replacement that would have copied its rows.
+fn fills_that_missed(meta: &Meta, replacement: &LoadState, place: TimestampUs) -> Vec<Hash> {
+    let has_missed = |load: &LoadState| {
+        let from = load.filled_from.and_then(|from| meta.catalog().view_by_id(from.view));
+        from.is_some_and(|view| view.history == replacement.history && holds_rows_of(view).is_none())
+            && (place..replacement.commit_time).contains(&load.commit_time)
+    };
+    meta.filling_loads().filter(|(_, load)| has_missed(load)).map(|(_, load)| load.record).collect()
 }
 
 /// The records of the releases between `place` and a replacement. They would have left out the held rows that it corrects.

@@ -5,4 +5,5 @@ pub(super) mod ledger_files;
 pub(super) mod ledger_state;
 pub(super) mod new_log;
 mod records;
+mod replacement;
 mod signing_key;

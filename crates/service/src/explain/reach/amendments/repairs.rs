@@ -1,65 +1,319 @@
-//! Finds files of a source that look like repairs of a load. Only the user knows whether they are, since a job may reuse a name.
+//! Finds the loads that take the place of a bad one (`docs/undo.md#repair-a-file-of-a-watched-folder`). Blocks.
 
-use std::{collections::BTreeSet, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use lineate_ledger::Record;
-use lineate_node::impact;
-use lineate_types::Hash;
+use lineate_node::watched_path;
+use lineate_state::{
+    LoadId,
+    catalog::{
+        sources::{Known, Source},
+        watches::holds_rows_of,
+    },
+    command::WithdrawnRows,
+    meta::{LoadState, Meta},
+};
+use lineate_types::{Hash, TimestampUs};
 
-use crate::{App, Result, lineage};
+use crate::{
+    App, Result, lineage,
+    replacements::{self, StatedLoad},
+};
 
-/// Says which later file may repair a file of a load that its last replacement lacks. Takes their records. Blocks.
-pub(super) fn note(app: &App, load: Hash, replacement: Option<Hash>) -> Result<Option<String>> {
-    let (mut lacking, later) = {
+const MANUAL: &str = "see \"Repair a file of a watched folder\" in the manual";
+
+/// What has become of a load in one history. Loads are listed by their commit times.
+#[derive(Default)]
+pub(super) struct Repairs {
+    /// The load and its replacements, as far as they are withdrawn.
+    pub(super) withdrawn: BTreeMap<TimestampUs, LoadState>,
+    /// The loads that together take its place.
+    pub(super) parts: BTreeMap<TimestampUs, LoadState>,
+    pub(super) incomplete: BTreeSet<String>,
+    pub(super) warnings: BTreeSet<String>,
+}
+
+struct RepairSearch<'a> {
+    app: &'a App,
+    id: LoadId,
+    bad: &'a LoadState,
+    replays: &'a BTreeSet<TimestampUs>,
+    now: TimestampUs,
+    /// The loads of a mirror only have differences, so they cannot take the place of a file.
+    is_mirror: bool,
+    /// Whether the source gives rows the times of their files.
+    is_dated: bool,
+    has_created_time: bool,
+    /// The loads of which `--replace` has named files, but which cannot be moved.
+    unmoved: Vec<(LoadId, LoadState)>,
+    found: Repairs,
+}
+
+impl Repairs {
+    /// `replays` has the commit times of all replays.
+    pub(super) fn of(
+        app: &App,
+        id: LoadId,
+        bad: &LoadState,
+        replays: &BTreeSet<TimestampUs>,
+        now: TimestampUs,
+    ) -> Result<Self> {
+        let catalog = app.catalog();
+        let view = catalog.view_by_id(bad.view).filter(|view| holds_rows_of(view).is_none());
+        let source = view.and_then(|view| catalog.source(&view.project, &view.name));
+        let mut search = RepairSearch {
+            app,
+            id,
+            bad,
+            replays,
+            now,
+            is_mirror: source.is_some_and(Source::mirrors_or_compares),
+            is_dated: source.is_some_and(|source| source.known == Known::Source),
+            has_created_time: view.is_some_and(|view| view.created_time.is_some()),
+            unmoved: Vec::new(),
+            found: Self::default(),
+        };
+        if view.is_none() {
+            search.follow(id, bad);
+            return Ok(search.found);
+        }
+        let mut waiting = vec![(id, bad.clone())];
+        // No load is followed twice, so this ends.
+        while let Some((id, load)) = waiting.pop() {
+            if !search.found.has(load.commit_time) {
+                waiting.extend(search.repairs_of(id, &load)?);
+            }
+        }
+        search.note_gaps()?;
+        Ok(search.found)
+    }
+
+    fn has(&self, commit_time: TimestampUs) -> bool {
+        self.withdrawn.contains_key(&commit_time) || self.parts.contains_key(&commit_time)
+    }
+}
+
+impl RepairSearch<'_> {
+    /// Follows the loads that were committed with the withdrawal of the one before. Returns the withdrawn ones, and the files of the last.
+    fn follow(&mut self, id: LoadId, first: &LoadState) -> (Vec<LoadId>, BTreeSet<Hash>) {
+        let app = self.app;
         let meta = app.node().meta().read();
-        let Some((_, state)) = impact::load_of(&meta, load) else { return Ok(None) };
-        let next = replacement.and_then(|record| impact::load_of(&meta, record));
-        let files: &[Option<Hash>] = next.map(|(_, next)| next.files.as_slice()).unwrap_or_default();
-        if files.len() >= state.files.len() {
-            return Ok(None);
+        let withdrawn = meta.withdrawn(first.history);
+        let (mut ids, mut id, mut current) = (Vec::new(), id, first);
+        // A withdrawal is later than its load, so this ends.
+        while let Some(at) =
+            withdrawn.at(current.commit_time).filter(|at| *at <= self.now && !self.replays.contains(at))
+        {
+            ids.push(id);
+            self.found.withdrawn.insert(current.commit_time, current.clone());
+            let Some((next_id, next)) = self.replacement_at(&meta, at) else { return (ids, BTreeSet::new()) };
+            (id, current) = (next_id, next);
         }
-        let kept: BTreeSet<Hash> = files.iter().flatten().copied().collect();
-        let lacking: Vec<bool> =
-            state.files.iter().map(|file| file.is_none_or(|file| !kept.contains(&file))).collect();
-        let later: Vec<_> = meta
-            .loads_after(state.history, state.commit_time)
-            .filter(|(_, other)| Some(other.record) != replacement && meta.withdrawn_at(other).is_none())
-            .map(|(id, other)| (id.0, other.record))
+        if current.commit_time > self.bad.commit_time {
+            self.found.parts.insert(current.commit_time, current.clone());
+        }
+        let files = files_of(current);
+        // The rows that stay when a file is withdrawn state the time of the load that they came with.
+        if self.has_created_time && !files.is_subset(&files_of(self.bad)) && is_remainder(&meta, current) {
+            self.note_dates(id);
+        }
+        (ids, files)
+    }
+
+    /// The load with a commit time. Notes if only other versions of the view have one.
+    fn replacement_at<'m>(&mut self, meta: &'m Meta, at: TimestampUs) -> Option<(LoadId, &'m LoadState)> {
+        if let Some(found) = meta.load_committed_at(self.bad.history, at) {
+            return Some(found);
+        }
+        let catalog = meta.catalog();
+        let view = catalog.view_by_id(self.bad.view).filter(|view| holds_rows_of(view).is_none())?;
+        let mut versions =
+            catalog.every_view().filter(|other| other.project == view.project && other.name == view.name);
+        if versions.any(|other| meta.load_committed_at(other.history, at).is_some()) {
+            let why = format!("the replacement was not written to {view}, whose corrected values lack it");
+            self.found.incomplete.insert(why);
+        }
+        None
+    }
+
+    /// Follows a load, and returns the repairs that were committed apart from its withdrawals.
+    fn repairs_of(&mut self, id: LoadId, load: &LoadState) -> Result<Vec<(LoadId, LoadState)>> {
+        let (withdrawn, kept) = self.follow(id, load);
+        let mut repairs = Vec::new();
+        if withdrawn.is_empty() {
+            let is_repair = id != self.id;
+            if is_repair
+                && (self.is_dated || load.is_of_source.is_some())
+                && self.paths_of(load.record)?.iter().any(Option::is_some)
+            {
+                self.note_dates(id);
+            }
+            return Ok(repairs);
+        }
+        for id in withdrawn {
+            for stated in replacements::stated(self.app, id)? {
+                repairs.extend(self.stated_repair(&stated));
+            }
+        }
+        if repairs.is_empty() && !self.is_mirror && kept.is_subset(&files_of(load)) {
+            return self.rewritten_files(load, &kept);
+        }
+        Ok(repairs)
+    }
+
+    fn stated_repair(&mut self, stated: &StatedLoad) -> Option<(LoadId, LoadState)> {
+        let (StatedLoad::Whole(named) | StatedLoad::Part(named)) = stated else {
+            let why = "the note that names a replacement is erased or damaged, so the corrected values may lack its rows";
+            self.found.incomplete.insert(why.to_owned());
+            return None;
+        };
+        let app = self.app;
+        let meta = app.node().meta().read();
+        let at = meta.load(*named)?.commit_time;
+        if at <= self.bad.commit_time || at > self.now || self.found.has(at) {
+            return None;
+        }
+        let (id, load) = self.replacement_at(&meta, at)?;
+        let is_of_files = load.filled_from.is_none() && !self.replays.contains(&at);
+        if is_of_files && matches!(stated, StatedLoad::Whole(_)) {
+            return Some((id, load.clone()));
+        }
+        if meta.withdrawn_at(load).is_none() {
+            self.unmoved.push((id, load.clone()));
+        }
+        None
+    }
+
+    /// The loads that have nothing but the next versions of the watched files that a load has lost.
+    fn rewritten_files(
+        &mut self,
+        load: &LoadState,
+        kept: &BTreeSet<Hash>,
+    ) -> Result<Vec<(LoadId, LoadState)>> {
+        let (mut lacking, mut repairs) = (self.lacking_paths(load, kept)?, Vec::new());
+        for (id, record) in self.other_loads_after(load.commit_time) {
+            if lacking.is_empty() {
+                break;
+            }
+            let paths = self.paths_of(record)?;
+            let repaired = paths.iter().flatten().filter(|path| lacking.remove(*path)).count();
+            let meta = self.app.node().meta().read();
+            let Some(later) = meta.load(id).filter(|_| repaired > 0 && repaired == paths.len()) else {
+                continue;
+            };
+            // A job may use the same name for each day's file.
+            if !self.replays.contains(&later.commit_time) && replacements::fits_in_place(&meta, load, later) {
+                self.found.warnings.insert(format!(
+                    "load:l{} counts as a replacement, because the source has read it from the paths of withdrawn files",
+                    id.0
+                ));
+                repairs.push((id, later.clone()));
+            }
+        }
+        Ok(repairs)
+    }
+
+    fn note_dates(&mut self, id: LoadId) {
+        self.found.incomplete.insert(format!(
+            "rows of the replacement load:l{0} may be dated by their arrival, and earlier corrected values then lack them; load its \
+             files with `lineate ingest VIEW FILES --replace load:l{0}`",
+            id.0
+        ));
+    }
+
+    /// Notes what the replacement lacks, or may.
+    fn note_gaps(&mut self) -> Result<()> {
+        for (LoadId(number), load) in &self.unmoved {
+            if !self.found.has(load.commit_time) {
+                self.found.incomplete.insert(format!(
+                    "load:l{number} has files of the replacement among other rows, so the list and the corrected values lack them \
+                     until it came; {MANUAL}"
+                ));
+            }
+        }
+        let files: Vec<Option<Hash>> =
+            self.found.parts.values().flat_map(|part| part.files.iter().copied()).collect();
+        if files.len() >= self.bad.files.len() {
+            return Ok(());
+        }
+        let (number, kept) = (self.id.0, files.iter().flatten().copied().collect::<BTreeSet<Hash>>());
+        let lacking = match files.len() {
+            0 => format!("load:l{number}"),
+            count => format!(
+                "{} of the {} files of load:l{number}, unless the other files have their rows",
+                self.bad.files.len() - count,
+                self.bad.files.len()
+            ),
+        };
+        self.found.warnings.insert(format!(
+            "compared with no replacement for {lacking}; right rows that are not replaced count as changes, too; to name a \
+             replacement, run `lineate ingest VIEW FILES --replace load:l{number}`, even if the files are already loaded"
+        ));
+        self.note_similar_file(&kept)
+    }
+
+    /// Notes a later file whose name looks like that of a repair.
+    fn note_similar_file(&mut self, kept: &BTreeSet<Hash>) -> Result<()> {
+        let stems: BTreeSet<String> = self
+            .lacking_paths(self.bad, kept)?
+            .iter()
+            .map(|path| Path::new(path).with_extension("").to_string_lossy().into_owned())
             .collect();
-        (lacking.into_iter(), later)
-    };
-    let mut sources = sources_of(app, load)?;
-    sources.retain(|_| lacking.next().unwrap_or(false));
-    let stems: BTreeSet<String> = sources
-        .into_iter()
-        .filter_map(|source| watched_path(app, source))
-        .map(|path| Path::new(&path).with_extension("").to_string_lossy().into_owned())
-        .collect();
-    if stems.is_empty() {
-        return Ok(None);
-    }
-    for (number, record) in later {
-        let mut paths = sources_of(app, record)?.into_iter().filter_map(|source| watched_path(app, source));
-        if let Some(path) = paths.find(|path| has_stem(path, &stems)) {
-            return Ok(Some(format!(
-                "{path} of load:l{number} may repair this load, but did not replace it, so the list and the corrected values lack its \
-                 rows until it came; see \"Repair a file of a watched folder\" in the manual"
-            )));
+        if stems.is_empty() {
+            return Ok(());
         }
+        for (id, record) in self.other_loads_after(self.bad.commit_time) {
+            let similar = self.paths_of(record)?.into_iter().flatten().find(|path| has_stem(path, &stems));
+            let Some(path) = similar else { continue };
+            let meta = self.app.node().meta().read();
+            if meta.load(id).is_some_and(|load| meta.withdrawn_at(load).is_none()) {
+                self.found.incomplete.insert(format!(
+                    "{path} of load:l{} may repair this load, but did not replace it, so the list and the corrected values lack its \
+                     rows until it came; {MANUAL}",
+                    id.0
+                ));
+                break;
+            }
+        }
+        Ok(())
     }
-    Ok(None)
+
+    /// The later loads that are not found yet, each with its record.
+    fn other_loads_after(&self, time: TimestampUs) -> Vec<(LoadId, Hash)> {
+        let meta = self.app.node().meta().read();
+        meta.loads_after(self.bad.history, time)
+            .filter(|(_, load)| load.commit_time <= self.now && !self.found.has(load.commit_time))
+            .map(|(id, load)| (id, load.record))
+            .collect()
+    }
+
+    fn lacking_paths(&self, load: &LoadState, kept: &BTreeSet<Hash>) -> Result<BTreeSet<String>> {
+        let files = self.paths_of(load.record)?.into_iter().zip(load.files.iter().copied());
+        let lacking = files.filter(|(_, file)| file.is_none_or(|file| !kept.contains(&file)));
+        Ok(lacking.filter_map(|(path, _)| path).collect())
+    }
+
+    /// For each file of a load, its path if a source has read it.
+    fn paths_of(&self, load: Hash) -> Result<Vec<Option<String>>> {
+        let Some(Record::Load(load)) = self.app.records().record(&load)? else { return Ok(Vec::new()) };
+        let names = load.sources.into_iter().map(|source| lineage::note(self.app, source));
+        Ok(names.map(|name| name.as_deref().and_then(watched_path).map(str::to_owned)).collect())
+    }
 }
 
-fn sources_of(app: &App, load: Hash) -> Result<Vec<Hash>> {
-    let Some(Record::Load(load)) = app.records().record(&load)? else { return Ok(Vec::new()) };
-    Ok(load.sources)
+/// Whether a load has only some of the files of the one that it has replaced.
+fn is_remainder(meta: &Meta, load: &LoadState) -> bool {
+    let withdrawal = meta.withdrawals().iter().rfind(|one| one.at == load.commit_time);
+    let Some(WithdrawnRows::Load(id)) = withdrawal.map(|one| &one.rows) else { return false };
+    meta.load(*id)
+        .is_some_and(|old| load.files.len() < old.files.len() && files_of(load).is_subset(&files_of(old)))
 }
 
-/// The path of a file that a source has read, without its version.
-fn watched_path(app: &App, source: Hash) -> Option<String> {
-    let text = lineage::note(app, source)?;
-    let (path, version) = text.rsplit_once(" (")?;
-    version.contains(" bytes, ").then(|| path.to_owned())
+fn files_of(load: &LoadState) -> BTreeSet<Hash> {
+    load.files.iter().flatten().copied().collect()
 }
 
 /// `part-1.csv` and `part-1-fixed.csv` have the stem `part-1`, but `part-10.csv` does not.
