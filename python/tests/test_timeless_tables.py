@@ -40,6 +40,7 @@ def test_only_the_first_load_reaches_earlier_labels(shared):
     assert prices(shared, "changing") == [2, 3]
     shared.ingest("changing", rows(1))
     assert prices(shared, "changing") == [1, 3]
+    assert shared.ingest("changing", rows(1)) == 0
     shared.push("changing", rows(4))
     assert prices(shared, "changing") == prices(shared, "changing", datetime.now(timezone.utc)) == [4, 3]
     assert prices(shared, "changing", LONG_AGO) == prices(shared, "changing", between) == [1, None]
@@ -57,6 +58,57 @@ def test_a_replacement_corrects_the_first_load(shared):
     dated = [row | {"since": LONG_AGO} for row in rows(4, 4)]
     shared.ingest("mended", dated, columns={"event_time": "since"}, replace=load, yes=True)
     assert (prices(shared, "mended", LONG_AGO), prices(shared, "mended")) == ([4, 4], [3, 4])
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "why"),
+    [
+        ("a.csv", "id,price\n0,1\n0,2\n", "several rows for a key"),
+        ("a.csv", "id,price,updatedAt\n0,1,2024-01-01\n", "the data has `updatedAt`"),
+        ("a.ndjson", '{"id":0,"price":1,"ts":"2024-01-01"}\n', "the data has `ts`"),
+        ("date=2024-01-01/a.csv", "id,price\n0,1\n", "the data has `date`"),
+        ("a.csv", "id,price,event_time\n0,1,2024-01-01T00:00:00Z\n1,2,\n", "event_time"),
+        ("a.ndjson", '{"id":0,"price":1}\n{"id":1,"price":2,"event_time":"2024-01-01T00:00:00Z"}\n', "or in none"),
+    ],
+)
+def test_a_first_load_with_signs_of_times_is_refused(shared, tmp_path, name, text, why):
+    define(shared, "forgotten")
+    path = tmp_path / name
+    path.parent.mkdir(exist_ok=True)
+    path.write_text(text)
+    with pytest.raises(lineate.InvalidError, match=why):
+        shared.ingest("forgotten", path)
+    assert prices(shared, "forgotten") == [None, None]
+
+
+def test_a_time_with_an_unusual_name_causes_warnings(shared):
+    define(shared, "unusual")
+    with pytest.warns(lineate.DataWarning, match="labels of any time"):
+        shared.ingest("unusual", [{"id": 0, "price": 1, "paid": LONG_AGO}])
+    plan = shared.plan(replace(PRODUCTS, name="unusual", event_time="paid"))
+    assert "also after a fill" in "".join(plan.warnings)
+
+
+@pytest.mark.parametrize(("name", "price", "earlier"), [("same_data", 1, 1), ("newer_data", 2, None)])
+def test_a_new_version_gives_no_newer_values_to_earlier_labels(shared, name, price, earlier):
+    define(shared, name)
+    shared.ingest(name, rows(1))
+    retyped = replace(PRODUCTS, name=name, features={"price": "float64"})
+    shared.apply(lineate.Service(name, [retyped]), yes=True, quiet=True)
+    shared.ingest(name, rows(price))
+    assert prices(shared, name, LONG_AGO) == [earlier, None]
+    shared.fill(name)
+    assert (prices(shared, name, LONG_AGO), prices(shared, name)) == ([1, None], [price, None])
+
+
+def test_an_export_keeps_its_times_when_it_is_loaded(shared, tmp_path):
+    define(shared, "exported")
+    define(shared, "reloaded")
+    shared.ingest("exported", rows(1))
+    shared.push("exported", rows(2, 3))
+    shared.export("exported", tmp_path / "rows.parquet")
+    shared.ingest("reloaded", tmp_path / "rows.parquet")
+    assert (prices(shared, "reloaded", LONG_AGO), prices(shared, "reloaded")) == ([1, None], [2, 3])
 
 
 @pytest.mark.parametrize("field", ["ttl", "retention", "fresh"])

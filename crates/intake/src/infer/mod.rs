@@ -29,7 +29,7 @@ use crate::{
 };
 use columns::{Column, Columns, Found};
 use events::Identity;
-pub use names::stem;
+pub use names::{is_point_in_time, stem};
 pub use progress::InferProgress;
 use progress::Pass;
 

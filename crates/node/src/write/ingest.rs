@@ -432,7 +432,7 @@ impl Loading<'_> {
         };
         let (cancellation, progress) = (self.cancellation.clone(), self.progress.clone());
         let reading = EarlierVersion::reading(earlier.as_ref(), &view, &self.request.reading);
-        let event_time = timeless::event_time(self.replica, &view, &reading, self.replaced)?;
+        let event_time = self.default_event_time(&view, &reading, sources, read).await?;
         let blobs = self.replica.blobs.new_blobs(lease);
         // First, so that the erased keys include those of the entities of these copies.
         let copies: Vec<ViewDefinition> =
@@ -482,10 +482,13 @@ impl Loading<'_> {
             Ok::<_, Error>(Segments { own, copies: copied.collect(), held, rows })
         });
         let mut segments = writing.await??;
+        if let Some(time) = event_time {
+            let notice = self.check_default_event_time(&receiver.view, time, read, &segments).await?;
+            segments.rows.notices.extend(notice.filter(|_| receiver.earlier.is_none()));
+        }
         if receiver.earlier.is_none() {
             let collisions = self.collisions(&receiver.view, &segments.own).await?;
             segments.rows.notices.extend(collisions);
-            segments.rows.notices.extend(event_time.and_then(|time| timeless::notice(&receiver.view, time)));
         }
         stopped.get_or_insert_with(|| Stopped { files: identities, rows: segments.rows.stopped.clone() });
         Ok(segments)
@@ -507,6 +510,7 @@ impl Written<'_> {
         let rows = LoadedRows {
             source_rows,
             held_rows: Vec::new(),
+            replaced: 0,
             stopped: None,
             read_as,
             logical,

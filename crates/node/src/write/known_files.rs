@@ -128,11 +128,16 @@ pub(super) fn reloaded_table(replica: &Replica, view: &ViewDefinition, path: &st
     })
 }
 
-/// Whether a history has got other rows since it got one of these files.
+/// Whether a history has got other rows since it last got one of these files.
 pub(super) fn has_rows_after(replica: &Replica, history: HistoryId, files: &BTreeSet<Hash>) -> bool {
     let last_written = last_commit(replica, history);
     let meta = replica.meta();
-    let mut loads = files.iter().filter_map(|file| meta.load(meta.load_of_file(history, file)?));
+    let last = meta.loads_of(history).rfind(|(_, load)| meta.withdrawn_at(load).is_none());
+    let last = last.filter(|(_, load)| Some(load.commit_time) >= last_written && !load.fills_values());
+    let current: BTreeSet<Hash> =
+        last.into_iter().flat_map(|(_, load)| load.files.iter().flatten().copied()).collect();
+    let mut loads =
+        files.difference(&current).filter_map(|file| meta.load(meta.load_of_file(history, file)?));
     loads.any(|load| Some(load.commit_time) < last_written)
 }
 

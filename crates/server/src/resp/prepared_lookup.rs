@@ -70,7 +70,8 @@ impl PreparedLookup {
         let wanted = wanted(&plan)?;
         let features = described(wanted.fields(), plan.service().output.fields().len());
         let views = features.iter().filter_map(|feature| plan.view_of(*feature)).collect();
-        let counts = app.metrics().lookup_counts().of(plan.service().service.project.as_str(), plan.name());
+        let counts =
+            app.metrics().lookup_counts().in_project(plan.service().service.project.as_str(), plan.name());
         Ok(Self { app: app.clone(), service: service.to_owned(), plan, wanted, features, views, counts })
     }
 

@@ -130,7 +130,7 @@ pub async fn encoded<T: Send + 'static>(
     let encode = move |rows: &FoundRows<'_>| -> Result<T> {
         let features = rows.encode()?;
         let project = planned.service().service.project.as_str();
-        metrics.lookup_counts().of(project, planned.name()).add(StatusCounts::of(&features.statuses));
+        metrics.lookup_counts().in_project(project, planned.name()).add(StatusCounts::of(&features.statuses));
         Ok(reply(rows, features))
     };
     app.node().lookups().look_up(plan, keys, time, encode).await?

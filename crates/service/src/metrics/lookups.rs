@@ -61,8 +61,14 @@ impl ValueCounts {
 }
 
 impl LookupCounts {
-    /// The counts of a service version.
-    pub fn of(&self, project: &str, service: &str) -> Arc<ValueCounts> {
+    /// The counts of a service version, without a project.
+    pub fn of(&self, service: &str) -> Arc<ValueCounts> {
+        self.in_project("", service)
+    }
+
+    /// The counts of a service version in a project. Internal.
+    #[doc(hidden)]
+    pub fn in_project(&self, project: &str, service: &str) -> Arc<ValueCounts> {
         {
             let projects = self.0.read().unwrap_or_else(PoisonError::into_inner);
             let find = |project: &str, service: &str| projects.get(project)?.get(service).cloned();
@@ -99,14 +105,14 @@ mod tests {
     fn values_are_counted_by_status_and_further_services_together() {
         let counts = LookupCounts::default();
         let statuses = [Status::Null, Status::Present, Status::Expired, Status::Null];
-        counts.of("p", "a@v1").add(StatusCounts::of(&statuses.map(|status| status as u8)));
+        counts.in_project("p", "a@v1").add(StatusCounts::of(&statuses.map(|status| status as u8)));
         let mut one = StatusCounts::default();
         one.add(Status::Absent);
-        counts.of("p", "a@v1").add(one);
+        counts.in_project("p", "a@v1").add(one);
         let found: Vec<u64> = counts.all().into_iter().map(|(.., count)| count).collect();
         assert_eq!(found, [1, 2, 1, 1]);
         for number in 0..2 * SERVICES {
-            counts.of("p", &format!("s{number}@v1")).add(StatusCounts::of(&[Status::Present as u8]));
+            counts.in_project("p", &format!("s{number}@v1")).add(StatusCounts::of(&[Status::Present as u8]));
         }
         let all = counts.all();
         assert_eq!(all.len(), (SERVICES + 1) * Status::ALL.len());

@@ -77,7 +77,10 @@ pub(super) fn columns(view: &ViewDefinition) -> Vec<Column<'_>> {
     let all = keys.chain(times).chain(features);
     all.map(|(name, data_type)| Column {
         name,
-        in_source: view.source_of(name).unwrap_or(name.as_str()),
+        in_source: view
+            .source_of(name)
+            .filter(|from| *from != ViewDefinition::WRITE_TIME)
+            .unwrap_or(name.as_str()),
         data_type,
     })
     .collect()

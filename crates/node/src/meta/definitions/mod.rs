@@ -19,13 +19,13 @@ use lineate_replica::{Cancellation, Replica};
 use lineate_state::{
     Refusal,
     catalog::{
-        AlsoWritten, Change, ChangedAnswers, MovedWrites, Plan, Resolved, Revising, authored,
+        AlsoWritten, Catalog, Change, ChangedAnswers, MovedWrites, Plan, Resolved, Revising, authored,
         watches::{Watch, WatchChange},
     },
     command::{Command, Define, Reply},
     level::Level,
 };
-use lineate_types::{HistoryId, Name, Requester, ServiceDefinition};
+use lineate_types::{HistoryId, Name, Requester, ServiceDefinition, ViewDefinition};
 
 use self::annotations::{AnnotationUpdate, add_to_plan, annotation_updates, assertions};
 use crate::{
@@ -283,6 +283,18 @@ fn of_writers(moved: &MovedWrites, has_rows: impl Fn(HistoryId) -> bool) -> Vec<
     has_rows(*from_history).then_some(running).into_iter().chain(also.iter().map(of_version)).collect()
 }
 
+/// Returns a warning if a view gets an event time after it got rows without one.
+fn of_rows_without_times(replica: &Replica, catalog: &Catalog, view: &ViewDefinition) -> Option<String> {
+    let old = catalog.view_versions(&view.project, &view.name).pop().filter(|old| old.is_timeless())?;
+    let has_rows = replica.rows().history(old.history).is_some();
+    (has_rows && !view.is_timeless()).then(|| {
+        format!(
+            "warning: the first load of {old} counts for labels of any time, also after a fill; if its data has times, withdraw that \
+             load, and ingest the data again"
+        )
+    })
+}
+
 /// The sources that have read something, and would start anew with something else.
 fn new_positions(replica: &Replica, resolved: &Resolved) -> Vec<ChangedAnswers> {
     let new_position = |change: &WatchChange| {
@@ -336,6 +348,7 @@ fn planned(
         identity::check(replica, &catalog, view)?;
         if let Some(change) = of_views.get_mut(&view.to_string()) {
             change.details.extend(serving_memory::describe(replica, view, cache_bytes));
+            change.details.extend(of_rows_without_times(replica, &catalog, view));
         }
     }
     // A service without any rows is not live yet: definitions are often changed until the first rows come.

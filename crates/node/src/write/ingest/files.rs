@@ -41,6 +41,8 @@ pub(super) struct LoadedRows {
     pub(super) source_rows: Vec<u64>,
     /// The number of further rows in each file, which are held.
     pub(super) held_rows: Vec<u64>,
+    /// The number of rows that lose to a later one of the same segment.
+    pub(super) replaced: u64,
     /// Which rows of all files the rules have stopped. `None` if there are no rules.
     pub(super) stopped: Option<BooleanBuffer>,
     /// How each file was read.
@@ -145,7 +147,15 @@ impl Files<'_> {
             notices.extend(collapsed_events(replaced));
         }
         let stopped = rules.is_some().then(|| stopped.finish());
-        Ok(LoadedRows { source_rows, held_rows, stopped, read_as, logical: hasher.finish(), notices })
+        Ok(LoadedRows {
+            source_rows,
+            held_rows,
+            replaced,
+            stopped,
+            read_as,
+            logical: hasher.finish(),
+            notices,
+        })
     }
 }
 
