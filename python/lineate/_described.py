@@ -101,7 +101,8 @@ def aggregates_of(found: Any, events: Any) -> Aggregates:
 
 def _part(view: Any, feature: str, found: Any, types: Mapping[str, str]) -> tuple[str, Aggregate]:
     """The aggregate that has only this feature, with its name."""
-    if found.function not in _FUNCTIONS:
+    function = found.function.removesuffix("_by")
+    if function not in _FUNCTIONS:
         raise UnsupportedError(f"this package does not know `{found.function}` in view `{view.name}`; upgrade it")
     # The name ends with the words of the values of its bucket, with its window, and with its offset if it has one.
     start, offset = feature.rsplit("_before_", 1) if found.offset_us else (feature, _NO_OFFSET)
@@ -117,7 +118,7 @@ def _part(view: Any, feature: str, found: Any, types: Mapping[str, str]) -> tupl
         parameters["step"] = duration_text(_duration(found.step_us))
     if found.HasField("half_life_us"):
         parameters["half_life"] = duration_text(_duration(found.half_life_us))
-    return name, _FUNCTIONS[found.function](
+    return name, _FUNCTIONS[function](
         found.value,
         over=[window],
         offset=[offset],

@@ -22,7 +22,8 @@ fn aggregate(aggregate: &Aggregate) -> view::Aggregate {
         _ => None,
     };
     view::Aggregate {
-        function: function.as_str().to_owned(),
+        // A client that does not know `by` must not take this for the plain function, and apply that.
+        function: format!("{}{}", function.as_str(), if aggregate.by.is_some() { "_by" } else { "" }),
         value: value.as_ref().map_or("*", |value| &value.text).to_owned(),
         window_us: window.0,
         filter: filter.as_ref().map(|filter| filter.text.clone()).unwrap_or_default(),

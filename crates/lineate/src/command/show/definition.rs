@@ -352,7 +352,7 @@ fn source_document(source: &Source) -> Value {
 
 fn aggregate_document(aggregate: &Aggregate) -> Value {
     json!({
-        "function": aggregate.function,
+        "function": aggregate.function.trim_end_matches("_by"),
         "value": aggregate.value,
         "over": if aggregate.over_all { "all".to_owned() } else { duration(aggregate.window_us) },
         "where": number::text_or_null(&aggregate.filter),
