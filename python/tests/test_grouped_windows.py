@@ -1,6 +1,7 @@
 """Aggregates with `by`: their types, their use in expressions, and their limits."""
 
 import datetime
+import statistics
 from decimal import Decimal
 
 import lineate
@@ -44,6 +45,44 @@ def test_maps_are_the_same_in_lookups_and_training_sets(shared: lineate.Store) -
     offline = training.to_arrow(columns=training.features).to_pylist()
     assert offline == [expected, dict.fromkeys(expected)]
     assert [shared.get("spending", {"buyer_id": buyer})[0] for buyer in (1, 2)] == offline
+
+
+def test_pools_of_texts_share_two_maps_of_one_view(shared: lineate.Store) -> None:
+    invoice = lineate.Entity("invoice", {"invoice": "int64"})
+    tills = lineate.View("tills", invoice, {"till": "string"}, event_time="ts", created_time="ts + 1m")
+    counts = {"each": lineate.Count(by="invoice", over="7d")}
+    counts["odd"] = lineate.Count(by="invoice", over="7d", where="invoice % 2 = 1")
+    visits = lineate.Aggregates("visits", BUYER, LINES, counts)
+    uses = [
+        tills.use("till", alias=f"{name}_{pool}", keys={"invoice": f"visits.{name}_7d"}, pool=pool)
+        for pool in ("mode", "distinct")
+        for name in counts
+    ]
+    shared.apply(
+        lineate.Service("habits", [visits.use(*(f"{name}_7d" for name in counts), hidden=True), *uses]), quiet=True
+    )
+    texts = {one: ["z", "", None, "a till with a long name", "b"][one % 5] for one in range(200)}
+    shared.ingest(tills, [{"invoice": one, "ts": SOLD_AT, "till": text} for one, text in texts.items()])
+    bought = {100 + step: [one * step % 211 for one in range(40 * step)] for step in range(1, 9)}
+    common = {"ts": SOLD_AT, "price": 1.0, "tax": Decimal("0.25")}
+    shared.ingest(LINES, [{"buyer_id": buyer, "invoice": one, **common} for buyer in bought for one in bought[buyer]])
+
+    expected: list[dict[str, object]] = []
+    for invoices in bought.values():
+        expected.append({})
+        for name, counted in (("each", invoices), ("odd", [one for one in invoices if one % 2])):
+            found = [text for one in counted if (text := texts.get(one)) is not None]
+            expected[-1][f"{name}_mode__till"] = min(statistics.multimode(found), default=None)
+            expected[-1][f"{name}_distinct__till"] = len(set(found)) if counted else None
+    assert [shared.get("habits", {"buyer_id": buyer})[0] for buyer in bought] == expected
+    # More elements than are gathered at once.
+    labels = [
+        {"buyer_id": buyer, "event_timestamp": NOW - datetime.timedelta(seconds=age)}
+        for age in range(60)
+        for buyer in bought
+    ]
+    training = shared.training_set(labels, "habits")
+    assert training.to_arrow(columns=training.features).to_pylist() == expected * 60
 
 
 @pytest.mark.long

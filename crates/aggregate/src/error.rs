@@ -23,8 +23,8 @@ pub enum Error {
         most = limits::AGGREGATE_GROUPS
     )]
     TooManyGroups(String),
-    /// The maps of one sweep take too much memory. Fewer labels may fit.
-    #[error("the maps of aggregates with `by` take too much memory; ask for fewer rows at a time")]
+    /// The maps of one sweep take too much memory. Clients repeat a lookup in pieces if it is "too large".
+    #[error("the maps of aggregates with `by` are too large; ask for fewer rows at a time")]
     MapsTooLarge,
 }
 

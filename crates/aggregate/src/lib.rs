@@ -20,7 +20,7 @@ mod windows;
 mod words;
 
 pub use error::{Error, Result};
-pub use pool::{PooledGroups, pooled};
+pub use pool::{PooledGroups, pooled, pooled_averages};
 pub use rank::event_rank;
 pub use results::Scalar;
 pub use sweep::{EventColumns, Part, Slices, Sweep, Version};

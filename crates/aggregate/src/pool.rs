@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, ops::Range, sync::Arc};
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, Float64Array, Float64Builder, ListBuilder},
+    array::{Array, ArrayRef, AsArray, Float64Array, Float64Builder, Int32Array, ListBuilder},
     buffer::NullBuffer,
     datatypes::{DataType as ArrowType, Float32Type, Float64Type, Int32Type, Int64Type},
 };
@@ -21,7 +21,8 @@ use crate::{
 
 const IN_COLUMN: &str = "invariant: groups have rows of the values, and each of these has a count";
 
-/// Which rows of a column are combined.
+/// Which rows of a column are combined. Internal.
+#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct PooledGroups<'a> {
     /// The rows of each group. `None` stands for a null list, whose result is null.
@@ -39,10 +40,11 @@ impl PooledGroups<'_> {
     }
 }
 
-/// Returns the result of a pool for each group of values. Null values are skipped.
+/// Returns the result of a pool for each group of values. Null values are skipped. Internal.
 ///
 /// # Errors
 /// The results are too large, or the pool does not take the values.
+#[doc(hidden)]
 pub fn pooled(
     pool: Pooling,
     data_type: &DataType,
@@ -57,10 +59,25 @@ pub fn pooled(
             pool_words(pool, WordType::of(data_type).ok_or_else(mismatch)?, &result_type, values, groups)
         }
         Pooling::Distinct | Pooling::Mode | Pooling::Histogram => {
-            count_values(pool, data_type, ResultColumn::new(&result_type, groups.rows.len()), values, groups)
+            let results = ResultColumn::new(&result_type, groups.rows.len());
+            match small_numbers(values).filter(|_| pool != Pooling::Histogram) {
+                Some(numbers) => count_small_numbers(pool, results, numbers, groups),
+                None => count_values(pool, data_type, results, values, groups),
+            }
         }
         _ => Err(mismatch()),
     }
+}
+
+/// Returns the average of each group of consecutive values, given the lengths of the groups. Null values are skipped, and a group without
+/// others has null. Returns `None` unless the values are numbers, or vectors or lists of numbers.
+pub fn pooled_averages(values: &ArrayRef, lengths: impl Iterator<Item = usize>) -> Option<ArrayRef> {
+    let (mut rows, mut start) = (Vec::new(), 0);
+    for length in lengths {
+        rows.push(Some(start..start + length));
+        start += length;
+    }
+    averages(values, PooledGroups { rows: &rows, counts: None })
 }
 
 /// Computes `sum`, `min` or `max`.
@@ -88,6 +105,48 @@ fn pool_words(
     let mut results = ResultColumn::new(result_type, groups.rows.len());
     for rows in groups.rows {
         results.push(rows.clone().and_then(result).unwrap_or(Scalar::Null));
+    }
+    results.finish()
+}
+
+/// Returns the values if each is an `int32` from zero up to their number, such as the number of a text.
+fn small_numbers(values: &ArrayRef) -> Option<&Int32Array> {
+    let numbers = values.as_primitive_opt::<Int32Type>()?;
+    let greatest = numbers.values().iter().copied().map(i32::cast_unsigned).max()?;
+    ((greatest as usize) < numbers.len()).then_some(numbers)
+}
+
+/// Computes `distinct` or `mode` of [`small_numbers`], which need no hashing.
+fn count_small_numbers(
+    pool: Pooling,
+    mut results: ResultColumn,
+    numbers: &Int32Array,
+    groups: PooledGroups<'_>,
+) -> Result<ArrayRef> {
+    const SMALL: &str = "invariant: there is a count for each small number";
+    let mut counts: Vec<u64> = vec![0; numbers.len()];
+    for rows in groups.rows {
+        let Some(rows) = rows else {
+            results.push(Scalar::Null);
+            continue;
+        };
+        // A count above its inverted number, so that the least number wins a tie.
+        let (mut distinct, mut best) = (0_i64, 0_u128);
+        for (row, times) in groups.present(rows.clone(), numbers.nulls()) {
+            let number = numbers.value(row).cast_unsigned();
+            let count = counts.get_mut(number as usize).expect(SMALL);
+            distinct += i64::from(*count == 0);
+            *count += times.unsigned_abs();
+            best = best.max((u128::from(*count) << u64::BITS) | u128::from(!number));
+        }
+        for row in rows.clone() {
+            *counts.get_mut(numbers.value(row) as usize).expect(SMALL) = 0;
+        }
+        results.push(match pool {
+            Pooling::Distinct => Scalar::Integer(distinct),
+            _ if distinct == 0 => Scalar::Null,
+            _ => Scalar::Integer(i64::from(!(best as u32))),
+        });
     }
     results.finish()
 }
@@ -253,12 +312,7 @@ mod tests {
     use super::*;
 
     fn pooled(values: impl Array + 'static, lengths: &[usize]) -> Option<ArrayRef> {
-        let (mut rows, mut start) = (Vec::new(), 0);
-        for length in lengths {
-            rows.push(Some(start..start + length));
-            start += length;
-        }
-        averages(&(Arc::new(values) as ArrayRef), PooledGroups { rows: &rows, counts: None })
+        pooled_averages(&(Arc::new(values) as ArrayRef), lengths.iter().copied())
     }
 
     fn lists(rows: &[Option<&[f64]>]) -> ListArray {
@@ -272,6 +326,22 @@ mod tests {
         let found = pooled(values, &[4, 0, 1]).expect("numbers");
         assert_eq!(found.as_primitive::<Float64Type>().iter().collect::<Vec<_>>(), [Some(1.0), None, None]);
         assert!(pooled(StringArray::from(vec!["a"]), &[1]).is_none());
+    }
+
+    #[test]
+    fn small_numbers_are_counted_like_others() {
+        let numbers = vec![Some(3), Some(1), None, Some(1), None, Some(0), Some(3)];
+        let values: ArrayRef = Arc::new(Int32Array::from(numbers));
+        assert!(small_numbers(&values).is_some());
+        let rows = [Some(0..4), None, Some(4..4), Some(4..5), Some(5..7)];
+        let counts: &[i64] = &[2, 1, 9, 1, 1, 2, 1];
+        let groups = PooledGroups { rows: &rows, counts: Some(counts) };
+        for (pool, result_type) in [(Pooling::Mode, DataType::Int32), (Pooling::Distinct, DataType::Int64)] {
+            let results = ResultColumn::new(&result_type, rows.len());
+            let expected = count_values(pool, &DataType::Int32, results, &values, groups).expect("fits");
+            let found = super::pooled(pool, &DataType::Int32, &values, groups).expect("fits");
+            assert_eq!(found.to_data(), expected.to_data());
+        }
     }
 
     #[test]

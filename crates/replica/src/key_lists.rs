@@ -31,11 +31,19 @@ pub struct KeyLists {
 }
 
 impl KeyLists {
+    /// Like [`Self::of`], but the keys of maps stay texts.
+    ///
+    /// # Errors
+    /// Those of [`Self::of`].
+    pub fn new(lists: &ArrayRef, pooling: Pooling) -> Result<Self> {
+        Self::of(lists, KeyType::String, pooling)
+    }
+
     /// Takes the values of a feature. The keys of maps are texts, and are converted to `key_type`.
     ///
     /// # Errors
     /// Returns an error if they are neither lists nor maps. That would be a bug.
-    pub fn new(lists: &ArrayRef, key_type: KeyType, pooling: Pooling) -> Result<Self> {
+    pub fn of(lists: &ArrayRef, key_type: KeyType, pooling: Pooling) -> Result<Self> {
         let (offsets, keys, counts) = match (lists.as_list_opt::<i32>(), lists.as_map_opt()) {
             (Some(lists), _) => (lists.value_offsets(), lists.values(), None),
             (None, Some(maps)) => (maps.value_offsets(), maps.keys(), Some(maps.values())),
@@ -68,18 +76,30 @@ impl KeyLists {
         Ok(Self { pooling, elements, counts, starts, nulls })
     }
 
+    /// What is returned for each list.
+    pub fn pooling(&self) -> Pooling {
+        self.pooling
+    }
+
     /// The same lists with another pool.
     #[must_use]
     pub fn with_pooling(&self, pooling: Pooling) -> Self {
         Self { pooling, ..self.clone() }
     }
 
-    /// Checks that no list is longer than [`limits::LISTED_KEYS`]. `alias` names the view that is looked up. Returns the number of
-    /// elements after [`Self::expanded`].
+    /// Checks that no list is longer than [`limits::LISTED_KEYS`]. `alias` names the view that is looked up.
     ///
     /// # Errors
     /// Returns an error if one is.
-    pub fn check_lengths(&self, alias: &Name) -> Result<usize> {
+    pub fn check_lengths(&self, alias: &Name) -> Result<()> {
+        self.checked_elements(alias).map(drop)
+    }
+
+    /// Returns the number of elements after [`Self::expanded`].
+    ///
+    /// # Errors
+    /// Those of [`Self::check_lengths`].
+    pub fn checked_elements(&self, alias: &Name) -> Result<usize> {
         let Some(length) = self.expanded_lengths().find(|length| *length > limits::LISTED_KEYS) else {
             return Ok(self.expanded_lengths().sum());
         };
@@ -210,14 +230,14 @@ mod tests {
         let alias = Name::new("articles").expect("a name");
         let integers = |values: &ArrayRef| values.as_primitive::<Int64Type>().values().to_vec();
 
-        let summed = KeyLists::new(&maps, KeyType::Int64, Pooling::Sum).expect("maps");
-        assert_eq!(summed.check_lengths(&alias).expect("few keys"), 4);
+        let summed = KeyLists::of(&maps, KeyType::Int64, Pooling::Sum).expect("maps");
+        assert_eq!(summed.checked_elements(&alias).expect("few keys"), 4);
         let field = Field::new("price", DataType::Int64, true);
         let sums = summed.results(1..3, &field, &summed.elements().slice(1, 3)).expect("fits");
         assert_eq!(integers(&sums), [-4, 15]);
-        assert!(summed.with_pooling(Pooling::List).check_lengths(&alias).is_err());
+        assert!(summed.with_pooling(Pooling::List).checked_elements(&alias).is_err());
 
-        let listed = KeyLists::new(&maps.slice(1, 2), KeyType::Int64, Pooling::List).expect("maps");
+        let listed = KeyLists::of(&maps.slice(1, 2), KeyType::Int64, Pooling::List).expect("maps");
         let listed = listed.expanded().expect("few keys");
         assert_eq!(integers(listed.elements()), [-7, -7, 10, 5, 5, 5]);
         assert_eq!(listed.spans().collect::<Vec<_>>(), [0..3, 3..6]);
@@ -236,7 +256,7 @@ mod tests {
             Some(nulls.into()),
         );
         let column: ArrayRef = Arc::new(all.slice(1, 4));
-        let lists = KeyLists::new(&column, KeyType::Int64, Pooling::List).expect("lists");
+        let lists = KeyLists::of(&column, KeyType::Int64, Pooling::List).expect("lists");
         assert_eq!(lists.elements().as_primitive::<Int64Type>().values().to_vec(), [1, 2, 4, 5, 6]);
         assert_eq!(lists.owners().collect::<Vec<_>>(), [0, 0, 3, 3, 3]);
         assert_eq!(

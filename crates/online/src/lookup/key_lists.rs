@@ -32,6 +32,8 @@ struct ListLookup {
     plan: Arc<LookupPlan>,
     /// The position of the view in the plan.
     view: usize,
+    /// That position, and those of its other aliases that find the same rows.
+    aliases: Vec<usize>,
     /// The parts of its keys that were sent.
     sent: HashedKeys,
     /// The rows of each view that a key comes from. Other views have none.
@@ -40,19 +42,20 @@ struct ListLookup {
 }
 
 impl Online {
-    /// Returns a row with the results for each entity, or none if its list is null. `copies` has the rows of the views whose keys were sent.
+    /// For each of some aliases that find the same rows, returns a row with the results for each entity, or none if its list is null.
+    /// `copies` has the rows of the views whose keys were sent.
     pub(super) async fn rows_of_lists(
         &self,
         plan: &Arc<LookupPlan>,
-        view: usize,
+        aliases: &[usize],
         keys: &LookupKeys,
         copies: &[RowCopies],
         moment: &Moment,
         size: &Arc<Size>,
-    ) -> Result<RowCopies> {
-        let lookup = Arc::new(ListLookup::new(plan, view, keys, copies, moment)?);
+    ) -> Result<Vec<RowCopies>> {
+        let lookup = Arc::new(ListLookup::new(plan, aliases, keys, copies, moment)?);
         // A small map can stand for a long list.
-        let is_small = !lookup.parts()?.1.repeats_keys()
+        let is_small = !lookup.parts(lookup.view)?.1.repeats_keys()
             && lookup.sources.iter().map(|rows| bytes_of(rows)).sum::<usize>() <= LIST_BYTES_INLINE;
         let (lists, elements) = if is_small {
             lookup.keys(size)?
@@ -60,21 +63,23 @@ impl Online {
             let lookup = lookup.clone();
             self.on_blocking_thread(size, move |_, size| lookup.keys(size)).await?
         };
-        let planned = lookup.parts()?.0;
+        let planned = lookup.parts(lookup.view)?.0;
         let found =
             self.rows_in_views(&[(planned, &elements)], moment, size).await?.pop().unwrap_or_default();
-        let mut rows = if bytes_of(&found) + found.len() * lookup.element_bytes()? <= ROW_BYTES_INLINE {
+        let mut results = if bytes_of(&found) + found.len() * lookup.element_bytes()? <= ROW_BYTES_INLINE {
             lookup.results(&lists, &found, size)?
         } else {
             self.on_blocking_thread(size, move |_, size| lookup.results(&lists, &found, size)).await?
         };
         // All entities have the same list.
-        while rows.len() < keys.entities() {
-            let row = rows.first().and_then(Option::as_ref);
-            size.add(row)?;
-            rows.push(row.cloned());
+        for rows in &mut results {
+            while rows.len() < keys.entities() {
+                let row = rows.first().and_then(Option::as_ref);
+                size.add(row)?;
+                rows.push(row.cloned());
+            }
         }
-        Ok(rows)
+        Ok(results)
     }
 }
 
@@ -82,11 +87,12 @@ impl ListLookup {
     /// Takes only the first entity if all have the same keys, as the user of a ranking request does.
     fn new(
         plan: &Arc<LookupPlan>,
-        view: usize,
+        aliases: &[usize],
         keys: &LookupKeys,
         copies: &[RowCopies],
         moment: &Moment,
     ) -> Result<Self> {
+        let view = *aliases.first().ok_or_else(|| no_list(plan))?;
         let planned = plan.views.get(view).ok_or_else(|| no_list(plan))?;
         let is_source = |number: usize| planned.key_features.iter().any(|from| from.view == number);
         let mut read =
@@ -98,26 +104,44 @@ impl ListLookup {
             rows.iter().take(if is_source(number) { sent.len() } else { 0 }).cloned().collect()
         });
         let sources: Vec<RowCopies> = sources.collect();
-        Ok(Self { plan: plan.clone(), view, sent, sources, moment: moment.clone() })
+        Ok(Self {
+            plan: plan.clone(),
+            view,
+            aliases: aliases.to_vec(),
+            sent,
+            sources,
+            moment: moment.clone(),
+        })
     }
 
     /// Returns the lists, and the key of each of their elements.
     fn keys(&self, size: &Size) -> Result<(KeyLists, HashedKeys)> {
-        let (Self { plan, moment, .. }, (planned, view, _)) = (self, self.parts()?);
+        let (Self { plan, moment, .. }, (planned, view, _)) = (self, self.parts(self.view)?);
         let list = planned.key_features.iter().zip(&view.key_features).find(|(key, _)| key.is_list);
         let ((key, from), pooling) = list.zip(view.pooling).ok_or_else(|| no_list(plan))?;
         let rows = self.sources.get(key.view).ok_or_else(|| no_list(plan))?;
         let lists = live_column(rows, &key.cell, &from.feature, &moment.visibility(&from.source), moment.at)?;
-        let lists = KeyLists::new(&lists, key.key_type, pooling)?;
-        size.reserve_reply(lists.check_lengths(&view.alias)?.saturating_mul(self.element_bytes()?))?;
+        let lists = KeyLists::of(&lists, key.key_type, pooling)?;
+        size.reserve_reply(lists.checked_elements(&view.alias)?.saturating_mul(self.element_bytes()?))?;
         let lists = lists.expanded()?;
         let keys = plan.listed_keys(planned, &self.sent, &self.sources, &lists, moment)?;
         Ok((lists, keys))
     }
 
-    /// Packs the results of each list, given the row of each element.
-    fn results(&self, lists: &KeyLists, found: &[Option<PackedRow>], size: &Size) -> Result<RowCopies> {
-        let (_, view, PlannedList { cells, layout }) = self.parts()?;
+    /// Packs the results of each alias and list, given the row of each element.
+    fn results(&self, lists: &KeyLists, found: &[Option<PackedRow>], size: &Size) -> Result<Vec<RowCopies>> {
+        self.aliases.iter().map(|alias| self.results_of(*alias, lists, found, size)).collect()
+    }
+
+    fn results_of(
+        &self,
+        alias: usize,
+        lists: &KeyLists,
+        found: &[Option<PackedRow>],
+        size: &Size,
+    ) -> Result<RowCopies> {
+        let (_, view, PlannedList { cells, layout }) = self.parts(alias)?;
+        let lists = lists.with_pooling(view.pooling.ok_or_else(|| no_list(&self.plan))?);
         let (visibility, at) = (self.moment.visibility(view), self.moment.at);
         let mut columns: Vec<ArrayRef> = Vec::with_capacity(cells.len());
         for (cell, feature) in cells.iter().zip(view.features.fields()) {
@@ -137,12 +161,16 @@ impl ListLookup {
 
     /// The approximate memory for an element, also if it has no row.
     fn element_bytes(&self) -> Result<usize> {
-        let (_, _, list) = self.parts()?;
-        Ok(ELEMENT_BYTES + list.cells.iter().map(|cell| cell.kind.reply_bytes()).sum::<usize>())
+        let mut bytes = ELEMENT_BYTES;
+        for alias in &self.aliases {
+            let (_, _, list) = self.parts(*alias)?;
+            bytes += list.cells.iter().map(|cell| cell.kind.reply_bytes()).sum::<usize>();
+        }
+        Ok(bytes)
     }
 
-    fn parts(&self) -> Result<(&PlannedView, &ViewPlan, &PlannedList)> {
-        let views = self.plan.views.get(self.view).zip(self.plan.service.views.get(self.view));
+    fn parts(&self, alias: usize) -> Result<(&PlannedView, &ViewPlan, &PlannedList)> {
+        let views = self.plan.views.get(alias).zip(self.plan.service.views.get(alias));
         views
             .and_then(|(planned, view)| Some((planned, view, planned.list.as_ref()?)))
             .ok_or_else(|| no_list(&self.plan))

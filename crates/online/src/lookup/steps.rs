@@ -59,10 +59,18 @@ impl Online {
         }
         let (listed, dependent): (Vec<_>, Vec<_>) =
             dependent.into_iter().partition(|(_, view)| view.list.is_some());
-        for (position, _) in listed {
-            let rows = self.rows_of_lists(plan, position, keys, copies, moment, size).await?;
-            if let Some(place) = copies.get_mut(position) {
-                *place = rows;
+        let mut listed: Vec<usize> = listed.into_iter().map(|(position, _)| position).collect();
+        while let Some(first) = listed.first().copied() {
+            let (aliases, others): (Vec<usize>, Vec<usize>) = listed.into_iter().partition(|position| {
+                let both = plan.service.views.get(first).zip(plan.service.views.get(*position));
+                *position == first || both.is_some_and(|(one, other)| one.has_rows_of(other))
+            });
+            listed = others;
+            let results = self.rows_of_lists(plan, &aliases, keys, copies, moment, size).await?;
+            for (position, rows) in aliases.into_iter().zip(results) {
+                if let Some(place) = copies.get_mut(position) {
+                    *place = rows;
+                }
             }
         }
         let built = dependent.iter().map(|(_, view)| plan.keys_from_features(view, keys, copies, moment));

@@ -152,7 +152,7 @@ impl ForeignKey {
             .filter(|((_, column), _)| matches!(column.data_type(), ArrowType::List(_) | ArrowType::Map(..)))
             .collect();
         let [((list, values), key_type)] = &lists[..] else { return Ok(None) };
-        let lists = KeyLists::new(values, *key_type, Pooling::List);
+        let lists = KeyLists::of(values, *key_type, Pooling::List);
         let lists = lists.map_err(|cause| lineate_segment::Error::Invalid(cause.to_string()))?;
         let owners: Vec<usize> = lists.owners().collect();
         let places = UInt32Array::from_iter_values(owners.iter().map(|row| *row as u32));

@@ -355,6 +355,14 @@ impl ViewPlan {
             && self.repeats_keys() == other.repeats_keys()
     }
 
+    /// Whether another alias reads the same view by the same map, so that both find the same rows. Internal.
+    #[doc(hidden)]
+    pub fn has_rows_of(&self, other: &Self) -> bool {
+        self.view.id == other.view.id
+            && self.key_features.iter().any(KeyFromFeature::is_map)
+            && self.has_keys_of(other)
+    }
+
     /// The keys that callers send, each with its column.
     pub fn sent_keys(&self) -> impl Iterator<Item = (&Name, &KeyColumn)> {
         let keys = self.key_columns.iter().zip(&self.view.keys).enumerate();

@@ -7,24 +7,25 @@ use std::{
 
 use arrow::{
     array::{
-        Array, ArrayData, ArrayRef, BooleanBufferBuilder, RecordBatch, make_array, new_empty_array,
+        Array, ArrayData, ArrayRef, AsArray, BooleanBufferBuilder, RecordBatch, make_array, new_empty_array,
         new_null_array,
     },
     buffer::{Buffer, NullBuffer},
     compute::concat,
-    datatypes::{ArrowNativeType, SchemaRef},
+    datatypes::{ArrowNativeType, DataType, Field, Int32Type, SchemaRef},
 };
 use lineate_node::KeyLists;
 use lineate_segment::{
     row_bytes::RowSizes,
     run::{batch_bytes, column_bytes},
 };
-use lineate_types::limits;
+use lineate_types::{Pooling, limits};
 
 use super::{
     matches::{MatchedRun, RunMatches},
     memory::Room,
     nested::values_at,
+    numbered_texts::NumberedTexts,
     placement::{Distribution, Placement, TILE_ROWS},
 };
 use crate::Result;
@@ -53,6 +54,16 @@ struct Part {
     /// With one column.
     rows: RecordBatch,
     sizes: RowSizes,
+}
+
+/// Makes the results of lists from the values of their elements, which come in batches.
+struct ListResults<'l> {
+    lists: &'l KeyLists,
+    field: &'l Field,
+    /// The first list without a result.
+    next: usize,
+    /// The values of its elements, if a batch has ended among them.
+    waiting: ArrayRef,
 }
 
 /// Bytes that are gathered at once, roughly.
@@ -87,35 +98,66 @@ impl Answers {
         Some(self.lists.as_ref()?.spans().filter(|elements| elements.clone().any(is_answered)).count() as u64)
     }
 
-    /// Gathers the values of a feature for all labels. `feature` is its name and type in storage.
+    /// Gathers the values of a feature for all labels. `feature` is its name and type in storage. `lists` are those that were matched,
+    /// with the pool of the feature.
     ///
     /// # Errors
     /// A segment is missing or damaged, the memory budget is exceeded, or `take` failed.
     pub(super) fn gather(
         &self,
         feature: &SchemaRef,
+        lists: Option<&KeyLists>,
         buffers: &Buffers,
         room: &Room,
         take: Take<'_>,
     ) -> Result<()> {
-        let Some(lists) = &self.lists else { return self.gather_matched(feature, buffers, room, take) };
+        let Some(lists) = lists else { return self.gather_matched(feature, buffers, room, take) };
         let field = feature.field(0);
-        // The values of the elements of the next label, if a batch has ended among them.
-        let (mut next, mut waiting) = (0, new_empty_array(field.data_type()));
+        let mut results = ListResults::new(lists, field);
         if self.labels == 0 {
-            return take(&lists.results(0..lists.lists(), field, &waiting)?);
+            return take(&lists.results(0..lists.lists(), field, &results.waiting)?);
         }
-        self.gather_matched(feature, buffers, room, &mut |more| {
-            let values =
-                if waiting.is_empty() { more.clone() } else { concat(&[waiting.as_ref(), more.as_ref()])? };
-            let (complete, used) = lists.complete(next, values.len());
-            (next, waiting) = (complete.end, values.slice(used, values.len() - used));
-            if complete.is_empty() {
-                Ok(())
-            } else {
-                take(&lists.results(complete, field, &values.slice(0, used))?)
-            }
+        if *field.data_type() == DataType::Utf8
+            && matches!(lists.pooling(), Pooling::Distinct | Pooling::Mode)
+        {
+            return self.count_texts(feature, lists, buffers, room, take);
+        }
+        self.gather_matched(feature, buffers, room, &mut |more| match results.add(more)? {
+            Some(complete) => take(&complete),
+            None => Ok(()),
         })
+    }
+
+    /// Computes the pool `distinct` or `mode` of texts from their numbers.
+    fn count_texts(
+        &self,
+        feature: &SchemaRef,
+        lists: &KeyLists,
+        buffers: &Buffers,
+        room: &Room,
+        take: Take<'_>,
+    ) -> Result<()> {
+        let mut column = self.placement.distribute(buffers.take());
+        let (parts, bytes) = self.read_parts(feature, &mut column, room)?;
+        let values: Vec<&dyn Array> = parts.iter().map(|part| part.rows.column(0).as_ref()).collect();
+        let texts = NumberedTexts::of(&values);
+        let field = Field::new(feature.field(0).name(), DataType::Int32, true);
+        let mut results = ListResults::new(lists, &field);
+        for (tile, elements) in tiles_of(self.labels).enumerate() {
+            let rows = column.tile(tile).map(|(element, place)| (element, (part_of(place), row_of(place))));
+            let Some(complete) = results.add(&texts.column(elements, rows))? else { continue };
+            if lists.pooling() == Pooling::Distinct {
+                take(&complete)?;
+                continue;
+            }
+            let places = texts.places(complete.as_primitive::<Int32Type>());
+            for places in small_batches(&places, &parts) {
+                take(&values_at(&values, places)?)?;
+            }
+        }
+        room.release(bytes);
+        buffers.put(column.into_words());
+        Ok(())
     }
 
     /// Gathers a value for everything that was matched: labels, or the elements of their lists.
@@ -139,7 +181,7 @@ impl Answers {
     /// Like [`Self::gather`], into one array.
     pub(super) fn column(&self, feature: &SchemaRef, buffers: &Buffers, room: &Room) -> Result<ArrayRef> {
         let mut parts: Vec<ArrayRef> = Vec::new();
-        self.gather(feature, buffers, room, &mut |values| {
+        self.gather(feature, self.lists.as_deref(), buffers, room, &mut |values| {
             parts.push(values.clone());
             room.take(column_bytes(values))
         })?;
@@ -184,16 +226,7 @@ impl Answers {
         room: &Room,
         take: Take<'_>,
     ) -> Result<()> {
-        // Labels without an answer get the null of the first part.
-        let null = new_null_array(feature.field(0).data_type(), 1);
-        let mut parts = vec![Part::of(RecordBatch::try_new(feature.clone(), vec![null])?)];
-        let mut bytes = 0;
-        for (run, rows) in &self.runs {
-            let before = parts.len();
-            let places = gather_run(run, rows, feature, room, &mut parts)?;
-            column.add(places.into_iter(), None);
-            bytes += parts.iter().skip(before).map(|part| batch_bytes(&part.rows)).sum::<usize>();
-        }
+        let (parts, bytes) = self.read_parts(feature, column, room)?;
         let values: Vec<&dyn Array> = parts.iter().map(|part| part.rows.column(0).as_ref()).collect();
         for (tile, labels) in tiles_of(self.labels).enumerate() {
             let mut places = vec![(0, 0); labels];
@@ -206,6 +239,44 @@ impl Answers {
         }
         room.release(bytes);
         Ok(())
+    }
+
+    /// Reads each row that answers, and adds the places of all answers to `column`. Also returns the bytes that it took from `room`.
+    fn read_parts(
+        &self,
+        feature: &SchemaRef,
+        column: &mut Distribution<'_>,
+        room: &Room,
+    ) -> Result<(Vec<Part>, usize)> {
+        // Labels without an answer get the null of the first part.
+        let null = new_null_array(feature.field(0).data_type(), 1);
+        let mut parts = vec![Part::of(RecordBatch::try_new(feature.clone(), vec![null])?)];
+        for (run, rows) in &self.runs {
+            column.add(gather_run(run, rows, feature, room, &mut parts)?.into_iter(), None);
+        }
+        let bytes = parts.iter().skip(1).map(|part| batch_bytes(&part.rows)).sum::<usize>();
+        Ok((parts, bytes))
+    }
+}
+
+impl<'l> ListResults<'l> {
+    fn new(lists: &'l KeyLists, field: &'l Field) -> Self {
+        Self { lists, field, next: 0, waiting: new_empty_array(field.data_type()) }
+    }
+
+    /// Takes the values of the next elements, and returns the results of the lists that they complete.
+    fn add(&mut self, more: &ArrayRef) -> Result<Option<ArrayRef>> {
+        let values = if self.waiting.is_empty() {
+            more.clone()
+        } else {
+            concat(&[self.waiting.as_ref(), more.as_ref()])?
+        };
+        let (complete, used) = self.lists.complete(self.next, values.len());
+        (self.next, self.waiting) = (complete.end, values.slice(used, values.len() - used));
+        if complete.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(self.lists.results(complete, self.field, &values.slice(0, used))?))
     }
 }
 

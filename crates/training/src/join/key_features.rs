@@ -1,23 +1,26 @@
 //! Finds the keys that labels get from features, before their views are joined.
 //!
-//! The source of a key is matched for that feature alone, on this node. So the order and the tasks of the join need not know about it.
+//! The source of a key is matched first, on this node. So the order and the tasks of the join need not know about it.
 //! If it is a list, the view is joined with its elements in place of the labels, and `answers` makes a value for each label of theirs.
 //! Views with the same keys share this work.
 
 use std::sync::Arc;
 
 use arrow::{
-    array::{ArrayRef, RecordBatch, new_empty_array},
+    array::{Array, ArrayRef, AsArray, RecordBatch, new_empty_array},
     compute::concat_batches,
 };
 use lineate_node::{KeyLists, ServicePlan, ViewPlan};
-use lineate_segment::matcher::{NumberedColumn, Spine, SpineKeys, SpineTimes};
+use lineate_segment::{
+    matcher::{NumberedColumn, Spine, SpineKeys, SpineTimes},
+    run::column_bytes,
+};
 use lineate_types::{BucketRange, EntityKey, KeyType, TimestampUs};
 
 use super::{
     answers::{Answers, Buffers},
     labels::{SortedLabels, times_of},
-    matches::{RunMatches, held_bytes},
+    matches::{MatchedRun, RunMatches, held_bytes},
     memory::{ELEMENT_BYTES, Room, SORTED_ELEMENT_BYTES},
 };
 use crate::{Result, threads};
@@ -50,11 +53,12 @@ pub(super) fn sort_by_features(
             sorted.share(number, earlier, view.pooling);
             continue;
         }
-        let features = source_values(plan, view, labels, sorted, matcher, room)?;
+        sweep_source(plan, view, sorted, matcher, room)?;
+        let features = source_values(view, labels, sorted, matcher, room)?;
         let mut lists = lists_in(view, &features)?;
         if let Some(unchecked) = lists.take() {
             let element_bytes = if view.view.keys.len() == 1 { SORTED_ELEMENT_BYTES } else { ELEMENT_BYTES };
-            room.take(unchecked.check_lengths(&view.alias)?.saturating_mul(element_bytes))?;
+            room.take(unchecked.checked_elements(&view.alias)?.saturating_mul(element_bytes))?;
             lists = Some(unchecked.expanded()?);
         }
         let times = times_of(labels, time)?;
@@ -74,14 +78,13 @@ pub(super) fn sort_by_features(
 /// # Errors
 /// Those of [`sort_by_features`].
 pub(super) fn keys_of(
-    plan: &ServicePlan,
     view: &ViewPlan,
     labels: &[RecordBatch],
-    sorted: &mut SortedLabels,
+    sorted: &SortedLabels,
     matcher: &impl Matcher,
     room: &Room,
 ) -> Result<(Vec<Option<EntityKey>>, Option<KeyLists>)> {
-    let features = source_values(plan, view, labels, sorted, matcher, room)?;
+    let features = source_values(view, labels, sorted, matcher, room)?;
     let lists = lists_in(view, &features)?;
     let keys = match (in_one_batch(labels)?, &lists) {
         (None, _) => Vec::new(),
@@ -94,12 +97,56 @@ pub(super) fn keys_of(
     Ok((keys, lists))
 }
 
-/// Returns the values of each feature that a view takes a key from.
-fn source_values(
+/// If an aggregate supplies the keys of a view, computes it with the others that the service reads, and keeps all for the join. This saves
+/// a second sweep over the events.
+fn sweep_source(
     plan: &ServicePlan,
     view: &ViewPlan,
-    labels: &[RecordBatch],
     sorted: &mut SortedLabels,
+    matcher: &impl Matcher,
+    room: &Room,
+) -> Result<()> {
+    let Some(from) = view.key_features.iter().find(|from| from.is_list()) else { return Ok(()) };
+    let source = plan.views.get(from.view).expect("invariant: keys come from views of the service");
+    let name = from.feature.name();
+    let is_shared = source.features == from.source.features
+        || (from.is_map() && source.features.column_with_name(name).is_some());
+    if !is_shared || source.events.is_none() || sorted.swept(from.view).is_some() {
+        return Ok(());
+    }
+    let element_bytes = |swept: &[RunMatches]| -> usize {
+        let maps = swept_columns(swept, name).filter_map(AsArray::as_map_opt);
+        maps.map(|maps| maps.entries().len() * SORTED_ELEMENT_BYTES).sum()
+    };
+    let ranges: Vec<BucketRange> = BucketRange::all().collect();
+    let spine = sorted.of_view(from.view);
+    let of_range = |range: &BucketRange| -> Result<Vec<RunMatches>> {
+        let swept = matcher(from.view, source, spine, *range)?;
+        // If the elements will not fit, the other ranges need not be swept.
+        room.take(held_bytes(&swept) + element_bytes(&swept))?;
+        Ok(swept)
+    };
+    let of_ranges = threads::spread(threads::available(), &ranges, of_range)?;
+    let swept: Vec<RunMatches> = of_ranges.into_iter().flatten().collect();
+    // Gathering and sorting count these bytes again.
+    room.release(swept_columns(&swept, name).map(column_bytes).sum::<usize>() + element_bytes(&swept));
+    sorted.keep_swept(from.view, swept);
+    Ok(())
+}
+
+/// The values of an aggregate in each of some matches that has it.
+fn swept_columns<'m>(swept: &'m [RunMatches], name: &'m str) -> impl Iterator<Item = &'m ArrayRef> {
+    swept.iter().filter_map(move |matches| match &matches.run {
+        MatchedRun::Received(rows) => rows.column_by_name(name),
+        MatchedRun::Stored(_) => None,
+    })
+}
+
+/// Returns the values of each feature that a view takes a key from.
+fn source_values(
+    view: &ViewPlan,
+    labels: &[RecordBatch],
+    sorted: &SortedLabels,
     matcher: &impl Matcher,
     room: &Room,
 ) -> Result<Vec<ArrayRef>> {
@@ -116,15 +163,17 @@ fn source_values(
             room.take(held_bytes(&matches))?;
             Ok(matches)
         };
-        let of_ranges = threads::spread(threads::available(), &ranges, of_range)?;
-        let matches: Vec<RunMatches> = of_ranges.into_iter().flatten().collect();
-        // Gathering counts these bytes again.
-        room.release(held_bytes(&matches));
-        let is_whole_view =
-            plan.views.get(from.view).is_some_and(|source| source.features == from.source.features);
-        if is_whole_view && from.is_list() && from.source.events.is_some() {
-            sorted.keep_swept(from.view, matches.clone());
-        }
+        let swept = sorted.swept(from.view);
+        let matches = match swept.filter(|swept| swept_columns(swept, from.feature.name()).next().is_some()) {
+            Some(swept) => swept,
+            None => {
+                let of_ranges = threads::spread(threads::available(), &ranges, of_range)?;
+                let matches: Vec<RunMatches> = of_ranges.into_iter().flatten().collect();
+                // Gathering counts these bytes again.
+                room.release(held_bytes(&matches));
+                matches
+            }
+        };
         features.push(Answers::new(matches, rows).column(
             &from.source.features,
             &Buffers::default(),
@@ -139,7 +188,7 @@ fn lists_in(view: &ViewPlan, features: &[ArrayRef]) -> Result<Option<KeyLists>> 
     let list = view.key_features.iter().zip(features).find(|(from, _)| from.is_list());
     let Some(((from, values), pooling)) = list.zip(view.pooling) else { return Ok(None) };
     let key = view.view.keys.get(from.key).expect("invariant: a feature supplies a key of the view");
-    Ok(Some(KeyLists::new(values, key.key_type, pooling)?))
+    Ok(Some(KeyLists::of(values, key.key_type, pooling)?))
 }
 
 fn in_one_batch(labels: &[RecordBatch]) -> Result<Option<RecordBatch>> {

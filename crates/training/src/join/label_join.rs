@@ -235,8 +235,8 @@ impl LabelJoin {
         room: &Room,
     ) -> Result<Vec<(usize, Option<EntityKey>)>> {
         let labels = slice::from_ref(labels);
-        let mut sorted = KeySets::of(&self.plan).sort(labels, &self.time_column)?;
-        let (keys, lists) = keys_of(&self.plan, view, labels, &mut sorted, &self.matcher(), room)?;
+        let sorted = KeySets::of(&self.plan).sort(labels, &self.time_column)?;
+        let (keys, lists) = keys_of(view, labels, &sorted, &self.matcher(), room)?;
         Ok(match &lists {
             Some(lists) => lists.owners().zip(keys).collect(),
             None => keys.into_iter().enumerate().collect(),

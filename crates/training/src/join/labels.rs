@@ -44,7 +44,7 @@ pub(crate) struct SortedLabels {
     of_view: Vec<Option<usize>>,
     /// The labels sorted for each view that has keys from features, or the elements of their lists and these lists.
     by_features: BTreeMap<usize, (Arc<Spine>, Option<Arc<KeyLists>>)>,
-    /// The matches of the views whose only aggregate was already computed, because it supplies keys.
+    /// The matches of the views whose aggregates were already computed, because one supplies keys.
     swept: BTreeMap<usize, Mutex<Vec<RunMatches>>>,
 }
 
@@ -128,6 +128,11 @@ impl SortedLabels {
     /// Keeps all matches of a view for the join.
     pub(super) fn keep_swept(&mut self, view: usize, matches: Vec<RunMatches>) {
         self.swept.insert(view, Mutex::new(matches));
+    }
+
+    /// Returns the matches that are kept for a view.
+    pub(super) fn swept(&self, view: usize) -> Option<Vec<RunMatches>> {
+        Some(self.swept.get(&view)?.lock().unwrap_or_else(PoisonError::into_inner).clone())
     }
 
     /// Returns `None` if a view must still be matched. Otherwise the first call returns all its matches, and later calls an empty list.

@@ -27,8 +27,6 @@ const USUAL_GROUPS: u32 = 16;
 pub(super) const ELEMENT_BYTES: usize = 128;
 /// The same if the element is the whole key, and only distinct keys are encoded.
 pub(super) const SORTED_ELEMENT_BYTES: usize = 64;
-/// The number of keys that is assumed for a map.
-const USUAL_MAP_KEYS: u64 = 32;
 /// The length that is assumed for a stored list of keys. If lists are longer, windows are halved.
 const USUAL_KEYS: u32 = 16;
 
@@ -68,7 +66,7 @@ fn map_key_bytes(plan: &ServicePlan) -> u64 {
         view.key_features.iter().any(|from| from.is_map())
             && !plan.views.iter().take(*number).any(|earlier| earlier.has_keys_of(view))
     });
-    sorted.count() as u64 * USUAL_MAP_KEYS * SORTED_ELEMENT_BYTES as u64
+    sorted.count() as u64 * u64::from(USUAL_GROUPS) * SORTED_ELEMENT_BYTES as u64
 }
 
 /// The most labels that this node joins at a time. Stored windows have the same size on every node, because the hash of the spine
@@ -101,7 +99,7 @@ fn row_bytes(worker: &Worker, plan: &ViewPlan) -> Result<u64> {
     if list.is_map() {
         // Aggregates are computed for all elements before they are pooled.
         return Ok(bytes.saturating_mul(if has_all_values || plan.events.is_some() {
-            USUAL_MAP_KEYS
+            u64::from(USUAL_GROUPS)
         } else {
             2
         }));

@@ -26,6 +26,7 @@ mod labels;
 mod matches;
 mod memory;
 mod nested;
+mod numbered_texts;
 mod parts;
 mod placement;
 mod schedule;

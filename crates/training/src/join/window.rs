@@ -58,6 +58,8 @@ struct WindowJoin<'j> {
 }
 
 struct ViewState {
+    /// The view whose tasks find its rows and gather its features: itself, or an earlier alias with the same rows.
+    joined_by: usize,
     shares: Vec<Share>,
     matches: Mutex<Vec<RunMatches>>,
     found: Mutex<Found>,
@@ -105,15 +107,7 @@ pub(super) fn join_window(
     files: Option<&mut OutputFiles<'_>>,
     report: impl Fn(f64) -> Result<()>,
 ) -> Result<Option<Joined>> {
-    let views = join.worker.plan.views.iter().enumerate().map(|(number, view)| ViewState {
-        shares: shares(ranges_elsewhere(join.worker, view, labels.of_view(number))),
-        matches: Mutex::default(),
-        found: Mutex::default(),
-        answers: Mutex::default(),
-        features_left: AtomicUsize::new(view.positions().count()),
-        received: AtomicUsize::new(0),
-    });
-    let views = views.collect();
+    let views = view_states(join, &labels);
     let columns =
         hashers.iter().map(|hasher| Mutex::new(ColumnState { hasher: hasher.clone(), encoded: None }));
     let inputs = join.worker.plan.on_demand.iter().flat_map(|on_demand| &on_demand.features);
@@ -152,9 +146,34 @@ pub(super) fn join_window(
         let groups = groups.into_inner().unwrap_or_else(PoisonError::into_inner);
         groups.into_iter().try_for_each(RowGroup::finish)?;
     }
-    let found = state.views.iter().map(|view| *lock(&view.found)).collect();
+    let found = state.views.iter().map(|view| *lock(&state.view(view.joined_by).found)).collect();
     let hashers = state.columns.iter().map(|column| lock(column).hasher.take()).collect();
     Ok(Some(Joined { hashers, found }))
+}
+
+fn view_states(join: &Join<'_>, labels: &SortedLabels) -> Vec<ViewState> {
+    let plans = &join.worker.plan.views;
+    let mut views: Vec<ViewState> = Vec::with_capacity(plans.len());
+    for (number, plan) in plans.iter().enumerate() {
+        // Sweeps and other nodes only return the features of one alias.
+        let earlier = plans.iter().zip(&views).position(|(other, state)| {
+            plan.events.is_none()
+                && plan.has_rows_of(other)
+                && state.shares.iter().all(|share| matches!(share, Share::Here(_)))
+        });
+        let joined_by = earlier.unwrap_or(number);
+        views.push(ViewState {
+            joined_by,
+            shares: shares(ranges_elsewhere(join.worker, plan, labels.of_view(number))),
+            matches: Mutex::default(),
+            found: Mutex::default(),
+            answers: Mutex::default(),
+            features_left: AtomicUsize::new(0),
+            received: AtomicUsize::new(0),
+        });
+        *views.get_mut(joined_by).expect(VIEW).features_left.get_mut() += plan.positions().count();
+    }
+    views
 }
 
 impl WindowJoin<'_> {
@@ -162,17 +181,17 @@ impl WindowJoin<'_> {
     fn schedule(&self, early: bool) -> Schedule {
         let first_feature = self.join.spine_columns();
         let plan = &self.join.worker.plan;
-        let views =
-            plan.views.iter().zip(&self.views).map(|(view, state)| match is_early(plan, view) == early {
-                true => {
-                    let columns = view.positions().map(|position| first_feature + position).collect();
-                    (state.shares.len(), columns)
-                }
-                false => (0, Vec::new()),
-            });
+        let mut views: Vec<(usize, Vec<usize>)> = vec![(0, Vec::new()); self.views.len()];
+        for (view, state) in plan.views.iter().zip(&self.views) {
+            if is_early(plan, view) == early {
+                let (shares, columns) = views.get_mut(state.joined_by).expect(VIEW);
+                *shares = self.view(state.joined_by).shares.len();
+                columns.extend(view.positions().map(|position| first_feature + position));
+            }
+        }
         // The hashes of a new spine are known, and its columns are copied when they are written.
         let hashed = (0..first_feature).filter(|column| !early && self.column(*column).hasher.is_some());
-        let schedule = Schedule::new(views.chain([(0, hashed.collect())]));
+        let schedule = Schedule::new(views.into_iter().chain([(0, hashed.collect())]));
         match self.group_rows.is_some() && !early {
             true => schedule.and_write(self.columns.len()),
             false => schedule,
@@ -287,7 +306,12 @@ impl WindowJoin<'_> {
         let kept = self.inputs.get(&position);
         let mut output = (column < self.columns.len()).then(|| self.begin(column, room));
         if kept.is_some() || output.is_some() {
-            answers.gather(feature, &self.buffers, room, &mut |values| {
+            // Each alias has its own pool.
+            let alias = self.join.worker.plan.views.iter().zip(&self.views).position(|(plan, alias)| {
+                alias.joined_by == view && plan.positions().any(|other| other == position)
+            });
+            let lists = self.labels.lists(alias.expect(COLUMN));
+            answers.gather(feature, lists.as_deref(), &self.buffers, room, &mut |values| {
                 if let Some(kept) = kept {
                     room.take(column_bytes(values))?;
                     lock(kept).push(values.clone());
