@@ -549,6 +549,52 @@ fn store_and_backup_of_level_16_keep_their_hashes_times_and_waiting_erasures() {
 }
 
 #[test]
+fn store_and_backup_of_level_17_keep_their_shares_roles_groups_and_pools() {
+    let fixture = Fixture::named("level-17");
+    let said = fixture.said("store");
+    fixture.json("--data-dir restored", "restore backup --no-later-erasures");
+    for directory in ["store", "restored"] {
+        let server = serve_with(fixture.place.path(), &["--data-dir", directory, "--listen", "127.0.0.1:0"]);
+        let caller = |name: &str| {
+            format!("--addr {} --token {}", server.address, said["tokens"][name].as_str().expect("a token"))
+        };
+        let admin = caller("admin");
+        fixture.check_answers("store", &admin);
+        assert_eq!(fixture.json(&admin, "verify")["verified"], true);
+
+        // The first project is in the checkpoint, and the second one in the log.
+        for project in ["first", "second"] {
+            let [reader, job, scraper] =
+                ["read", "backup", "metrics"].map(|role| caller(&format!("{project}-{role}")));
+            assert_eq!(fixture.json(&admin, &format!("dataset verify {project}/pooled"))["verified"], true);
+
+            let lookup = format!("get {project}/revoked --entity article=2");
+            let (_, message) = fixture.run(&reader, &lookup, "").error();
+            assert!(message.contains("no longer shares"), "{message}");
+            fixture.json(
+                &admin,
+                &format!("access share {project}_stock/articles --with {project} --features cost"),
+            );
+            assert_eq!(
+                fixture.json(&reader, &lookup)["entities"][0]["features"]["articles__cost"]["value"],
+                0.5
+            );
+
+            // This view still takes rows without a time.
+            let push = format!("push {project}/regions");
+            assert_eq!(fixture.run(&admin, &push, r#"{"id": 3, "region": "east"}"#).json()["rows"], 1);
+
+            let backup = format!("backup {directory}-backup");
+            fixture.json(&job, &backup);
+            for (refused, line) in [(&job, &lookup), (&scraper, &lookup), (&scraper, &backup)] {
+                assert_eq!(fixture.run(refused, line, "").error().0, "permission_denied", "{line}");
+            }
+        }
+        server.process.stop().expect("stops");
+    }
+}
+
+#[test]
 fn store_and_backup_of_level_8_keep_the_hashes_of_what_erasures_left() {
     let fixture = Fixture::named("level-8");
     fixture.json("--data-dir restored", "restore backup --no-later-erasures");
