@@ -4,7 +4,8 @@ At time T, the rows that the mode admits are grouped into events: by the keys of
 identity. A row with a null id is an event of its own. The row of greatest rank stands for its event, which counts if
 that row is no tombstone and `T - offset - window <= event_time < T - offset`. The window `all` has no start. Lists are
 by falling event time, then ids, then the values of all `last_k` of the view, with nulls lowest.
-With a step, `T - offset` is first rounded down to a multiple of it.
+With a step, `T - offset` is first rounded down to a multiple of it. With `by`, the events that are then in the window
+are grouped, and the result maps each value of `by` to the function of its group.
 
 DuckDB evaluates expressions, so they must mean the same there as in DataFusion. Its integer literals are narrower, and
 it takes -0.0 for 0.0 in comparisons.
@@ -14,6 +15,7 @@ import decimal
 import math
 import struct
 from collections import Counter, defaultdict
+from dataclasses import replace
 from fractions import Fraction
 from typing import Any
 
@@ -27,6 +29,7 @@ from .tables import Log, key_column
 from .window import engine
 
 _TIME = pa.timestamp("us", "UTC")
+MOST_GROUPS = 10_000
 
 
 class Windows:
@@ -76,6 +79,8 @@ class Windows:
         conditions += [self._evaluate(aggregate.where).to_pylist()] if aggregate.where else []
         conditions += [[one == wanted for one in self._columns[by].to_pylist()] for by, wanted in aggregate.bucket]
         is_counted = [all(of_row) for of_row in zip(*conditions, strict=True)]
+        if aggregate.by:
+            values = list(zip(self._evaluate(aggregate.by).to_pylist(), values, strict=True))
 
         def result(time_us: int, rows: list[int]) -> Any:
             events = [(self._event_us[row], values[row]) for row in rows if is_counted[row]]
@@ -133,8 +138,13 @@ def evaluate(expression: str, rows: pa.Table) -> pa.ChunkedArray:
 
 
 def value_at(aggregate: Aggregate, events: list[tuple[int, Any]], time_us: int, kind: pa.DataType) -> Any:
-    """An aggregate at a time, from the event times and values of all events that count then, the latest first."""
+    """An aggregate at a time, from the event times and values of all events that count then, the latest first.
+
+    With `by`, each value is a pair of the group and the input.
+    """
     inside = [(event_us, value) for event_us, value in events if aggregate.covers(event_us, time_us)]
+    if aggregate.by:
+        return _of_groups(aggregate, [pair for _, pair in inside], kind)
     if aggregate.half_life_us is None:
         return compute(aggregate, [value for _, value in inside], kind)
     amounts = [(event_us, 1 if aggregate.function == "count" else value) for event_us, value in inside]
@@ -188,6 +198,17 @@ def compute(aggregate: Aggregate, values: list[Any], kind: pa.DataType) -> Any:
     raise InputError(f"`{aggregate.function}` is not a function")
 
 
+def _of_groups(aggregate: Aggregate, pairs: list[tuple[Any, Any]], kind: pa.DataType) -> list[tuple[str, Any]] | None:
+    """The entries of a map, by ascending group. Python orders texts like their bytes in UTF-8."""
+    groups = defaultdict(list)
+    for group, value in pairs:
+        if group is not None and value is not None:
+            groups[group].append(value)
+    if len(groups) > MOST_GROUPS:
+        raise InputError(f"`{aggregate.name}` has {len(groups)} groups; the most is {MOST_GROUPS}")
+    return [(_text(group), compute(aggregate, groups[group], kind)) for group in sorted(groups)] or None
+
+
 def _by_count(values: list[Any]) -> list[tuple[Any, int]]:
     """Each value with its count: the most frequent first, and of equally frequent ones the least."""
 
@@ -221,6 +242,8 @@ def _ordered(value: Any) -> Any:
 def result_type(aggregate: Aggregate, values: pa.DataType) -> pa.DataType:
     """The type of an aggregate of such values."""
     function = aggregate.function
+    if aggregate.by:
+        return pa.map_(pa.string(), result_type(replace(aggregate, by=None), values))
     if aggregate.half_life_us is not None:
         return pa.float64()
     if function == "histogram":

@@ -45,6 +45,8 @@ class Aggregate:
     half_life_us: int | None = None
     step_us: int = 1
     keeps_nulls: bool = False
+    by: str | None = None
+    """A column or an expression. Each of its values has a window of its own."""
 
     def covers(self, event_us: int, time_us: int) -> bool:
         """Whether the window at a time has an event time."""
@@ -184,6 +186,7 @@ def _expanded(raw: dict) -> list[Aggregate]:
             half_life_us=duration_us(raw["half_life"]) if "half_life" in raw else None,
             step_us=duration_us(raw.get("step", "1us")),
             keeps_nulls=raw.get("nulls") == "keep",
+            by=raw.get("by"),
         )
         for values in itertools.product(*(raw["for_each"][column] for column in columns))
         for window in _listed(raw["over"])

@@ -1,11 +1,23 @@
-"""What a list of keys returns: a list of what each of its elements returns, or their pool."""
+"""What a list of keys returns: a list of what each of its elements returns, or their pool.
+
+A map of counts stands for the list in which each key occurs that often.
+"""
 
 from typing import Any
 
 import pyarrow as pa
 
-from .definitions import InputError
+from .aggregates import compute, result_type
+from .definitions import Aggregate, InputError
 from .exact import exact_sum
+
+POOLS = ("avg", "sum", "min", "max", "distinct", "mode", "histogram")
+
+
+def repeated(counts: pa.Array, key_type: pa.DataType) -> pa.Array:
+    """The list of keys for each map of counts."""
+    texts = [entries and [key for key, times in entries for _ in range(times)] for entries in counts.to_pylist()]
+    return pa.array(texts, pa.list_(pa.string())).cast(pa.list_(key_type))
 
 
 def owners(key_lists: pa.Array) -> pa.Array:
@@ -19,9 +31,22 @@ def gathered(key_lists: pa.Array, of_elements: pa.Array | pa.ChunkedArray, pool:
     found = [None if keys is None else [next(values) for _ in keys] for keys in key_lists.to_pylist()]
     if pool is None:
         return pa.array(found, pa.list_(of_elements.type))
-    if pool != "avg":
-        raise InputError(f"`{pool}` is not a pool; there is avg")
-    return pa.array([pooled(vectors or []) for vectors in found], pa.list_(pa.float64()))
+    if pool not in POOLS:
+        raise InputError(f"`{pool}` is not a pool; there are {', '.join(POOLS)}")
+    kind = of_elements.type
+    if pool == "avg" and pa.types.is_nested(kind):
+        return pa.array([pooled(vectors or []) for vectors in found], pa.list_(pa.float64()))
+    results = [None if of_list is None else pool_of(pool, of_list, kind) for of_list in found]
+    return pa.array(results, result_type(_as_aggregate(pool), kind))
+
+
+def pool_of(pool: str, values: list[Any], kind: pa.DataType) -> Any:
+    """The window function of that name, over the values that are not None. A histogram has all of them."""
+    return compute(_as_aggregate(pool), [value for value in values if value is not None], kind)
+
+
+def _as_aggregate(pool: str) -> Aggregate:
+    return Aggregate(name=pool, function=pool, value="", window_us=None)
 
 
 def pooled(vectors: list[list[Any] | None]) -> list[float] | None:

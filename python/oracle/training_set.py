@@ -70,10 +70,11 @@ def training_set(
         use = service.uses.get(use_of) or _direct_use(service, use_of)
         later_us = pc.add_checked(times_us, after_us)
         keys = []
-        for column in use.spine_keys:
+        for column, wanted in zip(use.spine_keys, use.view.keys, strict=True):
             source, is_feature, feature = column.partition(".")
             values = pa.table({column: features_of(source, mode, after_us)(feature)}) if is_feature else spine
-            keys.append(_one(plain(values[column])))
+            given = _one(plain(values[column]))
+            keys.append(lists.repeated(given, wanted.type) if pa.types.is_map(given.type) else given)
         key_lists = next((key for key in keys if pa.types.is_list(key.type)), None)
         if key_lists is None:
             return look_up(use.view, keys, later_us, mode)

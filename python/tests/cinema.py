@@ -150,6 +150,8 @@ MOVIE = pa.schema(
 class Cinema(contextlib.ExitStack):
     """A server with two loads and a push of ratings. The aggregates are defined after the first load."""
 
+    tables, features, movie_schema = EVENTS, DEFINITIONS, MOVIE
+
     def __init__(self, directory: Path, seed: int) -> None:
         super().__init__()
         self.directory, self.chance = directory, random.Random(seed)
@@ -161,9 +163,9 @@ class Cinema(contextlib.ExitStack):
         self._service = functools.cache(functools.partial(definitions.load, directory / "cinema.yaml"))
 
     def fill(self) -> None:
-        self.store.apply(EVENTS, quiet=True)
+        self.store.apply(self.tables, quiet=True)
         self.write("ratings", self.ratings(200))
-        self.store.apply(self.program.write("cinema.yaml", DEFINITIONS), quiet=True)
+        self.store.apply(self.program.write("cinema.yaml", self.features), quiet=True)
         self.write("movies", self.movies(30))
         self.write("ratings", self.ratings(120))
         self.write("movies", self.movies(10), is_pushed=True)
@@ -238,14 +240,14 @@ class Cinema(contextlib.ExitStack):
 
     def write(self, view: str, rows: list[dict], *, is_pushed: bool = False) -> None:
         """Writes rows in one commit, and tells the oracle about them."""
-        table = pa.Table.from_pylist(rows, RATING if view == "ratings" else MOVIE)
+        table = pa.Table.from_pylist(rows, RATING if view == "ratings" else self.movie_schema)
         assert (self.store.push(view, table) if is_pushed else self.store.ingest(view, table)) == len(rows)
         commits = self.store.history(view).to_arrow()["__commit_time"].cast(pa.int64())
         self.loads.setdefault(view, []).append(self._load(table, max(commits.to_pylist())))
 
-    def withdraw_last_push(self) -> None:
-        commit = pa.scalar(self.loads["ratings"].pop().commit_us, UTC_US).as_py()
-        self.store.withdraw("view:ratings", since=commit, until=commit + TICK, reason="wrong rows", yes=True)
+    def withdraw_last_push(self, view: str = "ratings") -> None:
+        commit = pa.scalar(self.loads[view].pop().commit_us, UTC_US).as_py()
+        self.store.withdraw(f"view:{view}", since=commit, until=commit + TICK, reason="wrong rows", yes=True)
 
     def erase_movie(self, movie: int) -> None:
         self.program.json("erase", "--entity", f"movie={movie}", "--order", "case 1", "--yes")

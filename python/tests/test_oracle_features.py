@@ -34,7 +34,22 @@ views:
       - {name: unique, last_k: i, k: 3, unique: true, over: [9us]}
       - {name: last, last_k: i, k: 4, over: [all]}
       - {name: heat, sum: i, half_life: 1us, over: [3us]}
+  - name: g
+    entity: user
+    events: clicks
+    aggregates:
+      - {name: n, count: "*", by: i, over: [4us]}
+      - {name: total, sum: i, by: liked, over: [3us, 9us]}
+      - {name: rated, count: liked, by: i, over: [9us]}
+  - {name: hits, entity: item, events: clicks, aggregates: [{name: n, count: "*", over: [9us]}]}
 services:
+  - name: related
+    features:
+      - g.*
+      - {view: items, keys: {i: g.n_4us}, pool: avg}
+      - {view: hits, as: each, keys: {i: g.n_4us}}
+      - {view: hits, as: sum, keys: {i: g.n_4us}, pool: sum}
+      - {view: hits, as: mix, keys: {i: g.n_4us}, pool: histogram}
   - name: ranker
     features:
       - s.*
@@ -84,6 +99,21 @@ def test_a_user_with_five_clicks(compute):
         "each__emb": [None, [1.0, 2.0], [4.0, -1.0], [1.0, 2.0]],
         "pooled__emb": [2.0, 1.0],
     }
+
+
+def test_groups_and_their_counts_as_keys(compute):
+    assert compute("related", 1, 6) == {
+        # The first click on 10 is outside the window.
+        "g__n_4us": [("7", 1), ("9", 2), ("10", 1)],
+        "g__total_3us": None,
+        "g__total_9us": [("false", 9), ("true", 10)],
+        "g__rated_9us": [("9", 1), ("10", 1)],
+        "items__emb": [2.0, 1.0],
+        "each__n_9us": [1, 2, 2, 2],
+        "sum__n_9us": 7,
+        "mix__n_9us": [("2", 3), ("1", 1)],
+    }
+    assert set(compute("related", 2, 6).values()) == {None}
 
 
 def test_without_clicks_only_counts_and_decayed_sums_have_a_value(compute):

@@ -71,6 +71,23 @@ services:
     request: [{name: amount, type: float64}]
     on_demand: [{name: ratio, expression: amount / card_stats__usual_7d}]
 """
+RELATED = """
+project: bank
+views:
+  - name: habits
+    entity: card
+    events: payments
+    aggregates:
+      - {name: visits, count: "*", by: merchant_id, over: [7d]}
+      - {name: spent, sum: amount, by: merchant_id, over: [7d]}
+services:
+  - name: related
+    features:
+      - habits.*
+      - {view: merchant_stats, as: total, keys: {merchant_id: habits.visits_7d}, pool: sum}
+      - {view: merchant_stats, as: mix, keys: {merchant_id: habits.visits_7d}, pool: histogram}
+    on_demand: [{name: most, expression: array_max(map_values(habits__spent_7d))}]
+"""
 START_S, PERIOD_S, CARDS = 1_704_067_200, 30 * 86_400, 2_000
 
 TYPES = stock.FEATURES | {
@@ -242,6 +259,20 @@ def test_a_set_equals_dataset_create_although_an_executor_and_the_leader_are_kil
     assert not report and [finding.subject for finding in report.findings] == [part.name for part in parts[:2]]
     with pytest.raises(Exception, match="is missing|was changed"):
         lineate.spark.read(spark, store, made).collect()
+
+
+def test_groups_and_their_maps_as_keys_equal_a_whole_set(spark, cluster, tmp_path):
+    store, labels = cluster.store, payments(spark, 3000, 2).select("id", "card_id", "at")
+    store.apply(RELATED, quiet=True)
+    lineate.spark.ingest(store, "payments", payments(spark, 20_000, 1).drop("id"))
+
+    made = lineate.spark.training_set(store, labels, "related", time="at", output=tmp_path / "set", part_rows=500)
+
+    whole = store.training_set(labels.toArrow(), "related", time="at", name="whole").to_arrow()
+    assert all(0 < whole[name].null_count < len(whole) / 2 for name in made.features)
+    assert_equal(whole, made.to_arrow().sort_by("id"))
+    assert_equal(whole, lineate.spark.read(spark, store, made).toArrow().sort_by("id"))
+    assert lineate.spark.verify(spark, store, made)
 
 
 def test_ten_times_the_labels_take_no_more_memory_or_disk(spark, cluster, tmp_path):

@@ -154,7 +154,7 @@ class ExpireSets:
         model = session.model
         live = self.promotable(session).get(self.live_model)
         needed = live if live and f"model:{self.live_model}" not in live.querying_models else None
-        expired = [one for one in model.training_sets if one is not needed and not _in_store(one).is_removed]
+        expired = [one for one in model.all_sets() if one is not needed and not _in_store(one).is_removed]
         if not (awaited := next((one for one in expired if one.has_stored_rows()), None)):
             return
         if live:

@@ -9,7 +9,7 @@ import pyarrow as pa
 from lineate._times import from_us
 from oracle.aggregates import value_at
 from oracle.definitions import _expanded
-from oracle.lists import pooled
+from oracle.lists import POOLS, pool_of, pooled
 
 from . import definitions
 from .definitions import CARDS, DAY_US, GRADE_TTL_DAYS, INPUTS, PEER_MODULUS, SERVICES, TARGET_DAYS, WINDOW_DAYS
@@ -27,6 +27,11 @@ HABITS_BY_REVISION = {
     for revision in (5, 6)
 }
 HABITS = HABITS_BY_REVISION[definitions.LATEST_REVISION]
+GROUPS = [
+    feature
+    for aggregate in definitions.groups(definitions.Shape(has_created=False, has_extra=False))
+    for feature in _expanded(aggregate)
+]
 SCORES = {
     pid: weight + int.from_bytes(md5(pid.encode()).digest()[8:], "little") % 100
     for pid, weight in definitions.WEIGHTS.items()
@@ -236,9 +241,38 @@ def habits(
     return {one.name: value_at(one, inputs(one), time, pa.int64()) for one in wanted}
 
 
+@_remembered
+def groups(of_key: Events | None, time: int) -> dict:
+    """The aggregates of `groups`."""
+    if of_key is None:
+        return dict.fromkeys((aggregate.name for aggregate in GROUPS), ABSENT)
+    by_pid = [(at, (pid, amount)) for at, _, pid, amount in of_key]
+    by_peer = [(at, (int(fmod(amount, PEER_MODULUS)), 1)) for at, _, _, amount in of_key if amount is not None]
+    return {one.name: value_at(one, by_pid if one.by == "pid" else by_peer, time, pa.int64()) for one in GROUPS}
+
+
+def visited(of_key: Events | None, time: int) -> list[int]:
+    """The list of cards that the map `visits` stands for."""
+    counts = groups(of_key or (), time)["visits_3d"] or []
+    return [int(card) for card, times in counts for _ in range(times)]
+
+
+def pools(limits, of_key: Events | None, point: Point) -> dict:
+    """Each pool of the amounts of the cards in the list `peers`, and of those in the map `visits`."""
+    peers, found = habits(of_key or (), point.time, only=("peers_all",))["peers_all"], {}
+    for kind, cards in ("list", peers or []), ("map", visited(of_key, point.time)):
+        rows = [latest(limits, card, point) for card in cards]
+        amounts = [row.values["amount"] for row in rows if row not in (ABSENT, EXPIRED)]
+        for pool in POOLS:
+            found[f"{kind}_{pool}__{limits.shape.amount_name}"] = (
+                pool_of(pool, amounts, pa.int64()) if cards else ABSENT
+            )
+    return found
+
+
 def lists(limits, cards: list[int] | str | None, point: Point) -> dict:
     """The amounts and embeddings of a list of cards, and their averages."""
-    columns = [prefix + name for name in (limits.shape.amount_name, "emb") for prefix in definitions.LISTED]
+    columns = [prefix + name for name in (limits.shape.amount_name, "emb") for prefix in ("peers__", "pooled__")]
     if cards in (None, ABSENT):
         return dict.fromkeys(columns, ABSENT)
     rows = [latest(limits, card, point) for card in cards]
@@ -300,6 +334,9 @@ def features(service, entity: dict, point: Point) -> dict:
                 column: row if row in (ABSENT, EXPIRED) else row.values.get(feature)
                 for feature, (column, _) in view.shape.features().items()
             }
+        if service.name == definitions.CONSUMING_SERVICE:
+            shared = definitions.shared_features(service.views["limits"].shape)
+            found = {column: found[column] for column in shared[name]}
         answer |= {f"{name}__{column}": value for column, value in found.items()}
     if "paid" in entity:
         limit = answer[f"limits__{service.views['limits'].shape.amount_name}"]
@@ -312,6 +349,10 @@ def features(service, entity: dict, point: Point) -> dict:
             answer |= lists(service.views["limits"], found["peers_all"], point)
         else:
             answer |= {f"habits__{column}": value for column, value in found.items()}
+        if service.views["pay"].shape.has_groups and service.name == "cards":
+            answer |= pools(service.views["limits"], of_keys["card"], point)
+        elif service.views["pay"].shape.has_groups:
+            answer |= {f"groups__{column}": value for column, value in groups(of_keys["card"], point.time).items()}
     return answer
 
 

@@ -66,7 +66,7 @@ def recall(session: Session, view: str, write: Write | None, since: int | None =
     # Only the sets that it has compared count as affected, so their numbers can be checked.
     counts = {one.dataset: {column.name: column.changed for column in one.columns} for one in reply.datasets}
     uncompared = {one.node for one in reply.possibly_changed}
-    for stored in model.training_sets:
+    for stored in model.all_sets():
         if not stored.has_stored_rows():
             expect("recall", f"whether it has compared {stored.name}", stored.node in counts, False)
             if _has_late_rows(stored, view, *period):
@@ -84,15 +84,15 @@ def recall(session: Session, view: str, write: Write | None, since: int | None =
 def erasure_plan(session: Session, entity: str, key: int, plan) -> Iterator[str]:
     """Checks the plan of an erasure that the model has not made yet."""
     model = session.model
-    in_parts = [stored for stored in model.training_sets if isinstance(stored, SetInParts)]
+    in_parts = [stored for stored in model.all_sets() if isinstance(stored, SetInParts)]
     if any(stored.node in named_by(plan) for stored in in_parts):
         expect("erasure", f"whether parts make it incomplete: {plan.incomplete}", "in parts" in plan.incomplete, True)
     else:
         expect("erasure", "why it is incomplete", plan.incomplete, "")
     rows = {name: [row for row in experiments.rows_of(model, name) if row.key(entity) == key] for name in WRITTEN}
-    losing = [stored for stored in model.training_sets if stored.rows_after_erasing(entity, key) != stored.rows]
+    losing = [stored for stored in model.all_sets() if stored.rows_after_erasing(entity, key) != stored.rows]
     listed = {f"dataset:{one.name}" for one in plan.datasets}
-    kept = [stored.sample if isinstance(stored, SetInParts) else stored for stored in model.training_sets]
+    kept = [stored.sample if isinstance(stored, SetInParts) else stored for stored in model.all_sets()]
     rewritten = {one.node for one in kept if not one.is_removed and one.rows_after_erasing(entity, key) != one.rows}
     expect("erasure", "the training sets that lose rows or values", listed & {one.node for one in kept}, rewritten)
 
@@ -100,21 +100,21 @@ def erasure_plan(session: Session, entity: str, key: int, plan) -> Iterator[str]
     changed = losing + experiments.changed_without(model, [row for name in rows for row in rows[name]], others)
     # It also names what an earlier erasure of the key has left.
     holders = model.holders_of(entity, key)
-    possible = [one for one in model.training_sets if one.node in holders] + experiments.depending_on(model, holders)
+    possible = [one for one in model.all_sets() if one.node in holders] + experiments.depending_on(model, holders)
     # It cannot look into parts, or into rows that were removed.
-    possible += [stored for stored in model.training_sets if not stored.has_stored_rows()]
+    possible += [stored for stored in model.all_sets() if not stored.has_stored_rows()]
     yield from _expect_named("erasure", named_by(plan), changed, possible, model.sources())
 
 
 def named_by(erasure) -> set[str]:
     """The training sets and models in the plan or the report of an erasure."""
-    names = [one.name for one in erasure.datasets] + re.findall(r"bank/\w+@v\d+", " ".join(erasure.left))
+    names = [one.name for one in erasure.datasets] + re.findall(r"\w+/\w+@v\d+", " ".join(erasure.left))
     return {f"dataset:{name}" for name in names} | {*erasure.models}
 
 
 def unsearched_with(session: Session, entity: str, key: int) -> set[str]:
     """The titles of the sets with a key in their parts or their removed rows, and of their models."""
-    sets = [stored for stored in session.model.training_sets if not stored.has_stored_rows()]
+    sets = [stored for stored in session.model.all_sets() if not stored.has_stored_rows()]
     return _titles([stored for stored in sets if stored.rows_after_erasing(entity, key) != stored.rows])
 
 
@@ -263,7 +263,7 @@ def recorded_reads(session: Session) -> Iterator[str]:
     reads = _query(
         session, "SELECT DISTINCT object FROM system.reads WHERE action = 'download' AND outcome = 'allowed'"
     )
-    downloaded = {stored.node for stored in session.model.training_sets if not isinstance(stored, SetInParts)}
+    downloaded = {stored.node for stored in session.model.all_sets() if not isinstance(stored, SetInParts)}
     expect("recorded reads", "the downloads that they lack", downloaded - set(reads["object"].to_pylist()), set())
     if downloaded:
         yield "found the reads"

@@ -329,8 +329,12 @@ def previews(session: Session, random: Random) -> None:
     def wanted(label: dict) -> dict:
         point = Point(label["time"], mode, now)
         pay = model.view("pay")
-        habits = answers.habits(answers.counted(pay, "shop", label["shop"], point), point.time, pay.shape.revision)
+        of_shop = answers.counted(pay, "shop", label["shop"], point)
+        habits = answers.habits(of_shop, point.time, pay.shape.revision)
         answer = {f"idea__{column}": value for column, value in habits.items()} | {"later": target.value(label, point)}
+        if pay.shape.has_groups:
+            answer |= {f"idea__{column}": value for column, value in answers.groups(of_shop, point.time).items()}
+            answer |= answers.pools(model.view("limits"), of_shop, point)
         return label | answers.nulled(answer | answers.lists(model.view("limits"), habits["peers_all"], point))
 
     before = store.views() + store.services() + store.datasets()

@@ -3,10 +3,13 @@
 `limits` is a plain view with a TTL, and `pay` has events. `by_card` and `by_shop` are windows over `pay`. `profile` is
 derived from `pay`, and `grade` from `profile` and `limits`. `habits` has further aggregates of `pay`. The service
 `both` returns them, and `cards` hides them and looks up the amounts and embeddings of `limits` by a list from them.
+Some runs also have `groups`, whose aggregates have `by`. Again `both` returns them, and `cards` takes keys from one.
 """
 
 import json
 from dataclasses import dataclass
+
+from oracle.lists import POOLS
 
 DAY_US = 86_400_000_000
 CARDS = (1, 2, 3, 4)
@@ -16,17 +19,21 @@ INPUTS = {"profile": ("pay",), "grade": ("profile", "limits")}
 WINDOW_DAYS = (2, 30)
 GRADE_TTL_DAYS = 4
 PROFILE_WINDOW_DAYS = (3, 1)
+CONSUMER, CONSUMING_SERVICE = "fraud", "screen"
+"""The second project, and its only service."""
 SERVICES = {
     "cards": ("limits", "pay", "by_card", "profile", "grade"),
     "grades": ("grade",),
     "both": ("limits", "pay", "by_card", "by_shop", "profile", "grade"),
     "shops": ("by_shop",),
+    CONSUMING_SERVICE: ("limits", "by_card", "grade"),
 }
 """The views that each service reads. Those with `by_shop` exist once `pay` has its second key."""
 PEER_MODULUS = 5
 """The remainder of an amount is the key of a card, its peer. No card has the remainders 0 and below."""
-LISTED = ("peers__", "pooled__")
-"""How the columns begin that a list of keys returns."""
+OF_LIST, OF_MAP = ("peers__", "pooled__", "list_"), "map_"
+LISTED = (*OF_LIST, OF_MAP)
+"""How the columns begin that a list or a map of keys returns."""
 TARGET_DAYS = WINDOW_DAYS[0]
 EMBEDDING = "vector<float32,2>"
 HOURS = "date_diff('hour', DATE '1970-01-01', time)"
@@ -62,6 +69,8 @@ class Shape:
     """Whether `extra` comes from the path `nested.extra`, where watched files have other values."""
     has_profile_window: bool = False
     """Whether `profile` reads only the rows of `pay` whose age is within `PROFILE_WINDOW_DAYS`."""
+    has_groups: bool = False
+    """Whether `pay` has the view `groups`, and lists have all pools. Earlier releases refuse both."""
     revision: int = LATEST_REVISION
     """That of the view and of all that read it. It is 5 if release 0.13 has defined them."""
 
@@ -97,8 +106,15 @@ def embedding(amount: int | None) -> list[float] | None:
 
 def keys_of(service: str) -> list[str]:
     """The columns that a lookup or a label needs."""
+    if service == CONSUMING_SERVICE:
+        return ["card"]
     views = SERVICES[service]
     return ["card"] * (service != "shops") + ["shop"] * ("by_shop" in views) + ["paid"] * ("limits" in views)
+
+
+def shared_features(limits: Shape) -> dict[str, list[str]]:
+    """What the consumer can get of each view."""
+    return {"limits": [limits.amount_name], "by_card": ["count_2d", "sum_30d"], "grade": ["excess"]}
 
 
 def is_topic(source: dict | None) -> bool:
@@ -140,6 +156,8 @@ def document(
         views[WRITTEN.index(source["view"])]["source"] = watched
     views += [_windows(key, shapes["pay"].amount_name) for key in keys]
     views.append({"name": "habits", "entity": "card", "events": "pay", "aggregates": habits(shapes["pay"])})
+    if shapes["pay"].has_groups:
+        views.append({"name": "groups", "entity": "card", "events": "pay", "aggregates": groups(shapes["pay"])})
     views.append({"name": "profile", "entity": "card", "sql": sql["profile"]})
     views.append({"name": "grade", "entity": "card", "sql": sql["grade"], "ttl": f"{GRADE_TTL_DAYS}d"})
     services = [name for name, read in SERVICES.items() if "shop" in keys or "by_shop" not in read]
@@ -147,7 +165,7 @@ def document(
         "project": "bank",
         "entities": [{"name": key, "keys": [{"name": key, "type": "int64"}]} for key in ("card", "shop")],
         "views": views,
-        "services": [_service(name, shapes["limits"].amount_name) for name in services],
+        "services": [_service(name, shapes) for name in services if name != CONSUMING_SERVICE],
     }
 
 
@@ -155,10 +173,14 @@ def idea(shapes: dict[str, Shape]) -> dict:
     """A file that is only previewed: `habits` by shop. Until that is a second key, the store has no events by it."""
     key = shapes["pay"].shop_name
     features = [{"view": "idea", "keys": {key: "shop"}}, *_lists("idea", shapes["limits"].amount_name)]
+    aggregates = habits(shapes["pay"])
+    if shapes["pay"].has_groups:
+        aggregates += groups(shapes["pay"])
+        features += _pools("idea", "idea", shapes["limits"].amount_name)
     return {
         "project": "bank",
         "entities": [{"name": key, "keys": [{"name": key, "type": "int64"}]}],
-        "views": [{"name": "idea", "entity": key, "events": "pay", "aggregates": habits(shapes["pay"])}],
+        "views": [{"name": "idea", "entity": key, "events": "pay", "aggregates": aggregates}],
         "services": [{"name": "idea", "features": features}],
     }
 
@@ -188,6 +210,16 @@ def habits(pay: Shape) -> list[dict]:
         {"name": "first", "min": HOURS, "over": ["all"]},
         {"name": "score", "avg": SCORE, "over": ["all"]},
         *(of_sixth_revision if pay.revision >= 6 else []),
+    ]
+
+
+def groups(pay: Shape) -> list[dict]:
+    """The aggregates with `by`. `visits` has the keys of peers."""
+    amount = pay.amount_name
+    return [
+        {"name": "visits", "count": "*", "by": f"CAST({amount} AS BIGINT) % {PEER_MODULUS}", "over": ["3d"]},
+        {"name": "baskets", "sum": amount, "by": "pid", "over": ["2d"], "offset": ["0d", "1d"]},
+        *({"name": name, name: amount, "by": "pid", "over": ["3d"]} for name in ("count", "avg", "min", "max")),
     ]
 
 
@@ -231,7 +263,17 @@ def _lists(source: str, limit: str) -> list[dict]:
     return [listed | {"as": "peers"}, listed | {"as": "pooled", "pool": "avg"}]
 
 
-def _service(name: str, limit: str) -> dict:
+def _pools(of_list: str, of_map: str, limit: str) -> list[dict]:
+    keys = {"list": f"{of_list}.peers_all", "map": f"{of_map}.visits_3d"}
+    return [
+        {"view": "limits", "features": [limit], "keys": {"card": key}, "as": f"{kind}_{pool}", "pool": pool}
+        for kind, key in keys.items()
+        for pool in POOLS
+    ]
+
+
+def _service(name: str, shapes: dict[str, Shape]) -> dict:
+    limit = shapes["limits"].amount_name
     service = {"name": name, "features": [f"{view}.*" for view in SERVICES[name]]}
     if "paid" in keys_of(name):
         service["request"] = [{"name": "paid", "type": "int64"}]
@@ -242,4 +284,7 @@ def _service(name: str, limit: str) -> dict:
         ]
         hidden = {"view": "habits", "features": ["spent_all", "peers_all"], "hidden": True}
         service["features"] += [hidden, *_lists("habits", limit)] if name == "cards" else ["habits.*"]
+        if shapes["pay"].has_groups:
+            visits = {"view": "groups", "features": ["visits_3d"], "hidden": True}
+            service["features"] += [visits, *_pools("habits", "groups", limit)] if name == "cards" else ["groups.*"]
     return service

@@ -8,7 +8,7 @@ from itertools import product
 from math import inf
 
 from . import answers, delays, periods
-from .definitions import DAY_US, DELAY_DAYS, INPUTS, LISTED, SERVICES, WRITTEN, Rules, Shape, queries
+from .definitions import DAY_US, DELAY_DAYS, INPUTS, OF_LIST, OF_MAP, SERVICES, WRITTEN, Rules, Shape, queries
 
 
 @dataclass(eq=False)
@@ -228,9 +228,11 @@ class TrainingSet:
             if isinstance(event, Row) and event.key(entity) == key:
                 row.update({column: None for column in row if column.startswith("pay__")})
             if (self.service.name, entity) == ("cards", "card") and row["card"] is not None:
-                peers = answers.habits(answers.counted(pay, "card", row["card"], point), point.time)["peers_all"]
-                if key in (peers or []):
-                    row.update({column: None for column in row if column.startswith(LISTED)})
+                of_card = answers.counted(pay, "card", row["card"], point)
+                if key in (answers.habits(of_card, point.time)["peers_all"] or []):
+                    row.update({column: None for column in row if column.startswith(OF_LIST)})
+                if pay.shape.has_groups and key in answers.visited(of_card, point.time):
+                    row.update({column: None for column in row if column.startswith(OF_MAP)})
         return kept
 
 
@@ -334,6 +336,16 @@ class Watch:
         return replace(row, created=row.created or file.modified) if self.known == "source" else row
 
 
+@dataclass(eq=False)
+class Consumer:
+    """What the second project has."""
+
+    shared: set[str] = field(default_factory=set)
+    """The names of the views of which it may select features."""
+    services: list[Service] = field(default_factory=list)
+    training_sets: list[TrainingSet] = field(default_factory=list)
+
+
 class Model:
     """A whole store. A copy of it is a backup."""
 
@@ -351,6 +363,7 @@ class Model:
         self.taken: dict[tuple[str, int], set[str]] = {}
         """For each erased entity and key, the names of the views and the nodes of the training sets that had it."""
         self.training_sets: list[TrainingSet] = []
+        self.consumer = Consumer()
         self.test_sets_of_gates: list[str] = []
         self.readings: list[Reading] = []
         self.predictions: list[Prediction] = []
@@ -361,7 +374,11 @@ class Model:
 
     def sources(self) -> list[TrainingSet | Reading]:
         """All that models have learned from, or can."""
-        return [*self.training_sets, *self.readings]
+        return [*self.all_sets(), *self.readings]
+
+    def all_sets(self) -> list[TrainingSet]:
+        """The training sets of both projects."""
+        return self.training_sets + self.consumer.training_sets
 
     # Definitions.
 
@@ -415,7 +432,8 @@ class Model:
 
     def receivers(self, name: str) -> list[View]:
         """The versions that a write reaches: the newest, and earlier ones that have had rows and are served."""
-        read = {view.history for service in self.services.values() for view in service.sources()}
+        services = [*self.services.values(), *self.consumer.services]
+        read = {view.history for service in services for view in service.sources()}
         *earlier, newest = self.histories(name)
         used = [view for view in earlier if view.history.rows or view.history.had_rows]
         return [newest] + [view for view in used if view.history in read]
@@ -668,7 +686,7 @@ class Model:
 
     def holders_of(self, entity: str, key: int) -> set[str]:
         """The names of the views and the nodes of the training sets that have a key, or had it before an erasure."""
-        found = {one.node for one in self.training_sets if one.rows_after_erasing(entity, key) != one.rows}
+        found = {one.node for one in self.all_sets() if one.rows_after_erasing(entity, key) != one.rows}
         for view in (view for name in self.versions for view in self.histories(name)):
             if view.inputs:
                 has_key = entity == "card" and any(key in refresh.result for refresh in view.history.rows)
@@ -684,14 +702,14 @@ class Model:
             # Its records do not say which key a row had.
             self.taken = dict.fromkeys(self.taken, set().union(*self.taken.values()))
         # It searches the lists of keys for the cards both before and after the shops lose their events.
-        for stored, (entity, key, _) in product(self.training_sets, sorted(erasures)):
+        for stored, (entity, key, _) in product(self.all_sets(), sorted(erasures)):
             stored.erase(entity, key)
 
     def erase(self, entity: str, key: int, time: int) -> None:
         self.requests = [one for one in self.requests if (one.entity, one.key) != (entity, key)]
         self.erasures.append((entity, key, time))
         self.taken[entity, key] = self.holders_of(entity, key)
-        for stored in self.training_sets:
+        for stored in self.all_sets():
             stored.erase(entity, key)
         intact = [one for one in self.predictions if not one.precedes_erasure]
         for prediction, service in zip(intact, deepcopy([one.service for one in intact]), strict=True):

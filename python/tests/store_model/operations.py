@@ -538,7 +538,7 @@ class ExportDelta:
 
     def run(self, session):
         view, path = session.model.view(self.view), session.directory / f"{session.data_dir}-{self.view}"
-        session.server.client.json("export", self.view, "--as", "delta", "--output", path)
+        session.server.client.json("export", f"bank/{self.view}", "--as", "delta", "--output", path)
         files = [pq.read_table(file).drop_columns("__ordinal") for file in DeltaTable(path).file_uris()]
         dated = [delays.in_delta_table(view, row) for row in answers.history(view)]
         rows = comparisons.shown(view, dated, as_history=True)
@@ -668,7 +668,7 @@ class Promote:
 
     @classmethod
     def draw(cls, session, random):
-        if models := [node for source in session.model.sources() for node in source.models]:
+        if models := [node for source in session.model.sources() for node in source.models if ":bank/" in node]:
             number = random.choice(models).removeprefix("model:bank/model").removesuffix("@v1")
             return cls(int(number), random.random() < 0.5)
 
@@ -726,7 +726,7 @@ class Rehash:
         return cls(random.choice([*WRITTEN, *INPUTS]))
 
     def run(self, session):
-        report = session.server.client.json("rehash", self.view)
+        report = session.server.client.json("rehash", f"bank/{self.view}")
         expect("rehash", self.view, (report["rows"], report["problems"]), (0, []))
         yield "found nothing"
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from . import answers
 from .answers import Point
-from .definitions import DAY_US, INPUTS, LISTED
+from .definitions import DAY_US, INPUTS, OF_LIST, OF_MAP
 from .experiments import Experiment
 from .model import Model, Prediction, Row
 
@@ -97,7 +97,7 @@ def _used_rows(prediction: Prediction, column: str) -> list[tuple[str, Row]]:
         return events(key, lambda time: point.time - days * DAY_US <= time < point.time)
 
     def habit(name: str) -> list[tuple[str, Row]]:
-        aggregate = next(one for one in answers.HABITS if one.name == name)
+        aggregate = next(one for one in answers.HABITS + answers.GROUPS if one.name == name)
         return events("card", lambda time: aggregate.covers(time, point.time))
 
     view, _, feature = column.partition("__")
@@ -105,10 +105,13 @@ def _used_rows(prediction: Prediction, column: str) -> list[tuple[str, Row]]:
         return winner("limits", entity["card"]) + window("card", 30)
     if column == "stamp":
         return habit("spent_all")
-    if column.startswith(LISTED):
+    if column.startswith(OF_MAP):
+        cards = answers.visited(answers.counted(views["pay"], "card", entity["card"], point), point.time)
+        return habit("visits_3d") + [used for card in cards for used in winner("limits", card)]
+    if column.startswith(OF_LIST):
         peers = answers.habits(answers.counted(views["pay"], "card", entity["card"], point), point.time)["peers_all"]
         return habit("peers_all") + [used for peer in peers or [] for used in winner("limits", peer)]
-    if view == "habits":
+    if view in ("habits", "groups"):
         return habit(feature)
     if view.startswith("by_"):
         return window(view.removeprefix("by_"), int(feature.rpartition("_")[2].removesuffix("d")))

@@ -5,12 +5,12 @@ import os
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from random import Random
 
-from . import ageing, comparisons, mirrors, topics
+from . import ageing, comparisons, mirrors, shares, topics
 from .ageing import OF_AGEING, OF_TIMERS
 from .backfills import FillEvents
 from .decisions import RecallChanged, draw_bad_load
@@ -58,6 +58,8 @@ DELAYED_VIEWS = ((), ("pay",), (), ("limits",), (), WRITTEN, ())
 """The remainder of a seed chooses the views whose created time, if they have one, is a delay."""
 GOVERNED_EVERY = 5
 """The seeds that are multiples of this govern the project, so that all reads are recorded."""
+ADDITIONS = ("groups", "consumer")
+"""Half of the seeds from `SOURCES_FROM` on have each, unless an earlier release runs them."""
 
 
 @dataclass
@@ -84,8 +86,8 @@ class Run:
         return "".join(f"{json.dumps(line)}\n" for line in [asdict(self.setup), *lines])
 
 
-def explore(seed: int, steps: int) -> Run:
-    """Runs the sequence of a seed."""
+def explore(seed: int, steps: int, additions: Collection[str] = ()) -> Run:
+    """Runs the sequence of a seed, with at least these of the `ADDITIONS`."""
     random = Random(seed)
     limits, pay = ({"has_created": random.random() < 0.8, "has_extra": random.random() < 0.5} for _ in range(2))
     limits["ttl_days"] = 3
@@ -100,6 +102,9 @@ def explore(seed: int, steps: int) -> Run:
         limits["revision"] = pay["revision"] = 5
     if seed >= SOURCES_FROM:
         pay["has_profile_window"] = Random(f"window {seed}").random() < 0.5
+    if seed >= SOURCES_FROM and not os.environ.get(EARLIER_PROGRAM):
+        additions = [one for one in ADDITIONS if one in additions or Random(f"{one} {seed}").random() < 0.5]
+    pay["has_groups"], setup.has_consumer = "groups" in additions, "consumer" in additions
     of_source = Random(f"source {seed}")
     if seed >= SOURCES_FROM and of_source.random() < 0.5:
         view = of_source.choice(WRITTEN)
@@ -180,10 +185,11 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
     of_corrections = Random(f"corrections {seed}")
     of_ageing = Random(f"ageing {seed}")
     of_decisions = Random(f"decisions {seed}")
+    of_shares = Random(f"shares {seed}")
     is_ageing = seed >= SOURCES_FROM and not session.is_earlier_release
     apart = BEFORE_COMPARING + AFTER_COMPARING + AT_THE_END + OF_SOURCES + OF_PREDICTIONS + OF_PARTS + AFTER_PARTS
     apart += (Correct, FillEvents, MeasureSkew, MigrateEvents, UpgradeStore, *OF_MIRRORS, *OF_REPLAYS, *OF_AGEING)
-    apart += OF_TIMERS + OF_TOPICS + OF_DECISIONS
+    apart += OF_TIMERS + OF_TOPICS + OF_DECISIONS + shares.OF_SHARES
     kinds = [kind for kind in OPERATIONS.values() if kind not in apart]
     weights = [kind.weight * random.choice([1, 1, 3]) for kind in kinds]
     longest_step = random.choice([1, 3, 6, 6])
@@ -218,6 +224,8 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
         yield from filter(None, (kind.draw(session, of_claims) for kind in BEFORE_COMPARING))
         yield Compare.draw(session, random)
         yield from filter(None, (kind.draw(session, of_claims) for kind in AFTER_COMPARING))
+        if session.setup.has_consumer:
+            yield from shares.draw(session, of_shares)
     yield from (kind.draw(session, of_claims) for kind in AT_THE_END)
     yield from _draw_corrections(session, of_corrections)
     yield Join(seed, "known", comparisons._widest(session).name)

@@ -39,6 +39,8 @@ class Setup:
     source: dict | None = None
     """The `view` that watches files or follows a topic, its `known` and its `changes`."""
     is_governed: bool = False
+    has_consumer: bool = False
+    """Whether a second project reads shared features."""
 
 
 class Session:
@@ -78,7 +80,8 @@ class Session:
             variables["LINEATE_CONFIG"] = "server.yaml"
         server = serving(self.directory, self.data_dir, **variables)
         self.server = self._running.enter_context(server)
-        self.store = self._running.enter_context(lineate.connect(self.server.address))
+        project = "bank" if self.setup.has_consumer else None
+        self.store = self._running.enter_context(lineate.connect(self.server.address, project=project))
         connection = self.store._client.connection
         follow = connection.follow
 
