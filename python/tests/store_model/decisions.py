@@ -9,6 +9,7 @@ from random import Random
 
 import lineate
 import pyarrow as pa
+from lineate._times import to_us
 
 from . import origins
 from .comparisons import expect, expect_rows, rows_of
@@ -40,13 +41,14 @@ class RecallChanged:
         model = session.model
         if not (bad := next((one for one in _loads(model) if one.operation == self.operation), None)):
             return
-        found, second = session.store.changed_predictions(bad.record), SecondHistory(model, bad)
+        found = session.store.changed_predictions(bad.record)
+        second = SecondHistory(model, bad, _repairs(session, bad, found))
         _check_models(model, bad, found)
         listed = _listed(model, found)
         gaps = [why for why in found.incomplete if not LEARNED.fullmatch(why)]
         if not second.may_be_incomplete():
             # An overwritten file looks like a repair.
-            unexplained = [why for why in gaps if " may repair this load" not in why]
+            unexplained = [why for why in gaps if not re.search("may repair this load|dated by their arrival", why)]
             expect("changed predictions", "why they are incomplete", unexplained, [])
         for prediction in model.predictions:
             # The server lacks these predictions or their right rows, and has said so.
@@ -64,6 +66,20 @@ def draw_bad_load(session: Session, random: Random, view: str) -> Iterator[objec
     yield Predict.draw(session, random)
     yield Load(view, [row for row in rows if random.random() < 0.6] + _draw_rows(session, random, view)[:2], bad)
     yield RecallChanged(bad)
+
+
+def _repairs(session: Session, bad: Write, found: lineate.ChangedPredictions) -> tuple[Write, ...]:
+    """The loads that the server has taken for repairs. They may only have later versions of the withdrawn files."""
+    if not (numbers := re.findall(r"load:l(\d+) counts as a replacement", str(found.warnings))):
+        return ()
+    loads = session.store.sql(f"SELECT committed FROM system.loads WHERE load IN ({', '.join(numbers)})").to_arrow()
+    commits = {to_us(time) for time in loads["committed"].to_pylist()}
+    model, last = session.model, bad.last_remainder()
+    repairs = tuple(write for write in model.writes + model.withdrawn if write.commit in commits)
+    withdrawn = bad.files.keys() - (last.files if last in model.writes else {}).keys()
+    others = {path for write in repairs for path in write.files} - withdrawn
+    expect("changed predictions", "the files of repairs that were not withdrawn", others, set())
+    return repairs
 
 
 def _loads(model: Model) -> list[Write]:

@@ -16,8 +16,9 @@ from .model import Model, Prediction, Row, Service, View, Write
 class SecondHistory:
     """It works on copies, so the model stays as it is."""
 
-    def __init__(self, model: Model, bad: Write) -> None:
+    def __init__(self, model: Model, bad: Write, repairs: tuple[Write, ...] = ()) -> None:
         self.model, self.bad = model, bad
+        self.repairs = [SecondHistory(model, repair).chain for repair in repairs]
         self.writes = sorted(model.writes + model.withdrawn, key=lambda write: write.commit)
         self.chain = [bad]
         for write in self.writes:
@@ -70,6 +71,9 @@ class SecondHistory:
         if self.replacement and not self._has_received(view, self.bad):
             # This version had no load whose place the replacement could take.
             commits.remove(self.replacement.commit)
+        if self._has_received(view, self.bad):
+            commits |= {write.commit for chain in self.repairs for write in chain}
+            instead = self._with_repairs(view, instead)
 
         def is_bad(row: Row) -> bool:
             if row.original:
@@ -102,6 +106,17 @@ class SecondHistory:
             if rows := [row for row in history.rows if row.commit == replacement.commit]:
                 return [view.stored(row, commit, row.ordinal) for row in rows]
         return []
+
+    def _with_repairs(self, view: View, kept: list[Row]) -> list[Row]:
+        """One load with the rows that stayed and those of the repaired files, in the order of their commits."""
+        parts = {self.chain[-1].commit: kept}
+        for *_, last in self.repairs:
+            if last.withdrawn == inf:
+                histories = (view.history, self._present(view).history)
+                then, now = ([row for row in one.rows if row.commit == last.commit] for one in histories)
+                parts[last.commit] = [view.stored(row, self.bad.commit, row.ordinal) for row in then or now]
+        numbered = enumerate(sorted(parts))
+        return [replace(row, ordinal=row.ordinal + (part << 40)) for part, commit in numbered for row in parts[commit]]
 
     def _stays(self, row: Row) -> bool:
         """Whether a row of the chain is in the replacement, or in a file that was not withdrawn."""
