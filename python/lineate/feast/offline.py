@@ -296,7 +296,8 @@ class HistoricalFeatures(Rows):
         digest = hashlib.sha256(json.dumps(features).encode()).hexdigest()
         service = Service(f"feast_{digest[:12]}", features, description="features that a Feast repository asked for")
         self._store.apply(service, yes=True, quiet=True)
-        mode = "known" if self._options.get("filter_by_created_timestamp") else "event"
+        # Like Feast, the default mode filters only the views that have a created time.
+        mode = None if self._options.get("filter_by_created_timestamp") else "event"
         made = self._store.training_set(pa.table(labels), service.name, mode=mode)
         joined = without_extensions(made.to_arrow(columns=[_POSITION, *output.values()]))
         if joined.num_rows < len(entities):

@@ -118,7 +118,7 @@ def copy_range(
     start: datetime | None = None,
     end: datetime | None = None,
 ) -> int:
-    """Makes a view answer like the rows of its source from `start` to before `end`. Returns how many rows that took."""
+    """Makes a view answer like the rows of its source from `start` to before `end`. Returns how many rows differed."""
     upload = TableSource(name, fitted(rows, view) if isinstance(rows, pa.Table) else _rows(rows, view, None))
     last_us = None if end is None else _us(end) - 1
     request = _wire.IngestDifferencesRequest(first_us=None if start is None else _us(start), last_us=last_us)
@@ -141,13 +141,20 @@ def with_all_rows(store: Store, config: Any, feature_view: Any, table: Table) ->
         return table
     source, end = feature_view.batch_source, feature_view.most_recent_end_time
     files = _files_of(config, source, may_be_empty=_is_streamed(feature_view))
-    if any(end is None or _has_rows_after(part, table.view, end) for part in files.parts):
+    needs_copy = end is None or _engine_pushes(config)
+    if any(needs_copy or _has_rows_after(part, table.view, end) for part in files.parts):
         return replace(table, view=offline_copy(store, config, source, table.view))
     # The files of a notebook can lack rows that production serves.
     is_served = _SERVED in (_service_tags(store, stored.name) or {})
     if _load_if_changed(store, files, table.view, end, plan=is_served) and is_served:
         return replace(table, view=_copy_for_definition(store, config, feature_view, table.view, stored))
     return table
+
+
+def _engine_pushes(config: Any) -> bool:
+    """Whether Feast's own engine pushes the rows of sources to the views, where they stay if a source loses them."""
+    online, engine = (getattr(part, "type", "") for part in (config.online_store, config.batch_engine))
+    return online.startswith("lineate.feast.") and not engine.startswith("lineate.feast.")
 
 
 def _copy_for_definition(store: Store, config: Any, feature_view: Any, wanted: View, stored: View) -> View:
@@ -265,7 +272,11 @@ def _load_if_changed(store: Store, files: _Files, view: View, end: datetime | No
     """Like `_load`, but spares repeated requests for historical features the upload."""
     of_view = f"project = '{store._client.project}' AND view = '{view.name}'"
     query = store.sql(f"SELECT max(committed), count(withdrawn) FROM system.loads WHERE {of_view}")
-    state = (view, files, end, [batch.to_pylist() for batch in query._unrecorded_batches()])
+    # A row that is pushed later can be hidden by the deletion of a lost one.
+    history, time = f'"{view.name}__history"', f'"{view.event_time}"'
+    deleted = f"SELECT max({time}) FROM {history} WHERE __deleted"
+    hidden = store.sql(f"SELECT count(*) FROM {history} WHERE {time} <= ({deleted})")
+    state = (view, files, end, [batch.to_pylist() for one in (query, hidden) for batch in one._unrecorded_batches()])
     equal = _equal.setdefault(store, {})
     if equal.get(view.name) == state:
         return 0

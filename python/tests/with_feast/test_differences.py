@@ -1,5 +1,6 @@
 """A view follows the files of its source, and stores only what has changed."""
 
+import random
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -39,19 +40,25 @@ def frame(*rows: Row) -> pd.DataFrame:
 class Repository:
     """A project with the feature view `v`, whose source is one file."""
 
-    def __init__(self, root: Path, server: Any, project: str, dtype: Any = Float64) -> None:
+    def __init__(
+        self, root: Path, server: Any, project: str, dtype: Any = Float64, *, created: str = "created", **parts: Any
+    ) -> None:
         self.path = root / "rows.parquet"
+        plug_ins = {
+            "offline_store": {"type": "lineate.feast.OfflineStore", "store": server.address},
+            "online_store": {"type": "lineate.feast.OnlineStore", "store": server.address},
+            "batch_engine": {"type": "lineate.feast.ComputeEngine"},
+        }
         config = RepoConfig(
             project=project,
             provider="local",
-            registry=str(root / "registry.db"),
+            registry=str(root / f"{project}.db"),
             entity_key_serialization_version=3,
-            offline_store={"type": "lineate.feast.OfflineStore", "store": server.address},
-            online_store={"type": "lineate.feast.OnlineStore", "store": server.address},
-            batch_engine={"type": "lineate.feast.ComputeEngine"},
+            **plug_ins | parts,
         )
+        config.repo_path = root
         self.feast, self.store = FeatureStore(config=config), views.store_of(config, server.address)
-        files = FileSource(name="rows", path=str(self.path), timestamp_field="ts", created_timestamp_column="created")
+        files = FileSource(name="rows", path=str(self.path), timestamp_field="ts", created_timestamp_column=created)
         self.source = PushSource(name="stream", batch_source=files)
         self.define("v", x=dtype)
 
@@ -62,7 +69,7 @@ class Repository:
         return view
 
     def publish(self, *rows: Row) -> int:
-        """Materializes a file with these rows, and returns how many were stored."""
+        """Materializes a file with these rows, and returns by how many the history has grown."""
         frame(*rows).to_parquet(self.path)
         before = self.store.history("v").to_arrow().num_rows
         self.feast.materialize(NOW - 99 * HOUR, NOW)
@@ -76,6 +83,81 @@ class Repository:
         return self.feast.get_historical_features(labels, ["v:x"], **options).to_arrow()["x"].to_pylist()
 
 
+def changed(chance: random.Random, files: list[list[Row]], has_created: bool) -> list[Row]:
+    """An earlier file, or the last one with removed, changed and added rows. No two rows tie."""
+    if len(files) % 3 == 0:
+        return chance.choice(files[1:-1])
+    rows = {row[:3]: chance.choice([row[3], row[3], chance.random()]) for row in files[-1] if chance.random() < 0.7}
+    for _ in range(30):
+        age = chance.randrange(1, 26, 3)
+        rows[chance.randrange(12), age, chance.randint(0, age) if has_created else age] = chance.random()
+    return [(*times, x) for times, x in rows.items()]
+
+
+def answers(repository: Repository, labels: pd.DataFrame | None, **options: Any) -> dict[tuple[int, Any], float | None]:
+    rows = repository.feast.get_historical_features(labels, ["v:x"], **options).to_arrow().to_pylist()
+    return {(row["id"], row["event_timestamp"]): row["x"] for row in rows}
+
+
+@pytest.mark.parametrize(
+    ("seed", "created", "parts"), [(1, "created", {}), (2, "", {}), (3, "created", {"batch_engine": "local"})]
+)
+def test_a_changing_source_answers_like_the_file_store_of_feast(
+    tmp_path: Path, server: Any, seed: int, created: str, parts: dict[str, Any]
+) -> None:
+    ours = Repository(tmp_path, server, f"changing{seed}", created=created, **parts)
+    of_feast = {"offline_store": "file", "online_store": {"type": "sqlite", "path": str(tmp_path / "online.db")}}
+    theirs = Repository(tmp_path, server, "oracle", created=created, batch_engine="local", **of_feast)
+    times = [(key, NOW - age * HOUR) for key in range(12) for age in range(-11, 27)]
+    labels = pd.DataFrame(times, columns=["id", "event_timestamp"])
+    chance = random.Random(seed)
+    files: list[list[Row]] = [[]]
+    for step in range(5):
+        files.append(rows := changed(chance, files, bool(created)))
+        written = frame(*rows)
+        written.to_parquet(ours.path)
+        # Without a materialization, an offline copy is read.
+        is_materialized = step != 3
+        if is_materialized:
+            ours.publish(*rows)
+        for only_known in (True, False):
+            expected = dict.fromkeys(times) | answers(theirs, labels, filter_by_created_timestamp=only_known)
+            assert answers(ours, labels, filter_by_created_timestamp=only_known) == expected, (step, only_known)
+        period = {"start_date": NOW - 99 * HOUR, "end_date": NOW}
+        events = zip(written["id"], written["ts"], strict=True)
+        assert answers(ours, None, **period) == {event: expected[event] for event in events}, step
+        pull = ours.feast._get_provider().offline_store.pull_all_from_table_or_query
+        pulled = pull(ours.feast.config, ours.source.batch_source, ["id"], ["x"], "ts", created, **period)
+        assert sorted(pulled.to_df()["x"]) == sorted(written["x"]), step
+        if is_materialized and not parts:
+            # The present is between two labels, and has the rows of the later one.
+            assert ours.online(*range(12)) == [expected[key, NOW + HOUR] for key in range(12)], step
+            assert ours.publish(*rows) == 0, step
+
+
+def test_old_rows_go_without_a_rewrite_and_hide_no_later_push(tmp_path: Path, server: Any) -> None:
+    repository = Repository(tmp_path, server, "rolling")
+    rows = [(1, age, age, float(age)) for age in (6, 4, 2)]
+    repository.publish(*rows)
+    assert repository.publish(*rows[1:]) == 1 and repository.historical(1, 5, 3) == [None, 4.0]
+    repository.feast.push("stream", frame((1, 7, 7, 7.0)))
+    assert repository.historical(1, 5, 3) == [7.0, 4.0]
+
+
+def test_windows_do_not_count_lost_rows(tmp_path: Path, server: Any) -> None:
+    repository = Repository(tmp_path, server, "windows", created="")
+    store, view = repository.store, replace(repository.store.view("v"), identity=[])
+    sums = lineate.Aggregates("sums", view.entity, view, {"x": lineate.Sum("x", over="1d")})
+    store.apply(lineate.Service("total", [sums]), yes=True, quiet=True)
+    rows = pa.table(frame((1, 8, 8, 1.0), (1, 6, 6, 2.0), (1, 4, 4, 4.0)))
+    sources.copy_range(store, view, rows, name="all")
+    between = [{"id": 1, "event_timestamp": pd.Timestamp.now("UTC")}]
+    assert sources.copy_range(store, view, rows.slice(1, 1), name="all") == 2
+    assert store.get("total", {"id": [1]}).to_arrow()["sums__x_1d"].to_pylist() == [2.0]
+    with pytest.raises(lineate.InvalidError, match="mode known cannot answer"):
+        store.training_set(between, "v", mode="known")
+
+
 def test_a_restored_file_gives_its_earlier_answers(tmp_path: Path, server: Any) -> None:
     repository = Repository(tmp_path, server, "restored")
     good = [(1, 8, 8, 1.0), (1, 8, 6, 2.0), (1, 2, 2, 3.0), (2, 12, 12, 4.0), (3, 5, 5, 5.0)]
@@ -84,7 +166,7 @@ def test_a_restored_file_gives_its_earlier_answers(tmp_path: Path, server: Any) 
     for _ in range(2):
         repository.publish(*bad)
         assert repository.online(1, 2, 3, 4) == [3.0, 99.0, 99.0, 99.0]
-        assert repository.publish(*good) == 6
+        repository.publish(*good)
         assert repository.online(1, 2, 3, 4) == [3.0, None, 5.0, None]
     assert repository.historical(1, 7, 5, 3, 0) == [2.0, 2.0, 2.0, 3.0]
     assert repository.historical(1, 7, 5, 3, filter_by_created_timestamp=True) == [1.0, 2.0, 2.0]
@@ -98,7 +180,8 @@ def test_pushed_rows_stay_also_in_a_new_version(tmp_path: Path, server: Any) -> 
     kept, lost_later = (1, 5, 5, 1), (4, 1, 1, 99)
     repository.publish(kept, (2, 1, 1, 99), lost_later)
     repository.feast.push("stream", frame((1, 5, 5, 6), (2, 3, 3, 7), (3, 3, 3, 8)))
-    assert repository.publish(kept, lost_later) == 1
+    repository.publish(kept, lost_later)
+    assert repository.publish(kept, lost_later) == 0
     assert repository.online(1, 2, 3, 4) == [6, 7, 8, 99]
     repository.define("v", x=Float64)
     repository.publish(kept)
@@ -114,7 +197,7 @@ def test_loads_of_whole_files_are_repaired_but_not_by_training(tmp_path: Path, s
     repository.store.ingest("v", frame((2, 1, 1, 2.0)), name="a backfill")
     frame(good).to_parquet(repository.path)
     assert repository.historical(1, 0) == [1.0] and repository.online(1) == [99.0]
-    assert repository.publish(good) == 1 and repository.online(1, 2) == [1.0, 2.0]
+    assert repository.publish(good) == -1 and repository.online(1, 2) == [1.0, 2.0]
 
 
 def test_erased_and_held_rows_are_not_stored_again(tmp_path: Path, server: Any) -> None:
@@ -167,12 +250,13 @@ def test_an_earlier_model_passes_its_gate_in_a_governed_project(tmp_path: Path, 
     repository = Repository(tmp_path, server, "governed")
     store = repository.store
     server.client.json("access", "govern", "governed", "--keep", "400d")
-    repository.publish(*((key, 5, 5, float(key)) for key in range(4)))
+    repository.publish(*((key, 5, 5, float(key)) for key in range(4)), (2, 1, 1, 99.0))
     labels = pd.DataFrame({"id": range(4), "event_timestamp": NOW, "label": [0, 1, 0, 1]})
     training, test = store.training_set(labels[:2], "v", name="train"), store.training_set(labels[2:], "v", name="test")
     gate = lineate.Gate(test, label="label", expect="auc >= 0.9")
     store.apply(lineate.Monitor("risk@production", gate=gate), yes=True, quiet=True)
     model = store.register_model("risk", datasets=[training])
     store.evaluate(model, test, [0.1, 0.9], label="label")
-    assert repository.publish((0, 5, 5, 7.0), (2, 5, 5, 2.0)) == 3
+    repository.publish((0, 5, 5, 7.0), (2, 5, 5, 2.0))
+    assert repository.online(0, 1, 2) == [7.0, None, 2.0]
     store.promote(model, "production")

@@ -226,6 +226,8 @@ struct Reader {
     copied_from: Copies,
     copied_to: Copies,
     origins: Origins,
+    /// The withdrawn rows of the new version, without the rewritten ones.
+    own_withdrawn: Withdrawals,
     /// The rows have the names of the earlier version, and not those that the view's data has.
     intake: Intake,
     created_times: CreatedTimes,
@@ -265,11 +267,13 @@ impl Reader {
         let own_late_changes = late_changes(&replica.meta(), &versions.to, versions.to.revision);
         let late_changes = late_changes_of_migration(&replica.meta(), &versions.from, &versions.to);
         let origins = event_origins(&replica.meta(), &versions.to);
+        let own_withdrawn = replica.meta().withdrawn_by_callers(versions.to.history);
         Self {
             versions,
             copied_from,
             copied_to,
             origins,
+            own_withdrawn,
             intake,
             created_times,
             late_changes,
@@ -301,7 +305,11 @@ impl Reader {
                 snapshot.withdrawn(view),
             )
         };
-        let (own, held) = (present(to)?, self.held.as_ref().map(present).transpose()?);
+        let (mut own, held) = (present(to)?, self.held.as_ref().map(present).transpose()?);
+        if to.known_after().is_none() {
+            // A row that a rewrite has removed must not come back.
+            own.1 = self.own_withdrawn.until(snapshot.at());
+        }
         let withdrawn = snapshot.withdrawn(from);
         let runs = snapshot.runs(from.history, range, TimestampUs::MAX)?;
         let runs: Vec<&dyn RowSource> = runs.iter().map(AsRef::as_ref).collect();

@@ -13,6 +13,8 @@ use crate::{Error, Result, blobs::OpenedText, replica::Replica};
 
 /// The note of a file's withdrawal begins with this. Nothing else tells it from a replacement. Internal.
 pub const FILE_WITHDRAWAL_NOTE: &str = "for its file ";
+/// The note of a rewrite that only removes rows begins with this.
+const REMOVAL_NOTE: &str = "earlier rows were rewritten by the remaining rows of ";
 
 /// The times for which mode `known` would miss the rows that stayed, because their view has no created time. Internal.
 #[derive(Default)]
@@ -42,6 +44,15 @@ impl KnownTimeGaps {
                 self.0.push((view.to_string(), clock.time_of(first)..clock.time_of(kept)));
             }
         }
+        if view.created_time.is_none() {
+            let hidden = replica.meta().withdrawn(view.recorded_history());
+            for span in hidden.spans().iter().filter(|span| is_wanted(span.at) && !withdrawn.has(span.first))
+            {
+                if keeps_remaining_rows(replica, span.at)? {
+                    self.0.push((view.to_string(), clock.time_of(span.first)..clock.time_of(span.at)));
+                }
+            }
+        }
         Ok(())
     }
 
@@ -59,14 +70,27 @@ impl KnownTimeGaps {
             if let Some(time) = times.iter().find(|time| gap.contains(*time)) {
                 return Err(Error::Invalid(format!(
                     "mode known cannot answer for {time}: {view} has no created time, so it would miss the rows of a load from {} \
-                     until one of its files was withdrawn at {}; use the default mode, or mode served, which also has the withdrawn \
-                     file",
+                     until a part of it was withdrawn or removed at {}; use the default mode, or mode served, which also has that \
+                     part",
                     gap.start, gap.end
                 )));
             }
         }
         Ok(())
     }
+}
+
+/// Whether the rewrite at a commit time may be that of a load of differences, and not that of a replay. Blocks.
+fn keeps_remaining_rows(replica: &Replica, at: TimestampUs) -> Result<bool> {
+    let id = replica.meta().withdrawals().iter().rfind(|one| one.at == at).and_then(|one| one.record);
+    let Some(id) = id else { return Ok(false) };
+    let record = replica.meta().ledger().record(&id)?;
+    let Some(Record::Assertion(assertion)) = record else { return Ok(false) };
+    let Some(note) = assertion.value else { return Ok(false) };
+    Ok(match replica.open_text(note)? {
+        OpenedText::Text(text) => text.starts_with(REMOVAL_NOTE.as_bytes()),
+        OpenedText::Erased => true,
+    })
 }
 
 /// If one file of a load was withdrawn, returns the load with the rows of the others. Blocks. Internal.

@@ -3,7 +3,7 @@
 use lineate_node::{api::Reading, sources::UploadComparison};
 use lineate_proto::v1::{IngestDifferencesRequest, IngestEvent, LoadReport, ingest_event::Event};
 
-use super::loads::load_request;
+use super::{governed, loads::load_request};
 use crate::{
     App, Error, Result,
     streams::{Events, work},
@@ -28,7 +28,9 @@ pub fn ingest(app: &App, request: IngestDifferencesRequest) -> Result<Events<Ing
             "send a `name` and at most {EARLIER_NAMES} `earlier_names`, none of them empty"
         )));
     }
-    let how = UploadComparison { name, event_times_us, earlier_names, is_plan: plan };
+    let project = crate::catalog::project(app, request.project.clone())?;
+    let may_rewrite = governed::check_replay(app, &project, &request.view.name).is_ok();
+    let how = UploadComparison { name, event_times_us, earlier_names, is_plan: plan, may_rewrite };
     let worker = app.clone();
     work::run_for(
         app,

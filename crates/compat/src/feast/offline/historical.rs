@@ -15,7 +15,7 @@ use arrow::{
 use bytes::Bytes;
 use futures::StreamExt;
 use lineate_node::sql::QueryRows;
-use lineate_segment::schema::DELETED_COLUMN;
+use lineate_segment::schema::{COMMIT_TIME_COLUMN, DELETED_COLUMN};
 use lineate_service::{
     App, Error, Result, catalog, datasets,
     messages::parse::upload_id,
@@ -234,8 +234,22 @@ fn all_entities(views: &[ViewDefinition], period: EventTimes) -> Result<String> 
         order.push(shown);
     }
     let of_view = |view: &ViewDefinition| {
+        let keys = view.keys.iter().map(|key| &key.name);
+        let slot: Vec<String> = keys
+            .chain([&view.event_time])
+            .chain(&view.created_time)
+            .map(|one| quoted(one.as_str()))
+            .collect();
+        // A deletion with the times of a row replaces it. With an identity, it can be that of another event.
+        let standing = match view.identity {
+            Some(_) => format!("AND NOT {DELETED_COLUMN}"),
+            None => format!(
+                "GROUP BY {} HAVING max(CASE WHEN NOT {DELETED_COLUMN} THEN {COMMIT_TIME_COLUMN} END) = max({COMMIT_TIME_COLUMN})",
+                slot.join(", ")
+            ),
+        };
         format!(
-            "SELECT {}{} AS {TIME_COLUMN} FROM {} WHERE NOT {DELETED_COLUMN} AND {}",
+            "SELECT {}{} AS {TIME_COLUMN} FROM {} WHERE {} {standing}",
             selected.concat(),
             quoted(view.event_time.as_str()),
             quoted(&format!("{view}__history")),

@@ -188,7 +188,7 @@ impl RowDigester {
         }
     }
 
-    /// Groups rows by key, and gives each created time its own slot. Held rows and those of origins are in the first one.
+    /// Groups rows by key, and gives each created time its own slot. Rows without one are in the first slot.
     pub(super) fn of_history(catalog: &Catalog, view: &ViewDefinition) -> Self {
         let plain = Self::new(catalog, view, false, TimestampUs::MAX);
         Self { identity: None, ids: Vec::new(), is_timed_by_source: false, is_of_history: true, ..plain }
@@ -247,12 +247,7 @@ impl RowDigester {
                 let undated = if self.ranks_undated_lowest { i64::MIN } else { commit };
                 ([created.unwrap_or(undated), commit, ordinal], created.unwrap_or(commit))
             };
-            let within_time = match side {
-                _ if !self.is_of_history => key[0],
-                RowSide::View => rank[0],
-                RowSide::Table => known,
-                RowSide::HeldView | RowSide::Origin => i64::MIN,
-            };
+            let within_time = if self.is_of_history { created.unwrap_or(i64::MIN) } else { key[0] };
             digests.push(RowDigest {
                 group,
                 slot: [if is_present { PRESENT } else { event_time }, within_time],

@@ -1,17 +1,18 @@
 //! Decides what makes the history of a view answer like a table that has the whole history (`docs/design/apis.md#feast`).
 //!
-//! A mirror keeps the past that its table lacks. Here, such a row is covered: a copy of its key's previous row, or a deletion, is written
-//! with its times. Invariant: the next comparison finds nothing, unless a copied row has expired by then.
+//! A mirror keeps the past that its table lacks. Here, such a row gets a deletion with its times. If that would hide an earlier row, its
+//! commits are rewritten without it instead. Invariant: after the writes and the rewrite, the next comparison finds nothing.
 
 use std::{collections::BTreeSet, mem};
 
-use super::{
-    decisions::{OWN_TIME, PlannedWrite},
-    digests::{RowDigest, RowSide},
-};
+use lineate_types::{TimestampUs, Withdrawals};
+
+use super::digests::{RowDigest, RowSide};
 
 /// The most held versions of one key and event time that are not held again.
 const HELD_VERSIONS: usize = 65_536;
+/// The created time in the slot of a row that has none.
+pub(super) const UNDATED: i64 = i64::MIN;
 
 /// How the history of one view version is compared. Times are in microseconds.
 #[derive(Debug, Clone, Default)]
@@ -20,14 +21,39 @@ pub(super) struct HistoryRules {
     pub(super) first: i64,
     /// The last event time, inclusive.
     pub(super) last: i64,
-    pub(super) now: i64,
-    pub(super) ttl: Option<i64>,
+    /// The last event time that can get a deletion. One in the future would hide the rows that arrive until then.
+    pub(super) deletes_until: i64,
     /// Only the newest version passes held rows on.
     pub(super) holds_rows: bool,
-    /// The commit times of earlier loads of the table. Only their rows are covered.
+    /// Whether the commit time stands in for a created time that is null.
+    pub(super) dates_by_commit: bool,
+    /// The commit times of earlier loads of the table. Only their rows are removed.
     pub(super) own_loads: BTreeSet<i64>,
-    /// The commit times of fills. Their rows count as what they were in their origin.
+    /// The commit times of fills and rewrites. Their rows count as what their originals were.
     pub(super) fills: BTreeSet<i64>,
+    /// Those of the rewrites alone.
+    pub(super) rewrites: BTreeSet<i64>,
+    /// The rows that readers skip. They only tell where their copies are from.
+    pub(super) hidden: Withdrawals,
+}
+
+/// The rows that only a rewrite can remove.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LostRows {
+    pub(super) count: u64,
+    pub(super) first_commit: i64,
+    pub(super) last_commit: i64,
+}
+
+/// What becomes of a row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RowFate {
+    /// A row of the table is stored.
+    Written,
+    /// A stored row gets a deletion.
+    Deleted,
+    /// A stored row is copied if its commit is rewritten.
+    Kept,
 }
 
 /// Takes digests in ascending order, whose slots are event times and created times.
@@ -36,34 +62,40 @@ pub(super) struct HistoryFinder<'a> {
     previous: Option<RowDigest>,
     slot: SlotRows,
     event: EventProgress,
-    /// The key's latest row so far that is in the table, or did not come from it.
-    standing: Option<RowDigest>,
-    /// The key's latest row so far if it stands in for an earlier one, and when that one expires.
-    expiring: Option<(RowDigest, i64)>,
-    /// Rows of either side to write. The caller empties it after each digest.
-    pub(super) writes: Vec<PlannedWrite>,
-    /// Stored rows to write as deletions. The caller empties it, too.
-    pub(super) deletions: Vec<PlannedWrite>,
+    /// Whether one of the key's rows so far stays, and has values.
+    has_earlier_row: bool,
+    /// The caller empties it after each digest.
+    pub(super) decided: Vec<(RowFate, RowDigest)>,
+    pub(super) lost: Option<LostRows>,
     /// Whether a row before the first event time could change the result.
     pub(super) needs_earlier_rows: bool,
 }
 
 /// The last rows with one key, event time and created time.
-#[derive(Default)]
+#[derive(Default, Clone, Copy)]
 struct SlotRows {
     stored: Option<RowDigest>,
     loaded: Option<RowDigest>,
     table: Option<RowDigest>,
+    /// The first commit that readers see.
+    first_commit: Option<i64>,
+    /// The last commit that is no rewrite.
+    original_commit: Option<i64>,
+    /// The last commit in an origin that is no fill.
+    origin_commit: Option<i64>,
+    had_values: bool,
 }
 
 /// What the slots of one key and event time had so far.
 #[derive(Default)]
 struct EventProgress {
     held_values: BTreeSet<i64>,
-    is_loaded_in_origin: bool,
-    is_pushed_in_origin: bool,
-    /// What is written unless another slot follows.
-    pending: Option<PlannedWrite>,
+    /// The slot without a created time. Copies of its rows can have one.
+    undated: SlotRows,
+    /// Whether the table has a row with a created time. As in Feast, that replaces one without.
+    has_dated_row: bool,
+    /// Whether the table's row without a created time is stored with one.
+    has_dated_copy: bool,
 }
 
 impl<'a> HistoryFinder<'a> {
@@ -73,10 +105,9 @@ impl<'a> HistoryFinder<'a> {
             previous: None,
             slot: SlotRows::default(),
             event: EventProgress::default(),
-            standing: None,
-            expiring: None,
-            writes: Vec::new(),
-            deletions: Vec::new(),
+            has_earlier_row: false,
+            decided: Vec::new(),
+            lost: None,
             needs_earlier_rows: false,
         }
     }
@@ -89,177 +120,227 @@ impl<'a> HistoryFinder<'a> {
             _ => {}
         }
         self.previous = Some(row);
-        let is_loaded = self.rules.own_loads.contains(&row.rank[1]);
         match row.side {
-            RowSide::View => {
-                self.slot.stored = Some(row);
-                self.slot.loaded = is_loaded.then_some(row).or(self.slot.loaded);
-            }
+            RowSide::View => self.push_stored(row),
             RowSide::HeldView if self.event.held_values.len() < HELD_VERSIONS => {
                 self.event.held_values.insert(row.values);
             }
-            RowSide::Table if self.is_in_range(row) => {
-                self.slot.table = Some(row);
+            RowSide::Table if self.is_in_range(row) => self.slot.table = Some(row),
+            RowSide::Origin if !self.rules.fills.contains(&row.rank[1]) => {
+                self.slot.origin_commit = Some(row.rank[1]);
             }
-            RowSide::Origin => {
-                self.event.is_loaded_in_origin |= is_loaded;
-                self.event.is_pushed_in_origin |= !is_loaded && !self.is_filled(row);
-            }
-            RowSide::HeldView | RowSide::Table => {}
+            RowSide::HeldView | RowSide::Table | RowSide::Origin => {}
         }
     }
 
     /// Must also follow the last digest.
     pub(super) fn end_key(&mut self) {
         self.end_event();
-        self.expire_before(i64::MAX);
-        self.standing = None;
+        self.has_earlier_row = false;
+    }
+
+    fn push_stored(&mut self, row: RowDigest) {
+        let commit = row.rank[1];
+        self.slot.had_values |= !row.is_deleted;
+        if self.rules.own_loads.contains(&commit) {
+            self.slot.loaded = Some(row);
+        }
+        if !self.rules.rewrites.contains(&commit) {
+            self.slot.original_commit = Some(commit);
+        }
+        if self.rules.hidden.has(TimestampUs(commit)) {
+            return;
+        }
+        self.slot.first_commit = self.slot.first_commit.or(Some(commit));
+        // A pushed row without a created time still counts for the labels before its correction.
+        if let Some(earlier) = self.slot.stored.replace(row)
+            && self.rules.dates_by_commit
+            && earlier.known < row.known
+            && !self.rules.own_loads.contains(&earlier.rank[1])
+        {
+            self.decided.push((RowFate::Kept, earlier));
+        }
+    }
+
+    fn end_slot(&mut self) {
+        let slot = mem::take(&mut self.slot);
+        if self.previous.is_some_and(|row| row.slot[1] == UNDATED) {
+            self.event.undated = slot;
+            self.has_earlier_row |= self.rules.dates_by_commit && slot.table.or(slot.stored).is_some();
+            if !self.rules.dates_by_commit {
+                self.decide(&slot);
+            }
+            return;
+        }
+        self.event.has_dated_row |= slot.table.is_some();
+        if let Some(stored) = slot.stored
+            && self.rules.dates_by_commit
+            && !self.event.has_dated_row
+            && self.event.undated.table.is_some_and(|row| row.values == stored.values)
+        {
+            self.event.has_dated_copy = true;
+            self.keep(stored);
+        } else {
+            self.decide(&slot);
+        }
     }
 
     fn end_event(&mut self) {
         self.end_slot();
-        self.writes.extend(mem::take(&mut self.event).pending);
+        if self.rules.dates_by_commit {
+            let mut slot = self.event.undated;
+            if self.event.has_dated_row || (self.event.has_dated_copy && slot.stored.is_none()) {
+                slot.table = None;
+            }
+            self.decide(&slot);
+        }
+        self.event = EventProgress::default();
     }
 
-    fn end_slot(&mut self) {
-        let SlotRows { stored, loaded, mut table } = mem::take(&mut self.slot);
-        let held = table.take_if(|row| row.is_stopped);
-        if let Some(row) = held
-            && self.rules.holds_rows
-            && !self.event.held_values.contains(&row.values)
-            && stored.is_none_or(|stored| stored.values != row.values)
-        {
-            self.writes.push(planned(row, OWN_TIME, OWN_TIME));
+    fn decide(&mut self, slot: &SlotRows) {
+        if let Some(row) = slot.table {
+            self.has_earlier_row |= !row.is_deleted;
+            if self.is_missing(row, slot) {
+                self.decided.push((RowFate::Written, row));
+            }
         }
-        let Some(row) = table.or(stored) else { return };
-        self.expire_before(row.event_time);
-        self.event.pending = None;
-        if table.is_some() {
-            self.write_if_changed(row, stored, loaded);
-        } else if held.is_none() && self.is_in_range(row) && self.is_from_table(row) {
-            self.cover(row);
+        let Some(stored) = slot.stored else { return };
+        // The deletion of a lost row can hide an added one, also from beyond the range.
+        let is_later_deletion = stored.is_deleted && slot.had_values && stored.event_time > self.rules.last;
+        let is_lacking = slot.table.is_none() && (self.is_in_range(stored) || is_later_deletion);
+        if is_lacking && self.is_from_table(slot) {
+            self.remove(stored, slot);
         } else {
-            self.standing = Some(row);
+            self.keep(stored);
         }
     }
 
-    fn write_if_changed(&mut self, row: RowDigest, stored: Option<RowDigest>, loaded: Option<RowDigest>) {
+    fn is_missing(&self, row: RowDigest, slot: &SlotRows) -> bool {
         let is_equal = |other: RowDigest| other.values == row.values;
-        let write = planned(row, OWN_TIME, OWN_TIME);
-        self.standing = Some(row);
-        match stored {
-            Some(stored) if is_equal(stored) => {}
-            // A pushed correction stays until the table changes its row.
-            Some(stored) if !self.is_filled(stored) && loaded.is_some_and(is_equal) => {
-                self.standing = Some(stored);
-            }
-            // Once it is stored, a row without a created time is in the slot of its commit time.
-            None if row.slot[1] == OWN_TIME => self.event.pending = Some(write),
-            _ => self.writes.push(write),
+        if slot.stored.is_some_and(is_equal) {
+            return false;
         }
+        if row.is_stopped {
+            return self.rules.holds_rows && !self.event.held_values.contains(&row.values);
+        }
+        // A pushed correction stays until the table changes its row. A filled row can lack features.
+        let is_pushed =
+            |commit: i64| !self.rules.fills.contains(&commit) && !self.rules.own_loads.contains(&commit);
+        !(slot.stored.is_some()
+            && slot.original_commit.is_some_and(is_pushed)
+            && slot.loaded.is_some_and(is_equal))
     }
 
-    /// Makes reads return what they would without a stored row.
-    fn cover(&mut self, stored: RowDigest) {
-        self.needs_earlier_rows |= self.standing.is_none();
-        let [event_time, created_time] = stored.slot;
-        let ttl = self.rules.ttl;
-        let expiry =
-            |row: RowDigest| ttl.map_or(i64::MAX, |ttl| row.event_time.saturating_add(ttl).saturating_add(1));
-        let mut standing = self.standing.filter(|row| !row.is_deleted && event_time < expiry(*row));
-        self.expiring = standing.filter(|row| row.event_time < event_time).map(|row| (stored, expiry(row)));
-        // A copy must not be known earlier than its original.
-        if let Some(row) = standing.take_if(|row| row.slot[1] > created_time) {
-            self.event.pending = Some(planned(row, event_time, row.slot[1]));
-        }
-        match standing {
-            Some(row) if row.values != stored.values => {
-                self.writes.push(planned(row, event_time, created_time))
-            }
-            None if !stored.is_deleted => self.deletions.push(planned(stored, OWN_TIME, created_time)),
-            _ => {}
-        }
+    fn keep(&mut self, stored: RowDigest) {
+        self.has_earlier_row |= !stored.is_deleted;
+        self.decided.push((RowFate::Kept, stored));
     }
 
-    /// Ends a copy when its original has expired. A deletion in the future would hide the rows that arrive until then.
-    fn expire_before(&mut self, next_event_time: i64) {
-        if let Some((stored, expiry)) = self.expiring.take()
-            && expiry < next_event_time
-            && expiry <= self.rules.now.min(self.rules.last)
-        {
-            self.deletions.push(planned(stored, expiry, OWN_TIME));
+    fn remove(&mut self, stored: RowDigest, slot: &SlotRows) {
+        if !self.has_earlier_row && stored.event_time <= self.rules.deletes_until {
+            self.needs_earlier_rows = true;
+            self.decided.push((if stored.is_deleted { RowFate::Kept } else { RowFate::Deleted }, stored));
+            return;
         }
+        let last_commit = stored.rank[1];
+        let first_commit = slot.first_commit.unwrap_or(last_commit);
+        let lost = self.lost.get_or_insert(LostRows { count: 0, first_commit, last_commit });
+        lost.count += 1;
+        lost.first_commit = lost.first_commit.min(first_commit);
+        lost.last_commit = lost.last_commit.max(last_commit);
     }
 
     fn is_in_range(&self, row: RowDigest) -> bool {
         (self.rules.first..=self.rules.last).contains(&row.event_time)
     }
 
-    fn is_filled(&self, stored: RowDigest) -> bool {
-        self.rules.fills.contains(&stored.rank[1])
+    fn is_from_table(&self, slot: &SlotRows) -> bool {
+        // Feast's own engine pushes what it has read from an offline copy, and a fill brings that back.
+        let is_refilled = slot.original_commit.is_some_and(|commit| self.rules.fills.contains(&commit))
+            && slot.first_commit < slot.original_commit;
+        if is_refilled && slot.loaded.is_some_and(|row| !row.is_deleted) {
+            return true;
+        }
+        let undated = &self.event.undated;
+        let commit = match slot.original_commit.or(undated.original_commit) {
+            Some(commit) if self.rules.fills.contains(&commit) => {
+                slot.origin_commit.or(undated.origin_commit)
+            }
+            commit => commit,
+        };
+        commit.is_some_and(|commit| self.rules.own_loads.contains(&commit))
     }
-
-    fn is_from_table(&self, stored: RowDigest) -> bool {
-        self.rules.own_loads.contains(&stored.rank[1])
-            || (self.is_filled(stored) && self.event.is_loaded_in_origin && !self.event.is_pushed_in_origin)
-    }
-}
-
-fn planned(row: RowDigest, least_event_time: i64, least_created_time: i64) -> PlannedWrite {
-    PlannedWrite { side: row.side, position: row.position, least_event_time, least_created_time }
 }
 
 #[cfg(test)]
 mod tests {
+    use lineate_types::WithdrawnSpan;
+
     use super::*;
 
     /// An event time, a created time and a value, which is zero for a deletion.
     type Row = [i64; 3];
 
-    const LOADED: i64 = 1;
-    const PUSHED: i64 = 2;
     const TTL: i64 = 2;
 
-    /// Adds the differences to rows with their commit times, and returns their number.
-    fn load(stored: &mut Vec<(Row, i64)>, table: &[Row]) -> usize {
-        let own_loads = BTreeSet::from([LOADED]);
-        let rules = HistoryRules { last: 99, now: 99, ttl: Some(TTL), own_loads, ..HistoryRules::default() };
-        let of_view = stored.iter().map(|(row, commit)| (RowSide::View, *row, *commit));
-        let all: Vec<_> = of_view.chain(table.iter().map(|row| (RowSide::Table, *row, 0))).collect();
-        let digests =
-            all.iter().zip(0..).map(|(&(side, [event_time, created, values], commit), position)| RowDigest {
-                slot: [event_time, created],
-                side,
-                rank: [position, commit, 0],
-                position,
-                values,
-                event_time,
-                is_deleted: values == 0,
-                ..RowDigest::default()
-            });
-        let mut digests: Vec<RowDigest> = digests.collect();
-        digests.sort_by_key(|row| row.to_words());
-        let mut finder = HistoryFinder::new(&rules);
-        for row in digests {
-            finder.push(row);
-        }
-        finder.end_key();
-        for (writes, factor) in [(&finder.writes, 1), (&finder.deletions, 0)] {
-            for write in writes {
-                let (_, [event, created, value], _) = all[write.position as usize];
-                let row = [
-                    event.max(write.least_event_time),
-                    created.max(write.least_created_time),
-                    value * factor,
-                ];
-                stored.push((row, LOADED));
-            }
-        }
-        finder.writes.len() + finder.deletions.len()
+    struct StoredHistory {
+        rules: HistoryRules,
+        /// The rows of each commit time.
+        commits: Vec<Vec<Row>>,
     }
 
-    fn value_at(rows: impl Iterator<Item = Row>, time: i64) -> i64 {
-        let live = rows.filter(|row| (time - TTL..=time).contains(&row[0]));
+    impl StoredHistory {
+        fn rows(&self) -> impl Iterator<Item = (Row, i64)> {
+            self.commits
+                .iter()
+                .zip(0_i64..)
+                .flat_map(|(rows, commit)| rows.iter().map(move |row| (*row, commit)))
+        }
+
+        fn compare(&self, table: &[Row]) -> (Vec<(RowFate, RowDigest)>, Option<LostRows>) {
+            let of_view = self.rows().map(|(row, commit)| (RowSide::View, row, commit));
+            let all = of_view.chain(table.iter().map(|row| (RowSide::Table, *row, 0)));
+            let digests =
+                all.zip(0_i64..).map(|((side, [event_time, created, values], commit), position)| RowDigest {
+                    slot: [event_time, created],
+                    side,
+                    rank: [created, commit, position],
+                    values,
+                    event_time,
+                    is_deleted: values == 0,
+                    ..RowDigest::default()
+                });
+            let mut digests: Vec<RowDigest> = digests.collect();
+            digests.sort_by_key(|row| row.to_words());
+            let mut finder = HistoryFinder::new(&self.rules);
+            for row in digests {
+                finder.push(row);
+            }
+            finder.end_key();
+            (finder.decided, finder.lost)
+        }
+
+        fn load(&mut self, table: &[Row]) {
+            let written = self.compare(table).0.into_iter().filter(|(fate, _)| *fate != RowFate::Kept);
+            self.rules.own_loads.insert(self.commits.len() as i64);
+            self.commits.push(written.map(row_of).collect());
+            let (mut kept, Some(lost)) = self.compare(table) else { return };
+            kept.retain(|(_, row)| (lost.first_commit..=lost.last_commit).contains(&row.rank[1]));
+            let [first, last, at] =
+                [lost.first_commit, lost.last_commit, self.commits.len() as i64].map(TimestampUs);
+            self.rules.hidden =
+                self.rules.hidden.with(self.rules.hidden.rest_of(WithdrawnSpan { first, last, at }));
+            self.rules.rewrites.insert(at.0);
+            self.commits.push(kept.into_iter().map(row_of).collect());
+        }
+    }
+
+    fn row_of((fate, row): (RowFate, RowDigest)) -> Row {
+        [row.slot[0], row.slot[1], if fate == RowFate::Deleted { 0 } else { row.values }]
+    }
+
+    fn value_at(rows: impl Iterator<Item = Row>, time: i64, known: i64) -> i64 {
+        let live = rows.filter(|row| (time - TTL..=time).contains(&row[0]) && row[1] <= known);
         live.max_by_key(|row| (row[0], row[1])).map_or(0, |row| row[2])
     }
 
@@ -272,14 +353,21 @@ mod tests {
         };
         for first in 0..128 {
             for second in (0..128).step_by(5) {
-                let mut stored = vec![(pushed, PUSHED)];
-                for table in [first, second, first].map(table) {
-                    load(&mut stored, &table);
-                    assert_eq!(load(&mut stored, &table), 0, "{table:?} {stored:?}");
-                    for time in 0..11 {
-                        let expected = value_at(table.iter().copied().chain([pushed]), time);
-                        let found = value_at(stored.iter().map(|(row, _)| *row), time);
-                        assert_eq!(found, expected, "at {time}: {table:?} {stored:?}");
+                let rules = HistoryRules { last: 99, deletes_until: 99, ..HistoryRules::default() };
+                let mut history = StoredHistory { rules, commits: Vec::new() };
+                history.load(&table(first));
+                history.commits.push(vec![pushed]);
+                for table in [second, first, first & second].map(table) {
+                    history.load(&table);
+                    let (decided, lost) = history.compare(&table);
+                    assert!(lost.is_none() && decided.iter().all(|(fate, _)| *fate == RowFate::Kept));
+                    for (time, known) in (0..11_i64).flat_map(|time| [(time, time), (time, i64::MAX)]) {
+                        let live = history
+                            .rows()
+                            .filter(|(_, commit)| !history.rules.hidden.has(TimestampUs(*commit)));
+                        let expected = value_at(table.iter().copied().chain([pushed]), time, known);
+                        let found = value_at(live.map(|(row, _)| row), time, known);
+                        assert_eq!(found, expected, "at {time}: {table:?} {:?}", history.commits);
                     }
                 }
             }

@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     decisions::{DecisionRules, DifferenceFinder, OWN_TIME},
     digests::{DIGEST_WORDS, RejectedKeys, RowDigest, RowDigester, RowSide},
-    history::{HistoryFinder, HistoryRules},
+    history::{HistoryFinder, HistoryRules, LostRows, RowFate, UNDATED},
     sorter::{RecordSorter, SortedRecords, open_upload},
 };
 use crate::{
@@ -120,29 +120,98 @@ impl VersionComparison {
         &self,
         rules: &HistoryRules,
         origins: &[ViewDefinition],
-    ) -> Result<(Option<SourceFile>, u64)> {
-        let schema = ViewSchema::of(&self.view);
-        let range = TimeRange { min: TimestampUs(rules.first), max: TimestampUs(rules.last) };
-        let mut times = range;
+    ) -> Result<(Option<SourceFile>, u64, Option<LostRows>)> {
+        // Reading on after each of many ranges would take quadratic time.
+        let max = if rules.first == i64::MIN { TimestampUs::MAX } else { TimestampUs(rules.last) };
+        let mut times = TimeRange { min: TimestampUs(rules.first), max };
         // Earlier rows are seldom needed, so only a second and last round reads them.
         loop {
-            let mut digests = DigestSorter::new(&self.node);
-            self.digest_table(&schema, &mut digests)?;
-            self.digest_held(&schema, None, range, &mut digests)?;
-            for origin in origins {
-                self.digest_origin(origin, range, &mut digests)?;
-            }
-            let stored = self.open(&self.view, WantedVersions::All, None, times)?;
-            self.read_stored(&stored, &schema, |rows, first| {
-                self.add_digests(rows, &schema, (RowSide::View, first), None, &mut digests)
-            })?;
+            let mut writes = RecordSorter::<3>::new(&self.node);
+            let mut deletions = RecordSorter::<3>::new(&self.node);
             let mut finder = HistoryFinder::new(rules);
-            let planned = self.decide_history(digests.finish()?, &mut finder)?;
+            let stored = self.decide_history(origins, times, &mut finder, |fate, row| match fate {
+                RowFate::Written => writes.push([row.position, OWN_TIME, OWN_TIME]),
+                RowFate::Deleted => deletions.push([row.position, OWN_TIME, OWN_TIME]),
+                RowFate::Kept => Ok(()),
+            })?;
             if !finder.needs_earlier_rows || times.min == TimestampUs::MIN {
-                return self.spool(&stored, &schema, planned);
+                let copies = RecordSorter::<3>::new(&self.node);
+                let planned = [writes.finish()?, copies.finish()?, deletions.finish()?];
+                let (file, written) = self.spool(&stored, &ViewSchema::of(&self.view), planned)?;
+                return Ok((file, written, finder.lost));
             }
             times.min = TimestampUs::MIN;
         }
+    }
+
+    /// Returns the rows that only a rewrite can remove, if there are any, and copies of the other rows of their commits.
+    pub(super) fn plan_rewrite(
+        &self,
+        rules: &HistoryRules,
+        origins: &[ViewDefinition],
+    ) -> Result<Option<(LostRows, SourceFile)>> {
+        let clock = self.node.replica().commands.clock_corrections();
+        let times = TimeRange { min: TimestampUs::MIN, max: TimestampUs::MAX };
+        let mut kept = RecordSorter::<3>::new(&self.node);
+        let mut finder = HistoryFinder::new(rules);
+        let stored = self.decide_history(origins, times, &mut finder, |fate, row| {
+            if fate == RowFate::Written {
+                return Ok(());
+            }
+            // A copy states when its original became known.
+            let is_undated = rules.dates_by_commit && row.slot[1] == UNDATED;
+            let created = if is_undated { clock.time_of(TimestampUs(row.rank[1])).0 } else { OWN_TIME };
+            kept.push([row.rank[1], row.position, created])
+        })?;
+        let Some(lost) = finder.lost else { return Ok(None) };
+        let mut kept = kept.finish()?;
+        let mut copies = RecordSorter::<3>::new(&self.node);
+        while let Some([commit, position, created]) = kept.pop_below(lost.last_commit + 1)? {
+            if commit >= lost.first_commit {
+                copies.push([position, OWN_TIME, created])?;
+            }
+        }
+        let none = || RecordSorter::<3>::new(&self.node).finish();
+        let (mut file, _) =
+            self.spool(&stored, &ViewSchema::of(&self.view), [none()?, copies.finish()?, none()?])?;
+        if file.is_none() {
+            let spool = Spool::new(&self.node, &self.view)?;
+            file = Handle::current().block_on(spool.finish_empty(self.origin.clone()))?;
+        }
+        Ok(file.map(|file| (lost, file)))
+    }
+
+    /// Passes on what becomes of the rows with some event times. Returns the stored ones.
+    fn decide_history(
+        &self,
+        origins: &[ViewDefinition],
+        times: TimeRange,
+        finder: &mut HistoryFinder<'_>,
+        mut take: impl FnMut(RowFate, RowDigest) -> Result<()>,
+    ) -> Result<ViewRows> {
+        let schema = ViewSchema::of(&self.view);
+        let mut digests = DigestSorter::new(&self.node);
+        self.digest_table(&schema, &mut digests)?;
+        self.digest_held(&schema, None, times, &mut digests)?;
+        for origin in origins {
+            self.digest_origin(origin, times, &mut digests)?;
+        }
+        let stored = self.open_with_originals(&self.view, times)?;
+        self.read_stored(&stored, &schema, |rows, first| {
+            self.add_digests(rows, &schema, (RowSide::View, first), None, &mut digests)
+        })?;
+        let mut digests = digests.finish()?;
+        while let Some(words) = digests.pop()? {
+            self.check_running()?;
+            finder.push(RowDigest::from_words(words));
+            if digests.is_empty() {
+                finder.end_key();
+            }
+            for (fate, row) in finder.decided.drain(..) {
+                take(fate, row)?;
+            }
+        }
+        Ok(stored)
     }
 
     fn digest_origin(
@@ -152,39 +221,22 @@ impl VersionComparison {
         digests: &mut DigestSorter<'_>,
     ) -> Result<()> {
         let digester = RowDigester::of_history(self.node.meta().read().catalog(), origin);
-        let stored = self.open(origin, WantedVersions::All, None, times)?;
+        let stored = self.open_with_originals(origin, times)?;
         self.read_stored(&stored, &ViewSchema::of(origin), |rows, first| {
-            for digest in digester.digests(rows, RowSide::Origin, first, &self.rejected)? {
+            for mut digest in digester.digests(rows, RowSide::Origin, first, &self.rejected)? {
+                if self.view.created_time.is_none() {
+                    digest.slot[1] = UNDATED;
+                }
                 digests.push(digest.to_words())?;
             }
             Ok(())
         })
     }
 
-    /// Returns the rows of the table to write, those of the view to copy, and those to delete.
-    fn decide_history(
-        &self,
-        mut digests: SortedRecords<DIGEST_WORDS>,
-        finder: &mut HistoryFinder<'_>,
-    ) -> Result<[SortedWrites; 3]> {
-        let mut writes = RecordSorter::<3>::new(&self.node);
-        let mut copies = RecordSorter::<3>::new(&self.node);
-        let mut deletions = RecordSorter::<3>::new(&self.node);
-        while let Some(words) = digests.pop()? {
-            self.check_running()?;
-            finder.push(RowDigest::from_words(words));
-            if digests.is_empty() {
-                finder.end_key();
-            }
-            for write in finder.writes.drain(..) {
-                let sorter = if write.side == RowSide::Table { &mut writes } else { &mut copies };
-                sorter.push([write.position, write.least_event_time, write.least_created_time])?;
-            }
-            for write in finder.deletions.drain(..) {
-                deletions.push([write.position, write.least_event_time, write.least_created_time])?;
-            }
-        }
-        Ok([writes.finish()?, copies.finish()?, deletions.finish()?])
+    /// Includes the rows that were rewritten.
+    fn open_with_originals(&self, view: &ViewDefinition, times: TimeRange) -> Result<ViewRows> {
+        let withdrawn = self.node.replica().meta().withdrawn_by_callers(view.history).until(self.up_to);
+        Ok(self.open(view, WantedVersions::All, None, times)?.without(withdrawn).with_stored_commit_times())
     }
 
     /// Reads each side again if something is taken from it. Its rows come in the same order.

@@ -350,8 +350,8 @@ impl ReplayWork {
         let file = self.spool(plan, &view, cancellation).await?;
         self.check_current().await?;
         let erased = self.erased.clone();
-        let load =
-            ReplayLoad { view, file, up_to, rewritten_from, erased, requester: Requester::from(principal) };
+        let rewritten = rewritten_from.map(|first| (first, up_to));
+        let load = ReplayLoad { view, file, up_to, rewritten, erased, requester: Requester::from(principal) };
         let load = load
             .run(self.node.replica(), self.node.writes().notices(), guard, progress, cancellation)
             .await?;

@@ -15,14 +15,14 @@ use crate::{
 };
 
 pub(crate) struct ReplayLoad {
-    /// The newest version, without other names for its columns.
+    /// The newest version of its history, with the names that its columns have in the file.
     pub(crate) view: ViewDefinition,
     /// Its canonical rows, which the rules have passed.
     pub(crate) file: SourceFile,
     /// The commit time up to which the stored rows were compared.
     pub(crate) up_to: TimestampUs,
-    /// The commit time from which it takes their place, if it does.
-    pub(crate) rewritten_from: Option<TimestampUs>,
+    /// The first and the last commit whose place it takes, if it does.
+    pub(crate) rewritten: Option<(TimestampUs, TimestampUs)>,
     /// The erasures from before the source was read.
     pub(crate) erased: ErasedKeys,
     pub(crate) requester: Requester,
@@ -39,9 +39,9 @@ impl ReplayLoad {
         progress: &OnProgress,
         cancellation: &Cancellation,
     ) -> Result<LoadId> {
-        let Self { view, file, up_to, rewritten_from, erased, requester } = self;
-        let replaced = rewritten_from.map(|first| WithdrawRequest {
-            rows: WithdrawnRows::Rewritten { view: view.id, first, last: up_to },
+        let Self { view, file, up_to, rewritten, erased, requester } = self;
+        let replaced = rewritten.map(|(first, last)| WithdrawRequest {
+            rows: WithdrawnRows::Rewritten { view: view.id, first, last },
             reason: format!("earlier rows were rewritten by the {}", file.name),
         });
         let mut sources = sources_of(replica, &view, &[file]).await?;

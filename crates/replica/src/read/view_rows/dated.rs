@@ -86,6 +86,14 @@ impl ViewRows {
         Ok(false)
     }
 
+    /// Returns commit times as they are stored, and not as times of day. Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_stored_commit_times(mut self) -> Self {
+        self.visibility.corrections = lineate_types::ClockCorrections::default();
+        self
+    }
+
     /// Like [`Self::read`], but late changes have the created time from which they count. Internal.
     ///
     /// # Errors
