@@ -262,7 +262,7 @@ impl Entity {
     /// Whether a query that was recorded in a project has a wanted key. Outside of its `projects`, it must name a view of the entity.
     fn has_key_in(&self, query: &Query, project: &Name, literals: Literals) -> bool {
         let names_project = || query.words().contains(self.definition.project.as_str());
-        if !self.projects.contains(project) && !(names_project() && self.has_view_in(query)) {
+        if !(self.projects.contains(project) || (names_project() && self.has_view_in(query))) {
             return false;
         }
         let types: Vec<KeyType> = self.definition.keys.iter().map(|key| key.key_type).collect();
