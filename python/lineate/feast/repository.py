@@ -1,4 +1,4 @@
-"""Moves a Feast repository: `python -m lineate.feast feature_repo/ > features.yaml`.
+"""Converts a Feast repository: `python -m lineate.feast feature_repo/ > features.yaml`.
 
 Feast itself reads the repository, so it has to be installed. What has no counterpart is named, with what to do instead.
 Data is not copied: the header of the file has the commands that load it.
@@ -6,15 +6,18 @@ Data is not copied: the header of the file has the commands that load it.
 
 from __future__ import annotations
 
-import argparse
 import contextlib
+import copy
+import importlib.util
+import json
 import os
 import re
 import sys
 import warnings
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pyarrow as pa
@@ -25,28 +28,23 @@ from .._local import local_path
 from .._names import name as _name
 from .._types import of_arrow
 from .._yaml import definitions_yaml
-from ..definitions import Definition, Entity, Feature, Service, View
-from ..errors import InvalidError, LineateError, NotFoundError
+from ..definitions import Definition, Entity, Service
+from ..errors import InvalidError, NotFoundError, UnsupportedError
+from ..store import Store
+from .translation import (
+    NO_ENTITY,
+    Selection,
+    Table,
+    declared_type,
+    feast_type,
+    is_computed,
+    select,
+    service_of,
+    table_of,
+    with_entities,
+)
+from .views import _service_tags, as_stored, keeping_types, stored_alias
 
-_TYPES = {
-    "String": "string",
-    "Bytes": "bytes",
-    "PdfBytes": "bytes",
-    "ImageBytes": "bytes",
-    "Bool": "bool",
-    "Int32": "int32",
-    "Int64": "int64",
-    "Float32": "float32",
-    "Float64": "float64",
-    "UnixTimestamp": "timestamp",
-    "ZonedTimestamp": "timestamp",
-    "Uuid": "uuid",
-    "TimeUuid": "uuid",
-    "Json": "json",
-    "Map": "map<string,string>",
-    "ScalarMap": "map<string,string>",
-    "Decimal": "decimal(38,9)",
-}
 _KEY_TYPES = {"STRING": "string", "INT32": "int64", "INT64": "int64", "BYTES": "bytes", "BOOL": "bool"}
 _KEY_TYPES |= {"UNIX_TIMESTAMP": "timestamp", "UUID": "uuid", "TIME_UUID": "uuid"}
 _NO_ENTITY = "__dummy"
@@ -69,7 +67,7 @@ class Repository:
         comments += [f"  lineate ingest {view} {path}" for view, path in self.files.items()]
         if self.left_out:
             comments += ["", "Not here:", *(f"  {text}" for text in self.left_out)]
-        header = "".join(f"# {line}".rstrip() + "\n" for line in comments)
+        header = "".join(f"# {line}".rstrip() + "\n" for text in comments for line in text.split("\n"))
         return header + definitions_yaml(self.definitions, self.project)
 
 
@@ -80,26 +78,32 @@ def read(path: str | os.PathLike[str]) -> Repository:
         NotFoundError: There is none, or Feast is not installed.
         InvalidError: Feast cannot read it.
     """
-    given = local_path(path)
-    places = [root for root in (given, given / "feature_repo") if (root / "feature_store.yaml").exists()]
-    if not places:
-        raise NotFoundError(f"there is no feature_store.yaml in `{path}`; name the directory of a Feast repository")
-    with _quietly(places[0]):
-        try:
-            from feast.repo_operations import parse_repo
-        except ImportError:
-            raise NotFoundError("Feast has to read its repository, and is not installed: pip install feast") from None
+    root = root_of(path)
+    with inside(root):
+        from feast.repo_operations import parse_repo
+
         # The rest of the file is about stores, whose libraries may be missing here.
         project = re.search(r"^project:\s*[\"']?([^\s\"'#]+)", Path("feature_store.yaml").read_text(), flags=re.M)
         try:
             contents = parse_repo(Path.cwd())
         except Exception as error:
             raise InvalidError(f"Feast cannot read `{path}`: {type(error).__name__}: {error}") from error
-        return _Reader(project[1] if project else "main", places[0], contents).read()
+        return _converted(project[1] if project else "main", root, contents)
+
+
+def root_of(path: str | os.PathLike[str]) -> Path:
+    """The directory with `feature_store.yaml`. It fails if there is none, or if Feast is not installed."""
+    given = local_path(path)
+    places = [root for root in (given, given / "feature_repo") if (root / "feature_store.yaml").exists()]
+    if not places:
+        raise NotFoundError(f"there is no feature_store.yaml in `{path}`; name the directory of a Feast repository")
+    if importlib.util.find_spec("feast") is None:
+        raise NotFoundError("Feast has to read its repository, and is not installed: pip install feast")
+    return places[0]
 
 
 @contextlib.contextmanager
-def _quietly(root: Path) -> Iterator[None]:
+def inside(root: Path) -> Iterator[None]:
     """Feast finds files and modules from its root only, and warns of its own definitions."""
     before = Path.cwd()
     os.chdir(root)
@@ -113,190 +117,193 @@ def _quietly(root: Path) -> Iterator[None]:
         os.chdir(before)
 
 
-class _Reader:
-    def __init__(self, project: str, root: Path, contents: Any) -> None:
-        self._root = root
-        self._contents = contents
-        self._found = Repository(_name(project))
-        self._entities = {entity.name: entity for entity in contents.entities}
-        self._views: dict[str, View] = {}
+class Conversion:
+    """The definitions for the contents of a repository or a registry. Its dictionaries have Feast's names as keys.
 
-    def read(self) -> Repository:
-        contents = self._contents
-        for view in [*contents.feature_views, *contents.stream_feature_views, *getattr(contents, "label_views", [])]:
-            self._read_view(view)
-        for view in contents.on_demand_feature_views:
-            advice = "compute it where you use the features, or write its results into a view"
-            self._leave_out("on-demand view", view.name, advice)
-        for service in contents.feature_services:
-            self._read_service(service)
+    With a store, what is defined there keeps its names and types. Without one, the views take their files as they are.
+    """
+
+    def __init__(self, contents: Any, schema_of: Callable[[Any], pa.Schema | None], store: Store | None = None) -> None:
+        self.feature_views: dict[str, Any] = {}
+        self.tables: dict[str, Table] = {}
+        self.of_views: dict[str, Selection] = {}
+        """The own service of each feature view and on-demand view."""
+        self.of_services: dict[str, Selection] = {}
+        self.left_out: list[tuple[str, str, str]] = []
+        """The kind and name of what has no counterpart, and what to do instead."""
+        self._store = store
+        descriptions = {_name(one.name): one.description or None for one in contents.entities}
+        for view in sorted(_stored_views(contents), key=lambda one: one.name):
+            with self._or_left_out("view", view.name):
+                self._add_view(view, schema_of, descriptions)
+        views = [table.view for table in self.tables.values()]
+        views = as_stored(store, views) if store else with_entities(views, {})
+        self.tables = {one: replace(self.tables[one], view=view) for one, view in zip(self.tables, views, strict=True)}
+        self._add_services(contents)
         for permission in contents.permissions:
-            self._leave_out("permission", permission.name, "grant roles with `lineate access grant`")
-        self._found.definitions = [*self._views.values(), *self._found.definitions]
-        return self._found
+            self.left_out.append(("permission", permission.name, "grant roles with `lineate access grant`"))
 
-    def _leave_out(self, what: str, name: str, advice: str) -> None:
-        text = f"{what} `{name}`: {advice}"
-        if text not in self._found.left_out:
-            self._found.left_out.append(text)
+    def repository(self, project: str) -> Repository:
+        """What the definition file has."""
+        services = [one.service for one in (*self.of_views.values(), *self.of_services.values())]
+        left_out = [f"{kind} `{name}`: {advice}" for kind, name, advice in self.left_out]
+        return Repository(_name(project), [*(table.view for table in self.tables.values()), *services], {}, left_out)
 
-    def _read_view(self, view: Any) -> None:
-        source = view.batch_source
-        schema = self._schema(source)
-        event_time = source and (source.timestamp_field or _only_time(schema))
-        if not event_time:
-            self._leave_out("view", view.name, "it has no source with a time; set `timestamp_field`")
-            return
-        if getattr(view, "aggregations", None):
-            # Its source has events, so loading it would put single values where Feast has aggregates.
-            advice = "Feast aggregates it; define a view of its events with `identity`, and a view of `aggregates`"
-            self._leave_out("view", view.name, advice)
-            return
-        if is_computed(view):
-            advice = "Feast computes it; define a view of its source and one with `sql`, or load the computed rows"
-            self._leave_out("view", view.name, advice)
-            return
-        entity = self._entity(view, schema)
-        renamed = {feature: column for column, feature in source.field_mapping.items()}
-        features = {one.name: self._type(view, one, schema) for one in view.features if one.name not in entity.keys}
-        times = {time for time in (event_time, source.created_timestamp_column) if time}
-        if not features:
-            # Feast finds them in the source when the repository is applied.
-            taken = {*times, *entity.keys}
-            found = {source.field_mapping.get(one.name, one.name): one for one in schema or () if one.name not in taken}
-            features = {name: of_arrow(one.type) for name, one in found.items() if name not in taken}
-        for time in sorted(times & features.keys()):
-            del features[time]
-            self._leave_out("feature", f"{view.name}.{time}", "it is a time of the view; load a copy of the column")
-        if not features:
-            self._leave_out("view", view.name, "only its source knows its features; list them in its `schema`")
-            return
-        name = _name(view.name)
-        columns = [*entity.keys, *times]
-        keys = {_name(key): data_type for key, data_type in entity.keys.items()}
-        self._views[view.name] = View(
-            name,
-            Entity(_name(entity.name), keys) if keys else None,
-            {_name(one): _feature(one, data_type, renamed) for one, data_type in features.items()},
-            event_time=_name(event_time),
-            created_time=_name(source.created_timestamp_column) if source.created_timestamp_column else None,
-            ttl=getattr(view, "ttl", None) or None,
-            naive_times="utc",
-            sources={_name(one): renamed.get(one, one) for one in columns if renamed.get(one, one) != _name(one)},
-            owner=view.owner or None,
-            description=view.description or None,
-            tags=dict(view.tags),
-        )
-        path = getattr(source, "path", None)
-        if path and schema is not None:
-            self._found.files[name] = self._root / path
-        else:
-            place = f"{type(source).__name__} {source.name}"
-            self._leave_out("data in", place, f"export it, then `lineate ingest {name} FILE`")
-
-    def _schema(self, source: Any) -> pa.Schema | None:
-        """The columns of a source, if it is a Parquet file here, or a directory of them."""
+    @contextlib.contextmanager
+    def _or_left_out(self, kind: str, name: str, advice: str = "") -> Iterator[None]:
         try:
-            # The files of a Delta table also have the rows that were deleted.
-            if Path(source.path).is_dir() and not Path(source.path, "_delta_log").exists():
-                files = ds.dataset(source.path, format="parquet", partitioning="hive")
-                return files.schema if files.files else None
-            return pq.read_schema(source.path)
-        except (AttributeError, TypeError, OSError, pa.ArrowException):
-            return None
+            yield
+        except UnsupportedError as error:
+            self.left_out.append((kind, name, f"{error}{advice}"))
 
-    def _entity(self, view: Any, schema: pa.Schema | None) -> Entity:
-        """The entity of a view. Several entities of Feast are one with several keys here, and none has no keys."""
-        keys: dict[str, str] = {}
-        names = [name for name in view.entities or () if name != _NO_ENTITY]
-        for name in names:
-            entity = self._entities.get(name)
-            key = entity.join_key if entity else name
-            declared = _KEY_TYPES.get(entity.value_type.name) if entity else None
-            columns = {one.name: _TYPES.get(str(one.dtype), "string") for one in view.entity_columns}
-            in_source = schema is not None and key in schema.names
-            found = of_arrow(schema.field(key).type) if schema is not None and in_source else columns.get(key)
-            keys[key] = declared or {"int32": "int64"}.get(found or "", found) or "string"
-            if not (declared or found):
-                self._leave_out(
-                    "type of the key", key, "Feast does not say it, so it is `string` here; change it if it is not"
-                )
-        return Entity("_".join(names), keys)
+    def _add_view(
+        self, view: Any, schema_of: Callable[[Any], pa.Schema | None], descriptions: Mapping[str, str | None]
+    ) -> None:
+        _check_view(view)
+        if any(table.view.name == _name(view.name) for table in self.tables.values()):
+            raise UnsupportedError(f"another view is called `{_name(view.name)}` here, too; rename one")
+        table = table_of(view, _source_types(view, schema_of(view), as_they_are=self._store is None))
+        found = keeping_types(self._store, table) if self._store else table.view
+        assert isinstance(found.entity, Entity)
+        # Only the plug-ins need a key for a view without an entity.
+        keys = [key for key in table.keys if key != NO_ENTITY]
+        entity = replace(found.entity, description=descriptions.get(found.entity.name)) if keys else None
+        self.tables[view.name] = replace(table, view=replace(found, entity=entity), keys=keys)
+        self.feature_views[view.name] = view
+        stream = getattr(view, "stream_source", None)
+        if stream is not None and type(stream).__name__ != "PushSource":
+            advice = f"push its rows to `{found.name}`"
+            if options := getattr(stream, "kafka_options", None):
+                source = f"source: {{connection: kafka, topic: {json.dumps(options.topic)}}}"
+                advice = f"give the server a connection, and add this to the view `{found.name}`:\n    {source}"
+            self.left_out.append(("stream source", stream.name, advice))
 
-    def _type(self, view: Any, one: Any, schema: pa.Schema | None) -> str:
-        if one.vector_index and one.vector_length:
-            return f"vector<float32,{one.vector_length}>"
-        found = feast_type(one.dtype)
-        renamed = {feature: column for column, feature in view.batch_source.field_mapping.items()}
-        column = renamed.get(one.name, one.name)
-        if (found or "").startswith("map") and schema is not None and column in schema.names:
-            return of_arrow(schema.field(column).type)  # Files often have a struct instead.
-        if found is None:
-            self._leave_out("type of the feature", f"{view.name}.{one.name}", f"{one.dtype} is `json` here")
-        return found or "json"
+    def _add_services(self, contents: Any) -> None:
+        taken = {_name(one.name) for one in contents.feature_services}
+        on_demand: dict[str, Any] = {}
+        for view in [*self.feature_views.values(), *contents.on_demand_feature_views]:
+            name = _name(f"{view.name}_view", taken) if _name(view.name) in taken else _name(view.name)
+            taken.add(name)
+            alias = stored_alias(self._store, name) if self._store else None
+            tags = _service_tags(self._store, name) if self._store else None
+            whole = SimpleNamespace(name=view.name, name_alias=None, features=[], desired_features=[], join_key_map={})
+            computed = {} if view.name in self.tables else {view.name: view}
+            with self._or_left_out("on-demand view", view.name, "; write it as `on_demand` of a service"):
+                empty = Service(name, [], description=(computed and view.description) or None, tags=tags or {})
+                self.of_views[view.name] = select(empty, [whole], self.tables, computed, alias)
+                on_demand |= computed
+        for service in sorted(contents.feature_services, key=lambda one: one.name):
+            with self._or_left_out("service", service.name):
+                if any(one.service.name == _name(service.name) for one in self.of_services.values()):
+                    raise UnsupportedError(f"another service is called `{_name(service.name)}` here, too; rename one")
+                self.of_services[service.name] = service_of(service, self.tables, on_demand)
 
-    def _read_service(self, service: Any) -> None:
-        features: list[View | Mapping[str, Any]] = []
-        for used in service.feature_view_projections:
-            view = self._views.get(used.name)
-            if view is None:
-                self._leave_out("part of the service", f"{service.name}.{used.name}", "that view is not here")
-                continue
-            chosen = [_name(one.name) for one in used.features]
-            if chosen:
-                chosen = [one for one in chosen if one not in (view.event_time, view.created_time)]
-                if not chosen:
-                    self._leave_out("part of the service", f"{service.name}.{used.name}", "it has only times")
-                    continue
-            everything = set(chosen) >= set(view.features) or not chosen
-            alias = _name(used.name_alias) if used.name_alias else None
-            keys = {_name(key): _name(column) for key, column in used.join_key_map.items()}
-            if everything and not (alias or keys):
-                features.append(view)
-            else:
-                features.append(view.use(*([] if everything else chosen), alias=alias, keys=keys))
-        if features:
-            name, tags = _name(service.name), dict(service.tags)
-            owner, description = service.owner or None, service.description or None
-            self._found.definitions.append(Service(name, features, owner=owner, description=description, tags=tags))
+
+def _stored_views(contents: Any) -> list[Any]:
+    return [*contents.feature_views, *contents.stream_feature_views, *getattr(contents, "label_views", [])]
+
+
+def _check_view(view: Any) -> None:
+    if getattr(view, "aggregations", None):
+        # Its source has events, so loading it would put single values where Feast has aggregates.
+        raise UnsupportedError(
+            "Feast aggregates it; define a view of its events with `identity`, and a view of `aggregates`"
+        )
+    if is_computed(view):
+        raise UnsupportedError(
+            "Feast computes it; define a view of its source and one with `sql`, or load the computed rows"
+        )
+    if not (view.batch_source and view.batch_source.timestamp_field):
+        raise UnsupportedError("it has no source with a time; set `timestamp_field`")
+    if not view.features:
+        raise UnsupportedError("only its source knows its features; list them in its `schema`")
+
+
+def _columns(source: Any, schema: pa.Schema | None) -> dict[str, pa.DataType]:
+    """The columns of a source, by their names in a view."""
+    return {source.field_mapping.get(one.name, one.name): one.type for one in schema or ()}
+
+
+def _source_types(view: Any, schema: pa.Schema | None, *, as_they_are: bool) -> dict[str, str]:
+    """The types of the features for which the source says more than Feast."""
+    columns, found = _columns(view.batch_source, schema), {}
+    for one in view.features:
+        declared, column = declared_type(one), columns.get(one.name, pa.null())
+        if getattr(one, "vector_index", False) and one.vector_length and of_arrow(column) != "list<float64>":
+            found[one.name] = f"vector<float32,{one.vector_length}>"
+        elif declared == of_arrow(column):
+            found[one.name] = declared
+        elif declared.startswith("map") and pa.types.is_nested(column):
+            # Files often have a struct instead.
+            has_texts = pa.types.is_struct(column) and all(of_arrow(entry.type) == "string" for entry in column)
+            found[one.name] = declared if has_texts and not as_they_are else of_arrow(column)
+    return found
+
+
+def file_schema(source: Any) -> pa.Schema | None:
+    """The columns of a source, if it is a Parquet file here, or a directory of them."""
+    try:
+        # The files of a Delta table also have the rows that were deleted.
+        if Path(source.path).is_dir() and not Path(source.path, "_delta_log").exists():
+            files = ds.dataset(source.path, format="parquet", partitioning="hive")
+            return files.schema if files.files else None
+        return pq.read_schema(source.path)
+    except (AttributeError, TypeError, OSError, pa.ArrowException):
+        return None
+
+
+def _converted(project: str, root: Path, contents: Any) -> Repository:
+    notes: list[str] = []
+    entities = {entity.name: entity for entity in contents.entities}
+    views = [_inferred(view, entities, notes) for view in _stored_views(contents)]
+    inferred = contents._asdict() | {"feature_views": views, "stream_feature_views": [], "label_views": []}
+    conversion = Conversion(SimpleNamespace(**inferred), lambda view: file_schema(view.batch_source))
+    found = conversion.repository(project)
+    for name, table in conversion.tables.items():
+        source = conversion.feature_views[name].batch_source
+        if file_schema(source) is None:
+            advice = f"export it, then `lineate ingest {table.view.name} FILE`"
+            notes.append(f"data in `{type(source).__name__} {source.name}`: {advice}")
         else:
-            self._leave_out("service", service.name, "nothing of it is here")
+            found.files[table.view.name] = root / source.path
+    found.left_out += dict.fromkeys(notes)
+    return found
+
+
+def _inferred(declared: Any, entities: Mapping[str, Any], notes: list[str]) -> Any:
+    """A view with the time, keys and features that `feast apply` would find, without asking a warehouse."""
+    view = SimpleNamespace(**vars(declared))
+    source = view.batch_source = copy.copy(declared.batch_source)
+    if source is None:
+        return view
+    schema = file_schema(source)
+    source.timestamp_field = source.timestamp_field or _only_time(schema)
+    types = {name: of_arrow(one) for name, one in _columns(source, schema).items()}
+    listed = {one.name: declared_type(one) for one in view.entity_columns}
+    keys = {}
+    for name in (name for name in view.entities or () if name != _NO_ENTITY):
+        entity = entities.get(name)
+        key = entity.join_key if entity else name
+        keys[key] = listed.get(key) or (entity and _KEY_TYPES.get(entity.value_type.name)) or types.get(key)
+        if not keys[key]:
+            notes.append(
+                f"type of the key `{key}`: Feast does not say it, so it is `string` here; change it if it is not"
+            )
+    view.entity_columns = [SimpleNamespace(name=key, dtype=dtype or "string") for key, dtype in keys.items()]
+    times = {source.timestamp_field, source.created_timestamp_column}
+    times |= {source.field_mapping.get(time) for time in times}
+    for one in view.features:
+        if one.name in times:
+            notes.append(f"feature `{view.name}.{one.name}`: it is a time of the view; `move` stores a copy of it")
+        elif feast_type(one.dtype) is None:
+            notes.append(f"type of the feature `{view.name}.{one.name}`: {one.dtype} is `json` here")
+    in_source = [SimpleNamespace(name=name, dtype=dtype, description="") for name, dtype in types.items()]
+    features = [one for one in view.features if one.name not in keys] or in_source
+    view.features = [one for one in features if one.name not in {*keys, *times}]
+    return view
 
 
 def _only_time(schema: pa.Schema | None) -> str | None:
     """The event time that Feast infers for a source: its only column of timestamps."""
     times = [column.name for column in schema or () if pa.types.is_timestamp(column.type)]
     return times[0] if len(times) == 1 else None
-
-
-def _feature(name: str, data_type: str, renamed: Mapping[str, str]) -> str | Feature:
-    source = renamed.get(name, name)
-    return data_type if source == _name(name) else Feature(data_type, source)
-
-
-def is_computed(feature_view: Any) -> bool:
-    """Whether Feast computes the features from the columns of the source, so that the source has none."""
-    parts = ("feature_transformation", "aggregations", "udf", "source_views")
-    return any(getattr(feature_view, part, None) for part in parts)
-
-
-def feast_type(data_type: Any) -> str | None:
-    """A type of Feast; none if there is no such type here."""
-    if fields := getattr(data_type, "fields", None):
-        inner = {_name(name): feast_type(one) for name, one in fields.items()}
-        return None if None in inner.values() else f"struct<{','.join(f'{name}:{one}' for name, one in inner.items())}>"
-    if base := getattr(data_type, "base_type", None):
-        element = feast_type(base)
-        return element and f"list<{element}>"
-    return _TYPES.get(str(data_type))
-
-
-def main() -> None:
-    """Prints the definition file."""
-    about = "Prints Lineate definitions for a Feast repository."
-    parser = argparse.ArgumentParser(prog="python -m lineate.feast", description=about)
-    parser.add_argument("repository", help="the directory with feature_store.yaml")
-    try:
-        print(read(parser.parse_args().repository).yaml(), end="")
-    except LineateError as error:
-        raise SystemExit(f"error: {error}") from None

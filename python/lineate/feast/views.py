@@ -1,7 +1,6 @@
 """Feature views of Feast as views of a store.
 
-A feature view has a view and a service of the same name. What Feast writes offline or online goes to this view. Numbers
-get the widest type, so that every file and every value fits.
+A feature view has a view and a service of the same name. What Feast writes offline or online goes to this view.
 """
 
 from __future__ import annotations
@@ -12,31 +11,30 @@ import logging
 import re
 import threading
 import weakref
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Iterable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from .. import _wire
-from .._names import name, names
-from ..definitions import Entity, Feature, Service, View, duration_text
+from .._names import name
+from ..definitions import Entity, Service, View, duration_text
 from ..errors import ConflictError, LineateError, NotFoundError, PermissionDeniedError, UnsupportedError
 from ..store import Store, connect, open_store
-from .repository import feast_type, is_computed
+from .translation import FEATURE_SERVICE, PUSH_SOURCE, is_computed, service_of, widest, with_entities, with_stored_types
+from .translation import NO_ENTITY as NO_ENTITY
+from .translation import SOURCE as SOURCE
+from .translation import Table as Table
+from .translation import repeated_times as repeated_times
+from .translation import table_of as table_of
+from .translation import types_of as types_of
 
-SOURCE = "feast_source"
-"""The tag of a view with the name of its source in Feast."""
 ALIAS = "feast"
-"""The alias of a view in its service."""
-NO_ENTITY = "__dummy_id"
-"""The key of feature views without an entity. It has one value, which is in no file."""
-_FEATURE_SERVICE = "feast_service"
-"""The tag of a service with the name of its feature service in Feast."""
+"""The alias of a view in its service, if the plug-ins define that service first."""
 _SERVED = "feast_online"
 """The tag of a view's own service, if a repository has this store as its online store."""
 _HISTORICAL_SERVICE = re.compile(r"feast_[0-9a-f]{12}|feast_[0-9a-f]{16}")
 """The names that the offline store and the server give to the services of historical features."""
-_WIDEST = {"int32": "int64", "float32": "float64"}
 
 _log = logging.getLogger("lineate")
 # A lookup needs only the first one, so it never waits for a change.
@@ -63,83 +61,6 @@ def store_of(config: Any, where: str | None) -> Store:
         return known
 
 
-@dataclass(frozen=True)
-class Table:
-    """A feature view of Feast as a view."""
-
-    view: View
-    columns: Mapping[str, str]
-    """The column of each key and feature, by its name in Feast."""
-    keys: list[str]
-    """The join keys in Feast."""
-
-
-def table_of(feature_view: Any) -> Table:
-    """The view for a feature view, or for an on-demand feature view that is written when it changes."""
-    keys = [field.name for field in feature_view.entity_columns] or [NO_ENTITY]
-    types = {field.name: _type(field) for field in feature_view.entity_columns} or {NO_ENTITY: "string"}
-    source = getattr(feature_view, "batch_source", None)
-    event = (source and source.timestamp_field) or "event_timestamp"
-    created = (source and source.created_timestamp_column) or None
-    features = [field for field in feature_view.features if field.name not in types]
-    times = [time for time in (event, created) if time]
-    columns = names([*keys, *times, *(field.name for field in features if field.name not in times)])
-    in_source = {feature: column for column, feature in (source.field_mapping if source else {}).items()}
-    renamed = {one: in_source.get(one, one) for one in columns} | {NO_ENTITY: name(NO_ENTITY)}
-    # A column cannot be both a time and a feature, so a time that the schema lists is stored twice.
-    copies = {field.name: time_feature(columns[field.name]) for field in features if field.name in times}
-    stored = {
-        columns[field.name]: _feature(_type(field), columns[field.name], renamed[field.name])
-        for field in features
-        if field.name not in copies
-    }
-    stored |= {copies[field.name]: _type(field) for field in features if field.name in copies}
-    view = View(
-        name(feature_view.name),
-        Entity(name("_".join([*keys, *dict.fromkeys(types.values())])), {columns[key]: types[key] for key in keys}),
-        stored,
-        event_time=columns[event],
-        created_time=columns[created] if created else None,
-        ttl=getattr(feature_view, "ttl", None) or None,
-        naive_times="utc",
-        sources={columns[one]: renamed[one] for one in (*keys, *times) if columns[one] != renamed[one]},
-        owner=feature_view.owner or None,
-        description=feature_view.description or None,
-        # Features that Feast computes are not in the source.
-        tags={**feature_view.tags, **({SOURCE: source.name} if source and not is_computed(feature_view) else {})},
-    )
-    return Table(view, columns | copies, keys)
-
-
-def time_feature(time: str) -> str:
-    """The feature that repeats the event time or the created time."""
-    return name(f"feast_{time}")
-
-
-def repeated_times(view: View) -> dict[str, str]:
-    """The times of a view that are also features, with these features."""
-    times = [time for time in (view.event_time, view.created_time) if time]
-    return {time: time_feature(time) for time in times if time_feature(time) in view.features}
-
-
-def types_of(view: View) -> dict[str, str]:
-    """The types of the keys and features of a view."""
-    assert isinstance(view.entity, Entity)
-    features = {column: one.type if isinstance(one, Feature) else one for column, one in view.features.items()}
-    return {**view.entity.keys, **features}
-
-
-def _type(field: Any) -> str:
-    found = feast_type(field.dtype) or "json"
-    for narrow, wide in _WIDEST.items():
-        found = found.replace(narrow, wide)
-    return found
-
-
-def _feature(data_type: str, column: str, in_source: str) -> str | Feature:
-    return data_type if column == in_source else Feature(data_type, in_source)
-
-
 def define(store: Store, feature_views: Iterable[Any], *, is_written_online: bool = False) -> list[Table]:
     """Defines the views of feature views, if they are new or have changed, with a service for lookups.
 
@@ -154,11 +75,15 @@ def define(store: Store, feature_views: Iterable[Any], *, is_written_online: boo
         if new:
             deleted = set() if is_written_online else without_service(store)
             services = [
-                Service(view.name, [view.use(alias=ALIAS)], tags=_service_tags(store, view.name) or {})
+                Service(
+                    view.name,
+                    [dict(view.use(alias=stored_alias(store, view.name) or ALIAS))],
+                    tags=_service_tags(store, view.name) or {},
+                )
                 for view in new
                 if view.name not in deleted
             ]
-            _apply(store, new, services)
+            _apply(store, [keeping_types(store, table) for table in tables if table.view in new], services)
             known |= {view.name: (view, view.name not in deleted) for view in new}
     return tables
 
@@ -170,7 +95,9 @@ def serve(store: Store, view: View) -> None:
     """
     tags = _service_tags(store, view.name)
     if tags is not None and _SERVED not in tags:
-        service = Service(view.name, [dict(view.use(alias=ALIAS))], tags=tags | {_SERVED: "true"})
+        service = Service(
+            view.name, [dict(view.use(alias=stored_alias(store, view.name) or ALIAS))], tags=tags | {_SERVED: "true"}
+        )
         store.apply(service, yes=True, quiet=True)
     _release_earlier_versions(store, view)
 
@@ -209,13 +136,14 @@ def fingerprint(view: View, *more: str) -> str:
     """A hash of the parts of a definition that Feast sets, and that decide the values of its features."""
     features = {column: getattr(feature, "source", None) for column, feature in view.features.items()}
     times = [view.event_time, view.created_time, duration_text(view.ttl)]
-    parts = [types_of(view), features, times, dict(view.sources), view.tags.get(SOURCE), *more]
+    types = {column: widest(data_type) for column, data_type in types_of(view).items()}
+    parts = [types, features, times, dict(view.sources), view.tags.get(SOURCE), *more]
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:12]
 
 
 def define_offline_copy(store: Store, view: View) -> View:
     """Defines a view with the same columns and no service for lookups, if it is new or has changed."""
-    tags = {tag: value for tag, value in view.tags.items() if tag != SOURCE}
+    tags = {tag: value for tag, value in view.tags.items() if tag not in (SOURCE, PUSH_SOURCE)}
     copy = replace(view, name=name(f"feast_offline_{view.name}"), tags=tags)
     with _defining:
         known = _defined.setdefault(store, {})
@@ -229,7 +157,7 @@ def define_offline_copy(store: Store, view: View) -> View:
 def _apply(store: Store, views: list[View], services: list[Service]) -> None:
     """Applies definitions. Views that change keep their rows."""
     # `feast apply` has no question that could be answered.
-    plan = store.apply(*(_with_rules(store, view) for view in views), *services, yes=True, quiet=True)
+    plan = store.apply(*as_stored(store, views), *services, yes=True, quiet=True)
     lacking = {change.name for change in plan.changes if _lacks_rows(change.consequences)}
     for view in views:
         if any(one.startswith(f"view {view.name}@") for one in lacking):
@@ -259,7 +187,7 @@ def _retire_if_of_feast(store: Store, node: str, view: View) -> None:
     """Retires a version of a service that was defined for Feast. A feature service first gets a newer one."""
     service, _, version = node.removeprefix("service:").partition("@v")
     newest = store._describe("service", service).service
-    if _FEATURE_SERVICE in newest.annotations.tags:
+    if FEATURE_SERVICE in newest.annotations.tags:
         if newest.version == int(version):
             _renew_service(store, newest)
     elif newest.name != view.name and not _HISTORICAL_SERVICE.fullmatch(newest.name):
@@ -269,6 +197,8 @@ def _retire_if_of_feast(store: Store, node: str, view: View) -> None:
 
 def _renew_service(store: Store, service: Any) -> None:
     """Moves a feature service to the newest views, so that it answers until a materialization defines it again."""
+    if not all(feature.view for feature in service.features):
+        raise UnsupportedError("it has on-demand features; define it again with the newest views")
     parts = []
     for alias in dict.fromkeys(feature.alias for feature in service.features):
         features = [feature for feature in service.features if feature.alias == alias]
@@ -283,15 +213,46 @@ def _renew_service(store: Store, service: Any) -> None:
         store.apply(Service(service.name, parts, tags=dict(service.annotations.tags)), yes=True, quiet=True)
 
 
+def stored_alias(store: Store, view: str) -> str | None:
+    """The prefix of the columns in the service of a view; none if there is no such service."""
+    try:
+        features = store._describe("service", view).service.features
+    except NotFoundError:
+        return None
+    return next((one.alias for one in features if one.view.partition("@")[0] == view), None)
+
+
+def keeping_types(store: Store, table: Table) -> View:
+    """The view with the widths of numbers that it has in the store."""
+    try:
+        stored = store.view(table.view.name)
+    except NotFoundError:
+        return table.view
+    return with_stored_types(table, stored) if isinstance(stored, View) else table.view
+
+
+def as_stored(store: Store, views: list[View]) -> list[View]:
+    """The views with the names of entities that the store has, and with what they were given in Lineate."""
+    try:
+        entities = [one.entity for one in store._definitions() if one.HasField("entity")]
+    except NotFoundError:
+        entities = []
+    existing = {entity.name: {key.name: key.type for key in entity.keys} for entity in entities}
+    return [_with_rules(store, view) for view in with_entities(views, existing)]
+
+
 def _with_rules(store: Store, view: View) -> View:
-    """Keeps the rules, the freshness and the source that the view was given in Lineate. Feast knows none of them."""
+    """Keeps the name of the view's entity, and its rules, freshness and source, which Feast does not know."""
     try:
         stored = store.view(view.name)
     except NotFoundError:
         return view
     if not isinstance(stored, View):
         return view
-    return replace(view, rules=stored.rules, fresh=stored.fresh, source=stored.source)
+    entity = view.entity
+    if isinstance(entity, Entity) and isinstance(stored.entity, Entity) and entity.keys == stored.entity.keys:
+        entity = replace(entity, name=stored.entity.name, keys=stored.entity.keys)
+    return replace(view, entity=entity, rules=stored.rules, fresh=stored.fresh, source=stored.source)
 
 
 def _lacks_rows(consequences: list[str]) -> bool:
@@ -315,14 +276,12 @@ def define_services(store: Store, registry: Any, project: str) -> None:
     asked = [one for one in asked if all(map(is_known, one.feature_view_projections))]
     read = list(dict.fromkeys(part.name for one in asked for part in one.feature_view_projections))
     tables = dict(zip(read, define(store, [found[one] for one in read]), strict=True))
-    services = [
-        Service(
-            name(one.name),
-            [_use(tables[part.name], part) for part in one.feature_view_projections],
-            tags={_FEATURE_SERVICE: one.name},
-        )
-        for one in asked
-    ]
+    services = []
+    for one in asked:
+        try:
+            services.append(service_of(one, tables, {}).service)
+        except UnsupportedError as error:
+            _log.warning("the server does not know the feature service %s: %s", one.name, error)
     wanted = ([table.view for table in tables.values()], services)
     if services and _services.get(store) != wanted:
         store.apply(*services, yes=True, quiet=True)
@@ -330,14 +289,6 @@ def define_services(store: Store, registry: Any, project: str) -> None:
         for table in tables.values():
             _release_earlier_versions(store, table.view)
         _services[store] = wanted
-
-
-def _use(table: Table, part: Any) -> dict[str, Any]:
-    """The features of a view that a feature service has."""
-    keys = {table.columns[key]: name(column) for key, column in part.join_key_map.items()}
-    alias = name(part.name_alias) if part.name_alias else None
-    # A plain dictionary only names the view, so applying the service leaves the view as it is.
-    return dict(table.view.use(*(table.columns[one.name] for one in part.features), alias=alias, keys=keys))
 
 
 def without_service(store: Store) -> set[str]:
@@ -356,6 +307,7 @@ def end_lookups(store: Store, feature_views: Iterable[Any]) -> None:
         with _defining:
             _defined.setdefault(store, {}).pop(view, None)
             try:
+                _end_pushes(store, view)
                 store.remove(f"service:{view}", reason="the feature view was deleted", yes=True)
             except NotFoundError:
                 continue
@@ -363,10 +315,18 @@ def end_lookups(store: Store, feature_views: Iterable[Any]) -> None:
                 _log.warning("the deleted feature view %s still has answers: %s", view, error)
 
 
+def _end_pushes(store: Store, view: str) -> None:
+    """Takes a view from its push source, so that the server's `/push` no longer writes to it."""
+    stored = store.view(view)
+    if PUSH_SOURCE in stored.tags:
+        tags = {tag: value for tag, value in stored.tags.items() if tag != PUSH_SOURCE}
+        store.apply(replace(stored, tags=tags), yes=True, quiet=True)
+
+
 def _fill(store: Store, view: View) -> None:
     """Brings the rows of earlier versions into the newest one, which may begin without any."""
     try:
-        store.fill(view)
+        store.fill(view.name)
     except LineateError as error:
         _log.warning("rows of earlier versions of %s are not in the newest one: %s", view.name, error)
 

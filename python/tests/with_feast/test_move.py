@@ -1,0 +1,258 @@
+"""`move` and `compare`, with Feast's own stores."""
+
+import json
+import random
+import sys
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import timedelta
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import feast
+import lineate
+import pandas as pd
+import psycopg
+import pytest
+from feast.repo_operations import init_repo, parse_repo
+from feast.types import Array, Float32, Float64, Int64, String, UnixTimestamp
+from lineate.feast import sources, views
+from lineate.feast.__main__ import main
+from lineate.feast._move import answers, origin
+from lineate.feast.expressions import expressions_of
+from program import Lineate
+from source_servers import HOST
+from source_servers import postgresql as postgresql
+
+pytestmark = pytest.mark.long
+
+NOW, DAY = pd.Timestamp.now("UTC").floor("s"), timedelta(days=1)
+USER = feast.Entity(name="user", join_keys=["Id"], value_type=feast.ValueType.INT64)
+
+
+@pytest.fixture
+def store(place: Lineate, monkeypatch: pytest.MonkeyPatch) -> Iterator[lineate.Store]:
+    monkeypatch.chdir(place.directory)
+    monkeypatch.setattr(answers, "SAMPLED_EVENTS", 10)
+    with lineate.open("store", project="shop") as opened:
+        yield opened
+
+
+def run(command: str, *words: str) -> dict[str, Any]:
+    """The report. The files of the repository must stay as they are."""
+
+    def files() -> dict[Path, bytes]:
+        return {path: path.read_bytes() for path in Path("shop").rglob("*") if path.is_file()}
+
+    before = files()
+    code = main([command, "shop", "--store", "store", *words])
+    report = json.loads(Path("moved/report.json").read_text())
+    assert files() == before and code == (1 if report["unaccepted"] else 0)
+    return report
+
+
+def repository(**settings: Any) -> feast.FeatureStore:
+    Path("shop").mkdir(exist_ok=True)
+    usual = {"project": "shop", "provider": "local", "registry": "registry.db", "online_store": {"path": "online.db"}}
+    Path("shop/feature_store.yaml").write_text(json.dumps(usual | {"entity_key_serialization_version": 3} | settings))
+    return feast.FeatureStore(str(Path("shop").resolve()))
+
+
+def scores(rows: pd.DataFrame, **options: Any) -> feast.FeatureView:
+    rows.to_parquet("shop/scores.parquet")
+    source = feast.FileSource(name="file", path="scores.parquet", timestamp_field="ts")
+    usual = {"name": "Scores", "entities": [USER], "schema": [feast.Field(name="Score", dtype=Float32)]}
+    return feast.FeatureView(source=source, **usual | options)
+
+
+def history() -> pd.DataFrame:
+    return pd.DataFrame([{"Id": n % 7, "ts": NOW - (n + 1) * DAY, "Score": n / 2} for n in range(60)])
+
+
+def test_what_feast_init_generates_is_moved_once(store: lineate.Store) -> None:
+    init_repo("shop", "local")
+    with lineate.feast.repository.inside(Path("shop/feature_repo")):
+        contents, fs = parse_repo(Path.cwd()), feast.FeatureStore(str(Path.cwd()))
+        fs.apply([one for kind in contents for one in kind])
+        fs.materialize(NOW - 30 * DAY, NOW, ["driver_hourly_stats", "driver_hourly_stats_fresh"])
+    del sys.modules["feature_definitions"]
+    report = run("move")
+    # That view has no rows.
+    assert report["unaccepted"] == ["not-compared:driver_quality_labels"]
+    assert report["totals"]["rows_equal"] > 3600 and report["totals"]["changed_by_default_mode"] > 0
+    view = store.view("driver_hourly_stats_fresh")
+    assert (view.entity.name, view.features["conv_rate"]) == ("driver", "float32")
+    assert view.tags["feast_push_source"] == "driver_stats_push_source"
+    before = store.views(), store.services()
+    again = run("move", "--accept", "not-compared:driver_quality_labels")
+    assert again["passed"] and again["totals"]["stored_rows"] == 0 and again["run"] == "run:shop/feast_move@v2"
+    assert (store.views(), store.services()) == before and not store.datasets()
+    views.end_lookups(store, [view])
+    assert "feast_push_source" not in store.view(view.name).tags and store.views() == before[0]
+
+
+def test_each_change_fails_and_an_interrupted_move_continues(
+    store: lineate.Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fs, rows, copy_range = repository(), history(), sources.copy_range
+    fs.apply([USER, scores(rows, online=False)])
+    monkeypatch.setattr(origin, "RANGE_VALUES", 200)
+
+    def interrupted(*arguments: Any, **named: Any) -> int:
+        if named["end"] is None:
+            raise KeyboardInterrupt
+        return copy_range(*arguments, **named)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(sources, "copy_range", interrupted)
+        assert main(["move", "shop", "--store", "store"]) == 130
+    assert run("compare")["totals"]["rows_different"] == 20
+    report = run("move")
+    assert report["passed"] and report["totals"]["stored_rows"] == 20
+    assert [one["feast"] == one["lineate"] for one in report["results"][0]["ranges"]] == [True] * 3
+
+    value, time = rows.copy(), rows.copy()
+    value.loc[30, "Score"] += 1e-12
+    time.loc[30, "ts"] += timedelta(microseconds=1)
+    for changed in (time, rows[:-1], value):
+        scores(changed)
+        assert run("compare")["unaccepted"] == ["different:Scores"]
+    assert run("compare", "--since", (NOW - 5 * DAY).isoformat())["passed"]
+    scores(rows)
+    renamed = replace(store.view("scores"), features={"points": lineate.Feature("float64", was="score")})
+    store.apply(renamed, yes=True, quiet=True)
+    assert "different:Scores" in run("compare")["unaccepted"]
+
+
+def test_a_move_follows_a_repaired_source(store: lineate.Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    fs, rows = repository(), history()
+    fs.apply([USER, scores(rows, online=False), scores(rows, name="brief", online=False, ttl=8 * DAY)])
+    monkeypatch.setattr(origin, "RANGE_VALUES", 200)
+    assert run("move")["passed"]
+    rows.loc[3, "Score"] = -1
+    scores(rows.drop([37, 59]))
+    report = run("move")
+    assert report["passed"] and report["totals"]["stored_rows"] == 7
+
+
+def test_differences_are_named_and_accepted_by_name(store: lineate.Store) -> None:
+    fs = repository()
+    rows = [(1, 1, 0.1), (2, 20, 2.0), (3, 1, 3.0), (4, 1, 4.0), (4, 1, 5.0), (5, 0.1, 6.0)]
+    frame = pd.DataFrame([{"Id": key, "ts": NOW - age * DAY, "Score": score} for key, age, score in rows])
+    view = scores(frame, ttl=9 * DAY)
+
+    def on_demand(name: str, function: Any) -> feast.OnDemandFeatureView:
+        schema = [feast.Field(name=name, dtype=Float64)]
+        return feast.OnDemandFeatureView(name=name, sources=[view], schema=schema, udf=function, udf_string=name)
+
+    twice = on_demand("twice", lambda rows: pd.DataFrame({"twice": rows["Score"].astype(float) * 2}))
+    rank = on_demand("rank", lambda rows: pd.DataFrame({"rank": rows["Score"].rank()}))
+    fs.apply([USER, view, twice, rank, feast.FeatureService(name="model", features=[view, rank])])
+    fs.materialize(NOW - 30 * DAY, NOW - DAY / 2)
+    fs.write_to_online_store("Scores", pd.DataFrame({"Id": [3], "ts": NOW, "Score": 7.0}))
+    kinds = ["expired", "not-materialized", "only-online", "rounded", "tie"]
+    expected = {f"{kind}:{name}" for kind in kinds for name in ("Scores", "twice")} | {
+        "left-out:rank",
+        "left-out:model",
+    }
+    assert {*run("move")["unaccepted"], "tie:twice"} == expected
+    assert not any("model" in one for one in store.services())
+    # A wrong value is not excused by its age.
+    fs.write_to_online_store("Scores", pd.DataFrame({"Id": [2], "ts": NOW - 20 * DAY, "Score": 8.0}))
+    report = run("compare", "--accept", ",".join(kinds), "--accept", "left-out:rank")
+    assert report["unaccepted"] == ["different:Scores", "different:twice", "left-out:model"]
+
+
+def test_mapped_keys_python_functions_and_views_without_an_entity(store: lineate.Store) -> None:
+    fs, rows = repository(), history().assign(rate=1.5, seen=NOW, nothing=float("nan"), tags=[["a", "b"]] * 60)
+    schema = [feast.Field(name="seen", dtype=UnixTimestamp), feast.Field(name="tags", dtype=Array(String))]
+    view = scores(rows, schema=schema)
+    rates = scores(rows, name="rates", entities=[], schema=[feast.Field(name="rate", dtype=Float64)])
+    empty = scores(rows, name="empty", schema=[feast.Field(name="nothing", dtype=Float64)])
+    other = view.with_name("Other").with_join_key_map({"Id": "Friend"})
+    stops = scores(rows, name="stops")
+    function = {"mode": "python", "udf": lambda rows: {"y": [x * -2 for x in rows["Score"]]}, "udf_string": "y"}
+    negated = feast.OnDemandFeatureView(
+        name="negated", sources=[stops], schema=[feast.Field(name="y", dtype=Float64)], **function
+    )
+    fs.apply([USER, view, rates, empty, stops, negated, feast.FeatureService(name="rates", features=[other, rates])])
+    fs.materialize(NOW - 90 * DAY, NOW)
+    assert run("move")["unaccepted"] == ["not-compared:empty"]
+
+
+def test_a_repository_on_postgresql(
+    store: lineate.Store, postgresql: Any, monkeypatch: pytest.MonkeyPatch, capsys: Any
+) -> None:
+    from feast.infra.offline_stores.contrib.postgres_offline_store.postgres_source import PostgreSQLSource
+
+    uri = postgresql.database()
+    database = {"type": "postgres", "host": HOST, "port": postgresql.port, "database": uri.rpartition("/")[2]}
+    database |= {"user": "postgres", "password": "unused", "sslmode": "disable"}
+    registry = {"registry_type": "sql", "path": uri.replace("postgresql:", "postgresql+psycopg:")}
+    with psycopg.connect(uri, autocommit=True) as session:
+
+        def contents() -> dict[str, list[Any]]:
+            tables = session.execute("SELECT tablename FROM pg_tables WHERE schemaname = 'public'").fetchall()
+            return {table: session.execute(f'SELECT * FROM "{table}"').fetchall() for (table,) in tables}
+
+        session.execute(
+            """CREATE TABLE trips AS SELECT n % 20 AS "Id", now() - n * interval '1 hour' AS ts, now() AS created,
+            (n / 7.0)::real AS rate, nullif(n % 5, 0) AS stops, 'c' || n AS town FROM generate_series(1, 500) n"""
+        )
+        times = {"timestamp_field": "ts", "created_timestamp_column": "created"}
+        source = PostgreSQLSource(name="trips", query="SELECT * FROM trips", field_mapping={"town": "city"}, **times)
+        schema = [
+            feast.Field(name=name, dtype=one) for name, one in {"rate": Float32, "stops": Int64, "city": String}.items()
+        ]
+        view = feast.FeatureView(name="trips", entities=[USER], schema=schema, source=source, ttl=2 * DAY)
+        fs = repository(offline_store=database, online_store=database, registry=registry)
+        fs.apply([USER, view, feast.FeatureService(name="model", features=[view[["rate"]]])])
+        fs.materialize(NOW - 30 * DAY, NOW)
+        history().to_parquet("labels.parquet")
+        monkeypatch.setattr(origin, "RANGE_VALUES", 1800)
+        before, report = contents(), run("move", "--labels", "labels.parquet")
+        assert report["passed"] and report["totals"]["rows_equal"] == 500 and contents() == before
+        assert [one["feast"]["rows"] for one in report["results"][0]["ranges"]] == [149, 150, 150, 51]
+        assert "all event times" not in capsys.readouterr().err
+        assert run("move")["totals"]["stored_rows"] == 0
+        session.execute("UPDATE trips SET stops = 0 WHERE town = 'c250'")
+        assert run("compare")["unaccepted"] == ["different:trips"]
+
+
+def test_a_missing_registry_is_not_created(store: lineate.Store, capsys: Any) -> None:
+    repository()
+    assert main(["move", "shop", "--store", "store"]) == 1
+    assert "feast apply" in capsys.readouterr().err and not Path("shop/registry.db").exists()
+
+
+@pytest.mark.parametrize(("entity", "width"), [("id_int64", "float64"), ("user", "float32")])
+def test_stored_names_and_types_stay(store: lineate.Store, entity: str, width: str) -> None:
+    fs, rows = repository(), history().astype({"Score": "float32"})
+    fs.apply([USER, scores(rows, online=False), scores(rows, name="later", online=False)])
+    view = views.table_of(fs.get_feature_view("Scores"), {"Score": width}).view
+    store.apply(replace(view, entity=lineate.Entity(entity, {"id": "int64"})), quiet=True)
+    assert run("move")["passed"]
+    views.define(store, fs.list_feature_views())
+    assert all(one.endswith("@v1") for one in [*store.views(), *store.services()])
+    assert store.view("later").entity.name == entity
+
+
+@pytest.mark.parametrize(
+    ("mode", "function", "sql"),
+    [
+        ("pandas", lambda rows: rows.assign(y=1 - rows.x), 'CAST((1 - "x") AS DOUBLE)'),
+        ("python", lambda rows: {"y": [x / 2.0 for x in rows["x"]]}, '(CAST("x" AS DOUBLE) / 2.0)'),
+        ("pandas", lambda rows: rows.assign(y=rows.x - rows.x.mean()), None),
+        ("pandas", lambda rows: rows.assign(y=rows.x * random.random()), None),
+        ("python", lambda rows: {"y": [0 if x is None else x for x in rows["x"]]}, None),
+        ("python", lambda rows: {"y": [x - rows["x"][0] for x in rows["x"]]}, None),
+    ],
+)
+def test_only_arithmetic_within_a_row_is_translated(mode: str, function: Any, sql: str | None) -> None:
+    view = SimpleNamespace(mode=mode, singleton=False, feature_transformation=SimpleNamespace(udf=function))
+    try:
+        found = expressions_of(view, {"x": ("x", "int64")}, {"y": "float64"})["y"].sql
+    except lineate.UnsupportedError:
+        found = None
+    assert found == sql
