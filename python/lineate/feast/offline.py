@@ -138,7 +138,7 @@ class OfflineStore(feast.OfflineStore):  # type: ignore
         store = store_of(config, config.offline_store.store)
         define_if_only_offline(store, config, feature_view)
         (found,) = define(store, [feature_view])
-        store.push(found.view, _renamed(table, found))
+        store.push(found.view.name, _renamed(table, found))
         if progress:
             progress(table.num_rows)
 

@@ -23,7 +23,6 @@ from ..errors import NotFoundError, UnsupportedError
 from ..features import MOST_ENTITIES, Features
 from ..store import Store
 from .views import (
-    ALIAS,
     NO_ENTITY,
     Table,
     check_sources,
@@ -88,7 +87,7 @@ class OnlineStore(feast.OnlineStore):  # type: ignore
     ) -> None:
         store = self._store(config)
         (found,) = define(store, [table], is_written_online=True)
-        store.push(found.view, [_row(found, *one) for one in data])
+        store.push(found.view.name, [_row(found, *one) for one in data])
         if progress:
             progress(len(data))
 
@@ -169,7 +168,8 @@ def _columns(table: Table, keys: list[Any]) -> dict[str, list[Any]]:
 def _rows(features: Features, table: Table, wanted: dict[str, Any]) -> list[Row]:
     """What Feast expects: a time and the features for each entity, or twice None. An expired row only has a time."""
     answered = features.to_arrow()
-    columns = {name: f"{ALIAS}__{table.columns[name]}" for name in wanted}
+    alias = answered.column_names[0].partition("__")[0]
+    columns = {name: f"{alias}__{table.columns[name]}" for name in wanted}
     found = in_calendar(lambda rows: {name: rows[column].to_pylist() for name, column in columns.items()}, answered)
     values = {name: _protos(found[name], wanted[name]) for name in columns}
     any_column = answered.column_names[0]
