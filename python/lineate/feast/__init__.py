@@ -6,8 +6,8 @@ offline_store: {type: lineate.feast.OfflineStore, store: ../store}
 online_store: {type: lineate.feast.OnlineStore, store: ../store}
 batch_engine: {type: lineate.feast.ComputeEngine}
 
-`store` is a directory, `HOST:PORT` or `unix:PATH`. To leave Feast altogether, `python -m lineate.feast feature_repo/`
-prints the definitions of the repository for Lineate.
+`store` is a directory, `HOST:PORT` or `unix:PATH`. To leave Feast altogether, `python -m lineate.feast move`
+converts the definitions, copies the history, and compares both systems.
 """
 
 from __future__ import annotations

@@ -20,7 +20,8 @@ _COMMANDS = {
 
 def main(words: list[str]) -> int:
     """Runs a command, and returns its exit code."""
-    if words and words[0] not in (*_COMMANDS, "-h", "--help"):
+    is_directory = len(words) == 1 and Path(words[0]).is_dir()
+    if is_directory or (words and words[0] not in (*_COMMANDS, "-h", "--help")):
         words = ["convert", *words]
     options = _parser().parse_args(words)
     try:

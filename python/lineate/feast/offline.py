@@ -37,7 +37,7 @@ from ..definitions import Entity, Service, View
 from ..errors import InvalidError, MissingColumnError, MissingKeyError, UnsupportedError, WrongTypeError
 from ..rows import to_pandas, without_extensions
 from ..store import Store
-from .sources import dataset, fitted_column, has_pushed_rows, offline_copy, with_all_rows
+from .sources import dataset, fitted_column, has_pushed_rows, offline_copy, uncover_pushed, with_all_rows
 from .views import (
     NO_ENTITY,
     SOURCE,
@@ -138,7 +138,10 @@ class OfflineStore(feast.OfflineStore):  # type: ignore
         store = store_of(config, config.offline_store.store)
         define_if_only_offline(store, config, feature_view)
         (found,) = define(store, [feature_view])
-        store.push(found.view.name, _renamed(table, found))
+        rows = _renamed(table, found)
+        store.push(found.view.name, rows)
+        if found.view.event_time in rows.column_names:
+            uncover_pushed(store, config, found.view, rows[found.view.event_time])
         if progress:
             progress(table.num_rows)
 
@@ -374,6 +377,7 @@ def _standing_rows(store: Store, view: View, columns: list[str]) -> pa.Table:
     """Columns of the history of a view, without deletions and the rows that were replaced."""
     assert isinstance(view.entity, Entity)
     identity = [*view.entity.keys, view.event_time, *([view.created_time] if view.created_time else [])]
+    identity += [column for column in view.identity or () if column in view.features]
     rows = store.history(view).to_arrow(columns=[*dict.fromkeys([*columns, *identity]), "__deleted", "__commit_time"])
     order = pc.sort_indices(rows["__commit_time"])
     in_order = without_extensions(rows.select(identity)).take(order).append_column("__row", order)

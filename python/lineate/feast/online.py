@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from datetime import datetime, timezone
 from typing import Any
 
+import pyarrow as pa
 from feast.infra.online_stores import online_store as feast
 from feast.infra.supported_async_methods import SupportedAsyncMethods
 from feast.protos.feast.types.Value_pb2 import Value
@@ -22,6 +23,7 @@ from .._values import RowWithJsonText
 from ..errors import NotFoundError, UnsupportedError
 from ..features import MOST_ENTITIES, Features
 from ..store import Store
+from .sources import uncover_pushed
 from .views import (
     NO_ENTITY,
     Table,
@@ -88,6 +90,7 @@ class OnlineStore(feast.OnlineStore):  # type: ignore
         store = self._store(config)
         (found,) = define(store, [table], is_written_online=True)
         store.push(found.view.name, [_row(found, *one) for one in data])
+        uncover_pushed(store, config, found.view, pa.array([one[2] for one in data], pa.timestamp("us", "UTC")))
         if progress:
             progress(len(data))
 

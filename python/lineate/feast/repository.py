@@ -120,7 +120,8 @@ def inside(root: Path) -> Iterator[None]:
 class Conversion:
     """The definitions for the contents of a repository or a registry. Its dictionaries have Feast's names as keys.
 
-    With a store, what is defined there keeps its names and types. Without one, the views take their files as they are.
+    With a store, what is defined there keeps its names and types. Without one, the file must still fit the stores and
+    callers of an earlier conversion: numbers have their declared widths, and services have only stored features.
     """
 
     def __init__(self, contents: Any, schema_of: Callable[[Any], pa.Schema | None], store: Store | None = None) -> None:
@@ -133,13 +134,16 @@ class Conversion:
         """The kind and name of what has no counterpart, and what to do instead."""
         self._store = store
         descriptions = {_name(one.name): one.description or None for one in contents.entities}
-        for view in sorted(_stored_views(contents), key=lambda one: one.name):
+        for view in _stored_views(contents):
             with self._or_left_out("view", view.name):
                 self._add_view(view, schema_of, descriptions)
         views = [table.view for table in self.tables.values()]
         views = as_stored(store, views) if store else with_entities(views, {})
         self.tables = {one: replace(self.tables[one], view=view) for one, view in zip(self.tables, views, strict=True)}
-        self._add_services(contents)
+        if store:
+            self._add_services(store, contents)
+        else:
+            self._add_stored_parts(contents)
         for permission in contents.permissions:
             self.left_out.append(("permission", permission.name, "grant roles with `lineate access grant`"))
 
@@ -178,25 +182,50 @@ class Conversion:
                 advice = f"give the server a connection, and add this to the view `{found.name}`:\n    {source}"
             self.left_out.append(("stream source", stream.name, advice))
 
-    def _add_services(self, contents: Any) -> None:
+    def _add_services(self, store: Store, contents: Any) -> None:
         taken = {_name(one.name) for one in contents.feature_services}
         on_demand: dict[str, Any] = {}
         for view in [*self.feature_views.values(), *contents.on_demand_feature_views]:
             name = _name(f"{view.name}_view", taken) if _name(view.name) in taken else _name(view.name)
             taken.add(name)
-            alias = stored_alias(self._store, name) if self._store else None
-            tags = _service_tags(self._store, name) if self._store else None
+            alias, tags = stored_alias(store, name), _service_tags(store, name)
             whole = SimpleNamespace(name=view.name, name_alias=None, features=[], desired_features=[], join_key_map={})
             computed = {} if view.name in self.tables else {view.name: view}
             with self._or_left_out("on-demand view", view.name, "; write it as `on_demand` of a service"):
                 empty = Service(name, [], description=(computed and view.description) or None, tags=tags or {})
                 self.of_views[view.name] = select(empty, [whole], self.tables, computed, alias)
                 on_demand |= computed
-        for service in sorted(contents.feature_services, key=lambda one: one.name):
+        for service in contents.feature_services:
             with self._or_left_out("service", service.name):
-                if any(one.service.name == _name(service.name) for one in self.of_services.values()):
-                    raise UnsupportedError(f"another service is called `{_name(service.name)}` here, too; rename one")
-                self.of_services[service.name] = service_of(service, self.tables, on_demand)
+                self._add_service(service, on_demand)
+
+    def _add_service(self, service: Any, on_demand: Mapping[str, Any]) -> None:
+        if any(one.service.name == _name(service.name) for one in self.of_services.values()):
+            raise UnsupportedError(f"another service is called `{_name(service.name)}` here, too; rename one")
+        self.of_services[service.name] = service_of(service, self.tables, on_demand)
+
+    def _add_stored_parts(self, contents: Any) -> None:
+        for view in contents.on_demand_feature_views:
+            self.left_out.append(("on-demand view", view.name, "use `move`, or write it as `on_demand` of a service"))
+        for declared in contents.feature_services:
+            service = copy.copy(declared)
+            service.feature_view_projections = []
+            for part in declared.feature_view_projections:
+                with self._or_left_out("part of the service", f"{service.name}.{part.name}"):
+                    service.feature_view_projections.append(self._stored_part(part))
+            with self._or_left_out("service", service.name):
+                self._add_service(service, {})
+
+    def _stored_part(self, declared: Any) -> Any:
+        """A projection without the times of its view. One with all features has them in the order of the view."""
+        if declared.name not in self.tables:
+            raise UnsupportedError("that view is not here")
+        part, stored = copy.copy(declared), {one.name for one in self.feature_views[declared.name].features}
+        chosen = [one for one in declared.features if one.name in stored]
+        if declared.features and not chosen:
+            raise UnsupportedError("it has only times")
+        part.features = [] if len(chosen) == len(stored) else chosen
+        return part
 
 
 def _stored_views(contents: Any) -> list[Any]:
@@ -225,18 +254,19 @@ def _columns(source: Any, schema: pa.Schema | None) -> dict[str, pa.DataType]:
 
 
 def _source_types(view: Any, schema: pa.Schema | None, *, as_they_are: bool) -> dict[str, str]:
-    """The types of the features for which the source says more than Feast."""
+    """The types of the features that do not get the widest one."""
     columns, found = _columns(view.batch_source, schema), {}
     for one in view.features:
         declared, column = declared_type(one), columns.get(one.name, pa.null())
-        if getattr(one, "vector_index", False) and one.vector_length and of_arrow(column) != "list<float64>":
+        is_vector = getattr(one, "vector_index", False) and one.vector_length
+        if is_vector and (as_they_are or of_arrow(column) != "list<float64>"):
             found[one.name] = f"vector<float32,{one.vector_length}>"
-        elif declared == of_arrow(column):
-            found[one.name] = declared
         elif declared.startswith("map") and pa.types.is_nested(column):
             # Files often have a struct instead.
             has_texts = pa.types.is_struct(column) and all(of_arrow(entry.type) == "string" for entry in column)
             found[one.name] = declared if has_texts and not as_they_are else of_arrow(column)
+        elif as_they_are or declared == of_arrow(column):
+            found[one.name] = declared
     return found
 
 
@@ -280,11 +310,12 @@ def _inferred(declared: Any, entities: Mapping[str, Any], notes: list[str]) -> A
     source.timestamp_field = source.timestamp_field or _only_time(schema)
     types = {name: of_arrow(one) for name, one in _columns(source, schema).items()}
     listed = {one.name: declared_type(one) for one in view.entity_columns}
+    in_file = {name: one for name, one in types.items() if name not in source.field_mapping.values()}
     keys = {}
     for name in (name for name in view.entities or () if name != _NO_ENTITY):
         entity = entities.get(name)
         key = entity.join_key if entity else name
-        keys[key] = listed.get(key) or (entity and _KEY_TYPES.get(entity.value_type.name)) or types.get(key)
+        keys[key] = (entity and _KEY_TYPES.get(entity.value_type.name)) or in_file.get(key) or listed.get(key)
         if not keys[key]:
             notes.append(
                 f"type of the key `{key}`: Feast does not say it, so it is `string` here; change it if it is not"

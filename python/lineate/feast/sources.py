@@ -20,7 +20,7 @@ import warnings
 import weakref
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime
+from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any
 
@@ -36,7 +36,7 @@ from .._rows import TableSource
 from .._upload import FileSource, Source
 from .._values import text
 from ..definitions import View
-from ..errors import InvalidError, MissingColumnError, NotFoundError, ServerTooOldError, WrongTypeError
+from ..errors import InvalidError, LineateError, MissingColumnError, NotFoundError, ServerTooOldError, WrongTypeError
 from ..lineage import _DIRECTION_UP
 from ..store import Store, _send_files
 from .views import (
@@ -61,6 +61,10 @@ _MOST_FILES = 4000
 """Of one comparison. The server takes 4,096."""
 _MARK = ", from Feast"
 """Ends the names of the loads whose rows go when the source loses them."""
+_NOT_COMPARABLE = "uploaded files cannot be compared with it"
+"""In the server's error for a view of which a version in use has ids or derives its times."""
+_LATE_US = 60_000_000
+"""Younger rows are pushed without looking for a deletion, so that streams need no query."""
 _ENDINGS = (".parquet", ".parq", ".pq")
 """Of the files that Feast reads in a directory."""
 
@@ -129,6 +133,27 @@ def materialize(store: Store, config: Any, feature_view: Any, view: View, end: d
     """Loads the rows of the source up to an event time, inclusive."""
     check_sources([feature_view])
     _load(store, _files_of(config, feature_view.batch_source, may_be_empty=_is_streamed(feature_view)), view, end)
+
+
+def uncover_pushed(store: Store, config: Any, view: View, event_times: Any) -> None:
+    """Removes the deletions of lost rows if they hide older rows, which were just pushed with these times."""
+    first, last = pc.min_max(_times(event_times)).values()
+    if _engine_pushes(config) or not first.is_valid or first.value > _us(datetime.now(timezone.utc)) - _LATE_US:
+        return
+    history, time = f'"{view.name}__history"', f'"{view.event_time}"'
+    keys = "".join(f' AND d."{key}" = p."{key}"' for key in types_of(view) if key not in view.features)
+    since, until = (f"to_timestamp_micros({one.value})" for one in (first, last))
+    deletions = f"SELECT * FROM {history} WHERE __deleted AND {time} >= {since}"
+    pushed = f"SELECT * FROM {history} WHERE NOT __deleted AND {time} BETWEEN {since} AND {until}"
+    hiding = f"({deletions}) d JOIN ({pushed}) p ON p.{time} <= d.{time} AND p.__commit_time > d.__commit_time{keys}"
+    try:
+        if any(batch.num_rows for batch in store.sql(f"SELECT 1 FROM {hiding} LIMIT 1")._unrecorded_batches()):
+            columns = [*types_of(view), *filter(None, (view.event_time, view.created_time))]
+            empty = TableSource(view.name, pa.table({source_column(view, one): pa.nulls(0) for one in columns}))
+            # No row is in this range, but a comparison also checks the deletions after it.
+            _send(store, view, view.name, _wire.IngestDifferencesRequest(last_us=-(2**63)), [empty])
+    except LineateError as error:
+        _log.warning("until the next materialization, deletions can hide rows pushed to %s: %s", view.name, error)
 
 
 def with_all_rows(store: Store, config: Any, feature_view: Any, table: Table) -> Table:
@@ -294,7 +319,32 @@ def _load(store: Store, files: _Files, view: View, end: datetime | None, *, plan
         end = None
     last_us = None if end is None else _us(end)
     request = _wire.IngestDifferencesRequest(last_us=last_us, earlier_names=files.places, plan=plan)
-    return _send(store, view, files.name, request, list(_uploads(files.parts, view, end)))
+    try:
+        return _send(store, view, files.name, request, list(_uploads(files.parts, view, end)))
+    except InvalidError as error:
+        if _NOT_COMPARABLE not in str(error):
+            raise
+    # Nothing shows that the view equals its files.
+    return 1 if plan else _load_whole(store, files, view, end)
+
+
+def _load_whole(store: Store, files: _Files, view: View, end: datetime | None) -> int:
+    """Loads each file that the view has not seen, and returns the number of rows."""
+    _log.warning("%s has ids or derives its times, so it keeps rows that its source loses; withdraw those", view.name)
+    count = 0
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", DataWarning)
+        for part in files.parts:
+            if _is_sent_unchanged(part, view, end):
+                count += store.ingest(view.name, part.path).rows
+            else:
+                rows = _rows(part.open().scanner().to_reader(), view, end)
+                count += store.ingest(view.name, rows, name=part.path).rows
+    return count
+
+
+def _is_sent_unchanged(part: _Part, view: View, end: datetime | None) -> bool:
+    return bool(part.version) and not (end and _has_rows_after(part, view, end)) and _fits(part.open().schema, view)
 
 
 def _uploads(parts: Sequence[_Part], view: View, end: datetime | None) -> Iterator[Source]:
@@ -305,7 +355,7 @@ def _uploads(parts: Sequence[_Part], view: View, end: datetime | None) -> Iterat
             yield _FittedFiles(f"{len(paths):,} files from {Path(paths[0]).name} on", paths, view, end)
         return
     for part in parts:
-        if part.version and (end is None or not _has_rows_after(part, view, end)) and _fits(part.open().schema, view):
+        if _is_sent_unchanged(part, view, end):
             yield FileSource(Path(part.path))
         else:
             yield _FittedFiles(part.path, part.path, view, end)
@@ -331,7 +381,7 @@ def _rows(batches: pa.RecordBatchReader, view: View, end: datetime | None) -> pa
     def chosen(rows: pa.Table) -> pa.Table:
         if end is not None:
             # A row without a time stays, so that the server refuses it.
-            rows = rows.filter(pc.less_equal(_times(rows[_time_column(view)]), pa.scalar(end, _UTC)).fill_null(True))
+            rows = rows.filter(pc.less_equal(_times(rows[source_column(view, view.event_time)]), pa.scalar(end, _UTC)).fill_null(True))
         return fitted(rows, view)
 
     tables = (chosen(pa.Table.from_batches([batch])) for batch in batches)
@@ -340,7 +390,7 @@ def _rows(batches: pa.RecordBatchReader, view: View, end: datetime | None) -> pa
 
 
 def _has_rows_after(part: _Part, view: View, end: datetime) -> bool:
-    newest_us = (_remembered_newest_us if part.version else _newest_us)(part, _time_column(view))
+    newest_us = (_remembered_newest_us if part.version else _newest_us)(part, source_column(view, view.event_time))
     return newest_us is not None and newest_us > _us(end)
 
 
@@ -363,9 +413,9 @@ def _newest_us(part: _Part, column: str) -> int | None:
 _remembered_newest_us = functools.lru_cache(_REMEMBERED_FILES)(_newest_us)
 
 
-def _time_column(view: View) -> str:
-    """The column of the source with the event times."""
-    return view.sources.get(view.event_time, view.event_time)
+def source_column(view: View, column: str) -> str:
+    """What the source calls a column of a view."""
+    return getattr(view.features.get(column), "source", None) or view.sources.get(column, column)
 
 
 def _times(values: Any) -> Any:
@@ -391,7 +441,7 @@ def fitted(rows: pa.Table, view: View) -> pa.Table:
         if view.sources.get(time, time) in rows.column_names and feature not in rows.column_names:
             rows = rows.append_column(feature, rows[view.sources.get(time, time)])
     for column, data_type in types_of(view).items():
-        in_source = getattr(view.features.get(column), "source", None) or view.sources.get(column, column)
+        in_source = source_column(view, column)
         if in_source in rows.column_names:
             values = rows[in_source]
             if (found := fitted_column(values, data_type)) is not values:

@@ -257,8 +257,13 @@ def _compute(found: Selection, part: Any, view: Any, tables: Mapping[str, Table]
     found.service = replace(found.service, request=request, on_demand=expressions)
 
 
-def with_entities(views: Iterable[View], existing: Mapping[str, Mapping[str, str]]) -> list[View]:
-    """Names an entity after its keys and their types if the store does so, or if Feast's name has other keys."""
+def with_entities(
+    views: Iterable[View], existing: Mapping[str, Mapping[str, str]], *, prefers_keys: bool = False
+) -> list[View]:
+    """Names an entity after its keys and their types if the store does so, or if Feast's name has other keys.
+
+    With `prefers_keys`, so is an entity that the store lacks. Programs rely on these names of the plug-ins.
+    """
     known, found = dict(existing), []
     for view in views:
         entity = view.entity
@@ -266,7 +271,8 @@ def with_entities(views: Iterable[View], existing: Mapping[str, Mapping[str, str
             keys = entity.keys
             spelled = json.loads(view.tags.get(NAMES, "{}"))
             by_keys = name("_".join([*(spelled.get(key, key) for key in keys), *dict.fromkeys(keys.values())]))
-            if by_keys in existing or list(known.setdefault(entity.name, keys).items()) != list(keys.items()):
+            is_preferred = by_keys in existing or (prefers_keys and entity.name not in existing)
+            if is_preferred or list(known.setdefault(entity.name, keys).items()) != list(keys.items()):
                 entity = replace(entity, name=by_keys)
         found.append(replace(view, entity=entity))
     return found

@@ -157,7 +157,7 @@ def define_offline_copy(store: Store, view: View) -> View:
 def _apply(store: Store, views: list[View], services: list[Service]) -> None:
     """Applies definitions. Views that change keep their rows."""
     # `feast apply` has no question that could be answered.
-    plan = store.apply(*as_stored(store, views), *services, yes=True, quiet=True)
+    plan = store.apply(*as_stored(store, views, prefers_keys=True), *services, yes=True, quiet=True)
     lacking = {change.name for change in plan.changes if _lacks_rows(change.consequences)}
     for view in views:
         if any(one.startswith(f"view {view.name}@") for one in lacking):
@@ -231,14 +231,14 @@ def keeping_types(store: Store, table: Table) -> View:
     return with_stored_types(table, stored) if isinstance(stored, View) else table.view
 
 
-def as_stored(store: Store, views: list[View]) -> list[View]:
+def as_stored(store: Store, views: list[View], *, prefers_keys: bool = False) -> list[View]:
     """The views with the names of entities that the store has, and with what they were given in Lineate."""
     try:
         entities = [one.entity for one in store._definitions() if one.HasField("entity")]
     except NotFoundError:
         entities = []
     existing = {entity.name: {key.name: key.type for key in entity.keys} for entity in entities}
-    return [_with_rules(store, view) for view in with_entities(views, existing)]
+    return [_with_rules(store, view) for view in with_entities(views, existing, prefers_keys=prefers_keys)]
 
 
 def _with_rules(store: Store, view: View) -> View:

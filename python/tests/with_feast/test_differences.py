@@ -144,6 +144,28 @@ def test_old_rows_go_without_a_rewrite_and_hide_no_later_push(tmp_path: Path, se
     assert repository.historical(1, 5, 3) == [7.0, 4.0]
 
 
+def test_a_lost_key_is_served_again_after_an_older_push(tmp_path: Path, server: Any) -> None:
+    repository, kept = Repository(tmp_path, server, "uncovered"), (1, 2, 2, 1.0)
+    repository.publish(kept, (2, 2, 2, 99.0), (3, 2, 2, 99.0))
+    repository.publish(kept)
+    repository.feast.push("stream", frame((2, 5, 5, 2.0)))
+    assert repository.online(1, 2, 3) == [1.0, 2.0, None]
+    repository.feast.write_to_offline_store("v", frame((3, 5, 5, 3.0)))
+    assert repository.online(1, 2, 3) == [1.0, 2.0, 3.0] and repository.publish(kept) == 0
+
+
+def test_a_view_with_ids_gets_whole_files(tmp_path: Path, server: Any, caplog: Any) -> None:
+    repository = Repository(tmp_path, server, "ids", Int64)
+    store, view = repository.store, replace(repository.store.view("v"), identity=["x"])
+    sums = lineate.Aggregates("sums", view.entity, view, {"x": lineate.Sum("x", over="1d")})
+    store.apply(lineate.Service("total", [sums]), yes=True, quiet=True)
+    rows = [(1, 5, 5, 1), (1, 5, 5, 2), (1, 3, 3, 4), (1, -3, 0, 8)]
+    assert [repository.publish(*rows) for _ in range(2)] == [3, 0] and "keeps rows" in caplog.text
+    assert store.get("total", {"id": [1]}).to_arrow()["sums__x_1d"].to_pylist() == [7]
+    repository.publish(*rows[:3])
+    assert repository.online(1) == repository.historical(1, 0) == [4]
+
+
 def test_windows_do_not_count_lost_rows(tmp_path: Path, server: Any) -> None:
     repository = Repository(tmp_path, server, "windows", created="")
     store, view = repository.store, replace(repository.store.view("v"), identity=[])

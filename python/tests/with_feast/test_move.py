@@ -133,7 +133,22 @@ def test_a_move_follows_a_repaired_source(store: lineate.Store, monkeypatch: pyt
     rows.loc[3, "Score"] = -1
     scores(rows.drop([37, 59]))
     report = run("move")
-    assert report["passed"] and report["totals"]["stored_rows"] == 7
+    assert report["passed"] and report["totals"]["stored_rows"] == 6
+    scores(rows.drop([37, 59, 52]))
+    assert run("move")["passed"]
+    store.push("scores", [{"id": 1, "ts": NOW - 20.5 * DAY, "__deleted": True}])
+    assert run("compare")["totals"]["rows_different"] == 1
+
+
+def test_a_row_that_a_later_one_corrects_is_compared_too(store: lineate.Store) -> None:
+    fs, rows = repository(), history()[:2].assign(Id=1, created=lambda rows: rows.ts, ts=NOW - 9 * DAY)
+    view = scores(rows, online=False)
+    view.batch_source.created_timestamp_column = "created"
+    fs.apply([USER, view])
+    assert run("move")["passed"]
+    for changed in (rows.assign(Score=[0.0, 9.0]), rows[:1]):
+        scores(changed)
+        assert not run("compare")["passed"] and run("move")["passed"]
 
 
 def test_differences_are_named_and_accepted_by_name(store: lineate.Store) -> None:

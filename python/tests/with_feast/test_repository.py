@@ -4,11 +4,12 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-import lineate.feast
 import pandas as pd
 import pytest
 from feast.repo_operations import init_repo
 from program import Lineate
+
+import lineate.feast
 
 # A repository with what the templates lack.
 DEFINITIONS = """
@@ -37,8 +38,7 @@ parts = FeatureView(
     schema=[Field(name="tip", dtype=Float64), Field(name="At", dtype=UnixTimestamp)],
 )
 last = both[["fare"]].with_name("last").with_join_key_map({"driver_id": "other_driver"})
-service = FeatureService(name="model", features=[last, found, alone, parts[["tip"]]])
-partial = FeatureService(name="partial", features=[found, halved])
+service = FeatureService(name="model", features=[last, found, alone, parts])
 """
 
 
@@ -60,10 +60,9 @@ def test_a_template_is_applied_as_it_is_printed(place: Lineate, monkeypatch, tem
     assert plan["applied"] and {"driver_hourly_stats@v1"} <= {change["name"] for change in plan["changes"]}
     if template == "local":
         loads = [line.split()[2:] for line in text.splitlines() if line.startswith("#   lineate ingest")]
-        assert len(loads) == 3 and "on-demand view" not in text
+        assert len(loads) == 3 and "on-demand view `transformed_conv_rate`" in text
         assert sum(place.json(*load)["rows"] for load in loads) > 0
-        key = "driver_id=1001,val_to_add=1,val_to_add_2=2"
-        features = place.json("get", "driver_activity_v1", "--entity", key)["entities"][0]["features"]
+        features = place.json("get", "driver_activity_v1", "--entity", "driver_id=1001")["entities"][0]["features"]
         assert features["driver_hourly_stats__conv_rate"]["status"] in ("present", "expired")
     elif template == "gcp":
         assert "BigQuerySource driver_hourly_stats_source`: export it" in text
@@ -82,7 +81,6 @@ def test_names_keys_and_mappings_of_a_repository_are_kept(place: Lineate, monkey
     text = lineate.feast.read(repository).yaml()
     assert "`alone`" not in text and "lineate ingest alone" in text
     assert "view `halved`: Feast computes it" in text and "lineate ingest halved" not in text
-    assert "service `partial`: it needs `halved`" in text and "name: partial" not in text
     place.json("apply", place.write("taxi.yaml", text))
     place.json("ingest", "trips", "repository/trips.parquet")
     place.json("ingest", "found", "repository/trips.parquet")

@@ -255,7 +255,7 @@ def test_an_erased_entity_has_null_historical_features(tmp_path):
         store = repository(tmp_path, server.address)
         store.apply([shop, sales("erased", path)])
         store.materialize(NOW - 2 * HOUR, NOW)
-        server.client.json("erase", "--entity", "shops/shop=2", "--order", "a request", "--yes")
+        server.client.json("erase", "--entity", "shops/shop_id_int64=2", "--order", "a request", "--yes")
         asked = pd.DataFrame({"shop_id": [3, 2, 1], "event_timestamp": NOW})
         assert store.get_historical_features(asked, ["erased:x"]).to_arrow()["x"].to_pylist() == [3.0, None, 1.0]
 

@@ -133,10 +133,9 @@ class AnswerCheck:
         if kind != "different" or output.view is None:
             return kind
         key = tuple(label.values[one] for one in output.keys)
-        explained = None if ours.time_us is None else self.rows[output.view].explained.get((key, ours.time_us))
+        is_tie = (key, ours.time_us) in self.rows[output.view].ties
         if label.time_us is not None:
-            is_explained = theirs.value is None if explained == "removed" else not ours.is_expired
-            return explained if explained and is_explained else kind
+            return "tie" if is_tie and not ours.is_expired else kind
         # Feast's online times have whole seconds.
         if theirs.time_us is not None and (ours.time_us is None or theirs.time_us > ours.time_us):
             return "only-online"
@@ -146,9 +145,9 @@ class AnswerCheck:
             return "expired" if ours.is_expired else "not-materialized"
         if ours.is_expired:
             (then,) = self._of_lineate(selection, [replace(label, time_us=ours.time_us)])
-            if explained or _by_value(output, theirs.value, then[column].value) != "different":
+            if is_tie or _by_value(output, theirs.value, then[column].value) != "different":
                 return "expired"
-        return explained or kind
+        return "tie" if is_tie else kind
 
     def _explain_by_inputs(self, selection: Selection, labels: list[Label], found: dict[int, dict[str, str]]) -> None:
         """Gives an on-demand feature that differs the worst result of its inputs, unless these are equal."""

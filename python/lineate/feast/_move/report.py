@@ -19,7 +19,6 @@ KINDS = {
     "only-online": "Feast serves a pushed row that no source has",
     "not-materialized": "Lineate serves a row that Feast's online store does not have yet",
     "expired": "Feast serves a row that is older than the TTL, and Lineate serves null",
-    "removed": "the source lost a copied row, and the TTL of the row before it counts from the lost one",
     "tie": "rows have the same key and times, but other values",
     "rounded": "equal as the declared float32",
 }

@@ -1,6 +1,6 @@
 """Compares all rows of a source with those that are read back from the store, one range at a time.
 
-Of the rows with the same key and event time, those with the latest created time count, as in a join.
+Of the stored rows with the same key, event time and created time, the last one counts.
 """
 
 from __future__ import annotations
@@ -9,15 +9,13 @@ import hashlib
 import heapq
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 from datetime import datetime
-from typing import Any
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 
-from ...definitions import duration_us
 from ...store import Store
-from ..sources import fitted
+from ..sources import fitted, source_column
 from ..translation import Table, types_of
 from .origin import Range
 from .report import Subject
@@ -28,22 +26,21 @@ Event = tuple[Key, int]
 """A key, and an event time in microseconds."""
 
 SAMPLED_EVENTS = 100
-_MOST_EXPLAINED = 200_000
+_MOST_TIES = 200_000
 _BATCH_ROWS = 4096
-_DELETED = b""
 _NO_TIME = -(2**63)
 
 
-@dataclass(slots=True)
-class _Winner:
-    """The rows of an event that rank highest."""
+class _Version(NamedTuple):
+    """The last rows of an event with one created time. A join uses the greatest version."""
 
     rank: tuple[int, int]
-    created_us: int | None
     digests: tuple[bytes, ...]
-    """The distinct hashes of their features. Two are a tie."""
-    versions: int = 1
-    """All rows of the event."""
+    """The distinct hashes of their features. Two are a tie, and none is a deletion."""
+
+
+_Versions = dict[int | None, _Version]
+"""By their created times."""
 
 
 class RowCheck:
@@ -52,24 +49,22 @@ class RowCheck:
     def __init__(self, store: Store, table: Table, subject: Subject, seed: int) -> None:
         self._store, self._view, self._subject, self._seed = store, table.view, subject, seed
         self._keys = [table.columns[key] for key in table.keys]
-        self._ttl_us = duration_us(table.view.ttl) if table.view.ttl else None
-        self._covers: set[Event] = set()
-        self._expiring: dict[Key, tuple[Event, int]] = {}
-        """Covers that are the last row of their key so far, with the time at which the repeated row has expired."""
         self.sample: list[Event] = []
-        self.explained: dict[Event, str] = {}
-        """The events for which the answers may differ, with the kind of difference."""
+        self.ties: set[Event] = set()
         self.rows_per_key = 0
         """At least the number of events of the most frequent key."""
 
     def check(self, part: Range) -> None:
         """Counts each event that either system has in a range."""
-        theirs = self._winners(fitted(part.rows, self._view).to_batches(_BATCH_ROWS), is_stored=False)
+        theirs = self._events(fitted(part.rows, self._view).to_batches(_BATCH_ROWS), is_stored=False)
         self._add_to_sample(theirs)
         self.rows_per_key += max(Counter(key for key, _ in theirs).values(), default=0)
-        ours = self._winners(self._history(part.start, part.end), is_stored=True)
+        ours = self._events(self._history(part.start, part.end), is_stored=True)
         for event, wanted in theirs.items():
-            self._count(event, *_result(wanted, ours.get(event)))
+            kind, detail = _result(wanted, ours.get(event, {}))
+            self._subject.checks["rows"].add(kind, detail)
+            if kind == "tie" and len(self.ties) < _MOST_TIES:
+                self.ties.add(event)
         self._check_extra(ours.keys() - theirs.keys(), ours, part)
         self._subject.facts["source_rows"] += part.rows.num_rows
         self._subject.ranges.append({"range": str(part), "feast": _summary(theirs), "lineate": _summary(ours)})
@@ -77,56 +72,32 @@ class RowCheck:
     def sample_before(self, end: datetime) -> None:
         """Takes the sample from the store, for a source that has no later rows."""
         newest = f' ORDER BY "{self._view.event_time}" DESC LIMIT {SAMPLED_EVENTS}'
-        self._add_to_sample(self._winners(self._history(None, end, newest), is_stored=True))
+        self._add_to_sample(self._events(self._history(None, end, newest), is_stored=True))
 
     def _add_to_sample(self, events: Iterable[Event]) -> None:
         self.sample = heapq.nsmallest(SAMPLED_EVENTS, [*self.sample, *events], lambda one: _digest((self._seed, one)))
 
-    def _count(self, event: Event, kind: str, detail: str) -> None:
-        self._subject.checks["rows"].add(kind, detail)
-        if kind in ("tie", "removed") and len(self.explained) < _MOST_EXPLAINED:
-            self.explained[event] = kind
-
-    def _check_extra(self, extra: set[Event], ours: dict[Event, _Winner], part: Range) -> None:
-        """Counts the events that only the store has, and takes covers out of `ours`.
-
-        A cover hides a row that the source has lost. It repeats the key's previous row, or is a deletion if there is
-        none within the TTL.
-        """
-        keys = {key for key, _ in extra}
-        standing = self._last_before(keys, part.start)
-        keys.update(self._expiring)
+    def _check_extra(self, extra: set[Event], ours: dict[Event, _Versions], part: Range) -> None:
+        """Counts the events that only the store has. A deletion is no difference unless it hides an earlier row."""
+        tally, deletions = self._subject.checks["rows"], {event for event in extra if not _standing(ours[event])}
+        if extra - deletions:
+            tally.add("different", "the source lacks a row of the store", len(extra - deletions))
+        keys = {key for key, _ in deletions}
+        with_row = self._with_row_before(keys, part.start)
         for event in sorted((event for event in ours if event[0] in keys), key=lambda event: event[1]):
-            (key, time_us), row = event, ours[event]
-            cover, expiry_us = self._expiring.pop(key, (event, time_us))
-            if expiry_us < time_us:
-                self._count(cover, "removed", "")
-            if event not in extra:
-                standing[key] = (time_us, row.rank, row.digests)
-                continue
-            since_us, _, digests = standing.get(key, (time_us, None, (_DELETED,)))
-            expected = (_DELETED,) if self._ttl_us and time_us > since_us + self._ttl_us else digests
-            is_deleted = row.digests == (_DELETED,)
-            if not (set(row.digests) <= set(expected) and (is_deleted or row.versions > 1)):
-                self._count(event, "different", "the source lacks a row of the store")
-                continue
-            del ours[event]
-            if len(self._covers) < _MOST_EXPLAINED:
-                self._covers.add(event)
-            if self._ttl_us and not is_deleted:
-                self._expiring[key] = (event, since_us + self._ttl_us + 1)
-        if part.end is None:
-            for cover, _ in self._expiring.values():
-                self._count(cover, "removed", "")
+            if event not in deletions:
+                with_row.add(event[0])
+            elif event[0] in with_row:
+                tally.add("different", "a deletion in the store hides a row")
 
-    def _last_before(self, keys: set[Key], end: datetime | None) -> dict[Key, tuple[Any, ...]]:
-        """The time, rank and digests of each key's last row that is no cover."""
-        found: dict[Key, tuple[Any, ...]] = {}
+    def _with_row_before(self, keys: set[Key], end: datetime | None) -> set[Key]:
+        """The keys whose last row before a time is no deletion."""
+        last: dict[Key, tuple[int, _Version]] = {}
         for batch in self._history(None, end) if keys and end else ():
-            for (key, time_us), one in self._winners([batch], is_stored=True).items():
-                if key in keys and (key, time_us) not in self._covers:
-                    found[key] = max(found.get(key, ()), (time_us, one.rank, one.digests))
-        return found
+            for (key, time_us), _, row in self._rows(batch, is_stored=True):
+                if key in keys and (key not in last or last[key] < (time_us, row)):
+                    last[key] = (time_us, row)
+        return {key for key, (_, row) in last.items() if row.digests}
 
     def _history(self, start: datetime | None, end: datetime | None, rest: str = "") -> Iterator[pa.RecordBatch]:
         bounds = ((">=", start), ("<", end))
@@ -134,25 +105,23 @@ class RowCheck:
         query = f'SELECT * FROM "{self._view.name}__history" WHERE {where or "true"}{rest}'
         return self._store.sql(query).batches(rows=_BATCH_ROWS)
 
-    def _winners(self, batches: Iterable[pa.RecordBatch], *, is_stored: bool) -> dict[Event, _Winner]:
-        found: dict[Event, _Winner] = {}
-        for event, row in (one for batch in batches for one in self._rows(batch, is_stored)):
-            best = found.setdefault(event, row)
-            if best is row:
-                continue
-            best.versions += 1
-            if row.rank > best.rank:
-                best.rank, best.created_us, best.digests = row.rank, row.created_us, row.digests
-            elif row.rank == best.rank and row.digests[0] not in best.digests:
-                best.digests += row.digests
+    def _events(self, batches: Iterable[pa.RecordBatch], *, is_stored: bool) -> dict[Event, _Versions]:
+        found: dict[Event, _Versions] = {}
+        for event, created_us, row in (one for batch in batches for one in self._rows(batch, is_stored)):
+            versions = found.setdefault(event, {})
+            last = versions.setdefault(created_us, row)
+            if row.rank > last.rank:
+                versions[created_us] = row
+            elif row.rank == last.rank and row.digests != last.digests:
+                both = tuple({*last.digests, *row.digests}) if last.digests and row.digests else ()
+                versions[created_us] = _Version(row.rank, both)
         return found
 
-    def _rows(self, batch: pa.RecordBatch, is_stored: bool) -> Iterator[tuple[Event, _Winner]]:
+    def _rows(self, batch: pa.RecordBatch, is_stored: bool) -> Iterator[tuple[Event, int | None, _Version]]:
         view, types, count = self._view, types_of(self._view), batch.num_rows
 
         def column(name: str) -> pa.Array:
-            in_source = getattr(view.features.get(name), "source", None) or view.sources.get(name, name)
-            return batch[name if is_stored else in_source]
+            return batch[name if is_stored else source_column(view, name)]
 
         def micros(name: str | None) -> list[Any]:
             return list(times_of(column(name)).cast(pa.int64()).to_pylist()) if name else [None] * count
@@ -168,25 +137,32 @@ class RowCheck:
         rows = zip(events, micros(view.created_time), commits, deleted, tuples(sorted(view.features)), strict=True)
         for event, created_us, commit_us, is_deleted, values in rows:
             rank = (commit_us if created_us is None else created_us, commit_us)
-            yield event, _Winner(rank, created_us, (_DELETED if is_deleted else _digest(values),))
+            yield event, created_us, _Version(rank, () if is_deleted else (_digest(values),))
 
 
-def _result(wanted: _Winner, found: _Winner | None) -> tuple[str, str]:
-    if found is None:
+def _standing(versions: _Versions) -> set[int | None]:
+    """The created times of the versions that are no deletions."""
+    return {created_us for created_us, one in versions.items() if one.digests}
+
+
+def _result(wanted: _Versions, found: _Versions) -> tuple[str, str]:
+    if not found or not max(found.values()).digests:
         return "different", "the store lacks a row of the source"
-    if not set(found.digests) <= set(wanted.digests):
+    dated, standing = wanted.keys() - {None}, _standing(found)
+    # A row without a created time gets one when it is copied, and is left out beside a row that has one.
+    if not dated <= standing or len(standing - dated) > (None in wanted):
+        return "different", "an event has other created times"
+    pairs = [(max(wanted.values()), max(found.values())), *((wanted[one], found[one]) for one in dated)]
+    if any(not set(ours.digests) <= set(theirs.digests) for theirs, ours in pairs):
         return "different", "a row has other values"
-    # A correction can be stored with a later created time, so that it wins.
-    is_raised = found.versions > 1 and found.rank > wanted.rank
-    if wanted.created_us not in (None, found.created_us) and not is_raised:
-        return "different", "a row has another created time"
-    return "tie" if len(wanted.digests) > 1 else "equal", ""
+    return "tie" if len(max(wanted.values()).digests) > 1 else "equal", ""
 
 
-def _summary(winners: dict[Event, _Winner]) -> dict[str, Any]:
-    """The count, and a hash that does not depend on the order."""
-    total = sum(int.from_bytes(_digest((event, sorted(one.digests))), "big") for event, one in winners.items())
-    return {"rows": len(winners), "hash": f"{total % 2**128:032x}"}
+def _summary(events: dict[Event, _Versions]) -> dict[str, Any]:
+    """The count of the rows that joins use, and a hash that does not depend on their order."""
+    winners = ((event, sorted(max(versions.values()).digests)) for event, versions in events.items())
+    hashes = [int.from_bytes(_digest(one), "big") for one in winners if one[1]]
+    return {"rows": len(hashes), "hash": f"{sum(hashes) % 2**128:032x}"}
 
 
 def _digest(value: Any) -> bytes:
