@@ -117,7 +117,7 @@ def test_each_change_fails_and_an_interrupted_move_continues(
     time.loc[30, "ts"] += timedelta(microseconds=1)
     for changed in (time, rows[:-1], value):
         scores(changed)
-        assert run("compare")["unaccepted"] == ["different:Scores"]
+        assert run("compare", "--accept", "rounded")["unaccepted"] == ["different:Scores"]
     assert run("compare", "--since", (NOW - 5 * DAY).isoformat())["passed"]
     scores(rows)
     renamed = replace(store.view("scores"), features={"points": lineate.Feature("float64", was="score")})

@@ -81,6 +81,10 @@ struct SlotRows {
     first_commit: Option<i64>,
     /// The last commit that is no rewrite.
     original_commit: Option<i64>,
+    /// The commit before that one, even if readers skip it.
+    replaced_commit: Option<i64>,
+    /// The last commit, even if readers skip it.
+    last_commit: Option<i64>,
     /// The last commit in an origin that is no fill.
     origin_commit: Option<i64>,
     had_values: bool,
@@ -145,7 +149,9 @@ impl<'a> HistoryFinder<'a> {
         if self.rules.own_loads.contains(&commit) {
             self.slot.loaded = Some(row);
         }
-        if !self.rules.rewrites.contains(&commit) {
+        let previous = self.slot.last_commit.replace(commit);
+        if previous != Some(commit) && !self.rules.rewrites.contains(&commit) {
+            self.slot.replaced_commit = previous;
             self.slot.original_commit = Some(commit);
         }
         if self.rules.hidden.has(TimestampUs(commit)) {
@@ -256,8 +262,11 @@ impl<'a> HistoryFinder<'a> {
 
     fn is_from_table(&self, slot: &SlotRows) -> bool {
         // Feast's own engine pushes what it has read from an offline copy, and a fill brings that back.
-        let is_refilled = slot.original_commit.is_some_and(|commit| self.rules.fills.contains(&commit))
-            && slot.first_commit < slot.original_commit;
+        let is_refilled = slot.original_commit.zip(slot.replaced_commit).is_some_and(|(commit, replaced)| {
+            let mut hidden = self.rules.hidden.spans().iter();
+            self.rules.fills.contains(&commit)
+                && !hidden.any(|span| span.at.0 <= commit && (span.first.0..=span.last.0).contains(&replaced))
+        });
         if is_refilled && slot.loaded.is_some_and(|row| !row.is_deleted) {
             return true;
         }
@@ -342,6 +351,17 @@ mod tests {
     fn value_at(rows: impl Iterator<Item = Row>, time: i64, known: i64) -> i64 {
         let live = rows.filter(|row| (time - TTL..=time).contains(&row[0]) && row[1] <= known);
         live.max_by_key(|row| (row[0], row[1])).map_or(0, |row| row[2])
+    }
+
+    #[test]
+    fn a_row_that_a_fill_has_repeated_is_removed_also_after_a_rewrite() {
+        let rows: [Row; 3] = [[1, 1, 1], [2, 2, 2], [3, 3, 3]];
+        let rules = HistoryRules { last: 99, fills: BTreeSet::from([1]), ..HistoryRules::default() };
+        let mut history = StoredHistory { rules, commits: Vec::new() };
+        history.load(&rows);
+        history.commits.push(rows.to_vec());
+        history.load(&rows[..2]);
+        assert_eq!(history.compare(&rows[..1]).1.map(|lost| lost.count), Some(1));
     }
 
     #[test]
