@@ -381,7 +381,9 @@ def _rows(batches: pa.RecordBatchReader, view: View, end: datetime | None) -> pa
     def chosen(rows: pa.Table) -> pa.Table:
         if end is not None:
             # A row without a time stays, so that the server refuses it.
-            rows = rows.filter(pc.less_equal(_times(rows[source_column(view, view.event_time)]), pa.scalar(end, _UTC)).fill_null(True))
+            rows = rows.filter(
+                pc.less_equal(_times(rows[source_column(view, view.event_time)]), pa.scalar(end, _UTC)).fill_null(True)
+            )
         return fitted(rows, view)
 
     tables = (chosen(pa.Table.from_batches([batch])) for batch in batches)

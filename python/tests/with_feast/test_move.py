@@ -98,15 +98,17 @@ def test_each_change_fails_and_an_interrupted_move_continues(
     fs, rows, copy_range = repository(), history(), sources.copy_range
     fs.apply([USER, scores(rows, online=False)])
     monkeypatch.setattr(origin, "RANGE_VALUES", 200)
+    errors = [lineate.UnavailableError("the server is gone"), KeyboardInterrupt()]
 
     def interrupted(*arguments: Any, **named: Any) -> int:
         if named["end"] is None:
-            raise KeyboardInterrupt
+            raise errors.pop()
         return copy_range(*arguments, **named)
 
     with monkeypatch.context() as patch:
         patch.setattr(sources, "copy_range", interrupted)
-        assert main(["move", "shop", "--store", "store"]) == 130
+        assert [main(["move", "shop", "--store", "store"]) for _ in range(2)] == [130, 1]
+    assert not Path("moved/report.json").exists()
     assert run("compare")["totals"]["rows_different"] == 20
     report = run("move")
     assert report["passed"] and report["totals"]["stored_rows"] == 20

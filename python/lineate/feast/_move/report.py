@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from ...errors import InvalidError
+from ...errors import InvalidError, UnavailableError
 
 KINDS = {
     "failed": "an error ended the copy or the comparison",
@@ -45,6 +45,8 @@ class Tally:
         """Counts an error, so that the other views are still moved."""
         try:
             yield
+        except UnavailableError:
+            raise  # Each further check would wait for the server, too.
         except Exception as error:  # Each store of Feast has its own errors.
             modules = (frame.f_globals.get("__name__", "") for frame, _ in traceback.walk_tb(error.__traceback__))
             where = " in Feast" if any(module.startswith("feast.") for module in modules) else ""
