@@ -95,7 +95,7 @@ class _Files:
     name: str
     parts: Sequence[_Part]
     places: Sequence[str] = ()
-    """Parts of their paths. Releases up to 0.16 named each load after its file, and so does `lineate ingest`."""
+    """Patterns of their paths. Releases up to 0.16 named each load after its file, and so does `lineate ingest`."""
 
 
 @dataclass(frozen=True)
@@ -235,16 +235,15 @@ def dataset(config: Any, source: Any) -> ds.Dataset:
 
 def _files_of(config: Any, source: Any, *, may_be_empty: bool) -> _Files:
     uri = source.get_uri_for_file_path(config.repo_path, source.path).removeprefix("file://")
-    places = [uri]
-    if "://" not in uri:
-        # The second one also fits if the repository was in another directory.
-        places = [str(Path(uri)), os.sep + os.path.normpath(source.path).lstrip(f".{os.sep}")]
-        if Path(uri).is_dir():
-            places = [place + os.sep for place in places]
-        elif not Path(uri).exists():
-            places = [re.split(r"[*?\[]", place)[0] for place in places]
-    parts = _parts(config, source, may_be_empty=may_be_empty)
-    return _Files(source.name, parts, [place for place in places if place.strip(os.sep)])
+    if "://" in uri:
+        places = [glob.escape(uri), glob.escape(uri.rstrip("/")) + "/*"]
+    elif Path(uri).is_dir():
+        places = [glob.escape(str(Path(uri))) + f"{os.sep}*{ending}" for ending in _ENDINGS]
+    elif Path(uri).exists():
+        places = [glob.escape(str(Path(uri)))]
+    else:
+        places = [re.sub(r"(\*\*/|\*)+", "*", str(Path(uri)))]
+    return _Files(source.name, _parts(config, source, may_be_empty=may_be_empty), places)
 
 
 def _parts(config: Any, source: Any, *, may_be_empty: bool) -> list[_Part]:
@@ -364,7 +363,7 @@ def _uploads(parts: Sequence[_Part], view: View, end: datetime | None) -> Iterat
 def _send(store: Store, view: View, source: str, request: Any, uploads: Sequence[Source]) -> int:
     request.view, request.name = store._client.reference(view.name), source + _MARK
     request.run = store._run_id()
-    request.earlier_names.append(_MARK)
+    request.earlier_names.append(f"*{_MARK}")
     try:
         return int(_send_files(store._client, "Store.IngestDifferences", request, uploads, None).rows)
     except ServerTooOldError:

@@ -216,7 +216,7 @@ def test_loads_of_whole_files_are_repaired_but_not_by_training(tmp_path: Path, s
     repository.publish(good)
     frame(good, (1, 1, 1, 99.0)).to_parquet(repository.path)
     repository.store.ingest("v", repository.path)
-    repository.store.ingest("v", frame((2, 1, 1, 2.0)), name="a backfill")
+    repository.store.ingest("v", frame((2, 1, 1, 2.0)), name=f"/backfill{repository.path}.old")
     frame(good).to_parquet(repository.path)
     assert repository.historical(1, 0) == [1.0] and repository.online(1) == [99.0]
     assert repository.publish(good) == -1 and repository.online(1, 2) == [1.0, 2.0]

@@ -32,7 +32,7 @@ pub struct UploadComparison {
     pub name: String,
     /// The files have all rows with these event times, in microseconds.
     pub event_times_us: RangeInclusive<i64>,
-    /// A load is an earlier one of the same table if the name of its first file contains one of these.
+    /// A load is an earlier one of the same table if the name of its first file matches one of these patterns.
     pub earlier_names: Vec<String>,
     /// Whether the differences are only counted.
     pub is_plan: bool,
@@ -318,9 +318,16 @@ fn classify_loads(
             }
         }
     }
+    let patterns: Vec<glob::Pattern> = earlier_names
+        .iter()
+        .map(|name| {
+            glob::Pattern::new(name)
+                .map_err(|cause| Error::Invalid(format!("`{name}` is no pattern of file names: {cause}")))
+        })
+        .collect::<Result<_>>()?;
     for (commit_time, record) in of_files {
         let name = first_file_name(replica, &record)?;
-        if name.is_some_and(|name| earlier_names.iter().any(|part| name.contains(part.as_str()))) {
+        if name.is_some_and(|name| patterns.iter().any(|pattern| pattern.matches(&name))) {
             rules.own_loads.insert(commit_time);
         }
     }
