@@ -207,7 +207,12 @@ impl Collection {
         let mut selected = ancestors;
         let descriptions: Vec<u64> = selected.iter().flat_map(|seq| self.descriptions(*seq)).collect();
         let gaps: Vec<u64> = selected.iter().flat_map(|seq| self.later_gaps(*seq, &selected)).collect();
-        selected.extend(descriptions.into_iter().chain(gaps));
+        for seq in descriptions {
+            if !self.is_private_link(seq)? {
+                selected.insert(seq);
+            }
+        }
+        selected.extend(gaps);
         selected.extend(&self.origins);
         if is_folded && !self.origins.is_empty() {
             self.add_required_inputs(&mut selected);
@@ -234,6 +239,18 @@ impl Collection {
             }
         }
         Ok(selected)
+    }
+
+    /// Whether a record links columns in a project that the caller may not read. No id commits to a link, so the proofs hold without it.
+    fn is_private_link(&self, seq: u64) -> Result<bool> {
+        let entry = self.app.node().meta().read().ledger().entry_at(seq);
+        if entry.is_none_or(|entry| entry.kind != Kind::Link) {
+            return Ok(false);
+        }
+        let (_, record) = self.record(seq)?;
+        Ok(
+            matches!(&record, Record::Link(link) if !link.columns.is_empty() && !self.app.may_use(&link.project)),
+        )
     }
 
     /// Reads an entry with its record. Locks the ledger only for this.
