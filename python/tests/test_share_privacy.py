@@ -312,6 +312,11 @@ def test_the_console_offers_only_the_views_that_the_caller_may_open(server: Serv
             page = urllib.parse.unquote(fetch(request(url + path, form), token)[1].decode())
             assert 'value="view:fraud/profile@v1"' in page
             assert ('value="view:crm/profile@v1"' in page) == ("feature?view=view:crm/" in page) == is_offered
+    form = encode(FORMS["/predictions"][0]).encode()
+    for token, is_offered in ((teams.token, False), (teams.admin.target[-1], True)):
+        page = fetch(request(f"{url}/predictions", form), token)[1].decode()
+        assert "risk101" in page and "risk102" not in page
+        assert ("Download the report" in page) == is_offered
 
 
 def test_revoking_reaches_open_connections_and_the_skew_monitor(

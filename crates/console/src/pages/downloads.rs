@@ -26,7 +26,7 @@ pub(crate) async fn archive(visit: Visit) -> Result<Reply> {
 }
 
 pub(crate) async fn report(visit: Visit) -> Result<Reply> {
-    let request = ReportRequest { entities: Vec::from_iter(entity_key(&visit)?) };
+    let request = ReportRequest { entities: Vec::from_iter(entity_key(&visit, None)?) };
     let zip = downloads::person(&visit.app, &request).await;
     zip.map(Reply::Zip).map_err(|error| Failure(status::to_detail(&error)))
 }
@@ -53,7 +53,9 @@ pub(super) fn row(visit: &Visit) -> Result<Option<RowPosition>> {
 }
 
 /// Reads the fields `entity`, which is `project/name`, and `key`. Only a key with several parts is split at its colons.
-pub(super) fn entity_key(visit: &Visit) -> Result<Option<EntityKey>> {
+///
+/// The caller needs a role in the entity's project, or in `logged_in` if that is given: its logs can have the keys of a shared view.
+pub(super) fn entity_key(visit: &Visit, logged_in: Option<&Name>) -> Result<Option<EntityKey>> {
     let (entity, key) = (visit.field("entity"), visit.field("key"));
     if key.is_empty() {
         return Ok(None);
@@ -61,7 +63,7 @@ pub(super) fn entity_key(visit: &Visit) -> Result<Option<EntityKey>> {
     let names =
         entity.split_once('/').and_then(|(project, name)| Name::new(project).ok().zip(Name::new(name).ok()));
     let (project, name) = names.ok_or_else(|| Failure::invalid("`entity` must be PROJECT/NAME"))?;
-    let (project, definitions) = catalog::snapshot(&visit.app, Some(project))?;
+    let (_, definitions) = catalog::snapshot(&visit.app, Some(logged_in.unwrap_or(&project).clone()))?;
     let values = match definitions.entity(&project, &name).is_ok_and(|found| found.keys.len() > 1) {
         true => key
             .split(':')

@@ -43,7 +43,7 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
                 ))
             }))
             .wide(section(&visit, &project, &found))
-            .wide(report(&visit, &project)),
+            .wide(report(&visit)),
         Err(failure) => page.failed(&failure),
     }))
 }
@@ -84,7 +84,7 @@ async fn read(visit: &Visit, project: &Name) -> Result<PredictionPage> {
     let filter = PredictionFilter {
         project: project.clone(),
         model: model.strip_prefix(&format!("{project}/")).unwrap_or(model).to_owned(),
-        entity: downloads::entity_key(visit)?,
+        entity: downloads::entity_key(visit, Some(project))?,
         before: visit.parsed("before", "the position of a row")?,
     };
     Ok(list::page(&visit.app, filter).await?)
@@ -138,10 +138,11 @@ fn row(project: &Name, prediction: &ListedPrediction, with_archive: bool) -> Vec
     ]
 }
 
-fn report(visit: &Visit, project: &Name) -> Option<Section> {
+fn report(visit: &Visit) -> Option<Section> {
+    let owner = Name::new(visit.field("entity").split_once('/')?.0).ok()?;
     let form = with_fields(Form::download("report", "Download the report"), visit, &["entity", "key"]);
     let text = Block::quiet("The rows that the store has about this key, and who has read them.");
-    (!visit.field("key").is_empty() && visit.app.audits(project))
+    (!visit.field("key").is_empty() && visit.app.audits(&owner))
         .then(|| Section::new("Report about a person", text).and(form))
 }
 
