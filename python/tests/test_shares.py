@@ -47,8 +47,8 @@ class Teams:
     def select(self, features: str) -> None:
         self.admin.json("apply", "-", "--yes", stdin=self.service(features))
 
-    def refused_selection(self, features: str) -> str:
-        return self.admin.refused("apply", "-", stdin=self.service(features))
+    def refused_selection(self, features: str, kind: str = "invalid") -> str:
+        return self.admin.refused("apply", "-", stdin=self.service(features), kind=kind)
 
     def share(self, features: str) -> dict:
         return self.admin.json("access", "share", self.view, "--with", self.fraud, "--features", features)
@@ -129,6 +129,7 @@ def test_a_consumer_reads_shared_features_until_they_are_revoked(admin: Lineate)
 
 
 def test_private_features_look_like_missing_ones(admin: Lineate) -> None:
+    """`secret` and `sekret` are equally close to `segment`, so both get the same suggestion."""
     teams = Teams(admin, "private")
     for selection in (
         "crm/profile.NAME",
@@ -136,8 +137,8 @@ def test_private_features_look_like_missing_ones(admin: Lineate) -> None:
         "crm/profile.tenure, {view: crm/profile, features: [NAME], hidden: true}",
         "crm/profile.tenure, {view: crm/profile, as: other, keys: {id: profile.NAME}}",
     ):
-        private, missing = (teams.refused_selection(selection.replace("NAME", name)) for name in ("secret", "secrex"))
-        assert private.replace("secret", "secrex") == missing
+        private, missing = (teams.refused_selection(selection.replace("NAME", name)) for name in ("secret", "sekret"))
+        assert private.replace("secret", "sekret") == missing
     consumer = teams.consumer()
     for words in (("search", "profile"), ("access", "shares"), ("sql", "SELECT * FROM system.features", "--csv")):
         found = consumer.run(*words).stdout
@@ -227,7 +228,7 @@ def test_a_consumer_cannot_prolong_the_retention(admin: Lineate) -> None:
     plan = teams.define(TENURE, SEGMENT, SECRET, more="ttl: 20000d, retention: 20000d,")
     assert "it no longer answers" in plan
     assert "needs rows for longer" in teams.refused_lookup()
-    assert "needs rows for longer" in teams.refused_selection("crm/profile@v1.tenure")
+    assert "needs rows for longer" in teams.refused_selection("crm/profile@v1.tenure", "conflict")
     teams.select("crm/profile.tenure")
     assert teams.values() == {"profile__tenure": 12}
 

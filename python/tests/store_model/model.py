@@ -342,6 +342,8 @@ class Consumer:
 
     shared: set[str] = field(default_factory=set)
     """The names of the views of which it may select features."""
+    left_behind: set[tuple[str, str]] = field(default_factory=set)
+    """Pairs of a service and a view. The view was shared again when it had other rows than the service reads."""
     services: list[Service] = field(default_factory=list)
     training_sets: list[TrainingSet] = field(default_factory=list)
 

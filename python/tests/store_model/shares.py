@@ -32,6 +32,11 @@ class Share:
             features = shared_features(session.model.view("limits").shape)[self.view]
             _access(session, "share", self.view, "--features", ",".join(features))
             consumer.shared.add(self.view)
+            for service in consumer.services:
+                read = service.read_views()[SHARED_VIEWS.index(self.view)]
+                versions = session.model.versions[read.name]
+                if any(later.history is not read.history for later in versions[versions.index(read) :]):
+                    consumer.left_behind.add((service.reference, self.view))
             yield "shared again" if consumer.services else "shared"
 
 
@@ -45,7 +50,8 @@ class Unshare:
             return
         plan = _access(session, "unshare", self.view, "--plan")
         named = {title.rpartition(":")[2] for title in plan["services"] + plan["datasets"]}
-        wanted = {one.reference for one in consumer.services} | {one.name for one in consumer.training_sets}
+        wanted = {one.reference for one in consumer.services if (one.reference, self.view) not in consumer.left_behind}
+        wanted |= {one.name for one in consumer.training_sets if one.service.reference in wanted}
         expect("unshare", "the services and training sets in its plan", named, wanted)
         _check_listing(session)
         _access(session, "unshare", self.view)
@@ -100,7 +106,7 @@ class Consume:
             def join() -> lineate.TrainingSet:
                 return store.training_set(comparisons._spine(labels), service.reference, time="time", mode=self.mode)
 
-            if not _is_all_shared(session):
+            if not _can_answer(session, service):
                 for read in (join, lambda: store.get(service.reference, {"card": 1})):
                     with _expect_refusal(service.reference, "no longer shares"):
                         read()
@@ -150,6 +156,10 @@ def _is_all_shared(session: Session) -> bool:
     return session.model.consumer.shared == set(SHARED_VIEWS)
 
 
+def _can_answer(session: Session, service: Service) -> bool:
+    return _is_all_shared(session) and service.reference not in dict(session.model.consumer.left_behind)
+
+
 def _check_listing(session: Session) -> None:
     listed = {(one["view"], one["with"]) for one in session.server.client.json("access", "shares")["shares"]}
     expect("share", "the list", listed, {(f"bank/{view}", CONSUMER) for view in session.model.consumer.shared})
@@ -158,7 +168,7 @@ def _check_listing(session: Session) -> None:
 def _check_stored_sets(session: Session, store: lineate.Store) -> Iterator[str]:
     """They keep their rows after a revocation, and lose those of an erased card."""
     for stored in session.model.consumer.training_sets:
-        if stored.is_removed or _is_all_shared(session):
+        if stored.is_removed or _can_answer(session, stored.service):
             comparisons.stored_training_set(session, stored)
         else:
             expect_rows("stored training set", stored.name, rows_of(store.dataset(stored.name).to_arrow()), stored.rows)
