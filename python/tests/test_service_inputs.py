@@ -290,7 +290,7 @@ def test_large_counts_need_a_pool(store):
 @pytest.mark.usefixtures("counted")
 @pytest.mark.parametrize(("name", "why"), [("mix", "name a `count` with `by`"), ("named", "give both the same type")])
 def test_other_maps_supply_no_keys(store, name, why):
-    features = f"[habits, {{view: movies, keys: {{m: habits.{name}_9000d}}}}]"
+    features = f"[habits.*, {{view: movies, keys: {{m: habits.{name}_9000d}}}}]"
     with pytest.raises(lineate.InvalidError, match=why):
         store.apply(f"project: cinema\nservices: [{{name: bad, features: {features}}}]\n", quiet=True)
 

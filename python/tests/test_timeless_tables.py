@@ -135,11 +135,10 @@ def test_a_date_of_birth_is_no_event_time(shared, tmp_path):
 
 def test_a_push_brings_an_erased_key_back_and_a_load_does_not(place):
     def times() -> str:
-        return str(
-            place.json(
-                "sql", "SELECT 'at ' || CAST(event_time AS VARCHAR) AS t FROM drivers__history WHERE driver_id = 1"
-            )
-        )
+        query = "SELECT 'at ' || CAST(event_time AS VARCHAR) AS t FROM drivers__history WHERE driver_id = 1"
+        found = place.run("sql", query, "--csv")
+        assert found.code == 0, found.stderr
+        return found.stdout
 
     path = place.write("drivers.csv", DRIVERS)
     assert place.run("apply", "-", stdin=place.run("infer", path).stdout).code == 0
