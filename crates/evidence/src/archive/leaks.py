@@ -275,6 +275,8 @@ def right(dataset: dict, view: list) -> str:
     """What is certain if all values of a column are right."""
     if optional(view, 15):
         return "every value is from the right refresh (not checked: that its query saw only earlier rows)"
+    if (optional(view, 11) or {}).get(view[5]) == "lineate:write_time" and mode_of(dataset, view) != "served":
+        return "every value is from the right row (no times, so not checked: that the first load has no later values)"
     if mode_of(dataset, view) != "event":
         return "every value was known at the time of its label"
     why = "mode event ignores created times" if view[6] else "no created time"
