@@ -60,6 +60,30 @@ def test_a_replacement_corrects_the_first_load(shared):
     assert (prices(shared, "mended", LONG_AGO), prices(shared, "mended")) == ([4, 4], [3, 4])
 
 
+@pytest.mark.parametrize("name", ["withdrawn_first", "loaded_first"])
+def test_a_replacement_that_is_dated_by_its_arrival_gives_no_all_clear(shared, name):
+    define(shared, name)
+    shared.ingest(name, rows(1))
+    bad = shared.ingest(name, rows(1, 1))
+    shared.register_model(name, {"weights": name.encode()})
+    log = shared.log_predictions(name)
+    log.add(shared.get(name, {"id": 0}), [0.5])
+    log.close()
+    if name == "withdrawn_first":
+        shared.withdraw(bad, yes=True)
+        repair = shared.ingest(name, rows(2, 1), replace=bad, yes=True)
+    else:
+        repair = shared.ingest(name, rows(2, 1))
+        shared.ingest(name, rows(2, 1), replace=bad, yes=True)
+    undated = shared.changed_predictions(bad)
+
+    dated = [row | {"event_time": LONG_AGO} for row in rows(2, 1)]
+    shared.ingest(name, dated, replace=repair, yes=True)
+    found = shared.changed_predictions(bad)
+    assert (found.corrected[f"{name}__price"].to_pylist(), found.incomplete) == ([2], [])
+    assert "count from a later time" in "".join(undated.incomplete)
+
+
 @pytest.mark.parametrize(
     ("name", "text", "why"),
     [

@@ -76,16 +76,19 @@ impl Repairs {
             unmoved: Vec::new(),
             found: Self::default(),
         };
-        if view.is_none() {
+        let Some(view) = view else {
             search.follow(id, bad);
             return Ok(search.found);
-        }
+        };
         let mut waiting = vec![(id, bad.clone())];
         // No load is followed twice, so this ends.
         while let Some((id, load)) = waiting.pop() {
             if !search.found.has(load.commit_time) {
                 waiting.extend(search.repairs_of(id, &load)?);
             }
+        }
+        if view.is_timeless() {
+            search.note_later_rows();
         }
         search.note_gaps()?;
         Ok(search.found)
@@ -222,6 +225,25 @@ impl RepairSearch<'_> {
              files with `lineate ingest VIEW FILES --replace load:l{0}`",
             id.0
         ));
+    }
+
+    /// A table without times dates rows by their arrival, and they keep that event time when their load is moved.
+    fn note_later_rows(&mut self) {
+        let app = self.app;
+        let meta = app.node().meta().read();
+        let place = meta.clock_corrections().time_of(self.bad.commit_time);
+        for part in self.found.parts.values() {
+            if part.rows > 0
+                && meta.event_times_of(part.history, &part.record).max > place
+                && let Some((LoadId(number), _)) = meta.load_of_record(&part.record)
+            {
+                self.found.incomplete.insert(format!(
+                    "rows of the replacement load:l{number} count from a later time, so earlier corrected values lack them; add a \
+                     column `event_time` that says from when they count, at the latest {place}, and run \
+                     `lineate ingest VIEW FILES --replace load:l{number}`"
+                ));
+            }
+        }
     }
 
     /// Notes what the replacement lacks, or may.
