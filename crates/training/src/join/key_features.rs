@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, RecordBatch, new_empty_array},
+    array::{Array, ArrayRef, AsArray, RecordBatch, new_empty_array, new_null_array},
     compute::concat_batches,
 };
 use lineate_node::{KeyLists, ServicePlan, ViewPlan};
@@ -22,6 +22,7 @@ use super::{
     labels::{SortedLabels, times_of},
     matches::{MatchedRun, RunMatches, held_bytes},
     memory::{ELEMENT_BYTES, Room, SORTED_ELEMENT_BYTES},
+    nested::values_at,
 };
 use crate::{Result, threads};
 
@@ -142,6 +143,29 @@ fn swept_columns<'m>(swept: &'m [RunMatches], name: &'m str) -> impl Iterator<It
     })
 }
 
+/// Copies the values of an aggregate into one array, with a null for each label without a key. Returns `None` if it was not swept.
+fn in_label_order(swept: &[RunMatches], name: &str, labels: usize, room: &Room) -> Result<Option<ArrayRef>> {
+    let Some(first) = swept_columns(swept, name).next() else { return Ok(None) };
+    let null = new_null_array(first.data_type(), 1);
+    let mut arrays: Vec<&dyn Array> = vec![null.as_ref()];
+    let mut places = vec![(0_usize, 0_usize); labels];
+    // All matches of a sweep have the same columns.
+    for (matches, values) in swept.iter().zip(swept_columns(swept, name)) {
+        for (label, row) in matches.labels.iter().zip(&matches.rows) {
+            let place =
+                places.get_mut(*label as usize).expect("invariant: a sweep answers labels of the window");
+            *place = (arrays.len(), *row as usize);
+        }
+        arrays.push(values.as_ref());
+    }
+    let bytes: usize = swept_columns(swept, name).map(column_bytes).sum();
+    // The originals count while they are copied.
+    room.take(2 * bytes)?;
+    let values = values_at(&arrays, &places)?;
+    room.release(bytes);
+    Ok(Some(values))
+}
+
 /// Returns the values of each feature that a view takes a key from.
 fn source_values(
     view: &ViewPlan,
@@ -163,17 +187,15 @@ fn source_values(
             room.take(held_bytes(&matches))?;
             Ok(matches)
         };
-        let swept = sorted.swept(from.view);
-        let matches = match swept.filter(|swept| swept_columns(swept, from.feature.name()).next().is_some()) {
-            Some(swept) => swept,
-            None => {
-                let of_ranges = threads::spread(threads::available(), &ranges, of_range)?;
-                let matches: Vec<RunMatches> = of_ranges.into_iter().flatten().collect();
-                // Gathering counts these bytes again.
-                room.release(held_bytes(&matches));
-                matches
-            }
-        };
+        let swept = sorted.swept(from.view).unwrap_or_default();
+        if let Some(values) = in_label_order(&swept, from.feature.name(), rows, room)? {
+            features.push(values);
+            continue;
+        }
+        let of_ranges = threads::spread(threads::available(), &ranges, of_range)?;
+        let matches: Vec<RunMatches> = of_ranges.into_iter().flatten().collect();
+        // Gathering counts these bytes again.
+        room.release(held_bytes(&matches));
         features.push(Answers::new(matches, rows).column(
             &from.source.features,
             &Buffers::default(),
