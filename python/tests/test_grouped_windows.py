@@ -102,3 +102,33 @@ def test_large_maps_are_whole_or_refused(shared: lineate.Store) -> None:
         shared.get("sizes", {"buyer_id": 10_001})
     with pytest.raises(lineate.LineateError, match="more than 10000 groups"):
         shared.training_set([{"buyer_id": 10_001, "event_timestamp": NOW}], "sizes").to_arrow()
+
+
+@pytest.mark.long
+def test_labels_keep_their_order_if_their_keys_exceed_the_memory(shared: lineate.Store) -> None:
+    invoice = lineate.Entity("invoice", {"invoice": "int64"})
+    fees = lineate.View("fees", invoice, {"fee": "int64", "payee": "string"}, event_time="ts", created_time="ts + 1m")
+    paid = lineate.Aggregates("paid", BUYER, LINES, {"lines": lineate.Count(by="invoice", over="7d")})
+    keys = {"invoice": "paid.lines_7d"}
+    uses = [fees.use("fee", keys=keys, pool="sum"), fees.use("payee", alias="usual", keys=keys, pool="mode")]
+    uses.append(paid.use("lines_7d", hidden=True))
+    due = {"due": "fees__fee + tip"}
+    shared.apply(lineate.Service("dues", uses, request={"tip": "int64"}, on_demand=due), quiet=True)
+    shared.ingest(fees, [{"invoice": one, "ts": SOLD_AT, "fee": one, "payee": str(one)} for one in range(4_000)])
+    common = {"ts": SOLD_AT, "price": 1.0, "tax": Decimal("0.25")}
+    buyers = range(1_000, 1_020)
+    rows = [{"buyer_id": buyer, "invoice": one, **common} for buyer in buyers for one in range(buyer, 4_000)]
+    shared.ingest(LINES, pa.Table.from_pylist(rows))
+
+    # These have 7 million keys, which take more than 512 MiB.
+    asked = [*buyers, *[None, 999] * 30] * 120
+    labels = [{"buyer_id": buyer, "tip": tip, "event_timestamp": NOW} for tip, buyer in enumerate(asked)]
+    training = shared.training_set(labels, "dues")
+    expected = [
+        {"tip": tip, "usual__payee": str(buyer), "due": sum(range(buyer, 4_000)) + tip}
+        if buyer is not None and buyer in buyers
+        else {"tip": tip, "usual__payee": None, "due": None}
+        for tip, buyer in enumerate(asked)
+    ]
+    assert training.to_arrow(columns=list(expected[0])).to_pylist() == expected
+    assert training.verify()

@@ -38,6 +38,7 @@ struct KeySet<'a> {
 }
 
 /// The labels of a window, sorted by each set of keys.
+#[derive(Default)]
 pub(crate) struct SortedLabels {
     sorted: Vec<Spine>,
     /// For each view, the index of its set of keys.

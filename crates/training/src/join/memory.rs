@@ -80,6 +80,11 @@ pub(super) fn most_labels(worker: &Worker) -> u64 {
     label_bytes(worker).map_or(u64::MAX, |each_bytes| (bytes as u64 / each_bytes.max(1)).max(1))
 }
 
+/// The most bytes of labels and features that are kept while a window is joined in slices. A slice aims at twice as many.
+pub(super) fn slice_bytes() -> usize {
+    MemoryLimit::get().scale(EARLY_BYTES) / 4
+}
+
 /// Bytes of the features of one row of a view, roughly.
 fn row_bytes(worker: &Worker, plan: &ViewPlan) -> Result<u64> {
     let mut bytes = least_row_bytes(&plan.features);
@@ -168,7 +173,13 @@ pub(super) struct Room {
 impl Room {
     /// The budget for a window with this many labels. A single label always fits.
     pub(super) fn of(labels: usize) -> Self {
-        Self::up_to(if labels > 1 { MemoryLimit::get().scale(EARLY_BYTES) } else { usize::MAX })
+        Self::beside(labels, 0)
+    }
+
+    /// Like [`Self::of`], less some bytes that are already in use.
+    pub(super) fn beside(labels: usize, kept_bytes: usize) -> Self {
+        let left_bytes = MemoryLimit::get().scale(EARLY_BYTES).saturating_sub(kept_bytes);
+        Self::up_to(if labels > 1 { left_bytes } else { usize::MAX })
     }
 
     /// An unlimited budget for features of a fixed size, because the size of the window already bounds them.
@@ -192,6 +203,11 @@ impl Room {
         }
         self.is_exceeded.store(true, Ordering::Relaxed);
         Err(Error::ResourceExhausted("the features of a window take too much memory".to_owned()))
+    }
+
+    /// The bytes that are reserved.
+    pub(super) fn used_bytes(&self) -> usize {
+        self.used.load(Ordering::Relaxed)
     }
 
     /// Releases bytes that were reserved before.

@@ -11,6 +11,8 @@
 //! 4. compute the on-demand features from those that were gathered;
 //! 5. write the encoded columns in their order.
 //!
+//! If the lists of keys of a window are too large, `key_slices` joins it for some entities at a time.
+//!
 //! Invariants:
 //! - the columns depend only on the spine, the service version, the mode and the snapshot. Windows, threads and the distribution of
 //!   rows over segments change nothing;
@@ -21,6 +23,7 @@ mod copies;
 mod cost;
 mod elsewhere;
 mod key_features;
+mod key_slices;
 mod label_join;
 mod labels;
 mod matches;
@@ -57,6 +60,7 @@ use crate::{
 };
 use cost::Cost;
 use key_features::sort_by_features;
+use key_slices::join_in_slices;
 use matches::{match_range, visibility};
 use memory::Room;
 use window::join_window;
@@ -176,14 +180,13 @@ impl<'a> Join<'a> {
             }
             let report_share = |share: f64| report(done + (labels as f64 * share) as u64);
             let room = Room::of(window.len());
-            let sorted = match first.take().map_or_else(|| self.sort(&window, &room), Ok) {
+            let joined = match first.take().map_or_else(|| self.sort(&window, &room), Ok) {
                 Err(error) if room.needs_halves(&error) => {
-                    waiting.extend(window.halves().into_iter().rev());
-                    continue;
+                    join_in_slices(self, &window, &hashers, files.as_deref_mut(), report_share)?
                 }
-                sorted => sorted?,
+                sorted => join_window(self, &window, sorted?, &hashers, files.as_deref_mut(), report_share)?,
             };
-            match join_window(self, &window, sorted, &hashers, files.as_deref_mut(), report_share)? {
+            match joined {
                 Some(joined) => {
                     hashers = joined.hashers;
                     found.iter_mut().zip(joined.found).for_each(|(all, window)| *all += window);
@@ -226,14 +229,19 @@ impl<'a> Join<'a> {
     fn sort(&self, window: &Window, room: &Room) -> Result<SortedLabels> {
         let wanted = self.keys.columns(self.spine.schema(), &self.time_column);
         let labels = self.spine.read(window, &wanted)?.collect::<Result<Vec<RecordBatch>>>()?;
-        let mut sorted = self.keys.sort(&labels, &self.time_column)?;
+        self.sort_labels(&labels, room)
+    }
+
+    /// Sorts labels for all views.
+    fn sort_labels(&self, labels: &[RecordBatch], room: &Room) -> Result<SortedLabels> {
+        let mut sorted = self.keys.sort(labels, &self.time_column)?;
         let matcher = |view: usize, plan: &ViewPlan, labels: &Spine, range: BucketRange| {
             self.worker.cancellation.check()?;
             let of_view = self.visibility.get(view).zip(self.costs.get(view));
             let (visibility, cost) = of_view.expect("invariant: keys come from views of the service");
             Ok(match_range(&self.worker.snapshot, plan, visibility, labels, range, &cost.reads)?.0)
         };
-        sort_by_features(&self.worker.plan, &labels, &self.time_column, &mut sorted, &matcher, room)?;
+        sort_by_features(&self.worker.plan, labels, &self.time_column, &mut sorted, &matcher, room)?;
         Ok(sorted)
     }
 

@@ -9,7 +9,10 @@ use std::{
     time::Instant,
 };
 
-use arrow::array::ArrayRef;
+use arrow::{
+    array::{Array, ArrayRef, RecordBatch, UInt32Array},
+    compute::{concat, take},
+};
 use lineate_node::{OnDemandInput, OnDemandPlan, ViewPlan};
 use lineate_segment::{logical_hash::ColumnHasher, run::column_bytes};
 use lineate_types::{BucketRange, BucketRanges};
@@ -32,6 +35,9 @@ use crate::{
     threads,
 };
 
+/// The rows of a feature that are put in the order of the labels at a time.
+const REORDERED_ROWS: usize = 8_192;
+
 /// A window that was joined.
 pub(super) struct Joined {
     /// For each column, the hash of its values up to the end of the window. `None` if the column is not hashed.
@@ -40,10 +46,20 @@ pub(super) struct Joined {
     pub(super) found: Vec<Found>,
 }
 
+/// The features of some labels, in memory.
+pub(super) struct Features {
+    /// The consecutive parts of each feature of the output.
+    pub(super) columns: Vec<Vec<ArrayRef>>,
+    /// For each view, how many labels it answers.
+    pub(super) found: Vec<Found>,
+}
+
 /// The state that the threads share.
 struct WindowJoin<'j> {
     join: &'j Join<'j>,
     window: &'j Window,
+    /// If present, only these labels of the window are joined, and their features are kept.
+    slice: Option<&'j RecordBatch>,
     labels: SortedLabels,
     views: Vec<ViewState>,
     columns: Vec<Mutex<ColumnState>>,
@@ -82,6 +98,8 @@ struct ColumnState {
     hasher: Option<ColumnHasher>,
     /// For each row group.
     encoded: Option<Vec<EncodedColumn>>,
+    /// The values for a slice.
+    kept: Vec<ArrayRef>,
 }
 
 /// A column that is being hashed and encoded.
@@ -89,6 +107,7 @@ struct ColumnOutput<'r> {
     hasher: Option<ColumnHasher>,
     encoder: Option<SlicedEncoder>,
     encoded_bytes: usize,
+    kept: Option<Vec<ArrayRef>>,
     room: &'r Room,
 }
 
@@ -108,21 +127,103 @@ pub(super) fn join_window(
     report: impl Fn(f64) -> Result<()>,
 ) -> Result<Option<Joined>> {
     let views = view_states(join, &labels);
-    let columns =
-        hashers.iter().map(|hasher| Mutex::new(ColumnState { hasher: hasher.clone(), encoded: None }));
+    let group_rows = files.as_ref().map(|files| files.group_rows(window.len()));
+    let state = WindowJoin { labels, views, group_rows, ..without_views(join, window, hashers) };
+    run_tasks(&state, files, report)
+}
+
+/// Returns the features for a slice of the labels of a window, or `None` if they do not fit beside `kept_bytes`.
+///
+/// # Errors
+/// A segment is damaged, or `report` failed.
+pub(super) fn join_slice(
+    join: &Join<'_>,
+    window: &Window,
+    slice: &RecordBatch,
+    labels: SortedLabels,
+    kept_bytes: usize,
+    report: impl Fn(f64) -> Result<()>,
+) -> Result<Option<Features>> {
+    let views = view_states(join, &labels);
+    let early_room = Room::beside(slice.num_rows(), kept_bytes);
+    let hashers: Vec<Option<ColumnHasher>> = vec![None; join.schema.fields().len()];
+    let state =
+        WindowJoin { slice: Some(slice), labels, views, early_room, ..without_views(join, window, &hashers) };
+    let Some(Joined { found, .. }) = run_tasks(&state, None, report)? else { return Ok(None) };
+    let features = state.columns.iter().skip(join.spine_columns());
+    let columns = features.map(|column| std::mem::take(&mut lock(column).kept)).collect();
+    Ok(Some(Features { columns, found }))
+}
+
+/// Hashes and writes a window whose features are known. `places` has the row of `features` for each label.
+///
+/// # Errors
+/// The spine is damaged, or the table cannot be written.
+pub(super) fn write_features(
+    join: &Join<'_>,
+    window: &Window,
+    features: Features,
+    places: &[u32],
+    hashers: &[Option<ColumnHasher>],
+    files: Option<&mut OutputFiles<'_>>,
+) -> Result<Joined> {
+    let group_rows = files.as_ref().map(|files| files.group_rows(window.len()));
+    let state = WindowJoin { group_rows, ..without_views(join, window, hashers) };
+    for (column, hasher) in hashers.iter().enumerate().take(join.spine_columns()) {
+        if hasher.is_some() {
+            state.hash_labels(column)?;
+        }
+    }
+    for (column, parts) in (join.spine_columns()..).zip(features.columns) {
+        let arrays: Vec<&dyn Array> = parts.iter().map(AsRef::as_ref).collect();
+        let values = concat(&arrays)?;
+        let mut output = state.begin(column, &state.later_room);
+        for rows in places.chunks(REORDERED_ROWS) {
+            output.add(&take(values.as_ref(), &UInt32Array::from(rows.to_vec()), None)?)?;
+        }
+        *state.column(column) = output.finish()?;
+    }
+    if let Some(files) = files {
+        let groups = Mutex::new(files.row_groups(window.len())?);
+        (0..state.columns.len()).try_for_each(|column| state.write(column, Some(&groups)))?;
+        let groups = groups.into_inner().unwrap_or_else(PoisonError::into_inner);
+        groups.into_iter().try_for_each(RowGroup::finish)?;
+    }
+    let hashers = state.columns.iter().map(|column| lock(column).hasher.take()).collect();
+    Ok(Joined { hashers, found: features.found })
+}
+
+/// The state for a whole window that has no views to match, and is not written.
+fn without_views<'j>(
+    join: &'j Join<'j>,
+    window: &'j Window,
+    hashers: &[Option<ColumnHasher>],
+) -> WindowJoin<'j> {
+    let columns = hashers
+        .iter()
+        .map(|hasher| Mutex::new(ColumnState { hasher: hasher.clone(), encoded: None, kept: Vec::new() }));
     let inputs = join.worker.plan.on_demand.iter().flat_map(|on_demand| &on_demand.features);
-    let state = WindowJoin {
+    WindowJoin {
         join,
         window,
-        labels,
-        views,
+        slice: None,
+        labels: SortedLabels::default(),
+        views: Vec::new(),
         columns: columns.collect(),
         inputs: inputs.map(|feature| (*feature, Mutex::default())).collect(),
-        group_rows: files.as_ref().map(|files| files.group_rows(window.len())),
+        group_rows: None,
         buffers: Buffers::default(),
         early_room: Room::of(window.len()),
         later_room: Room::of_fixed_size(),
-    };
+    }
+}
+
+/// Runs all tasks of a window or slice. Returns `None` if the features take too much memory.
+fn run_tasks(
+    state: &WindowJoin<'_>,
+    files: Option<&mut OutputFiles<'_>>,
+    report: impl Fn(f64) -> Result<()>,
+) -> Result<Option<Joined>> {
     let (early, on_demand, later) = (state.schedule(true), state.on_demand(), state.schedule(false));
     let (of_early, before_later) = (early.tasks(), early.tasks() + on_demand.tasks());
     let all = before_later + later.tasks();
@@ -139,7 +240,7 @@ pub(super) fn join_window(
         outcome => outcome?,
     }
     state.inputs.values().for_each(|values| lock(values).clear());
-    let groups = files.map(|files| files.row_groups(window.len())).transpose()?.map(Mutex::new);
+    let groups = files.map(|files| files.row_groups(state.rows())).transpose()?.map(Mutex::new);
     let work = |task| state.work(task, groups.as_ref());
     workers::run(threads, later, work, |done| on_done(before_later + done))?;
     if let Some(groups) = groups {
@@ -177,6 +278,20 @@ fn view_states(join: &Join<'_>, labels: &SortedLabels) -> Vec<ViewState> {
 }
 
 impl WindowJoin<'_> {
+    /// The number of labels that are joined.
+    fn rows(&self) -> usize {
+        self.slice.map_or(self.window.len(), RecordBatch::num_rows)
+    }
+
+    /// Reads one column of the labels that are joined.
+    fn label_column(&self, name: &str) -> Result<Vec<RecordBatch>> {
+        if let Some(slice) = self.slice {
+            return Ok(vec![slice.project(&[slice.schema_ref().index_of(name)?])?]);
+        }
+        let column = self.join.spine.schema().index_of(name)?;
+        self.join.spine.read(self.window, &[column])?.collect()
+    }
+
     /// Plans the views that are joined before anything is written, or all others and the columns of the spine.
     fn schedule(&self, early: bool) -> Schedule {
         let first_feature = self.join.spine_columns();
@@ -286,7 +401,7 @@ impl WindowJoin<'_> {
     fn place(&self, view: usize) -> Result<()> {
         let state = self.view(view);
         let matches = std::mem::take(&mut *lock(&state.matches));
-        let answers = Answers::with_lists(matches, self.window.len(), self.labels.lists(view));
+        let answers = Answers::with_lists(matches, self.rows(), self.labels.lists(view));
         // The matches have counted elements. A label has no single row then that could be expired or empty.
         if let Some(filled) = answers.answered_lists() {
             let mut found = lock(&state.found);
@@ -335,7 +450,7 @@ impl WindowJoin<'_> {
         let feature = on_demand.columns.get(column - self.first_on_demand()).expect(COLUMN);
         let inputs = feature.inputs.iter().map(|input| self.input(on_demand, *input));
         let mut inputs = inputs.collect::<Result<Vec<Parts>>>()?;
-        let (mut left, mut output) = (self.window.len(), self.begin(column, &self.early_room));
+        let (mut left, mut output) = (self.rows(), self.begin(column, &self.early_room));
         while left > 0 {
             // The values are counted after they are computed, and can be much larger than their inputs.
             let (rows, values) = next_rows(&mut inputs, left.min(OnDemandPlan::ROWS_AT_ONCE));
@@ -355,15 +470,12 @@ impl WindowJoin<'_> {
             }
             OnDemandInput::Request(position) => {
                 let (name, _) = on_demand.request.get(position).expect(COLUMN);
-                let column = self.join.spine.schema().index_of(name.as_str())?;
-                let values = self.join.spine.read(self.window, &[column])?;
-                let values = values.map(|batch| Ok(batch?.column(0).clone()));
-                Ok(Parts::new(values.collect::<Result<Vec<ArrayRef>>>()?))
+                let labels = self.label_column(name.as_str())?;
+                Ok(Parts::new(labels.iter().map(|batch| batch.column(0).clone())))
             }
             OnDemandInput::Time => {
                 let time = self.join.time_column.as_str();
-                let column = self.join.spine.schema().index_of(time)?;
-                let labels = self.join.spine.read(self.window, &[column])?.collect::<Result<Vec<_>>>()?;
+                let labels = self.label_column(time)?;
                 Ok(Parts::new([OnDemandPlan::times(times_of(&labels, time)?)]))
             }
         }
@@ -373,7 +485,8 @@ impl WindowJoin<'_> {
     fn begin<'r>(&self, column: usize, room: &'r Room) -> ColumnOutput<'r> {
         let field = self.join.schema.fields().get(column).expect(COLUMN);
         let encoder = self.group_rows.map(|rows| SlicedEncoder::new(field, rows));
-        ColumnOutput { hasher: self.column(column).hasher.take(), encoder, encoded_bytes: 0, room }
+        let kept = self.slice.map(|_| Vec::new());
+        ColumnOutput { hasher: self.column(column).hasher.take(), encoder, encoded_bytes: 0, kept, room }
     }
 
     /// Hashes a column of the spine.
@@ -434,6 +547,10 @@ impl ViewState {
 
 impl ColumnOutput<'_> {
     fn add(&mut self, values: &ArrayRef) -> Result<()> {
+        if let Some(kept) = &mut self.kept {
+            kept.push(values.clone());
+            return self.room.take(column_bytes(values));
+        }
         add(&mut self.hasher, &mut self.encoder, values)?;
         let bytes = self.encoder.as_ref().map_or(0, SlicedEncoder::memory_bytes);
         let more = bytes.saturating_sub(self.encoded_bytes);
@@ -443,7 +560,7 @@ impl ColumnOutput<'_> {
 
     fn finish(self) -> Result<ColumnState> {
         let encoded = self.encoder.map(SlicedEncoder::finish).transpose()?;
-        Ok(ColumnState { hasher: self.hasher, encoded })
+        Ok(ColumnState { hasher: self.hasher, encoded, kept: self.kept.unwrap_or_default() })
     }
 }
 
