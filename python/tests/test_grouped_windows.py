@@ -85,6 +85,25 @@ def test_pools_of_texts_share_two_maps_of_one_view(shared: lineate.Store) -> Non
     assert training.to_arrow(columns=training.features).to_pylist() == expected * 60
 
 
+def test_lookups_skip_the_maps_that_they_do_not_use(shared: lineate.Store) -> None:
+    rate = lineate.Entity("rate", {"rate_id": "int64"})
+    rates = lineate.View("rates", rate, {"points": "int64"}, event_time="ts", created_time="ts + 1m")
+    features = {
+        "unused": lineate.Sum("price", by="invoice", over="7d"),
+        "parity": lineate.Count(by="invoice % 2", over=["3d", "7d"]),
+        "lines": lineate.Count(over="7d"),
+    }
+    mixed = lineate.Aggregates("mixed", BUYER, LINES, features)
+    points = rates.use("points", keys={"rate_id": "mixed.parity_7d"}, pool="sum")
+    shared.apply(lineate.Service("bonus", [mixed.use("lines_7d"), points]), quiet=True)
+    shared.ingest(rates, [{"rate_id": 1, "ts": SOLD_AT, "points": 3}])
+    common = {"buyer_id": 50, "ts": SOLD_AT, "price": 1.0, "tax": Decimal("0.25")}
+    shared.ingest(LINES, pa.Table.from_pylist([{"invoice": one, **common} for one in range(10_001)]))
+    expected = {"mixed__lines_7d": 10_001, "rates__points": 15_000}
+    assert shared.get("bonus", {"buyer_id": 50})[0] == expected
+    assert shared.get("bonus", {"buyer_id": 50}, at=NOW)[0] == expected
+
+
 @pytest.mark.long
 def test_large_maps_are_whole_or_refused(shared: lineate.Store) -> None:
     invoices = lineate.Aggregates("invoices", BUYER, LINES, {"lines": lineate.Count(by="invoice", over="7d")})

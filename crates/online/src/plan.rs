@@ -14,6 +14,7 @@ use bytes::Bytes;
 use foldhash::quality::RandomState;
 use lineate_replica::{
     Error, Replica, Result,
+    expressions::CompileExpression,
     read::{KeyFromFeature, ServicePlan, ViewPlan},
 };
 use lineate_segment::ipc::encode_schema;
@@ -172,7 +173,12 @@ const ROW_BYTES: usize = 64;
 const COMPUTED_BYTES: usize = 64;
 
 impl LookupPlan {
-    fn of(service: ServicePlan, catalog_version: u64, hot: &HotTable) -> Result<Self> {
+    fn of(
+        service: ServicePlan,
+        catalog: &Catalog,
+        hot: &HotTable,
+        compile: Option<CompileExpression>,
+    ) -> Result<Self> {
         let key_columns = service.key_columns().ok();
         // All lookups lock tables in the order of their ids. With different orders, two lookups could deadlock,
         // because a waiting writer blocks new readers.
@@ -189,7 +195,14 @@ impl LookupPlan {
         let mut columns: BTreeMap<usize, PlannedColumn> = BTreeMap::new();
         for (number, view) in service.views.iter().enumerate() {
             let missing = || Error::Internal(format!("there is no table for the rows of {}", view.view));
-            let rows = hot.table(TableId::of(&view.view)).ok_or_else(missing)?;
+            let mut rows = hot.table(TableId::of(&view.view)).ok_or_else(missing)?;
+            if let Table::Events(table) = &mut rows {
+                let keys = service.views.iter().flat_map(|other| &other.key_features);
+                let keys = keys.filter(|from| from.view == number).map(|from| &from.feature);
+                let used: Vec<&str> =
+                    view.features.fields().iter().chain(keys).map(|field| field.name().as_str()).collect();
+                *table = Arc::new(table.for_columns(catalog, &view.view, &used, compile)?);
+            }
             let layout = rows.layout();
             let cells = view.features.fields().iter().map(|field| layout.cell(field.name()).cloned());
             let mut cells = cells.collect::<Option<Vec<Cell>>>().ok_or_else(missing)?;
@@ -234,7 +247,7 @@ impl LookupPlan {
         let [a, b, c, d, e, f, g, h, ..] = *Hash::of(&schema).as_bytes();
         Ok(Self {
             name: service.service.to_string(),
-            catalog_version,
+            catalog_version: catalog.version(),
             objects: LookedUp::all(&service, &views),
             reply_bytes: views.len() * ROW_BYTES
                 + columns.iter().chain(&hidden).map(|column| column.cell.kind.reply_bytes()).sum::<usize>()
@@ -524,7 +537,7 @@ impl Plans {
             let catalog = meta.catalog();
             let plan = ServicePlan::of(catalog, &find(catalog)?, replica.expressions)?;
             // While the catalog is locked, the tables are those of its version.
-            (catalog.version(), Arc::new(LookupPlan::of(plan, catalog.version(), hot)?))
+            (catalog.version(), Arc::new(LookupPlan::of(plan, catalog, hot, replica.expressions)?))
         };
         let mut cached = self.lock();
         if cached.version < version {

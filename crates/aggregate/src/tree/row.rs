@@ -34,7 +34,7 @@ const HAS_ID: u64 = 1 << 34;
 const FIRST_INPUT_BIT: usize = 35;
 
 /// Where the parts of the rows of a view are.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Layout {
     /// The words in a row.
     pub(super) width: usize,

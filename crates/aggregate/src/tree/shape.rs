@@ -43,7 +43,7 @@ pub struct Shape {
 }
 
 /// One of [`Windows::inputs`].
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct InputShape {
     pub(super) position: usize,
     pub(super) data_type: DataType,
@@ -81,7 +81,7 @@ pub(super) struct Needs {
 }
 
 /// One aggregate.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Feature {
     /// Its position among those that [`Windows::new`] got.
     pub(super) position: usize,
@@ -146,6 +146,17 @@ impl Shape {
             tie_breakers,
             hashing: RandomState::new(),
         }
+    }
+
+    /// A shape for reading the same trees without some aggregates with `by`, given by their positions. Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_maps(&self, positions: &[usize]) -> Self {
+        let mut inputs = self.inputs.clone();
+        for input in inputs.iter_mut().filter(|input| input.treatment.grouping.is_some()) {
+            input.features.retain(|feature| !positions.contains(&feature.position));
+        }
+        Self { layout: self.layout.clone(), inputs, hashing: self.hashing.clone(), ..*self }
     }
 
     /// Estimates the memory for one event. It assumes an id, and short texts.

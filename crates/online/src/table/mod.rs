@@ -516,7 +516,7 @@ impl HotTable {
     pub(crate) fn has(&self, table: &Table) -> bool {
         match (self.table(table.id()), table) {
             (Some(Table::Rows(known)), Table::Rows(history)) => Arc::ptr_eq(&known, history),
-            (Some(Table::Events(known)), Table::Events(table)) => Arc::ptr_eq(&known, table),
+            (Some(Table::Events(known)), Table::Events(table)) => known.has_trees_of(table),
             _ => false,
         }
     }

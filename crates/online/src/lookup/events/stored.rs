@@ -249,6 +249,6 @@ fn sweep(
         late_changes: moment.late_changes.clone(),
         ..table.visibility(moment.corrections.clone())
     };
-    let aggregates = table.plan.sweep(runs, &labels.whole(), &visibility)?;
+    let aggregates = table.selected_plan().sweep(runs, &labels.whole(), &visibility)?;
     table.pack(keys.iter().map(|key| key.bytes), &aggregates, moment.at)
 }

@@ -14,7 +14,7 @@ use arrow::{
 };
 use lineate_aggregate::{
     Windows,
-    tree::{EventBatch, EventRow, EventTree, Shape},
+    tree::{EventBatch, EventRow, EventTree, Shape, Value},
 };
 use lineate_replica::{Result, expressions::CompileExpression, read::EventPlan};
 use lineate_segment::{Rank, matcher::Visibility, versions::RowOrder};
@@ -33,7 +33,8 @@ pub(crate) use trees::Origin;
 /// The most events whose values a lookup counts one by one. It holds the lock, so the apply thread waits, and other lookups wait behind it.
 const COUNTED_LOCKED: u64 = 65_536;
 
-/// The table of one version of a view of aggregates.
+/// The table of one version of a view of aggregates. Clones share the trees.
+#[derive(Clone)]
 pub(crate) struct EventTable {
     /// The history of the view.
     pub(crate) id: HistoryId,
@@ -43,13 +44,25 @@ pub(crate) struct EventTable {
     pub(super) recorded_history: HistoryId,
     pub(crate) default_mode: MatchMode,
     /// The plan of all features of the view.
-    pub(crate) plan: EventPlan,
+    pub(crate) plan: Arc<EventPlan>,
     /// Where the aggregates are in the result of a lookup. Its cells have the order of the features.
     pub(crate) layout: Arc<RowLayout>,
     /// The stored columns that events are made from.
     pub(crate) columns: SchemaRef,
     pub(crate) shape: Arc<Shape>,
-    trees: TableLock<EventTrees>,
+    trees: Arc<TableLock<EventTrees>>,
+    selection: Selection,
+}
+
+/// The aggregates that lookups compute.
+#[derive(Clone)]
+struct Selection {
+    /// Computes them from runs and segments.
+    plan: Arc<EventPlan>,
+    /// Reads them from trees.
+    shape: Arc<Shape>,
+    /// The positions of the others, which are null.
+    omitted: Vec<usize>,
 }
 
 /// An event to offer, with its key.
@@ -87,7 +100,7 @@ impl EventTable {
         budget: Arc<Budget>,
     ) -> Result<Self> {
         let features: Vec<usize> = (0..view.features.len()).collect();
-        let plan = EventPlan::of(catalog, view, &features, compile)?;
+        let plan = Arc::new(EventPlan::of(catalog, view, &features, compile)?);
         let events = view.aggregates().and_then(|aggregates| catalog.view_by_id(aggregates.events));
         let has_created_time = events.is_some_and(|events| events.created_time.is_some());
         let shape = if has_created_time { Shape::new } else { Shape::without_created_times };
@@ -103,10 +116,52 @@ impl EventTable {
             default_mode: view.default_mode(),
             layout: Arc::new(RowLayout::of([view])?),
             columns: Arc::new(Schema::new(columns)),
+            selection: Selection { plan: plan.clone(), shape: shape.clone(), omitted: Vec::new() },
             plan,
             shape,
-            trees: TableLock::new(trees),
+            trees: Arc::new(TableLock::new(trees)),
         })
+    }
+
+    /// The same table for lookups that only use some columns. They skip the other aggregates with `by`, which take time for each group
+    /// and can have too many.
+    ///
+    /// # Errors
+    /// Returns an error if the catalog lacks the events of the view. That would be a bug.
+    pub(crate) fn for_columns(
+        &self,
+        catalog: &Catalog,
+        view: &ViewDefinition,
+        used: &[&str],
+        compile: Option<CompileExpression>,
+    ) -> Result<Self> {
+        let aggregates = view.aggregates().into_iter().flat_map(|aggregates| &aggregates.features);
+        let (mut kept, mut omitted): (Vec<usize>, Vec<usize>) = (Vec::new(), Vec::new());
+        for (position, (feature, aggregate)) in view.features.iter().zip(aggregates).enumerate() {
+            let column = feature.column.as_str();
+            if aggregate.by.is_none() || used.contains(&column) {
+                kept.push(position);
+            } else {
+                omitted.extend(self.layout.position(column));
+            }
+        }
+        let mut table = self.clone();
+        if !omitted.is_empty() {
+            let plan = Arc::new(EventPlan::of(catalog, view, &kept, compile)?);
+            let shape = Arc::new(self.shape.without_maps(&omitted));
+            table.selection = Selection { plan, shape, omitted };
+        }
+        Ok(table)
+    }
+
+    /// The plan of the aggregates that lookups compute.
+    pub(crate) fn selected_plan(&self) -> &EventPlan {
+        &self.selection.plan
+    }
+
+    /// Whether both are clones of one table.
+    pub(super) fn has_trees_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.trees, &other.trees)
     }
 
     pub(crate) fn table_id(&self) -> TableId {
@@ -193,16 +248,19 @@ impl EventTable {
         let (mut row, empty) = (self.layout.begin_aggregates(&header(key, at)), EventTree::default());
         let trees = self.read();
         let tree = trees.find(key, hash, at, untouched, &empty)?;
-        if tree.uncounted_events(&self.shape, at) > COUNTED_LOCKED {
+        if tree.uncounted_events(&self.selection.shape, at) > COUNTED_LOCKED {
             return None;
         }
         // After a failure, the events are read from the history, which reports the error if it recurs.
-        tree.read(&self.shape, at, |feature, value| row.set(feature, value)).ok()?;
+        tree.read(&self.selection.shape, at, |feature, value| row.set(feature, value)).ok()?;
         drop(trees);
+        for feature in &self.selection.omitted {
+            row.set(*feature, Value::Null);
+        }
         row.finish().ok()
     }
 
-    /// Packs the aggregates of some keys at a time, given one row for each key.
+    /// Packs the aggregates of some keys at a time, given one row for each key. The columns are those of [`Self::selected_plan`].
     ///
     /// # Errors
     /// Returns an error if the columns are not the features. That would be a bug.
@@ -213,7 +271,11 @@ impl EventTable {
         at: TimestampUs,
     ) -> Result<Vec<PackedRow>> {
         let headers: Vec<_> = keys.map(|key| header(key, at)).enumerate().collect();
-        self.layout.pack(&aggregates.columns().iter().map(Some).collect::<Vec<_>>(), &headers)
+        let mut given = aggregates.columns().iter();
+        let columns: Vec<Option<&ArrayRef>> = (0..self.layout.schema().fields().len())
+            .map(|feature| if self.selection.omitted.contains(&feature) { None } else { given.next() })
+            .collect();
+        self.layout.pack(&columns, &headers)
     }
 }
 
