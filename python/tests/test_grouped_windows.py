@@ -104,6 +104,22 @@ def test_lookups_skip_the_maps_that_they_do_not_use(shared: lineate.Store) -> No
     assert shared.get("bonus", {"buyer_id": 50}, at=NOW)[0] == expected
 
 
+def test_listed_values_keep_their_types_and_nulls(shared: lineate.Store) -> None:
+    values = {"int32": -3, "int64": 2**40, "float32": 1.5, "float64": 0.1, "string": "größer", "bool": True}
+    slip = lineate.Entity("slip", {"slip_id": "int64"})
+    columns = {f"a_{kind}": kind for kind in values}
+    slips = lineate.View("slips", slip, columns, event_time="ts", created_time="ts + 1m")
+    seen = lineate.Aggregates("seen", BUYER, LINES, {"each": lineate.Count(by="invoice", over="7d")})
+    uses = [seen.use("each_7d", hidden=True), slips.use(*columns, keys={"slip_id": "seen.each_7d"})]
+    shared.apply(lineate.Service("listed", uses), quiet=True)
+    row = {f"a_{kind}": value for kind, value in values.items()}
+    shared.ingest(slips, [{"slip_id": 1, "ts": SOLD_AT, **row}, {"slip_id": 2, "ts": SOLD_AT, **dict.fromkeys(row)}])
+    common = {"buyer_id": 60, "ts": SOLD_AT, "price": 1.0, "tax": Decimal("0.25")}
+    shared.ingest(LINES, [{"invoice": one, **common} for one in range(3)])
+    expected = {f"slips__{name}": [None, value, None] for name, value in row.items()}
+    assert shared.get("listed", {"buyer_id": 60})[0] == expected
+
+
 @pytest.mark.long
 def test_large_maps_are_whole_or_refused(shared: lineate.Store) -> None:
     invoices = lineate.Aggregates("invoices", BUYER, LINES, {"lines": lineate.Count(by="invoice", over="7d")})

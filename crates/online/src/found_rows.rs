@@ -3,7 +3,10 @@
 use std::{borrow::Cow, iter, sync::Arc};
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, DurationMicrosecondArray, RecordBatch, new_empty_array},
+    array::{
+        Array, ArrayRef, ArrowPrimitiveType, AsArray, BinaryBuilder, DurationMicrosecondArray,
+        PrimitiveBuilder, RecordBatch, StringArray, new_empty_array,
+    },
     datatypes::{
         DataType as ArrowType, Date32Type, Decimal128Type, FieldRef, Float32Type, Float64Type, Int32Type,
         Int64Type, Schema, SchemaRef, TimestampMicrosecondType, UInt64Type,
@@ -311,9 +314,44 @@ pub(crate) fn live_column(
     if found.is_empty() {
         return Ok(new_empty_array(field.data_type()));
     }
-    let CellKind::Nested(packer) = &cell.kind else { return column_of(&found, cell, field) };
-    let unpacked = packer.unpack(found.iter().map(|row| row.cells.varying(cell)))?;
-    unpacked.columns().first().cloned().ok_or_else(|| Error::Internal("a packed column is missing".into()))
+    // Common types are built directly, which saves encoding and decoding a message.
+    match (&cell.kind, field.data_type()) {
+        (CellKind::Four, ArrowType::Int32) => Ok(numbers::<Int32Type, 4>(&found, cell, i32::from_le_bytes)),
+        (CellKind::Four, ArrowType::Float32) => {
+            Ok(numbers::<Float32Type, 4>(&found, cell, f32::from_le_bytes))
+        }
+        (CellKind::Eight, ArrowType::Int64) => Ok(numbers::<Int64Type, 8>(&found, cell, i64::from_le_bytes)),
+        (CellKind::Eight, ArrowType::Float64) => {
+            Ok(numbers::<Float64Type, 8>(&found, cell, f64::from_le_bytes))
+        }
+        (CellKind::Varying, ArrowType::Utf8) => texts(&found, cell),
+        (CellKind::Nested(packer), _) => {
+            let unpacked = packer.unpack(found.iter().map(|row| row.cells.varying(cell)))?;
+            let column = unpacked.columns().first().cloned();
+            column.ok_or_else(|| Error::Internal("a packed column is missing".into()))
+        }
+        _ => column_of(&found, cell, field),
+    }
+}
+
+fn numbers<T: ArrowPrimitiveType, const N: usize>(
+    rows: &[FoundRow<'_>],
+    cell: &Cell,
+    decode: impl Fn([u8; N]) -> T::Native,
+) -> ArrayRef {
+    let mut column = PrimitiveBuilder::<T>::with_capacity(rows.len());
+    for row in rows {
+        column.append_option(row.cells.fixed::<N>(cell).map(|bytes| decode(*bytes)));
+    }
+    Arc::new(column.finish())
+}
+
+fn texts(rows: &[FoundRow<'_>], cell: &Cell) -> Result<ArrayRef> {
+    let mut column = BinaryBuilder::with_capacity(rows.len(), varying_bytes(rows, cell)?);
+    for row in rows {
+        column.append_option(row.cells.varying(cell));
+    }
+    Ok(Arc::new(StringArray::try_from_binary(column.finish())?))
 }
 
 fn column_of(rows: &[FoundRow<'_>], cell: &Cell, field: &FieldRef) -> Result<ArrayRef> {
@@ -427,6 +465,16 @@ fn write_fixed<const N: usize>(
     )
 }
 
+/// The size of the values of a column of text or bytes. Returns an error unless it fits in 31 bits.
+fn varying_bytes(rows: &[FoundRow<'_>], cell: &Cell) -> Result<usize> {
+    let bytes: usize = rows.iter().filter_map(|row| row.cells.varying(cell)).map(<[u8]>::len).sum();
+    if i32::try_from(bytes).is_err() {
+        let why = format!("a feature of these entities takes {bytes} bytes; ask for fewer entities");
+        return Err(Error::ResourceExhausted(why));
+    }
+    Ok(bytes)
+}
+
 /// Writes a column of text or bytes.
 fn write_varying(
     writer: &mut BatchWriter,
@@ -434,11 +482,7 @@ fn write_varying(
     rows: &[FoundRow<'_>],
     statuses: &mut [u8],
 ) -> Result<()> {
-    let bytes: usize = rows.iter().filter_map(|row| row.cells.varying(cell)).map(<[u8]>::len).sum();
-    if i32::try_from(bytes).is_err() {
-        let why = format!("a feature of these entities takes {bytes} bytes; ask for fewer entities");
-        return Err(Error::ResourceExhausted(why));
-    }
+    let bytes = varying_bytes(rows, cell)?;
     let sizes = [rows.len().div_ceil(8), (rows.len() + 1) * size_of::<i32>(), bytes];
     let [validity, offsets, values] = writer.buffers(sizes);
     let (offsets, _) = offsets.as_chunks_mut::<{ size_of::<i32>() }>();
