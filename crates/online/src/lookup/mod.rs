@@ -534,6 +534,7 @@ impl Online {
         match table {
             Table::Rows(history) => {
                 let table = history.read();
+                table.prefetch_many(keys);
                 for (position, (key, hash)) in keys.iter().enumerate() {
                     rows.push(match table.find(key, *hash, moment.at) {
                         CachedRow::Row(row) => {

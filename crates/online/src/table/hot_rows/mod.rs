@@ -174,6 +174,13 @@ impl HotRows {
         self.entries_tagged(hashes);
     }
 
+    /// Like [`Self::prefetch`], if there are enough keys to gain from it.
+    pub(crate) fn prefetch_many(&self, keys: &[(&[u8], u64)]) {
+        if keys.len() >= FETCHED_TOGETHER {
+            self.prefetch(keys.iter().map(|(_, hash)| *hash));
+        }
+    }
+
     /// Brings what [`Self::drop_replaced`] would read into the cache of the processor. It was last used a while ago.
     pub(super) fn prefetch_replaced(&self, most: usize, now: TimestampUs) {
         let due = self.replaced.iter().take(most).take_while(|(seen_by_all, _)| *seen_by_all <= now);
