@@ -42,7 +42,20 @@ const READS: Excerpt = Excerpt {
 const GRANTS: Excerpt = Excerpt {
     title: "Grants",
     table: "grants",
-    columns: &["time", "action", "caller", "role", "project", "services", "expires", "keep", "changed_by"],
+    columns: &[
+        "time",
+        "action",
+        "caller",
+        "role",
+        "project",
+        "services",
+        "expires",
+        "keep",
+        "changed_by",
+        "view",
+        "shared_with",
+        "features",
+    ],
     order: "time DESC",
     nothing: "no change of access is recorded",
 };
