@@ -38,7 +38,8 @@ from .._values import text
 from ..definitions import View
 from ..errors import InvalidError, LineateError, MissingColumnError, NotFoundError, ServerTooOldError, WrongTypeError
 from ..lineage import _DIRECTION_UP
-from ..store import Store, _send_files
+from ..loads import _send_files
+from ..store import Store
 from .views import (
     _SERVED,
     NO_ENTITY,

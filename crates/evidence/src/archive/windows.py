@@ -300,7 +300,8 @@ def aggregate(function: list[Any], values: pa.Array, windows: Windows) -> pa.Arr
 
 def grouped(function: list[Any], values: pa.Array, by: list[Any], windows: Windows) -> pa.Array:
     """Computes a feature with `by`. Each group is like a key of its own, and each entry of a map like a label of it."""
-    windows = replace(windows, is_counted=[counts and key is not None for counts, key in zip(windows.is_counted, by)])
+    in_groups = [counts and key is not None for counts, key in zip(windows.is_counted, by, strict=True)]
+    windows = replace(windows, is_counted=in_groups)
     state = Sorted(by)
     keys = [found or [] for found in windows.results(state, lambda: sorted(state.counts))]
     starts = np.cumsum([0, *map(len, keys)]).tolist()
