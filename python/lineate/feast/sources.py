@@ -237,13 +237,13 @@ def dataset(config: Any, source: Any) -> ds.Dataset:
 def _files_of(config: Any, source: Any, *, may_be_empty: bool) -> _Files:
     uri = source.get_uri_for_file_path(config.repo_path, source.path).removeprefix("file://")
     if "://" in uri:
-        places = [glob.escape(uri), glob.escape(uri.rstrip("/")) + "/*"]
-    elif Path(uri).is_dir():
-        places = [glob.escape(str(Path(uri))) + f"{os.sep}*{ending}" for ending in _ENDINGS]
-    elif Path(uri).exists():
-        places = [glob.escape(str(Path(uri)))]
+        places = [glob.escape(uri), glob.escape(uri.rstrip("/")) + "/**/*"]
     else:
-        places = [re.sub(r"(\*\*/|\*)+", "*", str(Path(uri)))]
+        path = Path(uri)
+        # The server only accepts `**` as a whole part of a path.
+        pattern = Path(*(part if part == "**" else re.sub(r"\*+", "*", part) for part in path.parts))
+        place = glob.escape(str(path)) if path.exists() else str(pattern)
+        places = [place, *(os.path.join(place, "**", f"*{ending}") for ending in _ENDINGS)]
     return _Files(source.name, _parts(config, source, may_be_empty=may_be_empty), places)
 
 
@@ -364,7 +364,7 @@ def _uploads(parts: Sequence[_Part], view: View, end: datetime | None) -> Iterat
 def _send(store: Store, view: View, source: str, request: Any, uploads: Sequence[Source]) -> int:
     request.view, request.name = store._client.reference(view.name), source + _MARK
     request.run = store._run_id()
-    request.earlier_names.append(f"*{_MARK}")
+    request.earlier_names.append(f"**/*{_MARK}")
     try:
         return int(_send_files(store._client, "Store.IngestDifferences", request, uploads, None).rows)
     except ServerTooOldError:

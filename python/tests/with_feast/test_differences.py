@@ -222,6 +222,16 @@ def test_loads_of_whole_files_are_repaired_but_not_by_training(tmp_path: Path, s
     assert repository.publish(good) == -1 and repository.online(1, 2) == [1.0, 2.0]
 
 
+def test_a_star_in_a_path_stays_in_its_directory(tmp_path: Path, server: Any) -> None:
+    repository = Repository(tmp_path, server, "starred")
+    store, source = repository.store, FileSource(name="a/b", path=str(tmp_path / "*.parquet"), timestamp_field="ts")
+    repository.publish((1, 5, 5, 1.0))
+    store.ingest("v", frame((2, 1, 1, 2.0)), name=str(tmp_path / "lost.parquet"))
+    store.ingest("v", frame((3, 1, 1, 3.0)), name=str(tmp_path / "backfill" / "kept.parquet"))
+    sources._load(store, sources._files_of(repository.feast.config, source, may_be_empty=False), store.view("v"), None)
+    assert repository.online(1, 2, 3) == [1.0, None, 3.0]
+
+
 def test_erased_and_held_rows_are_not_stored_again(tmp_path: Path, server: Any) -> None:
     repository = Repository(tmp_path, server, "erased")
     store, rows = repository.store, [(1, 5, 5, 1.0), (2, 5, 5, 2.0), (3, 5, 5, -3.0)]
