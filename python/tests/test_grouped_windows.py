@@ -104,6 +104,18 @@ def test_lookups_skip_the_maps_that_they_do_not_use(shared: lineate.Store) -> No
     assert shared.get("bonus", {"buyer_id": 50}, at=NOW)[0] == expected
 
 
+def test_aliases_with_the_same_keys_each_get_their_maps(shared: lineate.Store) -> None:
+    features = {"buyers": lineate.Count(by="invoice", over="7d"), "lines": lineate.Count(over="7d")}
+    peers = lineate.Aggregates("peers", BUYER, LINES, features)
+    keys = {"buyer_id": "peers.buyers_7d"}
+    uses = [peers.use("lines_7d", alias="one", keys=keys), peers.use("buyers_7d", alias="two", keys=keys)]
+    shared.apply(lineate.Service("circle", [peers.use("buyers_7d", hidden=True), *uses]), quiet=True)
+    shared.ingest(LINES, [{"buyer_id": 70, "invoice": 70, "ts": SOLD_AT, "price": 1.0, "tax": Decimal("0.25")}])
+    for at in (None, NOW):
+        found = shared.get("circle", {"buyer_id": 70}, at=at).to_arrow()
+        assert found["two__buyers_7d"].to_pylist() == [[[("70", 1)]]]
+
+
 def test_listed_values_keep_their_types_and_nulls(shared: lineate.Store) -> None:
     values = {"int32": -3, "int64": 2**40, "float32": 1.5, "float64": 0.1, "string": "größer", "bool": True}
     slip = lineate.Entity("slip", {"slip_id": "int64"})
