@@ -199,8 +199,10 @@ impl LookupPlan {
             if let Table::Events(table) = &mut rows {
                 let keys = service.views.iter().flat_map(|other| &other.key_features);
                 let keys = keys.filter(|from| from.view == number).map(|from| &from.feature);
-                let used: Vec<&str> =
-                    view.features.fields().iter().chain(keys).map(|field| field.name().as_str()).collect();
+                // One alias finds the rows for all that have the same.
+                let aliases = service.views.iter().filter(|other| view.has_rows_of(other)).chain([view]);
+                let fields = aliases.flat_map(|alias| alias.features.fields().iter());
+                let used: Vec<&str> = fields.chain(keys).map(|field| field.name().as_str()).collect();
                 *table = Arc::new(table.for_columns(catalog, &view.view, &used, compile)?);
             }
             let layout = rows.layout();

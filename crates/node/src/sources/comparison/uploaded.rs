@@ -325,9 +325,10 @@ fn classify_loads(
                 .map_err(|cause| Error::Invalid(format!("`{name}` is no pattern of file names: {cause}")))
         })
         .collect::<Result<_>>()?;
+    let options = glob::MatchOptions { require_literal_separator: true, ..glob::MatchOptions::new() };
     for (commit_time, record) in of_files {
         let name = first_file_name(replica, &record)?;
-        if name.is_some_and(|name| patterns.iter().any(|pattern| pattern.matches(&name))) {
+        if name.is_some_and(|name| patterns.iter().any(|pattern| pattern.matches_with(&name, options))) {
             rules.own_loads.insert(commit_time);
         }
     }
