@@ -66,6 +66,8 @@ _NOT_COMPARABLE = "uploaded files cannot be compared with it"
 """In the server's error for a view of which a version in use has ids or derives its times."""
 _LATE_US = 60_000_000
 """Younger rows are pushed without looking for a deletion, so that streams need no query."""
+_BELOW = tuple("/[!_.]*" * depth for depth in range(1, 5))
+"""Patterns of the files that a directory contributes, down to four levels. The server takes 16 patterns."""
 _ENDINGS = (".parquet", ".parq", ".pq")
 """Of the files that Feast reads in a directory."""
 
@@ -237,13 +239,13 @@ def dataset(config: Any, source: Any) -> ds.Dataset:
 def _files_of(config: Any, source: Any, *, may_be_empty: bool) -> _Files:
     uri = source.get_uri_for_file_path(config.repo_path, source.path).removeprefix("file://")
     if "://" in uri:
-        places = [glob.escape(uri), glob.escape(uri.rstrip("/")) + "/**/*"]
+        places = [glob.escape(uri), *(glob.escape(uri.rstrip("/")) + below for below in _BELOW)]
     else:
         path = Path(uri)
         # The server only accepts `**` as a whole part of a path.
         pattern = Path(*(part if part == "**" else re.sub(r"\*+", "*", part) for part in path.parts))
         place = glob.escape(str(path)) if path.exists() else str(pattern)
-        places = [place, *(os.path.join(place, "**", f"*{ending}") for ending in _ENDINGS)]
+        places = [place, *(place + below + ending for below in _BELOW for ending in _ENDINGS)]
     return _Files(source.name, _parts(config, source, may_be_empty=may_be_empty), places)
 
 

@@ -232,6 +232,16 @@ def test_a_star_in_a_path_stays_in_its_directory(tmp_path: Path, server: Any) ->
     assert repository.online(1, 2, 3) == [1.0, None, 3.0]
 
 
+def test_a_hidden_directory_is_no_part_of_a_source(tmp_path: Path, server: Any) -> None:
+    repository = Repository(tmp_path, server, "hidden")
+    store, source = repository.store, FileSource(name="all", path=str(tmp_path), timestamp_field="ts")
+    repository.publish((1, 5, 5, 1.0))
+    store.ingest("v", frame((2, 1, 1, 2.0)), name=str(tmp_path / "monday" / "lost.parquet"))
+    store.ingest("v", frame((3, 1, 1, 3.0)), name=str(tmp_path / "_backfill" / "kept.parquet"))
+    sources._load(store, sources._files_of(repository.feast.config, source, may_be_empty=False), store.view("v"), None)
+    assert repository.online(1, 2, 3) == [1.0, None, 3.0]
+
+
 def test_erased_and_held_rows_are_not_stored_again(tmp_path: Path, server: Any) -> None:
     repository = Repository(tmp_path, server, "erased")
     store, rows = repository.store, [(1, 5, 5, 1.0), (2, 5, 5, 2.0), (3, 5, 5, -3.0)]
