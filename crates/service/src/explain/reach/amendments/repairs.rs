@@ -230,13 +230,25 @@ impl RepairSearch<'_> {
     /// A table without times dates rows by their arrival, and they keep that event time when their load is moved.
     fn note_later_rows(&mut self) {
         let app = self.app;
+        // The lineage also counts the times of replaced rows. Segments have a load's own, until they are compacted.
+        let mut stored: BTreeMap<LoadId, (u64, TimestampUs)> = BTreeMap::new();
+        if let Some(history) = app.node().rows().read().history(self.bad.history) {
+            for run in history.sealed.values() {
+                let Some(load) = run.load else { continue };
+                let (rows, latest) = stored.entry(load).or_insert((0, TimestampUs::MIN));
+                *rows += run.segment.rows;
+                *latest = run.segment.event_times.max.max(*latest);
+            }
+        }
         let meta = app.node().meta().read();
         let place = meta.clock_corrections().time_of(self.bad.commit_time);
         for part in self.found.parts.values() {
-            if part.rows > 0
-                && meta.event_times_of(part.history, &part.record).max > place
-                && let Some((LoadId(number), _)) = meta.load_of_record(&part.record)
-            {
+            let Some((LoadId(number), _)) = meta.load_of_record(&part.record) else { continue };
+            let latest = match stored.get(&LoadId(number)) {
+                Some((rows, latest)) if *rows == part.rows => *latest,
+                _ => meta.event_times_of(part.history, &part.record).max,
+            };
+            if part.rows > 0 && latest > place {
                 self.found.incomplete.insert(format!(
                     "rows of the replacement load:l{number} count from a later time, so earlier corrected values lack them; add a \
                      column `event_time` that says from when they count, at the latest {place}, and run \
