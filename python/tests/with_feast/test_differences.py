@@ -242,6 +242,17 @@ def test_a_hidden_directory_is_no_part_of_a_source(tmp_path: Path, server: Any) 
     assert repository.online(1, 2, 3) == [1.0, None, 3.0]
 
 
+def test_a_load_of_the_source_and_a_backfill_is_refused(tmp_path: Path, server: Any) -> None:
+    repository, backfill = Repository(tmp_path, server, "mixed"), tmp_path / "zero.parquet"
+    repository.publish((1, 5, 5, 1.0))
+    frame((1, 5, 5, 1.0), (3, 5, 5, 3.0)).to_parquet(repository.path)
+    frame((2, 1, 1, 2.0)).to_parquet(backfill)
+    repository.store.ingest("v", [repository.path, backfill])
+    with pytest.raises(lineate.InvalidError, match="ingest the others alone"):
+        repository.publish((1, 5, 5, 1.0))
+    assert repository.online(1, 2) == [1.0, 2.0]
+
+
 def test_erased_and_held_rows_are_not_stored_again(tmp_path: Path, server: Any) -> None:
     repository = Repository(tmp_path, server, "erased")
     store, rows = repository.store, [(1, 5, 5, 1.0), (2, 5, 5, 2.0), (3, 5, 5, -3.0)]
