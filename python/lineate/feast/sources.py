@@ -10,7 +10,6 @@ If only the rows that labels need were loaded, later labels would still change w
 
 from __future__ import annotations
 
-import fnmatch
 import functools
 import glob
 import itertools
@@ -286,17 +285,13 @@ def _has_rows(store: Store, view: View) -> bool:
 
 def has_pushed_rows(store: Store, view: View) -> bool:
     """Whether rows were pushed to a view, or to one that it was filled from. That needs no push source."""
-    return any(node.kind == "seal" or node.HasField("unsealed") for node in _inputs(store, f"view:{view.name}"))
-
-
-def _inputs(store: Store, node: str, depth: int | None = None) -> Iterator[Any]:
-    """What a node of the lineage was made from."""
-    request = _wire.TraceRequest(node=store._client.node(node), direction=_DIRECTION_UP, depth=depth)
+    request = _wire.TraceRequest(node=store._client.node(f"view:{view.name}"), direction=_DIRECTION_UP)
     while True:
         page = store._client.connection.read("Lineage.Trace", request)
-        yield from page.nodes
+        if any(node.kind == "seal" or node.HasField("unsealed") for node in page.nodes):
+            return True
         if page.complete:
-            return
+            return False
         request = _wire.TraceRequest(cursor=page.cursor)
 
 
@@ -324,7 +319,6 @@ def _load(store: Store, files: _Files, view: View, end: datetime | None, *, plan
         return 0
     if end is not None and not any(_has_rows_after(part, view, end) for part in files.parts):
         end = None
-    _refuse_mixed_loads(store, files, view)
     last_us = None if end is None else _us(end)
     request = _wire.IngestDifferencesRequest(last_us=last_us, earlier_names=files.places, plan=plan)
     try:
@@ -334,23 +328,6 @@ def _load(store: Store, files: _Files, view: View, end: datetime | None, *, plan
             raise
     # Nothing shows that the view equals its files.
     return 1 if plan else _load_whole(store, files, view, end)
-
-
-def _refuse_mixed_loads(store: Store, files: _Files, view: View) -> None:
-    """The server judges a load by its first file, and would remove the rows of files that are not the source's."""
-    of_view = f"project = '{store._client.project}' AND view = '{view.name}'"
-    query = store.sql(f"SELECT load FROM system.loads WHERE {of_view} AND files > 1 AND withdrawn IS NULL")
-    for number in [one for batch in query._unrecorded_batches() for one in batch["load"].to_pylist()]:
-        paths = [node.note for node in _inputs(store, f"load:l{number}", depth=1) if node.kind == "source"]
-        if any(path.endswith(_MARK) for path in paths):
-            continue
-        # The first test accepts more paths than the server, and the second one fewer.
-        has_own = any(fnmatch.filter(paths, place.replace("**/", "*")) for place in files.places)
-        if has_own and not all(any(map(Path(path).match, files.places)) for path in paths):
-            raise InvalidError(
-                f"load:l{number} has files of the source `{files.name}` and others, whose rows would be removed; "
-                "withdraw it, and ingest the others alone"
-            )
 
 
 def _load_whole(store: Store, files: _Files, view: View, end: datetime | None) -> int:

@@ -154,6 +154,17 @@ def test_a_lost_key_is_served_again_after_an_older_push(tmp_path: Path, server: 
     assert repository.online(1, 2, 3) == [1.0, 2.0, 3.0] and repository.publish(kept) == 0
 
 
+def test_training_has_an_older_row_that_was_pushed_to_the_server(tmp_path: Path, server: Any) -> None:
+    repository, kept = Repository(tmp_path, server, "direct"), (1, 2, 2, 1.0)
+    repository.publish(kept, (2, 2, 2, 99.0))
+    repository.publish(kept)
+    assert repository.historical(2, 3, 0) == [None, None]
+    repository.store.push("v", frame((2, 5, 5, 2.0)))
+    assert repository.historical(2, 3, 0) == [2.0, 2.0]
+    repository.publish(kept)
+    assert repository.online(1, 2) == [1.0, 2.0]
+
+
 def test_a_view_with_ids_gets_whole_files(tmp_path: Path, server: Any, caplog: Any) -> None:
     repository = Repository(tmp_path, server, "ids", Int64)
     store, view = repository.store, replace(repository.store.view("v"), identity=["x"])
@@ -242,15 +253,14 @@ def test_a_hidden_directory_is_no_part_of_a_source(tmp_path: Path, server: Any) 
     assert repository.online(1, 2, 3) == [1.0, None, 3.0]
 
 
-def test_a_load_of_the_source_and_a_backfill_is_refused(tmp_path: Path, server: Any) -> None:
+def test_a_backfill_that_was_loaded_with_the_source_stays(tmp_path: Path, server: Any) -> None:
     repository, backfill = Repository(tmp_path, server, "mixed"), tmp_path / "zero.parquet"
     repository.publish((1, 5, 5, 1.0))
     frame((1, 5, 5, 1.0), (3, 5, 5, 3.0)).to_parquet(repository.path)
     frame((2, 1, 1, 2.0)).to_parquet(backfill)
     repository.store.ingest("v", [repository.path, backfill])
-    with pytest.raises(lineate.InvalidError, match="ingest the others alone"):
-        repository.publish((1, 5, 5, 1.0))
-    assert repository.online(1, 2) == [1.0, 2.0]
+    assert repository.publish((1, 5, 5, 1.0)) == 1
+    assert repository.online(1, 2, 3) == [1.0, 2.0, None]
 
 
 def test_erased_and_held_rows_are_not_stored_again(tmp_path: Path, server: Any) -> None:

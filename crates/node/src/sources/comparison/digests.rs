@@ -47,7 +47,7 @@ pub(super) struct RowDigest {
     /// The event time or [`PRESENT`], and the key. The rows of one group and slot are versions of each other.
     pub(super) slot: [i64; 2],
     pub(super) side: RowSide,
-    /// The greatest version of a side counts. For a stored row, the second number is its commit time.
+    /// The greatest version of a side counts. For a stored row, it ends with the commit time and the ordinal.
     pub(super) rank: [i64; 3],
     /// The number of the row on its side.
     pub(super) position: i64,
@@ -63,6 +63,8 @@ pub(super) struct RowDigest {
     pub(super) is_stopped: bool,
     /// It is an event in the table that has an erased key. It is never written, but still outranks the earlier versions.
     pub(super) is_erased: bool,
+    /// It was loaded from an earlier file of an uploaded table. Only such rows are removed if that table lacks them.
+    pub(super) is_own: bool,
 }
 
 /// The stored rows that rejected rows of a table may stand for. These have not vanished.
@@ -99,7 +101,8 @@ impl RowDigest {
         let flags = i64::from(self.is_deleted)
             + 2 * i64::from(self.is_anonymous)
             + 4 * i64::from(self.is_stopped)
-            + 8 * i64::from(self.is_erased);
+            + 8 * i64::from(self.is_erased)
+            + 16 * i64::from(self.is_own);
         let side = side as i64;
         [
             group[0], group[1], slot[0], slot[1], side, rank[0], rank[1], rank[2], position, values,
@@ -127,6 +130,7 @@ impl RowDigest {
             is_anonymous: flags & 2 != 0,
             is_stopped: flags & 4 != 0,
             is_erased: flags & 8 != 0,
+            is_own: flags & 16 != 0,
         }
     }
 }
@@ -262,6 +266,7 @@ impl RowDigester {
                 is_stopped: side == RowSide::View
                     && rejected.covers(key, event_time, self.identity.is_some()),
                 is_erased: false,
+                is_own: false,
             });
         }
         Ok(digests)

@@ -27,8 +27,6 @@ pub(super) struct HistoryRules {
     pub(super) holds_rows: bool,
     /// Whether the commit time stands in for a created time that is null.
     pub(super) dates_by_commit: bool,
-    /// The commit times of earlier loads of the table. Only their rows are removed.
-    pub(super) own_loads: BTreeSet<i64>,
     /// The commit times of fills and rewrites. Their rows count as what their originals were.
     pub(super) fills: BTreeSet<i64>,
     /// Those of the rewrites alone.
@@ -79,14 +77,14 @@ struct SlotRows {
     table: Option<RowDigest>,
     /// The first commit that readers see.
     first_commit: Option<i64>,
-    /// The last commit that is no rewrite.
-    original_commit: Option<i64>,
-    /// The commit before that one, even if readers skip it.
+    /// The last row that is of no rewrite.
+    original: Option<RowDigest>,
+    /// The commit before that row's, even if readers skip it.
     replaced_commit: Option<i64>,
     /// The last commit, even if readers skip it.
     last_commit: Option<i64>,
-    /// The last commit in an origin that is no fill.
-    origin_commit: Option<i64>,
+    /// The last row in an origin that is of no fill.
+    in_origin: Option<RowDigest>,
     had_values: bool,
 }
 
@@ -131,7 +129,7 @@ impl<'a> HistoryFinder<'a> {
             }
             RowSide::Table if self.is_in_range(row) => self.slot.table = Some(row),
             RowSide::Origin if !self.rules.fills.contains(&row.rank[1]) => {
-                self.slot.origin_commit = Some(row.rank[1]);
+                self.slot.in_origin = Some(row);
             }
             RowSide::HeldView | RowSide::Table | RowSide::Origin => {}
         }
@@ -146,13 +144,15 @@ impl<'a> HistoryFinder<'a> {
     fn push_stored(&mut self, row: RowDigest) {
         let commit = row.rank[1];
         self.slot.had_values |= !row.is_deleted;
-        if self.rules.own_loads.contains(&commit) {
+        if row.is_own {
             self.slot.loaded = Some(row);
         }
         let previous = self.slot.last_commit.replace(commit);
-        if previous != Some(commit) && !self.rules.rewrites.contains(&commit) {
-            self.slot.replaced_commit = previous;
-            self.slot.original_commit = Some(commit);
+        if !self.rules.rewrites.contains(&commit) {
+            self.slot.original = Some(row);
+            if previous != Some(commit) {
+                self.slot.replaced_commit = previous;
+            }
         }
         if self.rules.hidden.has(TimestampUs(commit)) {
             return;
@@ -162,7 +162,7 @@ impl<'a> HistoryFinder<'a> {
         if let Some(earlier) = self.slot.stored.replace(row)
             && self.rules.dates_by_commit
             && earlier.known < row.known
-            && !self.rules.own_loads.contains(&earlier.rank[1])
+            && !earlier.is_own
         {
             self.decided.push((RowFate::Kept, earlier));
         }
@@ -231,10 +231,8 @@ impl<'a> HistoryFinder<'a> {
         }
         // A pushed correction stays until the table changes its row. A filled row can lack features.
         let is_pushed =
-            |commit: i64| !self.rules.fills.contains(&commit) && !self.rules.own_loads.contains(&commit);
-        !(slot.stored.is_some()
-            && slot.original_commit.is_some_and(is_pushed)
-            && slot.loaded.is_some_and(is_equal))
+            |original: RowDigest| !original.is_own && !self.rules.fills.contains(&original.rank[1]);
+        !(slot.stored.is_some() && slot.original.is_some_and(is_pushed) && slot.loaded.is_some_and(is_equal))
     }
 
     fn keep(&mut self, stored: RowDigest) {
@@ -262,7 +260,8 @@ impl<'a> HistoryFinder<'a> {
 
     fn is_from_table(&self, slot: &SlotRows) -> bool {
         // Feast's own engine pushes what it has read from an offline copy, and a fill brings that back.
-        let is_refilled = slot.original_commit.zip(slot.replaced_commit).is_some_and(|(commit, replaced)| {
+        let is_refilled = slot.original.zip(slot.replaced_commit).is_some_and(|(original, replaced)| {
+            let commit = original.rank[1];
             let mut hidden = self.rules.hidden.spans().iter();
             self.rules.fills.contains(&commit)
                 && !hidden.any(|span| span.at.0 <= commit && (span.first.0..=span.last.0).contains(&replaced))
@@ -271,13 +270,11 @@ impl<'a> HistoryFinder<'a> {
             return true;
         }
         let undated = &self.event.undated;
-        let commit = match slot.original_commit.or(undated.original_commit) {
-            Some(commit) if self.rules.fills.contains(&commit) => {
-                slot.origin_commit.or(undated.origin_commit)
-            }
-            commit => commit,
+        let original = match slot.original.or(undated.original) {
+            Some(row) if self.rules.fills.contains(&row.rank[1]) => slot.in_origin.or(undated.in_origin),
+            row => row,
         };
-        commit.is_some_and(|commit| self.rules.own_loads.contains(&commit))
+        original.is_some_and(|row| row.is_own)
     }
 }
 
@@ -292,8 +289,10 @@ mod tests {
 
     const TTL: i64 = 2;
 
+    #[derive(Default)]
     struct StoredHistory {
         rules: HistoryRules,
+        own_loads: BTreeSet<i64>,
         /// The rows of each commit time.
         commits: Vec<Vec<Row>>,
     }
@@ -317,6 +316,7 @@ mod tests {
                     values,
                     event_time,
                     is_deleted: values == 0,
+                    is_own: side == RowSide::View && self.own_loads.contains(&commit),
                     ..RowDigest::default()
                 });
             let mut digests: Vec<RowDigest> = digests.collect();
@@ -331,7 +331,7 @@ mod tests {
 
         fn load(&mut self, table: &[Row]) {
             let written = self.compare(table).0.into_iter().filter(|(fate, _)| *fate != RowFate::Kept);
-            self.rules.own_loads.insert(self.commits.len() as i64);
+            self.own_loads.insert(self.commits.len() as i64);
             self.commits.push(written.map(row_of).collect());
             let (mut kept, Some(lost)) = self.compare(table) else { return };
             kept.retain(|(_, row)| (lost.first_commit..=lost.last_commit).contains(&row.rank[1]));
@@ -357,7 +357,7 @@ mod tests {
     fn a_row_that_a_fill_has_repeated_is_removed_also_after_a_rewrite() {
         let rows: [Row; 3] = [[1, 1, 1], [2, 2, 2], [3, 3, 3]];
         let rules = HistoryRules { last: 99, fills: BTreeSet::from([1]), ..HistoryRules::default() };
-        let mut history = StoredHistory { rules, commits: Vec::new() };
+        let mut history = StoredHistory { rules, ..StoredHistory::default() };
         history.load(&rows);
         history.commits.push(rows.to_vec());
         history.load(&rows[..2]);
@@ -374,7 +374,7 @@ mod tests {
         for first in 0..128 {
             for second in (0..128).step_by(5) {
                 let rules = HistoryRules { last: 99, deletes_until: 99, ..HistoryRules::default() };
-                let mut history = StoredHistory { rules, commits: Vec::new() };
+                let mut history = StoredHistory { rules, ..StoredHistory::default() };
                 history.load(&table(first));
                 history.commits.push(vec![pushed]);
                 for table in [second, first, first & second].map(table) {

@@ -6,6 +6,7 @@
 mod decisions;
 mod digests;
 mod history;
+mod own_rows;
 mod rejections;
 mod sorter;
 mod uploaded;
@@ -28,6 +29,7 @@ pub use self::uploaded::UploadComparison;
 use self::{
     decisions::DecisionRules,
     digests::RowDigester,
+    own_rows::OwnRows,
     version::{HoldingRules, VersionComparison},
 };
 use super::{SourceFile, SourceWriter, rejected};
@@ -184,6 +186,7 @@ impl SourceWriter<'_> {
                 rejected: rejected_keys.clone(),
                 erased: erased.of_view(replica, view),
                 digester,
+                own_rows: OwnRows::default(),
                 rules: self.decision_rules(view, how, is_whole),
                 needs_only_latest: view.identity.is_none() && is_timed_by_source(view) && !has_cursor,
                 kept_from: kept_for

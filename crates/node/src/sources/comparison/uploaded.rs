@@ -3,11 +3,10 @@
 use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 
 use arrow::array::RecordBatch;
-use lineate_ledger::Record;
 use lineate_replica::{Cancellation, ErasedKeys, Replica};
 use lineate_segment::{schema::ViewSchema, versions::RowOrder};
 use lineate_state::{catalog::sources::is_timed_by_source, level::Level};
-use lineate_types::{EventIdentity, Hash, Principal, Requester, TimestampUs, ViewDefinition};
+use lineate_types::{EventIdentity, Principal, Requester, TimestampUs, ViewDefinition};
 use tokio::{runtime::Handle, task::spawn_blocking};
 use tokio_util::sync::CancellationToken;
 
@@ -15,6 +14,7 @@ use super::{
     decisions::DecisionRules,
     digests::RowDigester,
     history::HistoryRules,
+    own_rows::OwnRows,
     version::{HoldingRules, VersionComparison},
 };
 use crate::{
@@ -32,7 +32,7 @@ pub struct UploadComparison {
     pub name: String,
     /// The files have all rows with these event times, in microseconds.
     pub event_times_us: RangeInclusive<i64>,
-    /// A load is an earlier one of the same table if the name of its first file matches one of these patterns.
+    /// A loaded file is an earlier one of the same table if its name matches one of these patterns.
     pub earlier_names: Vec<String>,
     /// Whether the differences are only counted.
     pub is_plan: bool,
@@ -143,8 +143,8 @@ async fn rewrite(
     work.check_rewritable(&view)?;
     let (planning, erased_keys) = (work.clone(), erased.clone());
     let plan = spawn_blocking(move || {
-        let (rules, origins) = planning.rules(&version, up_to)?;
-        let mut comparison = planning.comparison(&version, up_to, &erased_keys);
+        let (rules, origins) = planning.rules(&version, up_to);
+        let mut comparison = planning.comparison(&version, &origins, up_to, &erased_keys)?;
         // `KnownTimeGaps` knows the rewrite by these words.
         comparison.origin = format!("remaining rows of {}", planning.how.name);
         comparison.plan_rewrite(&rules, &origins)
@@ -189,9 +189,9 @@ impl UploadWork {
                 });
             }
             let version = SpooledVersion { position, rows, holding: holding.clone() };
-            let (rules, origins) = self.rules(&version, up_to)?;
+            let (rules, origins) = self.rules(&version, up_to);
             let (file, written, lost) =
-                self.comparison(&version, up_to, erased).run_on_history(&rules, &origins)?;
+                self.comparison(&version, &origins, up_to, erased)?.run_on_history(&rules, &origins)?;
             found.files.push(file);
             if position == 0 {
                 found.count = written + lost.map_or(0, |lost| lost.count);
@@ -203,12 +203,8 @@ impl UploadWork {
         Ok(found)
     }
 
-    /// Also returns the versions that have filled this one. Blocks.
-    fn rules(
-        &self,
-        version: &SpooledVersion,
-        up_to: TimestampUs,
-    ) -> Result<(HistoryRules, Vec<ViewDefinition>)> {
+    /// Also returns the versions that have filled this one.
+    fn rules(&self, version: &SpooledVersion, up_to: TimestampUs) -> (HistoryRules, Vec<ViewDefinition>) {
         let (replica, view) = (self.node.replica(), self.view_of(version));
         // A deletion would have to name them.
         let has_second_keys = !self.table.receivers[version.position].second_keys.is_empty();
@@ -223,20 +219,23 @@ impl UploadWork {
             hidden,
             ..HistoryRules::default()
         };
-        let origins = classify_loads(replica, view, &self.how.earlier_names, &mut rules)?;
-        Ok((rules, origins))
+        let origins = note_fills(replica, view, &mut rules);
+        (rules, origins)
     }
 
     fn comparison(
         &self,
         version: &SpooledVersion,
+        origins: &[ViewDefinition],
         up_to: TimestampUs,
         erased: &ErasedKeys,
-    ) -> VersionComparison {
+    ) -> Result<VersionComparison> {
         let (replica, view, now) = (self.node.replica(), self.view_of(version), self.node.time().now());
         let kept_for = replica.meta().catalog().kept_for(view.history);
         let digester = RowDigester::of_history(replica.meta().catalog(), view);
-        VersionComparison {
+        let histories = origins.iter().map(|origin| origin.history).chain([view.history]);
+        let own_rows = OwnRows::new(replica, histories, &self.how.earlier_names)?;
+        Ok(VersionComparison {
             node: self.node.clone(),
             view: view.clone(),
             table: version.rows.clone(),
@@ -245,13 +244,14 @@ impl UploadWork {
             rejected: Arc::default(),
             erased: erased.of_view(replica, view),
             digester,
+            own_rows,
             rules: DecisionRules { holds_rows: version.position == 0, ..DecisionRules::default() },
             needs_only_latest: false,
             kept_from: kept_for.map_or(TimestampUs::MIN, |period| now.saturating_sub(period)),
             up_to,
             origin: self.how.name.clone(),
             stop: self.stop.clone(),
-        }
+        })
     }
 
     fn check_rewritable(&self, view: &ViewDefinition) -> Result<()> {
@@ -286,62 +286,26 @@ fn check_comparable(view: &ViewDefinition) -> Result<()> {
     Ok(())
 }
 
-/// Notes which loads are fills, and which are of the same table. Returns the versions from which fills have brought rows, also indirectly.
-fn classify_loads(
-    replica: &Replica,
-    view: &ViewDefinition,
-    earlier_names: &[String],
-    rules: &mut HistoryRules,
-) -> Result<Vec<ViewDefinition>> {
+/// Notes which loads are fills and rewrites. Returns the versions from which fills have brought rows, also indirectly.
+fn note_fills(replica: &Replica, view: &ViewDefinition, rules: &mut HistoryRules) -> Vec<ViewDefinition> {
     let mut origins = Vec::new();
-    let mut of_files: Vec<(i64, Hash)> = Vec::new();
-    {
-        let meta = replica.meta();
-        let (mut waiting, mut seen) = (vec![view.history], BTreeSet::new());
-        let hiding: BTreeSet<TimestampUs> = meta.withdrawals().iter().map(|one| one.at).collect();
-        // Each history is added at most once.
-        while let Some(history) = waiting.pop() {
-            for (_, load) in meta.loads_of(history) {
-                let Some(from) = load.filled_from else {
-                    of_files.push((load.commit_time.0, load.record));
-                    continue;
-                };
-                rules.fills.insert(load.commit_time.0);
-                if hiding.contains(&load.commit_time) {
-                    rules.rewrites.insert(load.commit_time.0);
-                } else if let Some(origin) = meta.catalog().view_by_id(from.view)
-                    && seen.insert(origin.history)
-                {
-                    waiting.push(origin.history);
-                    origins.push(origin.clone());
-                }
+    let meta = replica.meta();
+    let (mut waiting, mut seen) = (vec![view.history], BTreeSet::new());
+    let hiding: BTreeSet<TimestampUs> = meta.withdrawals().iter().map(|one| one.at).collect();
+    // Each history is added at most once.
+    while let Some(history) = waiting.pop() {
+        for (_, load) in meta.loads_of(history) {
+            let Some(from) = load.filled_from else { continue };
+            rules.fills.insert(load.commit_time.0);
+            if hiding.contains(&load.commit_time) {
+                rules.rewrites.insert(load.commit_time.0);
+            } else if let Some(origin) = meta.catalog().view_by_id(from.view)
+                && seen.insert(origin.history)
+            {
+                waiting.push(origin.history);
+                origins.push(origin.clone());
             }
         }
     }
-    let patterns: Vec<glob::Pattern> = earlier_names
-        .iter()
-        .map(|name| {
-            glob::Pattern::new(name)
-                .map_err(|cause| Error::Invalid(format!("`{name}` is no pattern of file names: {cause}")))
-        })
-        .collect::<Result<_>>()?;
-    let options = glob::MatchOptions { require_literal_separator: true, ..glob::MatchOptions::new() };
-    for (commit_time, record) in of_files {
-        let name = first_file_name(replica, &record)?;
-        if name.is_some_and(|name| patterns.iter().any(|pattern| pattern.matches_with(&name, options))) {
-            rules.own_loads.insert(commit_time);
-        }
-    }
-    Ok(origins)
-}
-
-/// `None` if it was erased.
-fn first_file_name(replica: &Replica, load: &Hash) -> Result<Option<String>> {
-    let record = replica.meta().ledger().record(load)?;
-    let Some(Record::Load(load)) = record else { return Ok(None) };
-    let Some(first) = load.sources.first() else { return Ok(None) };
-    // The lock is released before the text is read.
-    let record = replica.meta().ledger().record(first)?;
-    let Some(Record::Source(source)) = record else { return Ok(None) };
-    Ok(replica.text(source.path))
+    origins
 }

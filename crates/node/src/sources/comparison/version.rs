@@ -25,6 +25,7 @@ use super::{
     decisions::{DecisionRules, DifferenceFinder, OWN_TIME},
     digests::{DIGEST_WORDS, RejectedKeys, RowDigest, RowDigester, RowSide},
     history::{HistoryFinder, HistoryRules, LostRows, RowFate, UNDATED},
+    own_rows::OwnRows,
     sorter::{RecordSorter, SortedRecords, open_upload},
 };
 use crate::{
@@ -54,6 +55,7 @@ pub(super) struct VersionComparison {
     pub(super) rejected: Arc<RejectedKeys>,
     pub(super) erased: ErasedEntities,
     pub(super) digester: RowDigester,
+    pub(super) own_rows: OwnRows,
     pub(super) rules: DecisionRules,
     /// Whether only the latest stored row of each key matters.
     pub(super) needs_only_latest: bool,
@@ -227,6 +229,7 @@ impl VersionComparison {
                 if self.view.created_time.is_none() {
                     digest.slot[1] = UNDATED;
                 }
+                digest.is_own = self.own_rows.has(self.node.replica(), origin.history, digest)?;
                 digests.push(digest.to_words())?;
             }
             Ok(())
@@ -367,6 +370,8 @@ impl VersionComparison {
                 continue;
             }
             digest.is_stopped |= held.is_some_and(|held| held.value(row));
+            digest.is_own =
+                side == RowSide::View && self.own_rows.has(self.node.replica(), self.view.history, digest)?;
             digests.push(digest.to_words())?;
         }
         Ok(())
