@@ -1,8 +1,8 @@
 """The batch engine of a Feast repository.
 
 Feast materializes features by copying them from the offline to the online store. Here it is enough to load the files of
-the source, up to the end of the materialization. Its start is ignored, so that the view has the whole history. What Feast
-has to compute, or to copy from or to another system, its own local engine does.
+the source, up to the end of the materialization. Its start is ignored, so that the view has the whole history. What
+Feast has to compute, or to copy from or to another system, its own local engine does.
 """
 
 from __future__ import annotations

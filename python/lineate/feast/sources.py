@@ -14,7 +14,6 @@ import functools
 import glob
 import itertools
 import logging
-import os
 import re
 import warnings
 import weakref
@@ -140,7 +139,7 @@ def materialize(store: Store, config: Any, feature_view: Any, view: View, end: d
 
 def uncover_pushed(store: Store, config: Any, view: View, event_times: Any) -> None:
     """Removes the deletions of lost rows if they hide older rows, which were just pushed with these times."""
-    first, last = pc.min_max(_times(event_times)).values()
+    first, last = pc.min_max(times_of(event_times)).values()
     if _engine_pushes(config) or not first.is_valid or first.value > _us(datetime.now(timezone.utc)) - _LATE_US:
         return
     history, time = f'"{view.name}__history"', f'"{view.event_time}"'
@@ -382,10 +381,9 @@ def _rows(batches: pa.RecordBatchReader, view: View, end: datetime | None) -> pa
 
     def chosen(rows: pa.Table) -> pa.Table:
         if end is not None:
+            times = times_of(rows[source_column(view, view.event_time)])
             # A row without a time stays, so that the server refuses it.
-            rows = rows.filter(
-                pc.less_equal(_times(rows[source_column(view, view.event_time)]), pa.scalar(end, _UTC)).fill_null(True)
-            )
+            rows = rows.filter(pc.less_equal(times, pa.scalar(end, _UTC)).fill_null(True))
         return fitted(rows, view)
 
     tables = (chosen(pa.Table.from_batches([batch])) for batch in batches)
@@ -408,7 +406,7 @@ def _newest_us(part: _Part, column: str) -> int | None:
             details={"column": column},
         )
     try:
-        newest = [pc.max(_times(batch[column])).value for batch in files.to_batches(columns=[column])]
+        newest = [pc.max(times_of(batch[column])).value for batch in files.to_batches(columns=[column])]
     except (pa.ArrowInvalid, pa.ArrowNotImplementedError) as error:
         raise WrongTypeError(f"`{column}` of {part.path} has no times; write it as timestamps: {error}") from error
     return max((time for time in newest if time is not None), default=None)
@@ -422,7 +420,7 @@ def source_column(view: View, column: str) -> str:
     return getattr(view.features.get(column), "source", None) or view.sources.get(column, column)
 
 
-def _times(values: Any) -> Any:
+def times_of(values: Any) -> Any:
     """Timestamps, dates or texts as times. Those without a zone are UTC, as in Feast."""
     if pa.types.is_temporal(values.type):
         return values.cast(_UTC, safe=False)

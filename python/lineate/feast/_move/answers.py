@@ -18,12 +18,13 @@ from ...errors import InvalidError
 from ...features import MOST_ENTITIES
 from ...store import Store
 from ..repository import Conversion
+from ..sources import times_of
 from ..translation import NO_ENTITY, Output, Selection
 from .labels import TIME, Label, LabelFile, sampled
 from .origin import Origin
 from .report import KINDS, Subject
 from .rows import SAMPLED_EVENTS, RowCheck
-from .values import UTC, as_float32, canonical, is_null, times_of, values_of
+from .values import UTC, as_float32, canonical, is_null, values_of
 
 _NUMBER = "lineate_label"
 _MOST_PAIRS = 2_000_000

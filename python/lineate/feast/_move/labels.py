@@ -15,10 +15,10 @@ import pyarrow.parquet as pq
 from ..._times import from_us
 from ...definitions import duration_us
 from ...errors import InvalidError, UnsupportedError
-from ..sources import fitted_column
+from ..sources import fitted_column, times_of
 from ..translation import Selection, Table
 from .rows import RowCheck
-from .values import times_of, values_of
+from .values import values_of
 
 TIME = "event_timestamp"
 

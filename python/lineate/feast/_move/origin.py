@@ -15,8 +15,9 @@ import pyarrow.compute as pc
 
 from ...errors import InvalidError, NotFoundError, UnsupportedError
 from ..repository import file_schema
+from ..sources import times_of
 from ..translation import NO_ENTITY, declared_type
-from .values import UTC, times_of
+from .values import UTC
 
 RANGE_VALUES = 2_000_000
 """About so many values are copied and compared at once."""

@@ -15,11 +15,11 @@ from typing import Any, NamedTuple
 import pyarrow as pa
 
 from ...store import Store
-from ..sources import fitted, source_column
+from ..sources import fitted, source_column, times_of
 from ..translation import Table, types_of
 from .origin import Range
 from .report import Subject
-from .values import times_of, values_of
+from .values import values_of
 
 Key = tuple[Any, ...]
 Event = tuple[Key, int]

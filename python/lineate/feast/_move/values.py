@@ -14,14 +14,6 @@ import pyarrow as pa
 UTC = pa.timestamp("us", "UTC")
 
 
-def times_of(column: Any) -> Any:
-    """Event times in microseconds. Those without a zone are UTC, as in Feast."""
-    try:
-        return column.cast(UTC, safe=False)
-    except pa.ArrowInvalid:
-        return column.cast(pa.timestamp("us")).cast(UTC)
-
-
 def values_of(column: Any, data_type: str) -> list[Any]:
     """The canonical values of a column of Arrow, for a column of this type in the store."""
     values: list[Any] = column.to_pylist()
