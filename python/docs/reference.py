@@ -30,7 +30,8 @@ INTERNAL_LIMITS = """
     CACHED_PLANS LOOKUPS_AT_ONCE LOOKUP_LOADS LOAD_KEYS LOOKUP_QUESTIONS COLLECTION_MEMBERS TEXT_BLOB_BYTES
     OPEN_SEGMENTS OPEN_SEGMENTS_MIN RESERVED_DESCRIPTORS RESP_UNSENT_BYTES RESP_LOOKUPS_TOGETHER UNREAD_LOCAL_BYTES
     UNREAD_REMOTE_BYTES CONNECTIONS_FAR_AHEAD UNREAD_ANSWER_BYTES UNREAD_ANSWERS_BYTES UNREAD_FORWARDED_BYTES
-    HTTP2_FRAME_BYTES SCRUB_BYTES_PER_SECOND
+    HTTP2_FRAME_BYTES SCRUB_BYTES_PER_SECOND CACHE_BYTES FILE_COPIES AMBIGUOUS_IDS LOOKUP_LATENCY_US LOOKUP_WAIT_US
+    LOOKUPS_IN_FLIGHT LOOKUPS_OF_CONNECTION
 """
 Schema = dict[str, Any]
 
@@ -205,7 +206,8 @@ def amount(name: str, expression: str) -> str:
 def limits() -> Iterator[str]:
     yield (
         "These limits are built in. Reaching one is an error that names it, unless its row says otherwise. "
-        "Those that you can change are [settings](settings.md)."
+        "Those that you can change are [settings](settings.md). "
+        "Some sizes are smaller on a server with [little memory](server.md#memory)."
     )
     found = documented((ROOT / "crates/types/src/limits.rs").read_text(), r"pub const (\w+): \S+ =\s+([^;]+);")
     internal = INTERNAL_LIMITS.split()
