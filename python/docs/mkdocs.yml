@@ -28,7 +28,8 @@ nav:
   - From CSV to a monitored model: [install.md, training-sets.md, models.md, serving.md, monitoring.md]
   - Quickstarts: [python.md, cli.md, feast.md]
   - Concepts: [data-model.md, time.md, guarantees.md, known-limits.md]
-  - Build features: [definitions.md, files.md, streaming.md, windows.md, derived-views.md, on-demand.md, preview.md, recipes.md, related-tables.md, backfill.md, undo.md, removing-data.md]
+  - Build features: [definitions.md, files.md, streaming.md, windows.md, derived-views.md, on-demand.md, preview.md, recipes.md, related-tables.md]
+  - Change and remove data: [backfill.md, undo.md, removing-data.md]
   - Sources: [sources.md, kafka.md, changes.md, postgresql.md, delta-sources.md, mirrors.md, replay.md]
   - Train and serve: [targets.md, spark.md, other-languages.md]
   - Monitor: [rules.md, checks.md, promotion-gates.md, console.md]
@@ -45,30 +46,47 @@ nav:
       - reference/errors.md
       - reference/limits.md
       - reference/metrics.md
-      - reference/windows.md
-      - reference/files.md
-      - reference/sources.md
-      - reference/kafka.md
-      - reference/postgresql.md
-      - reference/delta-sources.md
-      - reference/mirrors.md
-      - reference/replay.md
-      - reference/sql.md
-      - reference/expressions.md
-      - reference/gates.md
-      - reference/lineage.md
-      - reference/evidence.md
-      - reference/access.md
-      - reference/revisions.md
-      - reference/compatibility.md
-      - reference/server.md
-      - reference/cluster.md
-      - reference/platforms.md
-      - reference/erasure.md
-      - reference/audit.md
-      - reference/damage.md
-      - reference/delta.md
-      - reference/integrations.md
+      - Features:
+          - reference/apply.md
+          - reference/time.md
+          - reference/files.md
+          - reference/windows.md
+          - reference/derived-views.md
+          - reference/expressions.md
+          - reference/backfill.md
+          - reference/undo.md
+      - Sources:
+          - reference/sources.md
+          - reference/kafka.md
+          - reference/postgresql.md
+          - reference/delta-sources.md
+          - reference/mirrors.md
+          - reference/replay.md
+      - Serving and monitoring:
+          - reference/serving.md
+          - reference/monitoring.md
+          - reference/rules.md
+          - reference/gates.md
+          - reference/console.md
+      - Audits:
+          - reference/lineage.md
+          - reference/explain.md
+          - reference/evidence.md
+          - reference/audit.md
+          - reference/erasure.md
+      - Integrations:
+          - reference/sql.md
+          - reference/spark.md
+          - reference/delta.md
+          - reference/integrations.md
+      - Operations:
+          - reference/server.md
+          - reference/access.md
+          - reference/cluster.md
+          - reference/platforms.md
+          - reference/damage.md
+          - reference/revisions.md
+          - reference/compatibility.md
       - gRPC: files/proto/contents.md
       - glossary.md
       - files/CHANGELOG.md
