@@ -100,12 +100,13 @@ impl Inner {
     /// Durably creates the subdirectory of a blob, unless it exists.
     fn make_directory(&self, fan: &str) -> Result<PathBuf> {
         let path = self.directory.join(fan);
-        let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
-        if !made.contains(fan) {
+        // The lock is not held during the sync, so that blobs that end together wait for the disk together.
+        let made = || self.made.lock().unwrap_or_else(PoisonError::into_inner);
+        if !made().contains(fan) {
             self.disk.create_directory(&path).map_err(|source| Error::io("create", &path, source))?;
             let synced = self.disk.sync_directory(&self.directory);
             synced.map_err(|source| Error::io("sync", &self.directory, source))?;
-            made.insert(fan.to_owned());
+            made().insert(fan.to_owned());
         }
         Ok(path)
     }

@@ -1,6 +1,8 @@
 //! Power failures and full disks while blobs are written. Finished blobs survive, and unfinished ones leave nothing
 //! behind.
 
+use std::{io::Write, thread};
+
 use lineate_storage::{
     Error, SeededRng,
     blob::BlobStore,
@@ -54,6 +56,24 @@ fn failed_blob_on_a_full_disk_leaves_nothing_behind() {
     assert_eq!(list(&blobs).len(), 1);
     assert_eq!(disk.list("tmp".as_ref()).expect("lists"), Vec::<String>::new());
     blobs.put(&[3; 5_000]).expect("a smaller one fits");
+}
+
+#[test]
+fn blobs_that_are_written_and_finished_together_survive() {
+    let disk = MemDisk::new();
+    let blobs = on_disk(&disk);
+    let mut writers: Vec<_> = (0..16).map(|_| blobs.writer().expect("begins")).collect();
+    for (byte, writer) in (0_u8..).zip(&mut writers) {
+        writer.write_all(&vec![byte; 1_500_000]).expect("writes");
+    }
+    let finishing: Vec<_> =
+        writers.into_iter().map(|writer| thread::spawn(move || writer.finish())).collect();
+    let finished: Vec<_> =
+        finishing.into_iter().map(|one| one.join().expect("ends").expect("stores")).collect();
+    disk.crash(&mut SeededRng::new(1));
+    for info in finished {
+        assert_eq!(on_disk(&disk).verify(&info.hash).expect("is whole"), info);
+    }
 }
 
 #[test]
