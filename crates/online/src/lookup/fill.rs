@@ -405,6 +405,10 @@ impl Online {
         latest: TimestampUs,
         rows: u64,
     ) -> bool {
+        if self.hot().capacity_bytes() == 0 {
+            history.write().refuse(latest);
+            return true;
+        }
         let (entries, shards, mut floors) = {
             let table = history.read();
             if table.is_full_and_empty() {

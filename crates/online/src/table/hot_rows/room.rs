@@ -67,6 +67,12 @@ impl HotRows {
         self.lacks_up_to.fetch_max(event_time.0, Ordering::Relaxed);
     }
 
+    /// Notes that there is no room for the keys of some rows up to an event time.
+    pub(crate) fn refuse(&mut self, event_time: TimestampUs) {
+        self.lacks(event_time);
+        self.coverage.lacks_keys();
+    }
+
     /// Whether there is nothing to merge rows into, and no room for them.
     pub(crate) fn is_full_and_empty(&self) -> bool {
         !self.coverage.is_complete() && self.entries() == 0 && !self.budget.has_room(Self::KEY_BYTES)
@@ -174,8 +180,7 @@ impl HotRows {
         }
         let entry = Entry::new(hash as u32, KeyRows::new(row, self.coverage.is_complete()), true, 0);
         if !self.budget.has_room(entry.bytes()) {
-            self.lacks(event_time);
-            return self.coverage.lacks_keys();
+            return self.refuse(event_time);
         }
         self.budget.add_entry(entry.bytes());
         shard_of(&mut self.shards, hash).insert_unique(place(entry.tag), entry, |entry| place(entry.tag));
