@@ -30,6 +30,8 @@ pub struct SpineTimes(Vec<(TimestampUs, u32)>);
 
 /// Why a distinct key has a place.
 const DISTINCT: &str = "invariant: every distinct key is sorted once";
+/// Why a row and its list exist.
+const LISTED: &str = "invariant: each row is in one list";
 
 /// A contiguous part of a spine: whole keys.
 #[derive(Debug, Clone)]
@@ -46,25 +48,6 @@ impl SpineTimes {
     pub fn new(times: &[TimestampUs]) -> Result<Self> {
         row_number(times.len())?;
         Ok(Self(times.iter().copied().zip(0..).collect()))
-    }
-
-    /// Takes groups of consecutive rows, each as its time and its number of rows. The rows are sorted by time. Internal.
-    ///
-    /// # Errors
-    /// There are more than `u32::MAX` rows.
-    #[doc(hidden)]
-    pub fn of_groups(groups: impl Iterator<Item = (TimestampUs, usize)>) -> Result<Self> {
-        let (mut sorted, mut rows) = (Vec::new(), 0);
-        for (time, length) in groups {
-            sorted.push((time, row_number(rows)?, row_number(rows + length)?));
-            rows += length;
-        }
-        sorted.sort_unstable();
-        let mut times = Vec::with_capacity(rows);
-        for (time, start, end) in sorted {
-            times.extend((start..end).map(|row| (time, row)));
-        }
-        Ok(Self(times))
     }
 
     /// Sorts the rows by time. This makes it quicker to sort several spines.
@@ -92,19 +75,8 @@ impl Spine {
     /// There are not as many times as rows, or more than `u32::MAX` bytes of distinct keys.
     pub fn of(parts: &[&SpineKeys], times: &SpineTimes) -> Result<Self> {
         let SpineTimes(times) = times;
-        let rows = parts.iter().map(|part| part.rows.len()).sum::<usize>();
-        if rows != times.len() {
-            let times = times.len();
-            return Err(Error::Invalid(format!(
-                "a spine must have as many times as keys; found {rows} keys and {times} times"
-            )));
-        }
-        let mut distinct = DistinctKeys::default();
-        let numbers = parts.iter().map(|part| distinct.numbers_of(part.distinct.keys().iter()));
-        let numbers = numbers.collect::<Vec<Vec<u32>>>();
-        let groups = KeyGroups::of(distinct.keys())?;
-        let places = places_of_rows(parts, &numbers, &groups.rows);
-        let (starts, mut probes) = group_by_place(&places, times, groups.rows.len());
+        let (keys, places) = sort_keys(parts, times.len())?;
+        let (starts, mut probes) = group_by_place(&places, times, keys.len());
         let mut rest = probes.as_mut_slice();
         for [start, end] in starts.array_windows() {
             let (of_key, tail) = std::mem::take(&mut rest).split_at_mut((end - start) as usize);
@@ -112,7 +84,52 @@ impl Spine {
             of_key.sort_unstable();
         }
         let (times, rows) = probes.into_iter().unzip();
-        Ok(Self { keys: groups.keys, starts, times, rows })
+        Ok(Self { keys, starts, times, rows })
+    }
+
+    /// Like [`Self::of`], for lists of consecutive rows with one time. Each is given as that time and its length. Internal.
+    ///
+    /// # Errors
+    /// Those of [`Self::of`], or there are more than `u32::MAX` rows.
+    #[doc(hidden)]
+    pub fn of_lists(parts: &[&SpineKeys], lists: impl Iterator<Item = (TimestampUs, usize)>) -> Result<Self> {
+        let (mut sorted, mut length) = (Vec::<(i64, u32, u32)>::new(), 0_usize);
+        for (time, more) in lists.filter(|(_, more)| *more > 0) {
+            sorted.push((time.0, row_number(length)?, row_number(length + more)?));
+            length += more;
+        }
+        sorted.sort_unstable();
+        let (keys, places) = sort_keys(parts, length)?;
+        // Each loop jumps around in only one array, so that the processor overlaps its cache misses.
+        let mut probes: Vec<u32> = Vec::with_capacity(length);
+        for (_, start, end) in &sorted {
+            probes.extend_from_slice(places.get(*start as usize..*end as usize).expect(LISTED));
+        }
+        drop(places);
+        let (starts, mut next) = starts_of_places(&probes, keys.len());
+        for place in &mut probes {
+            if let Some(next) = next.get_mut(*place as usize) {
+                *place = *next;
+                *next += 1;
+            }
+        }
+        // At first, these have the position of a list in the high half, and a row in the low half.
+        let mut times = vec![0_i64; starts.last().map_or(0, |end| *end as usize)];
+        let mut probes = probes.into_iter();
+        for ((_, start, end), list) in sorted.iter().zip(0_i64..) {
+            for (row, probe) in (*start..*end).zip(probes.by_ref()) {
+                // `NO_KEY` is beyond all probes.
+                if let Some(word) = times.get_mut(probe as usize) {
+                    *word = (list << u32::BITS) | i64::from(row);
+                }
+            }
+        }
+        let rows: Vec<u32> = times.iter().map(|word| *word as u32).collect();
+        let of_lists: Vec<i64> = sorted.iter().map(|(time, ..)| *time).collect();
+        for word in &mut times {
+            *word = *of_lists.get((*word >> u32::BITS) as u32 as usize).expect(LISTED);
+        }
+        Ok(Self { keys, starts, times, rows })
     }
 
     /// Returns the number of probes.
@@ -202,6 +219,22 @@ impl<'a> SpinePart<'a> {
     }
 }
 
+/// Returns the distinct keys in their order, and the [`places_of_rows`]. There must be as many rows as `times`.
+fn sort_keys(parts: &[&SpineKeys], times: usize) -> Result<(KeyTable, Vec<u32>)> {
+    let rows = parts.iter().map(|part| part.rows.len()).sum::<usize>();
+    if rows != times {
+        return Err(Error::Invalid(format!(
+            "a spine must have as many times as keys; found {rows} keys and {times} times"
+        )));
+    }
+    let mut distinct = DistinctKeys::default();
+    let numbers = parts.iter().map(|part| distinct.numbers_of(part.distinct.keys().iter()));
+    let numbers = numbers.collect::<Vec<Vec<u32>>>();
+    let groups = KeyGroups::of(distinct.keys())?;
+    let places = places_of_rows(parts, &numbers, &groups.rows);
+    Ok((groups.keys, places))
+}
+
 /// Returns the place of the key of each row among the sorted keys, or [`NO_KEY`]. `numbers` are the numbers of the keys of each
 /// part, and `sorted` are all numbers in the order of the keys.
 fn places_of_rows(parts: &[&SpineKeys], numbers: &[Vec<u32>], sorted: &[u32]) -> Vec<u32> {
@@ -218,9 +251,9 @@ fn places_of_rows(parts: &[&SpineKeys], numbers: &[Vec<u32>], sorted: &[u32]) ->
     places
 }
 
-/// Counts the rows of each place, of which there is one for each of the `keys`. Puts the time and the number of each row behind those of
-/// the places before, in the order of `times`. Returns where each place starts, and finally the end.
-fn group_by_place(places: &[u32], times: &[(TimestampUs, u32)], keys: usize) -> (Vec<u32>, Vec<(i64, u32)>) {
+/// Counts the rows of each place, of which there is one for each of the `keys`. Returns where each place starts, once with the end of the
+/// last one and once without.
+fn starts_of_places(places: &[u32], keys: usize) -> (Vec<u32>, Vec<u32>) {
     let mut next = vec![0_u32; keys];
     for place in places {
         if let Some(rows) = next.get_mut(*place as usize) {
@@ -234,7 +267,14 @@ fn group_by_place(places: &[u32], times: &[(TimestampUs, u32)], keys: usize) -> 
         start += std::mem::replace(rows, start);
     }
     starts.push(start);
-    let mut probes = vec![(0, 0); start as usize];
+    (starts, next)
+}
+
+/// Puts the time and the number of each row behind those of the places before, in the order of `times`. Returns where each place starts,
+/// and finally the end.
+fn group_by_place(places: &[u32], times: &[(TimestampUs, u32)], keys: usize) -> (Vec<u32>, Vec<(i64, u32)>) {
+    let (starts, mut next) = starts_of_places(places, keys);
+    let mut probes = vec![(0, 0); starts.last().map_or(0, |end| *end as usize)];
     for (time, row) in times {
         let place = *places.get(*row as usize).expect("invariant: there are as many keys as times");
         if let Some(next) = next.get_mut(place as usize) {
@@ -248,6 +288,22 @@ fn group_by_place(places: &[u32], times: &[(TimestampUs, u32)], keys: usize) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lists_are_sorted_like_their_rows() {
+        let mut keys = SpineKeys::default();
+        for key in [Some("b"), None, Some("b"), Some("a"), Some("b"), Some("a"), Some("b"), None] {
+            keys.push_key(key.map(str::as_bytes)).expect("few");
+        }
+        let lists = [(5, 3_usize), (9, 0), (-2, 2), (5, 3)].map(|(time, rows)| (TimestampUs(time), rows));
+        let times = SpineTimes::new(&[5, 5, 5, -2, -2, 5, 5, 5].map(TimestampUs)).expect("few");
+        let expected = Spine::of(&[&keys], &times).expect("as many times as keys");
+        let found = Spine::of_lists(&[&keys], lists.into_iter()).expect("as many times as keys");
+        assert_eq!((found.keys(), &found.starts), (expected.keys(), &expected.starts));
+        assert_eq!((found.times(), found.rows()), (expected.times(), expected.rows()));
+        assert!(Spine::of_lists(&[&keys], lists.into_iter().skip(1)).is_err(), "a list is missing");
+        assert!(Spine::of_lists(&[], std::iter::empty()).expect("no rows").is_empty());
+    }
 
     #[test]
     fn rows_are_sorted_alike_in_one_part_and_in_several() {

@@ -12,7 +12,7 @@ use arrow::{
 };
 use lineate_node::{KeyLists, ServicePlan, ViewPlan};
 use lineate_segment::{
-    matcher::{NumberedColumn, Spine, SpineKeys, SpineTimes},
+    matcher::{NumberedColumn, Spine, SpineKeys},
     run::column_bytes,
 };
 use lineate_types::{BucketRange, EntityKey, KeyType, TimestampUs};
@@ -230,16 +230,16 @@ fn sort_elements(
     let starts: Vec<usize> = (0..elements).step_by(step).collect();
     let of_part = |start: &usize| encode(&columns, *start, step.min(elements - start));
     let encoded = threads::spread(threads::available(), &starts, of_part)?;
-    let times = SpineTimes::of_groups(times.iter().copied().zip(lists.spans().map(|span| span.len())))?;
+    let times = times.iter().copied().zip(lists.spans().map(|span| span.len()));
     if let Some(parts) = encoded.iter().map(Option::as_ref).collect::<Option<Vec<&SpineKeys>>>() {
-        return Ok(Spine::of(&parts, &times)?);
+        return Ok(Spine::of_lists(&parts, times)?);
     }
     // A key that is too long has no row, like a null one.
     let mut keys = SpineKeys::default();
     for key in view.listed_keys(labels, features, lists)? {
         keys.push_key(key.as_ref().map(EntityKey::as_bytes))?;
     }
-    Ok(Spine::of(&[&keys], &times)?)
+    Ok(Spine::of_lists(&[&keys], times)?)
 }
 
 /// Encodes the keys of some consecutive rows. Returns `None` if one is too long.
