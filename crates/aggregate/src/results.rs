@@ -121,7 +121,7 @@ impl ResultColumn {
     }
 
     /// Adds an entry to the next map of a column of maps.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn push_entry(&mut self, key: &[u8], value: Scalar) {
         self.push_item(Category::Text(key), false);
         self.mapped.as_mut().expect(MAPPED).push(value);
@@ -173,7 +173,7 @@ impl ResultColumn {
     }
 
     /// Appends to the values. `is_narrow` says that integers have 32 bits.
-    #[inline]
+    #[inline(always)]
     fn push_item(&mut self, value: Category<'_>, is_narrow: bool) {
         match value {
             Category::Bool(value) => self.values.push(u8::from(value)),

@@ -1,7 +1,5 @@
 //! The values of the events of many keys, in the forms that their functions need.
 
-use std::ops::Range;
-
 use arrow::{
     array::{Array, ArrayRef},
     buffer::{NullBuffer, ScalarBuffer},
@@ -39,7 +37,7 @@ pub(super) struct InputColumn {
     pub(super) words: Option<(WordType, ScalarBuffer<i64>)>,
     /// For `last_k`, and for the dictionary.
     pub(super) bytes: Option<ValueBytes>,
-    /// For `distinct`, `unique`, `top_k`, `mode`, `histogram` and `by`.
+    /// For `distinct`, `unique`, `top_k`, `mode` and `histogram`.
     pub(super) dictionary: Option<Dictionary>,
     /// Only present if other inputs are grouped by this one.
     pub(super) keys: Option<GroupKeys>,
@@ -56,12 +54,13 @@ pub(super) struct Dictionary {
     pub(super) rows: Vec<u32>,
 }
 
-/// The values of a dictionary as keys of maps. Each is formatted once, however many maps have it.
+/// The values of `by`, which become the keys of maps.
 #[derive(Debug)]
 pub(super) struct GroupKeys {
-    bytes: Vec<u8>,
-    /// The bytes of each number.
-    ranges: Vec<Range<usize>>,
+    data_type: DataType,
+    bytes: ValueBytes,
+    /// A number for each row. Numbers compare like the values, and can have gaps.
+    pub(super) numbers: Vec<u32>,
 }
 
 impl EventColumns {
@@ -107,7 +106,7 @@ impl InputColumn {
         let word_type = WordType::of(data_type);
         let words = word_type.filter(|_| has_words).zip(has_words.then(|| words_of(column)).transpose()?);
         let has_keys = windows.groupings_by(input).next().is_some();
-        let is_counted = has_keys || functions().any(|function| counted_values(function).is_some());
+        let is_counted = functions().any(|function| counted_values(function).is_some());
         let has_numbers =
             is_counted || functions().any(|function| matches!(function, Distinct | LastUnique { .. }));
         let has_bytes = has_numbers || functions().any(AggregateFunction::is_last_k);
@@ -119,9 +118,7 @@ impl InputColumn {
                 false => dictionary,
             }
         });
-        let keys = dictionary.as_ref().zip(bytes.as_ref()).filter(|_| has_keys).map(|(dictionary, bytes)| {
-            GroupKeys::of(dictionary.rows.iter().map(|row| Category::of(data_type, bytes.get(*row as usize))))
-        });
+        let keys = has_keys.then(|| GroupKeys::of(data_type, column)).transpose()?;
         let has_bins = functions().any(|function| matches!(function, Percentile { .. }));
         let bins = words.as_ref().filter(|_| has_bins).map(|(word_type, words)| bins(*word_type, words));
         let nulls = skipped.filter(|nulls| nulls.null_count() > 0);
@@ -173,20 +170,29 @@ impl Dictionary {
 }
 
 impl GroupKeys {
-    fn of<'v>(values: impl ExactSizeIterator<Item = Category<'v>>) -> Self {
-        let mut keys = Self { bytes: Vec::new(), ranges: Vec::with_capacity(values.len()) };
-        for value in values {
-            let start = keys.bytes.len();
-            keys.bytes.extend_from_slice(value.text(&mut TextBuffer::default()));
-            keys.ranges.push(start..keys.bytes.len());
-        }
-        keys
+    fn of(data_type: &DataType, column: &dyn Array) -> Result<Self> {
+        let bytes = ValueBytes::of(column)?;
+        let is_integer = matches!(data_type, DataType::Int32 | DataType::Int64);
+        let words = is_integer.then(|| words_of(column)).transpose()?;
+        let numbers = words.as_deref().and_then(distances_from_least).unwrap_or_else(|| {
+            let dictionary = Dictionary::of((0..column.len()).map(|row| bytes.get(row)));
+            dictionary.sorted_by(|row| Category::of(data_type, bytes.get(row))).numbers
+        });
+        Ok(Self { data_type: data_type.clone(), bytes, numbers })
     }
 
+    /// Appends the value of a row as the key of a map.
     #[inline]
-    pub(super) fn get(&self, number: u32) -> &[u8] {
-        self.ranges.get(number as usize).and_then(|range| self.bytes.get(range.clone())).expect(NUMBERED)
+    pub(super) fn write(&self, row: u32, texts: &mut Vec<u8>) {
+        let value = Category::of(&self.data_type, self.bytes.get(row as usize));
+        texts.extend_from_slice(value.text(&mut TextBuffer::default()));
     }
+}
+
+/// Numbers integers without hashing or sorting them. Returns `None` if they are too far apart.
+fn distances_from_least(integers: &[i64]) -> Option<Vec<u32>> {
+    let least = integers.iter().copied().min()?;
+    integers.iter().map(|integer| u32::try_from(integer.abs_diff(least)).ok()).collect()
 }
 
 const NUMBERED: &str = "invariant: each row has a number, and each number has a row";
@@ -199,4 +205,22 @@ fn bins(word_type: WordType, words: &[i64]) -> (Vec<u32>, Vec<i64>) {
     let Dictionary { numbers, rows } =
         Dictionary::of(bytes.iter().map(<[u8; 8]>::as_slice)).sorted_by(bin_in);
     (numbers, rows.iter().map(|row| bin_in(*row as usize)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use arrow::array::Int64Array;
+
+    use super::*;
+
+    #[test]
+    fn numbers_of_groups_have_the_order_of_near_and_distant_integers() {
+        let numbers = |greatest: i64| {
+            let column = Int64Array::from(vec![greatest, -1, 9, -1]);
+            GroupKeys::of(&DataType::Int64, &column).expect("integers").numbers
+        };
+        assert_eq!(numbers(i64::from(u32::MAX) - 1), [u32::MAX, 0, 10, 0]);
+        assert_eq!(numbers(i64::from(u32::MAX)), [2, 0, 1, 0]);
+        assert_eq!(numbers(i64::MAX), [2, 0, 1, 0]);
+    }
 }

@@ -32,6 +32,8 @@ pub(super) struct GroupSweep {
     /// One for each event of the timeline.
     members: Vec<Member>,
     groups: Vec<Group>,
+    /// The values of the groups as keys of maps. Those of one entity stay in the processor's cache.
+    texts: Vec<u8>,
     listed: Vec<u32>,
     tree: MaxTree,
     /// The memory of all maps so far.
@@ -52,8 +54,10 @@ struct Member {
 /// The events of a key with one value. The count and the sum cover those in the window.
 #[derive(Debug)]
 struct Group {
-    /// The number of the value in the dictionary.
+    /// The number of the value.
     number: u32,
+    /// The position of its key in [`GroupSweep::texts`].
+    text: Range<usize>,
     /// The positions of its events among the sorted ones.
     places: Range<usize>,
     count: u64,
@@ -75,22 +79,31 @@ struct GroupedWindow<'a> {
 
 impl GroupSweep {
     /// Groups the events of a timeline, given the number of the value of `by` for each.
-    pub(super) fn prepare(&mut self, timeline: &Timeline, numbers: &[u32], column: &InputColumn) {
+    pub(super) fn prepare(
+        &mut self,
+        timeline: &Timeline,
+        numbers: &[u32],
+        keys: &GroupKeys,
+        column: &InputColumn,
+    ) {
         self.sorted.clear();
         self.sorted
             .extend(numbers.iter().zip(0_u64..).map(|(number, event)| (u64::from(*number) << 32) | event));
         self.sorted.sort_unstable();
         self.members.resize(numbers.len(), Member::default());
         self.groups.clear();
+        self.texts.clear();
         self.listed.clear();
         for (place, entry) in self.sorted.iter().enumerate() {
             let (number, event) = ((*entry >> 32) as u32, *entry as u32 as usize);
             match self.groups.last_mut().filter(|group| group.number == number) {
                 Some(group) => group.places.end += 1,
                 None => {
-                    let places = place..place + 1;
+                    let (places, start) = (place..place + 1, self.texts.len());
+                    keys.write(*timeline.rows().get(event).expect(GROUPED), &mut self.texts);
                     self.groups.push(Group {
                         number,
+                        text: start..self.texts.len(),
                         places,
                         count: 0,
                         sum: Sum::default(),
@@ -114,11 +127,10 @@ impl GroupSweep {
         timeline: &mut Timeline,
         windows: &[Range<usize>],
         column: &InputColumn,
-        keys: &GroupKeys,
         output: &Output,
         results: &mut ResultColumn,
     ) {
-        let Self { members, groups, listed, tree, bytes, refused, .. } = self;
+        let Self { members, groups, texts, listed, tree, bytes, refused, .. } = self;
         if matches!(output.function, Min | Max) {
             tree.build(iter::repeat_n(NONE, members.len()), iter::empty());
         }
@@ -136,7 +148,7 @@ impl GroupSweep {
             }
             for position in window.listed.iter() {
                 let group = window.groups.get(*position as usize).expect(GROUPED);
-                let key = keys.get(group.number);
+                let key = texts.get(group.text.clone()).expect(GROUPED);
                 *bytes += ENTRY_BYTES + key.len();
                 results.push_entry(key, window.result(group, &output.function_type));
             }

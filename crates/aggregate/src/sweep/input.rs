@@ -151,13 +151,13 @@ impl InputSweep {
     /// Like [`Self::answer`], for aggregates that are grouped by another input.
     pub(super) fn answer_groups(&mut self, column: &InputColumn, by: &InputColumn, buffers: &mut Buffers) {
         let Buffers { timeline, numbers, groups, .. } = buffers;
-        let (dictionary, keys) = by.dictionary.as_ref().zip(by.keys.as_ref()).expect(GROUPED);
-        timeline.gather(&dictionary.numbers, numbers);
-        groups.prepare(timeline, numbers, column);
+        let keys = by.keys.as_ref().expect(GROUPED);
+        timeline.gather(&keys.numbers, numbers);
+        groups.prepare(timeline, numbers, keys, column);
         self.each(|aggregates, windows| {
             for OutputColumn { grouped, results, .. } in &mut aggregates.outputs {
                 let output = grouped.as_deref().expect(GROUPED);
-                groups.answer(timeline, &windows.events, column, keys, output, results);
+                groups.answer(timeline, &windows.events, column, output, results);
             }
         });
     }
