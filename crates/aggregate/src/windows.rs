@@ -132,7 +132,7 @@ impl Windows {
     #[doc(hidden)]
     #[must_use]
     pub fn with_tie_breakers(mut self, ids: &[EventExpression], of_view: &[Aggregate]) -> Self {
-        if !self.outputs.iter().any(|output| output.function.is_last_k()) {
+        if !self.depends_on_order() {
             return self;
         }
         let lists = of_view.iter().filter(|aggregate| aggregate.function.is_last_k());
@@ -160,6 +160,12 @@ impl Windows {
     /// The length of the longest window, with its offset and step. It is the greatest duration if a window has no start.
     pub fn longest(&self) -> DurationUs {
         self.outputs.iter().map(|output| output.window.reach()).max().unwrap_or(DurationUs(0))
+    }
+
+    /// Whether a result depends on the order of events with the same time.
+    #[doc(hidden)]
+    pub fn depends_on_order(&self) -> bool {
+        self.outputs.iter().any(|output| output.function.is_last_k())
     }
 
     /// Whether a window has no start.

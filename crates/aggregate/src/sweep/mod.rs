@@ -100,7 +100,7 @@ impl Sweep {
     }
 
     /// Appends a row for each label of one key. `versions` must be in ascending order of rank, and refer to rows of `columns`. `labels`
-    /// are times in ascending order.
+    /// are times in ascending order. Without ids and `last_k`, versions of the same event time can have any order.
     ///
     /// A window ends before its label, less its offset. `start` returns its first time, given that end and its length. That is usually
     /// [`Self::exact_start`], and must not decrease as labels get later. It is not asked about windows without a start.

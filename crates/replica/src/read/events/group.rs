@@ -118,7 +118,9 @@ impl<'a> Group<'a> {
             return Err(Error::ResourceExhausted(why));
         }
         self.read_versions()?;
-        let tied = self.number_tied_rows();
+        // Without ids, no version replaces another.
+        let needs_ranks = self.plan.id_columns().is_some() || self.plan.windows().depends_on_order();
+        let tied = if needs_ranks { self.number_tied_rows() } else { Vec::new() };
         let ranks = self.order_ties(&tied)?;
         let ids =
             self.plan.id_columns().map(|ids| self.gather(tied.iter().map(Vec::as_slice), ids)).transpose()?;
