@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, ops::Range, sync::Arc};
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, Float64Array, Float64Builder, Int32Array, ListBuilder},
+    array::{Array, ArrayRef, AsArray, Float64Builder, Int32Array, ListBuilder},
     buffer::NullBuffer,
     datatypes::{DataType as ArrowType, Float32Type, Float64Type, Int32Type, Int64Type},
 };
@@ -80,7 +80,7 @@ pub fn pooled_averages(values: &ArrayRef, lengths: impl Iterator<Item = usize>) 
     averages(values, PooledGroups { rows: &rows, counts: None })
 }
 
-/// Computes `sum`, `min` or `max`.
+/// Computes `sum`, `avg`, `min` or `max` of single values.
 fn pool_words(
     pool: Pooling,
     word_type: WordType,
@@ -96,9 +96,12 @@ fn pool_words(
             Pooling::Min => present.map(|(row, _)| word(row)).min().map(|least| word_type.scalar(least)),
             Pooling::Max => present.map(|(row, _)| word(row)).max().map(|most| word_type.scalar(most)),
             _ => {
-                let mut sum = Sum::default();
-                present.for_each(|(row, times)| sum.add_times(word_type.number(word(row)), times));
-                Some(sum.total(result_type))
+                let (mut sum, mut count) = (Sum::default(), 0_u64);
+                for (row, times) in present {
+                    sum.add_times(word_type.number(word(row)), times);
+                    count += times.unsigned_abs();
+                }
+                Some(if pool == Pooling::Avg { sum.average(count) } else { sum.total(result_type) })
             }
         }
     };
@@ -199,17 +202,16 @@ fn count_values(
 /// Computes `avg`. Numbers have a `float64`. Vectors and lists have a list with the average of each component; it is null if their lengths
 /// differ, or if a component is null. Returns `None` for other types.
 fn averages(values: &ArrayRef, all: PooledGroups<'_>) -> Option<ArrayRef> {
+    let Some(components) = components(values) else {
+        let word_type = match Numbers::of(values)?.values {
+            Values::Int32(_) | Values::Int64(_) => WordType::Integer,
+            Values::Float32(_) => WordType::Float32,
+            Values::Float64(_) => WordType::Float64,
+        };
+        return pool_words(Pooling::Avg, word_type, &DataType::Float64, values, all).ok();
+    };
     let groups = all.rows.iter().map(|rows| all.present(rows.clone().unwrap_or_default(), values.nulls()));
     let mut sums = Vec::new();
-    let Some(components) = components(values) else {
-        let numbers = Numbers::of(values)?;
-        let mut averages = Vec::new();
-        for rows in groups {
-            let count = numbers.add_up(rows.map(|(row, times)| (row..row + 1, times)), &mut sums);
-            averages.push(count.zip(sums.first()).and_then(|(count, sum)| average(sum, count)));
-        }
-        return Some(Arc::new(Float64Array::from(averages)));
-    };
     let (numbers, mut averages) = (Numbers::of(components)?, ListBuilder::new(Float64Builder::new()));
     for rows in groups {
         match numbers.add_up(rows.map(|(row, times)| (components_of(values, row), times)), &mut sums) {
