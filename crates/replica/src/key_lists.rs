@@ -39,7 +39,7 @@ impl KeyLists {
         Self::of(lists, KeyType::String, pooling)
     }
 
-    /// Takes the values of a feature. The keys of maps are texts, and are converted to `key_type`.
+    /// Takes the values of a feature. The keys of maps are converted to `key_type`.
     ///
     /// # Errors
     /// Returns an error if they are neither lists nor maps. That would be a bug.

@@ -7,8 +7,9 @@
 use std::sync::Arc;
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, RecordBatch, new_empty_array, new_null_array},
-    compute::concat_batches,
+    array::{Array, ArrayRef, AsArray, MapArray, RecordBatch, StructArray, new_empty_array, new_null_array},
+    compute::{cast, concat_batches},
+    datatypes::{DataType, Field, Fields},
 };
 use lineate_node::{KeyLists, ServicePlan, ViewPlan};
 use lineate_segment::{
@@ -28,6 +29,7 @@ use crate::{Result, threads};
 
 /// The fewest elements that are worth a thread.
 const ELEMENTS_PER_THREAD: usize = 65_536;
+const SUPPLIED: &str = "invariant: a feature supplies a key of the view";
 
 /// Matches the labels in a range of buckets with some features of a view, which is also given by its position in the service.
 pub(super) trait Matcher:
@@ -143,14 +145,54 @@ fn swept_columns<'m>(swept: &'m [RunMatches], name: &'m str) -> impl Iterator<It
     })
 }
 
+/// Returns maps with their keys parsed. Returns `None` for lists, or if a key is no integer.
+fn with_integer_keys(values: &ArrayRef) -> Result<Option<ArrayRef>> {
+    let Some(maps) = values.as_map_opt() else { return Ok(None) };
+    let keys = cast(maps.keys(), &DataType::Int64)?;
+    if keys.null_count() > 0 {
+        return Ok(None);
+    }
+    let fields = Fields::from(vec![
+        Field::new("key", DataType::Int64, false),
+        Field::new("value", maps.value_type().clone(), true),
+    ]);
+    let entries = StructArray::try_new(fields, vec![keys, maps.values().clone()], None)?;
+    let field = Arc::new(Field::new("entries", entries.data_type().clone(), false));
+    Ok(Some(Arc::new(MapArray::try_new(
+        field,
+        maps.offsets().clone(),
+        entries,
+        maps.nulls().cloned(),
+        false,
+    )?)))
+}
+
 /// Copies the values of an aggregate into one array, with a null for each label without a key. Returns `None` if it was not swept.
-fn in_label_order(swept: &[RunMatches], name: &str, labels: usize, room: &Room) -> Result<Option<ArrayRef>> {
-    let Some(first) = swept_columns(swept, name).next() else { return Ok(None) };
+///
+/// The copy has one thread. So if the keys of maps are integers, all threads parse them first.
+fn in_label_order(
+    swept: &[RunMatches],
+    name: &str,
+    key_type: KeyType,
+    labels: usize,
+    room: &Room,
+) -> Result<Option<ArrayRef>> {
+    let mut columns: Vec<ArrayRef> = swept_columns(swept, name).cloned().collect();
+    let bytes: usize = columns.iter().map(column_bytes).sum();
+    let is_parsed = key_type == KeyType::Int64 && columns.iter().all(|column| column.as_map_opt().is_some());
+    // The originals and their parsed keys count while they are copied.
+    let passing_bytes = if is_parsed { 2 * bytes } else { bytes };
+    room.take(bytes + passing_bytes)?;
+    if is_parsed {
+        let parsed = threads::spread(threads::available(), &columns, with_integer_keys)?;
+        columns = parsed.into_iter().collect::<Option<Vec<ArrayRef>>>().unwrap_or(columns);
+    }
+    let Some(first) = columns.first() else { return Ok(None) };
     let null = new_null_array(first.data_type(), 1);
     let mut arrays: Vec<&dyn Array> = vec![null.as_ref()];
     let mut places = vec![(0_usize, 0_usize); labels];
     // All matches of a sweep have the same columns.
-    for (matches, values) in swept.iter().zip(swept_columns(swept, name)) {
+    for (matches, values) in swept.iter().zip(&columns) {
         for (label, row) in matches.labels.iter().zip(&matches.rows) {
             let place =
                 places.get_mut(*label as usize).expect("invariant: a sweep answers labels of the window");
@@ -158,11 +200,8 @@ fn in_label_order(swept: &[RunMatches], name: &str, labels: usize, room: &Room) 
         }
         arrays.push(values.as_ref());
     }
-    let bytes: usize = swept_columns(swept, name).map(column_bytes).sum();
-    // The originals count while they are copied.
-    room.take(2 * bytes)?;
     let values = values_at(&arrays, &places)?;
-    room.release(bytes);
+    room.release(passing_bytes);
     Ok(Some(values))
 }
 
@@ -188,7 +227,8 @@ fn source_values(
             Ok(matches)
         };
         let swept = sorted.swept(from.view).unwrap_or_default();
-        if let Some(values) = in_label_order(&swept, from.feature.name(), rows, room)? {
+        let key_type = view.view.keys.get(from.key).expect(SUPPLIED).key_type;
+        if let Some(values) = in_label_order(&swept, from.feature.name(), key_type, rows, room)? {
             features.push(values);
             continue;
         }
@@ -209,7 +249,7 @@ fn source_values(
 fn lists_in(view: &ViewPlan, features: &[ArrayRef]) -> Result<Option<KeyLists>> {
     let list = view.key_features.iter().zip(features).find(|(from, _)| from.is_list());
     let Some(((from, values), pooling)) = list.zip(view.pooling) else { return Ok(None) };
-    let key = view.view.keys.get(from.key).expect("invariant: a feature supplies a key of the view");
+    let key = view.view.keys.get(from.key).expect(SUPPLIED);
     Ok(Some(KeyLists::of(values, key.key_type, pooling)?))
 }
 
