@@ -71,7 +71,7 @@ pub(super) async fn page(visit: Visit, subject: Subject, detail: Detail) -> Resu
             .notices(source.notices())
             .notices(watched.notices())
             .figure(if view.events.is_empty() { "Rows" } else { "Events" }, Cell::number(extent.rows))
-            .figure("Newest event", age(newest_event))
+            .figure("Newest event", age(newest_event.filter(|_| !definition.is_timeless())))
             .figure("Last written", age(extent.last_write))
             .figure(
                 if view.events.is_empty() { "Time to live" } else { "Longest window" },
@@ -90,7 +90,7 @@ pub(super) async fn page(visit: Visit, subject: Subject, detail: Detail) -> Resu
             .side(explanation.map(|form| Section::new("Explain a row", form)))
             .side(source.details(app))
             .side(watched.freshness(&view, now))
-            .side(Section::new("Definition", facts(&subject, &view)))
+            .side(Section::new("Definition", facts(&subject, &view, &definition)))
             .side(versions.section())
             .side(detail.approvals(may_write(app, &subject.node)))
             .elsewhere(Section::commands(
@@ -148,7 +148,12 @@ fn features(subject: &Subject, view: &View) -> Section {
         .beside(Cell::number(view.features.len() as u64))
 }
 
-fn facts(subject: &Subject, view: &View) -> Facts {
+fn facts(subject: &Subject, view: &View, definition: &ViewDefinition) -> Facts {
+    let event_time = match definition.is_timeless() {
+        true => Cell::from("none")
+            .below("A first load counts for all labels, and later rows from when they are written."),
+        false => Cell::code(&view.event_time),
+    };
     let keys = view.keys.iter().map(|key| Cell::code(&key.name).and(Cell::quiet(&key.r#type)));
     let duration = |micros: Option<i64>| micros.map(|micros| Cell::from(DurationUs(micros).to_string()));
     let time = |micros: Option<i64>| micros.map(|micros| Cell::time(TimestampUs(micros)));
@@ -166,7 +171,7 @@ fn facts(subject: &Subject, view: &View) -> Facts {
         .add("Entity", view.entity.as_str())
         .add("Keys", Cell::joined(keys, ", ").or("none"))
         .add("Events from", events)
-        .add("Event time", Cell::code(&view.event_time))
+        .add("Event time", event_time)
         .add("Known at", view.created_time.as_deref().map(Cell::code))
         .add("An event is", identity)
         .add("Rows are kept", Cell::from(duration(view.retention_us)).or("for ever"))
