@@ -157,6 +157,14 @@ def test_a_date_of_birth_is_no_event_time(shared, tmp_path):
     assert lineate.infer(path, "drivers", time="dob")[0].event_time == "dob"
 
 
+def test_infer_asks_for_a_key_with_an_unusual_name_before_a_time(tmp_path):
+    path = tmp_path / "airports.csv"
+    path.write_text("faa,name,alt\n04G,Lansdowne,1044\n06A,Moton Field,264\n")
+    with pytest.raises(lineate.InvalidError, match=r"^no column has the name of a key; if each row is about its `faa`"):
+        lineate.infer(path, "airports")
+    assert lineate.infer(path, "airports", keys=["faa"])[0].event_time == ""
+
+
 def test_a_push_brings_an_erased_key_back_and_a_load_does_not(place):
     def times() -> str:
         query = "SELECT 'at ' || CAST(event_time AS VARCHAR) AS t FROM drivers__history WHERE driver_id = 1"

@@ -341,12 +341,20 @@ fn infer_partitioned(
 }
 
 /// Chooses the keys of a table that has no times, and one row for each key. Returns `None` for any other table.
+///
+/// # Errors
+/// The files cannot be read, or only the values of a column suggest that it is the key.
 fn without_times(
     columns: &[Column],
     known: &Known,
     count: &dyn Fn(&roles::Candidates) -> Result<rows::Counted>,
 ) -> Result<Option<(rows::Counted, roles::Chosen)>> {
     let Some(candidates) = roles::timeless_candidates(columns, known)? else { return Ok(None) };
+    let best = candidates.keys.first().and_then(|at| columns.get(*at));
+    if let Some(column) = best.filter(|column| known.keys.is_empty() && !names::is_key(&column.name)) {
+        let is_distinct = count(&candidates).is_ok_and(|counted| counted.repeated(&candidates.keys) == 0);
+        return if is_distinct { Err(roles::unconfirmed_key(&column.name)) } else { Ok(None) };
+    }
     let counted = count(&candidates)?;
     let chosen = roles::choose(columns, &candidates, &counted, known).ok();
     Ok(chosen.filter(|chosen| counted.repeated(&chosen.keys) == 0).map(|chosen| (counted, chosen)))

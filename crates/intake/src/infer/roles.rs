@@ -80,7 +80,7 @@ pub(super) fn candidates(columns: &[Column], known: &Known, has_keys: bool) -> R
     Ok(Candidates { keys, ids, event_time: Some(event_time), created_time })
 }
 
-/// The candidates of a table without times. `None` if a column may say when a row happened, or none is named as a key.
+/// The candidates of a table without times. `None` if a column may say when a row happened, or none can be a key.
 pub(super) fn timeless_candidates(columns: &[Column], known: &Known) -> Result<Option<Candidates>> {
     columns.iter().try_for_each(|column| refuse_change_feed(&column.name))?;
     let may_be_time = |column: &Column| {
@@ -93,14 +93,24 @@ pub(super) fn timeless_candidates(columns: &[Column], known: &Known) -> Result<O
         return Ok(None);
     }
     let is_named = |at: &usize| columns.get(*at).is_some_and(|column| names::is_key(&column.name));
+    let possible = key_candidates(columns, |_| false);
     let keys: Vec<usize> = match known.keys.as_slice() {
-        [] => key_candidates(columns, |_| false).into_iter().filter(is_named).collect(),
+        [] if possible.iter().any(is_named) => possible.into_iter().filter(is_named).collect(),
+        [] => possible.into_iter().take(1).collect(),
         keys => keys.iter().map(|name| position(columns, name)).collect::<Result<_>>()?,
     };
     if keys.is_empty() {
         return Ok(None);
     }
     Ok(Some(Candidates { keys, ids: Vec::new(), event_time: None, created_time: None }))
+}
+
+/// Asks for the key of a table without times, given a column whose values are distinct.
+pub(super) fn unconfirmed_key(name: &str) -> Error {
+    Error::Invalid(format!(
+        "no column has the name of a key; if each row is about its `{name}`, name that column with --key; no column says when its \
+         row happened, but only a table with several rows for a key needs --time (docs/time.md#tables-without-times)"
+    ))
 }
 
 /// The names of a column with dates and of the only one that has the time of day for each of them.
