@@ -22,6 +22,7 @@ from store_model.model import Model
 from store_model.operations import OPERATIONS
 from store_model.replays import OF_REPLAYS, MapExtra, ReplaySource
 from store_model.shares import OF_SHARES
+from store_model.timeless import OF_TIMELESS
 from store_model.topics import OF_TOPICS, SendChanges
 from store_model.watched_files import OF_SOURCES, CopyFile, Pause, Resume, RetryFiles, WriteFile
 
@@ -52,7 +53,7 @@ def test_the_fixed_seeds_reach_every_effect():
 
     reached = sum((run.effects for run in done), Counter())
     of_sequences = OF_SOURCES + OF_MIRRORS + OF_REPLAYS + OF_TOPICS + OF_TIMERS + runs.OF_DECISIONS + OF_SHARES
-    wanted = effects_of(kind for kind in OPERATIONS.values() if kind not in of_sequences)
+    wanted = effects_of(kind for kind in OPERATIONS.values() if kind not in of_sequences + OF_TIMELESS)
     assert [effect for effect in wanted if not reached[effect]] == [], "choose `SEEDS` that reach these effects"
     assert {run.lacked_rows for run in done} == {False, True}, "choose `SEEDS` with a large and with a tiny cache"
 

@@ -1,4 +1,4 @@
-"""Fixed sequences of `store_model` for windows with `by`, for their maps as keys, and for shares."""
+"""Fixed sequences of `store_model` for windows with `by`, their maps as keys, tables without times, and shares."""
 
 from collections import Counter
 
@@ -25,6 +25,7 @@ from store_model.operations import (
 )
 from store_model.predictions import Explain, Predict, RecallPredictions
 from store_model.shares import OF_SHARES, SHARED_VIEWS, Consume, SelectShared, Share, Unshare
+from store_model.timeless import OF_TIMELESS, CompareTiers, LoadTiers, PushTiers, WithdrawTiers
 from test_store_model import SEEDS, STEPS, effects_of, load_of_days
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
@@ -117,6 +118,30 @@ def test_a_pooled_value_is_explained_by_the_loads_of_both_tables() -> None:
     assert [effect for effect in wanted if not reached[effect]] == []
 
 
+def test_a_table_without_times_follows_writes_withdrawals_and_erasures() -> None:
+    operations = [
+        LoadTiers([1, 2, 3]),
+        LoadTiers([2, 4]),
+        PushTiers([1]),
+        CompareTiers(),
+        Backup(),
+        WithdrawTiers(1),
+        Erase("card", 3),
+        LoadTiers([3, 4]),
+        CompareTiers(),
+        PushTiers([3]),
+        WithdrawTiers(0),
+        CompareTiers(),
+        Restore(),
+        LoadTiers([1, 3]),
+        CompareTiers(),
+    ]
+
+    reached = replayed(operations)
+
+    assert [effect for effect in effects_of(OF_TIMELESS) if not reached[effect]] == []
+
+
 @pytest.mark.long
 def test_withdrawals_and_erasures_cross_a_share_also_after_its_revocation() -> None:
     operations = [
@@ -160,3 +185,4 @@ def test_a_fixed_seed_passes_with_each_addition(addition: str) -> None:
     reached = effects(runs.explore(SEEDS[0], STEPS, [addition]))
 
     assert bool(reached["Consume", "joined"]) == (addition == "consumer")
+    assert bool(reached["CompareTiers", "compared"]) == (addition == "timeless")

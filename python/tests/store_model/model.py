@@ -366,6 +366,8 @@ class Model:
         """For each erased entity and key, the names of the views and the nodes of the training sets that had it."""
         self.training_sets: list[TrainingSet] = []
         self.consumer = Consumer()
+        self.tiers: dict[int, tuple[str, list[Row]]] = {}
+        """The record and the rows of each write to the table without times, by its operation."""
         self.test_sets_of_gates: list[str] = []
         self.readings: list[Reading] = []
         self.predictions: list[Prediction] = []

@@ -10,7 +10,7 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from random import Random
 
-from . import ageing, comparisons, mirrors, shares, topics
+from . import ageing, comparisons, mirrors, shares, timeless, topics
 from .ageing import OF_AGEING, OF_TIMERS
 from .backfills import FillEvents
 from .decisions import RecallChanged, draw_bad_load
@@ -58,7 +58,7 @@ DELAYED_VIEWS = ((), ("pay",), (), ("limits",), (), WRITTEN, ())
 """The remainder of a seed chooses the views whose created time, if they have one, is a delay."""
 GOVERNED_EVERY = 5
 """The seeds that are multiples of this govern the project, so that all reads are recorded."""
-ADDITIONS = ("groups", "consumer")
+ADDITIONS = ("groups", "consumer", "timeless")
 """Half of the seeds from `SOURCES_FROM` on have each, unless an earlier release runs them."""
 
 
@@ -105,6 +105,7 @@ def explore(seed: int, steps: int, additions: Collection[str] = ()) -> Run:
     if seed >= SOURCES_FROM and not os.environ.get(EARLIER_PROGRAM):
         additions = [one for one in ADDITIONS if one in additions or Random(f"{one} {seed}").random() < 0.5]
     pay["has_groups"], setup.has_consumer = "groups" in additions, "consumer" in additions
+    setup.has_timeless = "timeless" in additions
     of_source = Random(f"source {seed}")
     if seed >= SOURCES_FROM and of_source.random() < 0.5:
         view = of_source.choice(WRITTEN)
@@ -185,11 +186,11 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
     of_corrections = Random(f"corrections {seed}")
     of_ageing = Random(f"ageing {seed}")
     of_decisions = Random(f"decisions {seed}")
-    of_shares = Random(f"shares {seed}")
+    of_shares, of_timeless = Random(f"shares {seed}"), Random(f"timeless {seed}")
     is_ageing = seed >= SOURCES_FROM and not session.is_earlier_release
     apart = BEFORE_COMPARING + AFTER_COMPARING + AT_THE_END + OF_SOURCES + OF_PREDICTIONS + OF_PARTS + AFTER_PARTS
     apart += (Correct, FillEvents, MeasureSkew, MigrateEvents, UpgradeStore, *OF_MIRRORS, *OF_REPLAYS, *OF_AGEING)
-    apart += OF_TIMERS + OF_TOPICS + OF_DECISIONS + shares.OF_SHARES
+    apart += OF_TIMERS + OF_TOPICS + OF_DECISIONS + shares.OF_SHARES + timeless.OF_TIMELESS
     kinds = [kind for kind in OPERATIONS.values() if kind not in apart]
     weights = [kind.weight * random.choice([1, 1, 3]) for kind in kinds]
     longest_step = random.choice([1, 3, 6, 6])
@@ -226,6 +227,8 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
         yield from filter(None, (kind.draw(session, of_claims) for kind in AFTER_COMPARING))
         if session.setup.has_consumer:
             yield from shares.draw(session, of_shares)
+        if session.setup.has_timeless:
+            yield from timeless.draw(session, of_timeless)
     yield from (kind.draw(session, of_claims) for kind in AT_THE_END)
     yield from _draw_corrections(session, of_corrections)
     yield Join(seed, "known", comparisons._widest(session).name)

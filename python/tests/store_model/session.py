@@ -41,6 +41,8 @@ class Setup:
     is_governed: bool = False
     has_consumer: bool = False
     """Whether a second project reads shared features."""
+    has_timeless: bool = False
+    """Whether the operations on a table without times are drawn."""
 
 
 class Session:
