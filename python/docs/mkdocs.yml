@@ -83,10 +83,15 @@ nav:
           - reference/server.md
           - reference/access.md
           - reference/cluster.md
+          - reference/kubernetes.md
+          - reference/sign-in.md
+          - reference/backup.md
+          - reference/object-stores.md
           - reference/platforms.md
           - reference/damage.md
           - reference/revisions.md
           - reference/compatibility.md
+          - reference/repairs.md
       - gRPC: files/proto/contents.md
       - glossary.md
       - files/CHANGELOG.md
