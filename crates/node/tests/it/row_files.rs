@@ -182,6 +182,21 @@ async fn an_erasure_reaches_rows_that_are_only_left_in_files() {
     node.shutdown().await.expect("stops");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_load_has_its_files_before_it_is_merged() {
+    let (directory, ids) = (tempfile::tempdir().expect("a directory"), ids());
+    let node = open(directory.path(), SMALL_CACHE).await;
+    load_all(&node, &ids, 1).await;
+    let old = new_files(directory.path(), &[]).await;
+    folded(&node).await;
+    load_all(&node, &ids, 2).await;
+    eventually("the merge", || node.lookups().cache_stats().folding == 0).await;
+    assert_eq!(files(directory.path()).iter().filter(|file| !old.contains(file)).count(), RANGES);
+    overwrite(&segments(&node), directory.path());
+    assert_eq!(values(&look(&node, &ids).await), vec![Some(2); ids.len()]);
+    node.shutdown().await.expect("stops");
+}
+
 struct Disk(AtomicU64);
 
 impl DiskSpace for Disk {

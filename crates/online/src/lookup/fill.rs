@@ -47,6 +47,8 @@ pub(super) struct Filling<'a> {
     pub(super) table: &'a Table,
     /// The ranges whose keys are visited.
     pub(super) ranges: BucketRanges,
+    /// All ranges of this node.
+    held: BucketRanges,
     /// The clock of the last change.
     pub(super) clock: u64,
     /// Whether lookups go first. If the table lacks keys, they need the processor for their misses, and renew the active keys themselves.
@@ -168,6 +170,7 @@ impl Online {
         let filling = Filling {
             table,
             ranges,
+            held: ranges,
             clock: last.clock,
             yields: table.lacks_keys() && !table.coverage(|coverage| coverage.is_new()),
             withdrawn: None,
@@ -259,6 +262,9 @@ impl Online {
         }
         let (files, mut visited) = (self.visit_files(filling, &segments), BTreeSet::new());
         while let Some(number) = segments.pop_last() {
+            if filling.table.lacks_keys() {
+                self.write_files_first(filling.held, filling.stop);
+            }
             if !filling.table.coverage(|coverage| coverage.has_begun()) {
                 break;
             }

@@ -34,6 +34,7 @@ use lineate_state::meta::Meta;
 use lineate_types::{
     Bucket, BucketRange, ErrorKind, HasKind, MatchMode, Name, PastTime, PeerId, VersionedName, limits,
 };
+use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, Semaphore, watch},
     time::timeout,
@@ -50,6 +51,7 @@ use crate::{
     table::{CachedRow, HotTable, Table},
 };
 use nodes::Nodes;
+use row_files::Pace;
 use size::Size;
 
 /// Entities whose on-demand features are computed without a handoff to another thread.
@@ -94,6 +96,8 @@ pub struct Online {
     counts: Arc<Counts>,
     nodes: Arc<Nodes>,
     row_files: Option<Arc<RowFiles>>,
+    /// Locked while row files are written or deleted.
+    file_pace: Arc<Mutex<Pace>>,
 }
 
 /// Has garbage removed when it is dropped.
@@ -163,6 +167,7 @@ impl Online {
             counts: Arc::default(),
             nodes: Arc::new(Nodes::new(peers)),
             row_files: None,
+            file_pace: Arc::new(Mutex::new(Pace::new())),
         }
     }
 

@@ -40,7 +40,7 @@ const READ_BYTES: usize = 32 * 1024 * 1024;
 /// Names the file of a table for a range.
 pub(crate) type FileId = (TableId, BucketRange);
 
-/// The row files of a node. Only one task adds and deletes them.
+/// The row files of a node. Only one thread at a time adds and deletes them.
 pub(crate) struct RowFiles {
     directory: PathBuf,
     descriptors: Arc<DescriptorPool>,

@@ -261,6 +261,17 @@ impl Coverage {
         self.is_outdated() || !self.waiting.is_empty() || (self.has_begun() && self.ranges != ranges)
     }
 
+    /// The number of loads that wait, or `None` if other changes wait, too.
+    pub(crate) fn waiting_loads(&self) -> Option<usize> {
+        let commits = self.waiting.iter().map(|change| match &change.kind {
+            ChangeKind::Loaded { commits, .. } => Some(*commits),
+            _ => None,
+        });
+        let mut commits = commits.collect::<Option<Vec<TimeRange>>>()?;
+        commits.dedup();
+        Some(commits.len())
+    }
+
     /// The number of runs, segments and other changes that wait.
     pub(super) fn backlog(&self) -> usize {
         let sources = self.waiting.iter().map(|change| match &change.kind {

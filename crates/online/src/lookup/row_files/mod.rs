@@ -1,4 +1,5 @@
-//! Decides which [row files](crate::row_files) a node has. One task does this, beside the one that fills the tables.
+//! Decides which [row files](crate::row_files) a node has. One task does this. The one that fills the tables also writes files,
+//! before it merges a load.
 
 mod write;
 
@@ -13,7 +14,6 @@ use std::{
 use lineate_segment::segment::SegmentInfo;
 use lineate_state::rows::{History, Rows};
 use lineate_types::{BucketRange, BucketRanges, DurationUs, TimestampUs, Withdrawals, limits};
-use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -41,6 +41,11 @@ const ROW_TIME: Duration = Duration::from_micros(10);
 const AFTER_FAILURE: Duration = Duration::from_secs(60);
 const AFTER_FULL_DISK: Duration = Duration::from_secs(600);
 
+/// The most files that are written before the next segment is merged into a table.
+const FILES_FIRST: usize = 64;
+/// If more loads wait for a table, it merges them at once, because lookups check their keys against each.
+const WAITING_LOADS: usize = 4;
+
 /// The least time between two warnings.
 const SILENCE: Duration = Duration::from_secs(3_600);
 /// How often the files are looked at if nothing changes.
@@ -49,7 +54,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 const SPARE_BYTES: u64 = 1024 * 1024 * 1024;
 
 /// When files may be written.
-struct Pace {
+pub(super) struct Pace {
     /// The time that is left for writing, and since when it grows.
     credit: (Duration, Instant),
     paused_until: Instant,
@@ -69,7 +74,7 @@ struct Wanted {
 }
 
 impl Pace {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let now = Instant::now();
         Self {
             credit: (BURST, now),
@@ -116,14 +121,14 @@ impl Online {
         mut ranges: watch::Receiver<BucketRanges>,
         stop: &CancellationToken,
     ) {
-        let pace = Arc::new(Mutex::new(Pace::new()));
         while !stop.is_cancelled() {
-            let (online, pace, held, stopping) =
-                (self.clone(), pace.clone(), *ranges.borrow_and_update(), stop.clone());
+            let (online, held, stopping) = (self.clone(), *ranges.borrow_and_update(), stop.clone());
             let step = move || {
-                let pace = &mut pace.lock();
+                let pace = &mut online.file_pace.lock();
                 online.delete_files(held, pace);
-                online.write_next_file(held, pace, &stopping)
+                let mut tables = online.hot().tables();
+                tables.retain(|table| table.coverage(|coverage| !coverage.needs_work(held)));
+                online.write_next_file(tables, held, pace, &stopping)
             };
             if !tokio::task::spawn_blocking(step).await.unwrap_or(false) {
                 tokio::select! {
@@ -134,6 +139,23 @@ impl Online {
                 }
             }
         }
+    }
+
+    /// Writes the files of the tables whose loads are not merged yet, as long as that can wait. Returns whether it still can.
+    pub(super) fn write_files_first(&self, ranges: BucketRanges, stop: &CancellationToken) -> bool {
+        for _ in 0..FILES_FIRST {
+            let tables = self.hot().to_fill(ranges);
+            if stop.is_cancelled() || !self.is_filled() || !tables.iter().all(|table| can_wait(table, ranges))
+            {
+                return false;
+            }
+            let Some(mut pace) = self.file_pace.try_lock_for(PAUSE) else { continue };
+            self.delete_files(ranges, &mut pace);
+            if !self.write_next_file(tables, ranges, &mut pace, stop) {
+                break;
+            }
+        }
+        true
     }
 
     /// The files of a table that stand for segments among `rows`, have the right basis, and meet a condition.
@@ -197,17 +219,21 @@ impl Online {
         }
     }
 
-    /// Writes the file that is needed most, if there is one, and time for it. Returns whether it tried.
-    fn write_next_file(&self, ranges: BucketRanges, pace: &mut Pace, stop: &CancellationToken) -> bool {
+    /// Writes the file that some tables need most, if there is one, and time for it. Returns whether it tried.
+    fn write_next_file(
+        &self,
+        mut tables: Vec<Table>,
+        ranges: BucketRanges,
+        pace: &mut Pace,
+        stop: &CancellationToken,
+    ) -> bool {
         let (Some(files), start) = (&self.row_files, Instant::now()) else { return false };
         // Without a cache, the store was opened for a command that looks nothing up.
         if self.hot().capacity_bytes() == 0 || !pace.may_write(start) {
             return false;
         }
         let now = self.present();
-        let mut tables = self.hot().tables();
         // Most tables are ruled out here, at once for all ranges.
-        tables.retain(|table| table.coverage(|coverage| !coverage.needs_work(ranges)));
         tables.retain(|table| {
             let rows = self.replica.rows();
             let sealed =
@@ -315,6 +341,16 @@ impl Online {
         };
         Some(Wanted { table: table.clone(), contents, base, withdrawn })
     }
+}
+
+/// Whether the work on a table only renews some of its keys after a few loads, which lookups do as well.
+fn can_wait(table: &Table, ranges: BucketRanges) -> bool {
+    matches!(table, Table::Rows(_))
+        && table.lacks_keys()
+        && table.coverage(|coverage| {
+            coverage.ranges() == ranges
+                && coverage.waiting_loads().is_some_and(|loads| loads <= WAITING_LOADS)
+        })
 }
 
 /// Whether a range with so many rows has half as many again as the keys that a table has of it.
