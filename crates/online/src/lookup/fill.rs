@@ -17,7 +17,10 @@ use lineate_types::{BucketRange, BucketRanges, PeerId, TimestampUs, Withdrawals,
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::{Online, low_priority::with_low_priority};
+use super::{
+    Online,
+    low_priority::{Rests, with_low_priority},
+};
 use crate::{
     moment::Moment,
     row::{PackedRow, RowHeader},
@@ -32,6 +35,8 @@ const ROWS_AT_ONCE: u64 = 65_536;
 const FILE_ROWS_AT_ONCE: u64 = 1_024;
 /// The approximate size of the values that are read at a time.
 const BYTES_AT_ONCE: usize = 16 * 1024 * 1024;
+/// The same for a merge that is paced.
+const PACED_BYTES_AT_ONCE: usize = 2 * 1024 * 1024;
 /// Keys that are compared with the table under one lock.
 const KEYS_AT_ONCE: usize = 64;
 
@@ -53,6 +58,9 @@ pub(super) struct Filling<'a> {
     pub(super) clock: u64,
     /// Whether lookups go first. If the table lacks keys, they need the processor for their misses, and renew the active keys themselves.
     yields: bool,
+    /// Whether the merge of the present segment can wait, and so rests while lookups miss.
+    is_paced: Cell<bool>,
+    rests: Rests<'a>,
     /// If set, the keys with rows in these spans are read anew. Otherwise rows are merged.
     withdrawn: Option<&'a Withdrawals>,
     /// From when on the merged rows determine the winners.
@@ -173,6 +181,8 @@ impl Online {
             held: ranges,
             clock: last.clock,
             yields: table.lacks_keys() && !table.coverage(|coverage| coverage.is_new()),
+            is_paced: Cell::new(false),
+            rests: Rests::new(&self.counts.misses),
             withdrawn: None,
             valid_from: Cell::new(TimestampUs::MIN),
             floors: Cell::new(None),
@@ -262,9 +272,8 @@ impl Online {
         }
         let (files, mut visited) = (self.visit_files(filling, &segments), BTreeSet::new());
         while let Some(number) = segments.pop_last() {
-            if filling.table.lacks_keys() {
-                self.write_files_first(filling.held, filling.stop);
-            }
+            let can_wait = filling.table.lacks_keys() && self.write_files_first(filling.held, filling.stop);
+            filling.is_paced.set(can_wait);
             if !filling.table.coverage(|coverage| coverage.has_begun()) {
                 break;
             }
@@ -428,7 +437,10 @@ impl Online {
         filling.rows_since_floors.set(rows);
         if let Some(floors) = floors.as_mut().filter(|_| rows >= entries) {
             let now = self.present().at;
-            (0..shards).for_each(|shard| history.read().lower_floors(floors, shard, filling.clock, now));
+            for shard in 0..shards {
+                history.read().lower_floors(floors, shard, filling.clock, now);
+                filling.rest();
+            }
             filling.answers_from(now.saturating_sub(KEPT));
             filling.floors.set(Some(*floors));
             filling.rows_since_floors.set(0);
@@ -485,12 +497,14 @@ impl Online {
     ) -> Result<()> {
         let now = self.present();
         let layout = history.layout();
-        let rows_at_once = (BYTES_AT_ONCE / source.row_bytes(layout.schema()).max(1)).max(1);
+        let bytes_at_once = if filling.is_paced.get() { PACED_BYTES_AT_ONCE } else { BYTES_AT_ONCE };
+        let rows_at_once = (bytes_at_once / source.row_bytes(layout.schema()).max(1)).max(1);
         let (mut wanted, mut ends) = (Vec::new(), Vec::new());
         let mut rest = positions;
         while !rest.is_empty() {
             let some = rest.start..rest.end.min(rest.start + KEYS_AT_ONCE);
             rest.start = some.end;
+            filling.rest();
             wanted.extend(self.find_wanted(history, filling, keys, some, &now, &mut ends));
             if wanted.len() < rows_at_once && !rest.is_empty() {
                 continue;
@@ -512,8 +526,12 @@ impl Online {
                     let headers: Vec<_> = live.iter().enumerate().map(|(at, row)| (at, row.header)).collect();
                     layout.pack(&columns, &headers)
                 })?;
-                let hashed = packed.into_iter().zip(live.iter().map(|row| row.hash));
-                self.hot().add_rows(history, hashed, Some(filling.clock), now.at);
+                let mut hashed = packed.into_iter().zip(live.iter().map(|row| row.hash));
+                for _ in 0..live.len().div_ceil(KEYS_AT_ONCE) {
+                    let next = hashed.by_ref().take(KEYS_AT_ONCE);
+                    self.hot().add_rows(history, next, Some(filling.clock), now.at);
+                    filling.rest();
+                }
             }
             wanted.clear();
         }
@@ -561,7 +579,14 @@ impl Online {
 impl Filling<'_> {
     /// Runs work that locks neither the state nor a table.
     fn decode<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
-        if self.yields { with_low_priority(work)? } else { work() }
+        if self.yields || self.is_paced.get() { with_low_priority(work)? } else { work() }
+    }
+
+    /// Lets lookups go first, if the work is paced. No lock may be held.
+    fn rest(&self) {
+        if self.is_paced.get() && !self.stop.is_cancelled() {
+            self.rests.rest();
+        }
     }
 
     /// Notes that rows are left out which can have won before a time.
