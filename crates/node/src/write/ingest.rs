@@ -57,6 +57,7 @@ use super::{
 use crate::{
     Error, Result,
     api::{Answered, LoadReport, LoadRequest, LoadWithOptions, OnProgress, Progress},
+    work::low_priority::spawn_low_priority,
 };
 
 /// How often a load is written before giving up, if copies of its events are added or removed in the meantime.
@@ -443,7 +444,11 @@ impl Loading<'_> {
         let dates = if is_of_source { CorrectionDates::of(&replica.meta(), &view) } else { None };
         let dates = dates.map(|dates| dates.skipping_repeats(sources.is_of_source));
         let (sources, files) = (sources.clone(), read.iter().copied().cloned().collect::<Vec<_>>());
-        let writing = tokio::task::spawn_blocking(move || {
+        // Dating corrections locks the rows, which a thread with a low priority must not do.
+        let (locks_rows, runtime) = (dates.is_some(), tokio::runtime::Handle::current());
+        let write = move || {
+            // The pool with a low priority has no timers and no network.
+            let _runtime = runtime.enter();
             let intake = sources
                 .intake(&view, reading)
                 .with_rounding(earlier.is_none())
@@ -480,7 +485,8 @@ impl Loading<'_> {
             let copied =
                 copies.iter().zip(copied).map(|(copy, segments)| CopiedRows { view: copy.id, segments });
             Ok::<_, Error>(Segments { own, copies: copied.collect(), held, rows })
-        });
+        };
+        let writing = if locks_rows { tokio::task::spawn_blocking(write) } else { spawn_low_priority(write) };
         let mut segments = writing.await??;
         if let Some(time) = event_time {
             let notice = self.check_default_event_time(&receiver.view, time, read, &segments).await?;
