@@ -609,7 +609,7 @@ pub(super) fn bucket_steps(buckets: Range<u16>, rows: u64) -> impl Iterator<Item
 }
 
 /// Divides some buckets into about so many parts.
-fn in_steps(buckets: Range<u16>, steps: u64) -> impl Iterator<Item = Range<u16>> {
+pub(super) fn in_steps(buckets: Range<u16>, steps: u64) -> impl Iterator<Item = Range<u16>> {
     let steps = usize::try_from(steps).unwrap_or(usize::MAX).max(1);
     // At least one, and at most all of them.
     let (step, end) = ((buckets.len() / steps).max(1) as u16, buckets.end);

@@ -13,7 +13,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::{SPARE_BYTES, Wanted};
 use crate::{
-    lookup::{Online, events::rows_from, fill::bucket_steps, low_priority::with_low_priority},
+    lookup::{
+        Online,
+        events::rows_from,
+        fill::{bucket_steps, in_steps},
+        low_priority::with_low_priority,
+    },
     moment::Moment,
     row_files::{Basis, FileRow, FileWriter, RowFiles},
     skyline::{FOREVER, Skyline},
@@ -25,6 +30,8 @@ const KEY_ROWS: usize = 4_096;
 const KEY_BYTES: usize = 256 * 1024;
 /// The approximate size of the values that are read at a time.
 const BYTES_AT_ONCE: usize = 16 * 1024 * 1024;
+/// The rows of each source that are written at a time: a few pages, which stay in the cache of the processor.
+const SOURCE_ROWS_AT_ONCE: u64 = 8_192;
 
 /// A failure only means that there is no file, so nothing depends on its kind.
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
@@ -137,9 +144,13 @@ impl Online {
                 let parts = sources.into_iter().map(part).collect::<Result<Vec<_>>>()?;
                 write_buckets(writer, &parts, &left_out, &buckets, &choice, go_on)
             };
-            for buckets in bucket_steps(buckets.clone(), rows + base.as_ref().map_or(0, |base| base.weight()))
-            {
-                with_low_priority(|| write_step(buckets))??;
+            let rows = rows + base.as_ref().map_or(0, |base| base.weight());
+            let rows_at_once = SOURCE_ROWS_AT_ONCE * (new.len() as u64 + u64::from(base.is_some())).max(1);
+            for some in bucket_steps(buckets.clone(), rows) {
+                let share = rows * some.len() as u64 / buckets.len() as u64;
+                with_low_priority(|| {
+                    in_steps(some, share.div_ceil(rows_at_once)).try_for_each(&mut write_step)
+                })??;
                 check_sources()?;
             }
             Ok(())
@@ -196,16 +207,30 @@ impl Choice {
     /// Adds the rows of a key, given its position in each part that has it. Returns false if there are too many.
     fn choose<'p>(
         &self,
-        held: impl Iterator<Item = (usize, &'p RunKeys, usize)>,
+        held: impl Iterator<Item = (usize, &'p RunKeys, usize)> + Clone,
         rows: &mut Vec<ChosenRow>,
     ) -> bool {
         match self {
             Self::Winners(order, visibility, from) => {
+                let key = |rank| order.key(rank, &visibility.corrections);
+                let highest = held.clone().filter_map(|(part, keys, position)| {
+                    let last_first = keys.rows_of(position).rev();
+                    let index = order
+                        .descending(last_first, &visibility.corrections, |index| keys.rank(*index))
+                        .find(|index| visibility.includes(keys.commit_time(*index)))?;
+                    Some(ChosenRow::of(part, keys, position, index))
+                });
+                // Mostly the highest row is visible all along, so no other one can win.
+                if let Some(row) = highest.max_by_key(|row| key(row.rank))
+                    && visibility.visible_at(&row.rank) <= *from
+                {
+                    rows.push(row);
+                    return true;
+                }
                 let of_parts = held.map(|(part, keys, position)| {
                     Skyline::of_run(keys, position, *order, visibility, *from, KEY_ROWS)
                         .map(|row| (part, row))
                 });
-                let key = |rank| order.key(rank, &visibility.corrections);
                 let skyline = Skyline::merge(of_parts.collect(), key, *from, KEY_ROWS);
                 rows.extend(skyline.rows.iter().map(|row| {
                     let (part, number) = row.place;
@@ -220,16 +245,19 @@ impl Choice {
                     if rows.len() + entries.len() > end {
                         return false;
                     }
-                    rows.extend(entries.map(|index| ChosenRow {
-                        rank: keys.rank(index),
-                        deleted: keys.is_deleted(index),
-                        part,
-                        row: keys.row_number(position, index),
-                    }));
+                    rows.extend(entries.map(|index| ChosenRow::of(part, keys, position, index)));
                 }
                 true
             }
         }
+    }
+}
+
+impl ChosenRow {
+    /// The row at an index of a part, which belongs to the key at a position.
+    fn of(part: usize, keys: &RunKeys, position: usize, index: usize) -> Self {
+        let row = keys.row_number(position, index);
+        Self { rank: keys.rank(index), deleted: keys.is_deleted(index), part, row }
     }
 }
 
