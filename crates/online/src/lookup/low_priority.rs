@@ -16,6 +16,44 @@ const REST: Duration = Duration::from_millis(2);
 /// It rests so often after the last miss.
 const RESTS_AFTER_MISS: u32 = 100;
 
+/// The least time between two offers of the processor.
+const TURN: Duration = Duration::from_micros(200);
+/// A turn also lasts at least this fraction of the wait for it, so that busy processors do not starve the work.
+const TURN_SHARE: u32 = 8;
+
+/// Offers the processor to other threads. Linux lets even a thread with a low priority finish its time slice, and a lookup in a
+/// cluster can wait for one at each handoff between threads.
+pub(super) struct Turns {
+    end: Cell<Instant>,
+}
+
+impl Turns {
+    pub(super) fn new() -> Self {
+        Self { end: Cell::new(Instant::now() + TURN) }
+    }
+
+    /// Lets waiting threads run, if the turn is over.
+    pub(super) fn give_way(&self) {
+        let now = Instant::now();
+        if now >= self.end.get() {
+            thread::yield_now();
+            let waited = now.elapsed();
+            self.end.set(now + waited + TURN.max(waited / TURN_SHARE));
+        }
+    }
+
+    /// Gives way regularly during a loop with short steps.
+    pub(super) fn during<I: Iterator>(&self, items: I) -> impl Iterator<Item = I::Item> {
+        const STEPS: usize = 128;
+        items.enumerate().map(move |(number, item)| {
+            if number % STEPS == STEPS - 1 {
+                self.give_way();
+            }
+            item
+        })
+    }
+}
+
 /// Paces work that locks a table. With a low priority, it could be preempted while lookups wait for that lock.
 pub(super) struct Rests<'a> {
     /// Counts the keys that lookups did not find in memory.

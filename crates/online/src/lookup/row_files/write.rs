@@ -17,7 +17,7 @@ use crate::{
         Online,
         events::rows_from,
         fill::{bucket_steps, in_steps},
-        low_priority::with_low_priority,
+        low_priority::{Turns, with_low_priority},
     },
     moment::Moment,
     row_files::{Basis, FileRow, FileWriter, RowFiles},
@@ -127,7 +127,7 @@ impl Online {
             let mut write_step = |buckets: Range<u16>| {
                 let mut sources: Vec<Arc<dyn RowSource>> =
                     segments.iter().map(|segment| segment.clone() as _).collect();
-                let mut left_out = KeyTable::default();
+                let (mut left_out, turns) = (KeyTable::default(), Turns::new());
                 if let Some(base) = base {
                     let (run, keys) =
                         base.read_buckets(&buckets).inspect_err(|error| base.note_failed_read(error))?;
@@ -135,6 +135,7 @@ impl Online {
                     left_out = keys;
                 }
                 let part = |source: Arc<dyn RowSource>| -> Result<Part> {
+                    turns.give_way();
                     Ok(Part {
                         keys: source.keys_in(buckets.clone())?,
                         row_bytes: source.row_bytes(&columns),
@@ -142,7 +143,7 @@ impl Online {
                     })
                 };
                 let parts = sources.into_iter().map(part).collect::<Result<Vec<_>>>()?;
-                write_buckets(writer, &parts, &left_out, &buckets, &choice, go_on)
+                write_buckets(writer, &parts, &left_out, &buckets, &choice, &turns, go_on)
             };
             let rows = rows + base.as_ref().map_or(0, |base| base.weight());
             let rows_at_once = SOURCE_ROWS_AT_ONCE * (new.len() as u64 + u64::from(base.is_some())).max(1);
@@ -165,6 +166,7 @@ fn write_buckets(
     left_out: &KeyTable,
     buckets: &Range<u16>,
     choice: &Choice,
+    turns: &Turns,
     go_on: impl Fn(usize) -> Result<()>,
 ) -> Result<()> {
     let mut all: Vec<(KeyRef<'_>, Option<KeyPlace>)> = left_out.iter().map(|key| (key, None)).collect();
@@ -176,7 +178,7 @@ fn write_buckets(
     // This sort merges the ascending pieces.
     all.sort_by_key(|(key, _)| *key);
     let mut chosen = Chosen::default();
-    for places in all.chunk_by(|one, next| one.0 == next.0) {
+    for places in turns.during(all.chunk_by(|one, next| one.0 == next.0)) {
         let (Some((key, first)), start) = (places.first(), chosen.rows.len()) else { continue };
         let held = places.iter().filter_map(|(_, place)| {
             place.and_then(|(number, position)| Some((number, parts.get(number)?.keys.as_ref(), position)))
@@ -196,11 +198,11 @@ fn write_buckets(
         chosen.keys.push((*key, start..chosen.rows.len()));
         if chosen.bytes >= BYTES_AT_ONCE {
             go_on(chosen.bytes)?;
-            std::mem::take(&mut chosen).write(writer, parts)?;
+            std::mem::take(&mut chosen).write(writer, parts, turns)?;
         }
     }
     go_on(chosen.bytes)?;
-    chosen.write(writer, parts)
+    chosen.write(writer, parts, turns)
 }
 
 impl Choice {
@@ -262,7 +264,7 @@ impl ChosenRow {
 }
 
 impl Chosen<'_> {
-    fn write(self, writer: &mut FileWriter, parts: &[Part]) -> Result<()> {
+    fn write(self, writer: &mut FileWriter, parts: &[Part], turns: &Turns) -> Result<()> {
         let packer = writer.packer();
         let mut order: Vec<(usize, u32, usize)> =
             self.rows.iter().enumerate().map(|(at, row)| (row.part, row.row, at)).collect();
@@ -273,13 +275,15 @@ impl Chosen<'_> {
         {
             let part = rows.first().and_then(|(part, ..)| parts.get(*part)).ok_or("a row has no source")?;
             let numbers: Vec<u32> = rows.iter().map(|(_, row, _)| *row).collect();
-            packed.push(packer.pack(&part.source.gather(&numbers, packer.schema())?)?);
+            let batch = part.source.gather(&numbers, packer.schema())?;
+            turns.give_way();
+            packed.push(packer.pack(&batch)?);
         }
         let mut values: Vec<&[u8]> = vec![&[]; self.rows.len()];
         for ((.., at), bytes) in order.iter().zip(packed.iter().flat_map(|rows| rows.iter())) {
             *values.get_mut(*at).ok_or("values have no row")? = bytes;
         }
-        for (key, place) in self.keys {
+        for (key, place) in turns.during(self.keys.into_iter()) {
             let rows = self
                 .rows
                 .get(place.clone())
