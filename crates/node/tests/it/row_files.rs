@@ -197,6 +197,61 @@ async fn a_load_has_its_files_before_it_is_merged() {
     node.shutdown().await.expect("stops");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn files_outlast_compactions_of_their_segments() {
+    for cache_bytes in [SMALL_CACHE, limits::CACHE_BYTES] {
+        let (directory, ids) = (tempfile::tempdir().expect("a directory"), ids());
+        let node = open(directory.path(), SMALL_CACHE).await;
+        let mut written = Vec::new();
+        for value in 1..=3 {
+            load_all(&node, &ids, value).await;
+            written = new_files(directory.path(), &written).await;
+            folded(&node).await;
+            compact(&node).await;
+            assert_eq!(segments(&node).len(), 1);
+        }
+        let node = reopen_without_segments(node, directory.path(), cache_bytes).await;
+        assert_eq!(values(&look(&node, &ids).await), vec![Some(3); ids.len()]);
+        assert!(written.iter().all(|file| file.exists()));
+        node.shutdown().await.expect("stops");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_of_compacted_segments_hide_no_later_change() {
+    for change in ["push", "withdrawal", "erasure"] {
+        let (directory, ids) = (tempfile::tempdir().expect("a directory"), ids());
+        // No row fits.
+        let node = open(directory.path(), 1).await;
+        load_all(&node, &ids, 1).await;
+        let old = new_files(directory.path(), &[]).await;
+        let second = load_all(&node, &ids, 2).await;
+        new_files(directory.path(), &old).await;
+        compact(&node).await;
+        let mut expected = vec![Some(2); ids.len()];
+        match change {
+            "push" => {
+                push(&node, &view(&node), ids[..9].iter().map(|id| line(id, 3)).collect()).await;
+                seal(&node).await;
+                compact(&node).await;
+                expected[..9].fill(Some(3));
+            }
+            "withdrawal" => {
+                withdraw(&node, second).await;
+                expected.fill(Some(1));
+            }
+            _ => {
+                erase(&node, &ids[7]).await;
+                eventually("the end of the erasure", || node.erasures().forgotten_index() > 0).await;
+                assert!(!files_have(directory.path(), &ids[7]));
+                expected[7] = None;
+            }
+        }
+        assert_eq!(values(&look(&node, &ids).await), expected, "{change}");
+        node.shutdown().await.expect("stops");
+    }
+}
+
 struct Disk(AtomicU64);
 
 impl DiskSpace for Disk {

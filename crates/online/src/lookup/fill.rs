@@ -294,15 +294,18 @@ impl Online {
         let (Table::Rows(history), None) = (filling.table, filling.withdrawn) else { return merged };
         let (now, withdrawn) = (self.present(), history.withdrawn());
         let basis = Basis::of(filling.table, &now.corrections);
-        let files = self.usable_files(history.table_id(), &self.replica.rows(), &basis, |file| {
+        let rows = self.replica.rows();
+        let files = self.usable_files(history.table_id(), &rows, &basis, |file| {
+            let mut sealed = rows.history(history.id).into_iter().flat_map(|history| &history.sealed);
             let is_wanted =
-                file.contents.sources.segments.iter().all(|(number, _)| segments.contains(number));
+                sealed.all(|(number, run)| segments.contains(number) || !file.stands_for(&run.segment));
             let has_all = file.counts.left_out == 0 && file.contents.has_followed(&withdrawn);
             is_wanted
                 && has_all
                 && filling.ranges.contains(file.contents.range)
                 && file.contents.from <= now.at
         });
+        drop(rows);
         for file in files.iter() {
             match self.merge_file(history, filling, file) {
                 // After a withdrawal, rows can win that only the segments have.

@@ -25,9 +25,10 @@ use lineate_segment::{
     run::{KeyRef, KeyTable},
     segment::SegmentInfo,
 };
-use lineate_state::rows::Rows;
+use lineate_state::rows::{History, Rows};
 use lineate_types::{Bucket, BucketRange, HistoryId, TimestampUs, Withdrawals, WithdrawnSpan};
 use minicbor::{Decode, Encode};
+use parking_lot::RwLock;
 
 use super::{Basis, FileId, FileRun, descriptors::PooledFile, run::Draft};
 use crate::table::TableId;
@@ -49,6 +50,8 @@ pub(crate) struct RowFile {
     offsets: Vec<u64>,
     checksums: Vec<u32>,
     is_discarded: AtomicBool,
+    /// The segments that compactions were found to have made of its sources alone.
+    successors: RwLock<Vec<SegmentInfo>>,
 }
 
 /// What a file stands for.
@@ -78,6 +81,9 @@ pub(crate) struct Sources {
     /// The last erasure that had left out lost segments. After another one, a file can have erased rows that no segment can give.
     #[n(1)]
     placeholder: u64,
+    /// See [`last_removal`]. Files of earlier releases lack it, and end with a compaction.
+    #[n(2)]
+    last_removal: Option<TimestampUs>,
 }
 
 #[derive(Debug, Clone, Copy, Default, Encode, Decode)]
@@ -139,7 +145,18 @@ impl RowFile {
             return Err(damaged());
         }
         let (packer, is_discarded) = (basis.packer()?, AtomicBool::new(false));
-        Ok(Self { contents, basis, counts, packer, pooled, first_keys, offsets, checksums, is_discarded })
+        Ok(Self {
+            contents,
+            basis,
+            counts,
+            packer,
+            pooled,
+            first_keys,
+            offsets,
+            checksums,
+            is_discarded,
+            successors: RwLock::default(),
+        })
     }
 
     pub(crate) fn id(&self) -> FileId {
@@ -150,9 +167,20 @@ impl RowFile {
         self.pooled.path()
     }
 
-    /// Whether it can be used: all its segments are among `rows`, and nothing was wrong with it.
+    /// Whether it can be used: all its segments or their successors are among `rows`, and nothing was wrong with it.
     pub(crate) fn is_current(&self, rows: &Rows) -> bool {
-        !self.is_discarded.load(Ordering::SeqCst) && self.contents.sources.are_in(rows)
+        let Some(successors) = self.contents.sources.successors(rows) else { return false };
+        for info in successors {
+            if !self.stands_for(info) {
+                self.successors.write().push(info.clone());
+            }
+        }
+        !self.is_discarded.load(Ordering::SeqCst)
+    }
+
+    /// Whether a segment is one of its sources, or a successor that [`Self::is_current`] has found.
+    pub(crate) fn stands_for(&self, info: &SegmentInfo) -> bool {
+        self.contents.sources.has(info) || self.successors.read().contains(info)
     }
 
     /// Ends its use, so that it gets deleted.
@@ -239,8 +267,17 @@ impl Contents {
 }
 
 impl Sources {
-    pub(crate) fn none_of(rows: &Rows) -> Self {
-        Self { segments: Vec::new(), placeholder: rows.erasures().last_placeholder() }
+    /// The segments of a history that a current file stands for, or none.
+    pub(crate) fn of(file: Option<&RowFile>, rows: &Rows, history: &History) -> Self {
+        let sealed = history
+            .sealed
+            .iter()
+            .filter(|(_, sealed)| file.is_some_and(|file| file.stands_for(&sealed.segment)));
+        Self {
+            segments: sealed.map(|(number, sealed)| (*number, sealed.segment.clone())).collect(),
+            placeholder: rows.erasures().last_placeholder(),
+            last_removal: Some(last_removal(history)),
+        }
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &SegmentInfo> {
@@ -251,12 +288,36 @@ impl Sources {
         self.iter().any(|source| source == info)
     }
 
+    /// Whether all of them are in the manifest.
     pub(crate) fn are_in(&self, rows: &Rows) -> bool {
-        self.placeholder == rows.erasures().last_placeholder()
-            && self.segments.iter().all(|(number, info)| {
-                let sealed = rows.history(info.history).and_then(|history| history.sealed.get(number));
-                sealed.is_some_and(|sealed| sealed.segment == *info)
-            })
+        self.successors(rows).is_some_and(|successors| successors.is_empty())
+    }
+
+    /// The segments that have exactly the rows of those that have left the manifest. `None` if some of these rows may have been removed,
+    /// or merged with others.
+    pub(crate) fn successors<'r>(&self, rows: &'r Rows) -> Option<Vec<&'r SegmentInfo>> {
+        if self.placeholder != rows.erasures().last_placeholder() {
+            return None;
+        }
+        let (mut successors, mut moved_rows) = (Vec::<&SegmentInfo>::new(), 0_u64);
+        for (number, info) in &self.segments {
+            let history = rows.history(info.history)?;
+            if history.sealed.get(number).is_some_and(|sealed| sealed.segment == *info) {
+                continue;
+            }
+            if self.last_removal != Some(last_removal(history)) {
+                return None;
+            }
+            // So it was compacted, and one later segment has all its rows.
+            let later = history.sealed.range(number + 1..).map(|(_, sealed)| &sealed.segment);
+            let mut possible = later.filter(|later| may_include(later, info) && !self.has(later));
+            let (Some(successor), None) = (possible.next(), possible.next()) else { return None };
+            if !successors.contains(&successor) {
+                successors.push(successor);
+            }
+            moved_rows += info.rows;
+        }
+        (successors.iter().map(|info| info.rows).sum::<u64>() == moved_rows).then_some(successors)
     }
 
     /// The spans that can have rows of the segments, in ascending order.
@@ -268,6 +329,21 @@ impl Sources {
         spans.dedup();
         spans
     }
+}
+
+/// When an erasure or a retention last replaced segments of a history. Otherwise, only compactions do.
+fn last_removal(history: &History) -> TimestampUs {
+    let erased = history.erased.map(|erased| erased.at);
+    erased.max(history.removal.map(|removal| removal.at)).unwrap_or(TimestampUs::MIN)
+}
+
+/// Whether compactions can have moved the rows of a segment into another one. They keep commit times, and never merge a segment of one
+/// range of buckets with one that has other ranges.
+fn may_include(merged: &SegmentInfo, part: &SegmentInfo) -> bool {
+    let commits = merged.commit_times().zip(part.commit_times());
+    merged.bucket_range() == part.bucket_range()
+        && merged.rows > part.rows
+        && commits.is_some_and(|(merged, part)| merged.min <= part.min && part.max <= merged.max)
 }
 
 pub(super) fn damaged() -> io::Error {

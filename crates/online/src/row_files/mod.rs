@@ -1,8 +1,9 @@
 //! Row files: local copies of the rows that lookups of now need, with the values of a key side by side
 //! (`docs/design/lookups.md#row-files`).
 //!
-//! A file stands for some segments in one range of buckets. Segments never change, so it is right exactly as long as all of them are in the
-//! manifest, and it follows no change. It is only a cache: whatever is wrong with one, it is deleted, and the segments are read.
+//! A file stands for some segments in one range of buckets. Segments never change, so it is right as long as all of them are in the
+//! manifest or were compacted with each other, and it follows no change.
+//! It is only a cache: whatever is wrong with one, it is deleted, and the segments are read.
 
 mod basis;
 mod descriptors;
@@ -92,7 +93,7 @@ impl RowFiles {
     pub(crate) fn usable(&self, table: TableId, rows: &Rows, fits: impl Fn(&RowFile) -> bool) -> UsableFiles {
         let (mut usable, files) = (UsableFiles::default(), self.files.read());
         for (_, file) in files.range((table, BucketRange(0))..=(table, BucketRange(u16::MAX))) {
-            if fits(file) && file.is_current(rows) {
+            if file.is_current(rows) && fits(file) {
                 usable.add(file.clone());
             }
         }
@@ -102,7 +103,8 @@ impl RowFiles {
     /// Whether a file can have rows that are no longer among `rows`.
     pub(crate) fn has_removed_rows(&self, rows: &Rows) -> bool {
         // In this order, because a file is added or becomes a stray before its writing ends.
-        let is_writing = self.writing.lock().as_ref().is_some_and(|sources| !sources.are_in(rows));
+        let is_writing =
+            self.writing.lock().as_ref().is_some_and(|sources| sources.successors(rows).is_none());
         is_writing
             || self.has_strays.load(Ordering::SeqCst)
             || self.files.read().values().any(|file| !file.is_current(rows))
@@ -211,7 +213,7 @@ impl UsableFiles {
 
     /// Whether a file stands for a segment in a range.
     pub(crate) fn cover(&self, range: BucketRange, info: &SegmentInfo) -> bool {
-        self.of(range).is_some_and(|file| file.contents.sources.has(info))
+        self.of(range).is_some_and(|file| file.stands_for(info))
     }
 
     /// Reads the rows of distinct keys in ascending order. Leaves out the keys that have a row with a commit time for which `is_unusable`

@@ -1,7 +1,8 @@
 //! Compaction: merges the segments of a history into fewer and larger ones, up to a size limit.
 //!
 //! Only segments of the same [`Partition`] are merged: those within one bucket range, or those that span several. So
-//! the segments of a large load stay within their ranges, and reading one range opens few segments.
+//! the segments of a large load stay within their ranges, and reading one range opens few segments. Row files rely on this
+//! to find the segment that has replaced theirs.
 //!
 //! Segments are ordered by size, and a group of neighbours is merged. It is the group with the greatest ratio of its
 //! total size to its largest segment. So rows always move to a much larger segment, and are rewritten only a few times.

@@ -314,8 +314,7 @@ impl Online {
                 && file.contents.has_followed(&withdrawn)
                 && file.contents.from <= latest_use
         });
-        let mut sources =
-            base.as_ref().map_or_else(|| Sources::none_of(&rows), |base| base.contents.sources.clone());
+        let mut sources = Sources::of(base.as_deref(), &rows, history);
         let sizes = sealed.iter().map(|(_, sealed)| size(&sealed.segment));
         let largest = sizes.chain(base.iter().map(|base| base.counts.rows)).max()?;
         let new = sealed.into_iter().filter(|(_, sealed)| !sources.has(&sealed.segment));

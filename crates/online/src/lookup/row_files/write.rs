@@ -102,7 +102,8 @@ impl Online {
             }
         };
         let check_sources = || -> Result<()> {
-            match contents.sources.are_in(&self.replica.rows()) {
+            let is_right = contents.sources.successors(&self.replica.rows()).is_some();
+            match is_right {
                 true => go_on(0),
                 false => Err("a segment was replaced".into()),
             }
@@ -113,10 +114,14 @@ impl Online {
             return Err("the table has changed".into());
         }
         files.write(contents.clone(), basis, |writer| {
-            let is_new = |info: &&_| base.as_ref().is_none_or(|base| !base.contents.sources.has(info));
+            let is_new = |info: &&_| base.as_ref().is_none_or(|base| !base.stands_for(info));
             let new: Vec<_> = contents.sources.iter().filter(is_new).collect();
             let pin = blobs.pin();
-            check_sources()?;
+            // Once they are open, they may be compacted.
+            if !contents.sources.are_in(&self.replica.rows()) {
+                return Err("a segment was replaced".into());
+            }
+            go_on(0)?;
             let segments = new
                 .iter()
                 .map(|info| blobs.open_segment(info))
