@@ -133,22 +133,23 @@ impl KeyEncoder {
     /// Like [`Self::find_or_add`], for a key that is a 64-bit value.
     #[inline]
     fn find_or_add_word(&mut self, value: u64, bucket: Bucket) -> u32 {
-        if self.words.is_full() {
-            return UNKNOWN;
-        }
         if let Some((number, _)) = self.words.find(value) {
             return number;
         }
-        let number = self.next_number(bucket);
-        self.words.add(value, number, bucket);
-        number
+        let number = *self.keys_of_range(bucket);
+        if self.words.add(value, number, bucket) { self.next_number(bucket) } else { UNKNOWN }
     }
 
     /// Returns the number for a new key.
     fn next_number(&mut self, bucket: Bucket) -> u32 {
-        let of_range = self.of_ranges.get_mut(usize::from(bucket.range().0));
-        let of_range = of_range.expect("invariant: every bucket is in one of the ranges");
+        let of_range = self.keys_of_range(bucket);
         std::mem::replace(of_range, *of_range + 1)
+    }
+
+    /// The number of known keys in the range of a bucket.
+    fn keys_of_range(&mut self, bucket: Bucket) -> &mut u32 {
+        let of_range = self.of_ranges.get_mut(usize::from(bucket.range().0));
+        of_range.expect("invariant: every bucket is in one of the ranges")
     }
 
     /// See [`BatchKeys::buckets`].
