@@ -94,6 +94,8 @@ pub enum Workload {
     Replication,
     /// A production day on three nodes: lookups and pushes beside loads, a withdrawal, an erasure, an `apply` and restarts.
     Day,
+    /// The same day on one node, without the restarts.
+    DayOneNode,
     /// Keys that are not in memory beside those that are, and a start after 30 daily snapshots.
     Misses,
     /// `apply` beside thousands of views, and the memory of rows beside what the cache counts.
@@ -166,13 +168,14 @@ pub enum Workload {
 
 impl Workload {
     /// Those of the smoke test. The others do the same with other numbers, or take long without optimisation.
-    pub const SMOKE: [Self; 24] = [
+    pub const SMOKE: [Self; 25] = [
         Self::W1,
         Self::Variants,
         Self::Wide,
         Self::Lookup,
         Self::Replication,
         Self::Day,
+        Self::DayOneNode,
         Self::Misses,
         Self::Overhead,
         Self::W6,
@@ -223,7 +226,8 @@ impl Workload {
             Self::Lookup => lookup::run(bench).await,
             Self::SignIn => lookup::run_signed(bench).await,
             Self::Replication => replication::run(bench).await,
-            Self::Day => day::run(bench).await,
+            Self::Day => day::run(bench, 3).await,
+            Self::DayOneNode => day::run(bench, 1).await,
             Self::Misses => misses::run(bench).await,
             Self::Overhead => overhead::run(bench).await,
             Self::W6 => training_beside_pushes::run(bench).await,

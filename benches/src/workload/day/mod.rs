@@ -1,4 +1,4 @@
-//! A production day on three nodes: steady lookups and pushes, while everything else happens that a day brings.
+//! A production day: steady lookups and pushes, while everything else happens that a day brings.
 
 mod page;
 mod traffic;
@@ -12,7 +12,7 @@ use lineate_client::{
     Client, UploadSource,
     v1::{DefinitionFile, EraseRowsRequest, WithdrawRequest, erase_rows_request::EntityKey},
 };
-use lineate_harness::Cluster;
+use lineate_harness::{Cluster, Node, Server};
 use tokio::time::sleep;
 use traffic::Traffic;
 
@@ -24,7 +24,6 @@ use crate::{
     server::metric,
 };
 
-const NODES: u16 = 3;
 /// The cache of each node, in bytes for each key. A row takes several times as much.
 const CACHE_BYTES_PER_KEY: u64 = 64;
 /// How long a node may take to be ready.
@@ -38,57 +37,99 @@ struct Played {
     ended: Duration,
 }
 
-/// The cluster, and the client that changes it.
+/// A plain `lineate serve`, or a cluster.
+enum Nodes {
+    One(Server),
+    Several(Cluster),
+}
+
+/// The nodes, and the client that changes them.
 struct Operator<'a> {
-    cluster: Cluster,
+    nodes: Nodes,
     client: Client,
     directory: &'a Path,
     /// The last load.
     load: String,
 }
 
-pub(super) async fn run(bench: &Bench) -> Result<Section> {
+pub(super) async fn run(bench: &Bench, nodes: u16) -> Result<Section> {
     let (keys, per_second, quiet) = bench.scale.day;
     tell("a day, loading");
     let directory = tempfile::tempdir_in(&bench.scratch).map_err(Error::file(&bench.scratch))?;
     for step in [Step::Morning, Step::Snapshot, Step::WrongLoad] {
         Accounts(keys).write(step, &file_of(directory.path(), step))?;
     }
-    let mut operator = Operator::start(bench, directory.path()).await?;
-    let traffic = Traffic::start(&operator.cluster.addresses(), Accounts(keys), per_second).await?;
+    let mut operator = Operator::start(bench, directory.path(), nodes).await?;
+    let traffic = Traffic::start(&operator.nodes.addresses(), Accounts(keys), per_second).await?;
     sleep(quiet).await;
     let mut played = Vec::new();
-    for step in Step::ALL.into_iter().skip(1) {
+    // While a single node restarts, nothing answers.
+    for step in Step::ALL.into_iter().skip(1).filter(|step| nodes > 1 || !matches!(step, Step::Restart)) {
         tell(&format!("a day, {}", page::name(step)));
         let began = traffic.begin(step);
         operator.play(step).await?;
         played.push(Played { step, began, ended: traffic.end(step) });
         sleep(quiet).await;
     }
+    // The evening.
+    sleep(quiet).await;
     let times = traffic.finish().await?;
     let in_memory = operator.most_keys_in_memory()?;
     if in_memory >= keys {
         return Err(Error::Wrong(format!("all {keys} keys fit in memory")));
     }
-    Ok(page::section(bench, &played, &times, in_memory))
+    Ok(page::section(bench, nodes, &played, &times, in_memory))
 }
 
 fn file_of(directory: &Path, step: Step) -> PathBuf {
     directory.join(format!("{step:?}.parquet"))
 }
 
-impl<'a> Operator<'a> {
-    /// Starts a cluster with the snapshot of the day before.
-    async fn start(bench: &Bench, directory: &'a Path) -> Result<Self> {
-        let mut cluster = Cluster::new(&bench.lineate, directory, NODES)?;
-        let cache_bytes = bench.scale.day.0 * CACHE_BYTES_PER_KEY;
+impl Nodes {
+    async fn start(bench: &Bench, directory: &Path, count: u16) -> Result<Self> {
+        let cache_bytes = (bench.scale.day.0 * CACHE_BYTES_PER_KEY).to_string();
+        if count == 1 {
+            let mut node = Node::new(&bench.lineate, &directory.join("node"), &directory.join("node.log"));
+            node.command.env("LINEATE_CACHE_BYTES", &cache_bytes);
+            return Ok(Self::One(node.start()?));
+        }
+        let mut cluster = Cluster::new(&bench.lineate, directory, count)?;
         for node in cluster.numbers() {
-            cluster.command(node).env("LINEATE_CACHE_BYTES", cache_bytes.to_string());
+            cluster.command(node).env("LINEATE_CACHE_BYTES", &cache_bytes);
             cluster.start(node)?;
         }
-        let client = Client::connect(&cluster.addresses()).await?;
-        client.found_cluster().await?;
-        let mut operator = Self { cluster, client, directory, load: String::new() };
+        Client::connect(&cluster.addresses()).await?.found_cluster().await?;
+        Ok(Self::Several(cluster))
+    }
+
+    fn addresses(&self) -> String {
+        match self {
+            Self::One(server) => server.address.clone(),
+            Self::Several(cluster) => cluster.addresses(),
+        }
+    }
+
+    fn numbers(&self) -> Vec<usize> {
+        match self {
+            Self::One(_) => vec![1],
+            Self::Several(cluster) => cluster.numbers().collect(),
+        }
+    }
+
+    fn server(&mut self, node: usize) -> Option<&mut Server> {
+        match self {
+            Self::One(server) => Some(server),
+            Self::Several(cluster) => cluster.server(node),
+        }
+    }
+}
+
+impl<'a> Operator<'a> {
+    /// Starts the nodes with the snapshot of the day before.
+    async fn start(bench: &Bench, directory: &'a Path, count: u16) -> Result<Self> {
+        let nodes = Nodes::start(bench, directory, count).await?;
+        let client = Client::connect(&nodes.addresses()).await?;
+        let mut operator = Self { nodes, client, directory, load: String::new() };
         operator.wait_until_ready().await?;
         operator.apply(Step::Morning).await?;
         operator.play(Step::Morning).await?;
@@ -117,9 +158,11 @@ impl<'a> Operator<'a> {
             }
             Step::Apply => self.apply(step).await?,
             Step::Restart => {
-                for node in self.cluster.numbers() {
-                    self.cluster.stop(node)?;
-                    self.cluster.start(node)?;
+                for node in self.nodes.numbers() {
+                    if let Nodes::Several(cluster) = &mut self.nodes {
+                        cluster.stop(node)?;
+                        cluster.start(node)?;
+                    }
                     self.wait_until_ready().await?;
                 }
             }
@@ -135,9 +178,9 @@ impl<'a> Operator<'a> {
 
     async fn wait_until_ready(&mut self) -> Result<()> {
         let since = Instant::now();
-        for node in self.cluster.numbers() {
+        for node in self.nodes.numbers() {
             while !self
-                .cluster
+                .nodes
                 .server(node)
                 .is_some_and(|server| server.get("/health/ready").is_ok_and(|page| page.status == 200))
             {
@@ -152,8 +195,8 @@ impl<'a> Operator<'a> {
 
     fn most_keys_in_memory(&mut self) -> Result<u64> {
         let mut most = 0;
-        for node in self.cluster.numbers() {
-            let keys = self.cluster.server(node).map(|server| metric(server, "lineate_cache_entries"));
+        for node in self.nodes.numbers() {
+            let keys = self.nodes.server(node).map(|server| metric(server, "lineate_cache_entries"));
             let unknown = || Error::Wrong(format!("node {node} does not say how many keys it has in memory"));
             most = most.max(keys.transpose()?.flatten().ok_or_else(unknown)?);
         }

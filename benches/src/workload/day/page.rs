@@ -3,16 +3,18 @@
 use std::{ops::Range, time::Duration};
 
 use super::{
-    CACHE_BYTES_PER_KEY, NODES, Played,
+    CACHE_BYTES_PER_KEY, Played,
     traffic::{LOOKUPS_PER_PUSH, Timed, Times},
 };
 use crate::{
     data::accounts::{LOOKED_UP, PUSHED_ROWS, Step},
-    load::Latency,
-    report::{Section, Table, figure, whole},
+    load::{Latency, Spread},
+    report::{Goal, Section, Table, figure, ratio, whole},
     workload::Bench,
 };
 
+/// The goal for the p99 around a load of all keys, in times the quiet one.
+const MOST_TIMES_QUIET: f64 = 5.0;
 /// Columns of the plot.
 const WIDTH: u32 = 100;
 /// Its lines, in milliseconds.
@@ -30,14 +32,33 @@ pub(super) const fn name(step: Step) -> &'static str {
     }
 }
 
-pub(super) fn section(bench: &Bench, played: &[Played], times: &Times, in_memory: u64) -> Section {
+pub(super) fn section(
+    bench: &Bench,
+    nodes: u16,
+    played: &[Played],
+    times: &Times,
+    in_memory: u64,
+) -> Section {
     let (keys, per_second, quiet) = bench.scale.day;
-    let end = played.last().map_or(quiet, |last| last.ended + quiet);
+    let evening = played.last().map_or(quiet, |last| last.ended + quiet);
+    let end = evening + quiet;
+    let quiet_ms = quiet_p99_ms(&times.lookups, played.iter().map(|step| step.ended).chain([evening]), quiet);
+    let periods = periods(played, evening..end);
+    let (title, servers) = match nodes {
+        1 => ("A production day on one node", "One node serves".to_owned()),
+        _ => ("A production day", format!("Each of {nodes} nodes serves")),
+    };
+    let goals = periods.iter().filter(|period| period.has_goal).map(|period| {
+        let p99_ms = within(&times.lookups, period.span.clone()).quantile_ms(0.99);
+        let what = format!("{}: p99 of lookups, times the quiet one", period.name);
+        Goal::at_most(MOST_TIMES_QUIET, "x", what, Spread::of([p99_ms / quiet_ms]))
+    });
     Section {
-        title: "A production day".into(),
+        title: title.into(),
+        goals: goals.collect(),
         paragraphs: vec![
             format!(
-                "{NODES} nodes serve {} keys with 11 features, each node with a cache of {} MB. A client sends {} lookups a second, of \
+                "{servers} {} keys with 11 features, with a cache of {} MB. A client sends {} lookups a second, of \
                  {LOOKED_UP} keys each. Most keys are among an active tenth. Another client pushes {PUSHED_ROWS} rows {} times a second. \
                  Latency counts from the time when a request was due. Every value is compared with an oracle, and the workload fails if \
                  one is wrong or a request fails. This is one run.",
@@ -46,10 +67,16 @@ pub(super) fn section(bench: &Bench, played: &[Played], times: &Times, in_memory
                 figure(per_second),
                 figure(per_second / f64::from(LOOKUPS_PER_PUSH)),
             ),
+            format!(
+                "The morning begins right after a first load of all keys. The *quiet* p99 is {} ms: the lowest of the evening and of the \
+                 {} s after each step, with the same lookups and pushes.",
+                figure(quiet_ms),
+                figure(quiet.as_secs_f64()),
+            ),
             "Lookups over time: `#` is the median, and `|` reaches up to the slowest. Below are the first letters of the steps.".into(),
             format!("```text\n{}```", plot(&times.lookups, played, end)),
         ],
-        tables: vec![table(played, times)],
+        tables: vec![table(&periods, times, quiet_ms)],
         notes: vec![format!(
             "All {} lookups were answered rightly. In the end, a node had at most {} keys in memory.",
             whole(times.lookups.len() as u64),
@@ -59,19 +86,56 @@ pub(super) fn section(bench: &Bench, played: &[Played], times: &Times, in_memory
     }
 }
 
-fn table(played: &[Played], times: &Times) -> Table {
-    let columns = ["step", "took s", "lookups", "p50 ms", "p99 ms", "slowest ms", "slowest push ms"];
+/// A row of the table.
+struct Period {
+    name: String,
+    span: Range<Duration>,
+    /// The time until its step was acknowledged.
+    took: Option<Duration>,
+    has_goal: bool,
+}
+
+fn periods(played: &[Played], evening: Range<Duration>) -> Vec<Period> {
+    let plain = |name: &str, span: Range<Duration>| Period {
+        name: name.to_owned(),
+        span,
+        took: None,
+        has_goal: false,
+    };
+    let morning = Duration::ZERO..played.first().map_or(evening.start, |first| first.began);
+    let mut periods = vec![Period { has_goal: true, ..plain(name(Step::Morning), morning) }];
+    let ends = played.iter().skip(1).map(|next| next.began).chain([evening.start]);
+    for (&Played { step, began, ended }, end) in played.iter().zip(ends) {
+        let has_goal = matches!(step, Step::Snapshot);
+        periods.push(Period { took: Some(ended - began), has_goal, ..plain(name(step), began..end) });
+        if has_goal {
+            periods.push(plain("- of it during the load", began..ended));
+            periods.push(plain("- of it after its acknowledgement", ended..end));
+        }
+    }
+    periods.push(plain("evening", evening));
+    periods
+}
+
+/// The lowest p99 among some pauses. In any one of them, background work may still run, which would flatter the ratios.
+fn quiet_p99_ms(lookups: &[Timed], starts: impl Iterator<Item = Duration>, length: Duration) -> f64 {
+    let pauses = starts.map(|start| within(lookups, start..start + length));
+    Spread::of(pauses.filter(|pause| pause.count() > 0).map(|pause| pause.quantile_ms(0.99))).min
+}
+
+fn table(periods: &[Period], times: &Times, quiet_ms: f64) -> Table {
+    let columns =
+        ["step", "took s", "lookups", "p50 ms", "p99 ms", "times quiet", "slowest ms", "slowest push ms"];
     let mut table = Table::new("From the beginning of each step to that of the next", &columns);
-    let morning = Played { step: Step::Morning, began: Duration::ZERO, ended: Duration::ZERO };
-    let ends = played.iter().map(|next| next.began).chain([Duration::MAX]);
-    for (Played { step, began, ended }, end) in [&morning].into_iter().chain(played).zip(ends) {
-        let (lookups, pushes) = (within(&times.lookups, *began..end), within(&times.pushes, *began..end));
+    for Period { name, span, took, .. } in periods {
+        let (lookups, pushes) = (within(&times.lookups, span.clone()), within(&times.pushes, span.clone()));
         table.row([
-            name(*step).to_owned(),
-            figure((*ended - *began).as_secs_f64()),
+            name.clone(),
+            took.map_or_else(|| "-".to_owned(), |took| figure(took.as_secs_f64())),
             whole(lookups.count()),
             figure(lookups.quantile_ms(0.5)),
             figure(lookups.quantile_ms(0.99)),
+            ratio(lookups.quantile_ms(0.99), quiet_ms),
             figure(lookups.quantile_ms(1.0)),
             figure(pushes.quantile_ms(1.0)),
         ]);
@@ -120,6 +184,19 @@ fn within(requests: &[Timed], span: Range<Duration>) -> Latency {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_snapshot_is_split_and_the_calmest_pause_is_the_quiet_one() {
+        let (second, ms) = (Duration::from_secs, Duration::from_millis);
+        let played = [Played { step: Step::Snapshot, began: second(2), ended: second(3) }];
+        let periods = periods(&played, second(5)..second(7));
+        let spans: Vec<_> =
+            periods.iter().map(|one| one.span.start.as_secs()..one.span.end.as_secs()).collect();
+        assert_eq!(spans, [0..2, 2..5, 2..3, 3..5, 5..7]);
+        let lookups = [(second(3), ms(90)), (second(6), ms(4))];
+        let quiet_ms = quiet_p99_ms(&lookups, [3, 5, 7].into_iter().map(second), second(2));
+        assert!((quiet_ms - 4.0).abs() < 0.1, "{quiet_ms}");
+    }
 
     #[test]
     fn the_plot_shows_a_pause_above_its_step() {
